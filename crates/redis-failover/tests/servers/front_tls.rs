@@ -211,7 +211,9 @@ fn who_does_not_agree_on_tls_is_told_what_to_change() {
             client.read_line(&mut answer).expect("it stays open");
             assert!(answer.starts_with("-NOTLS "), "{why}: {answer}");
         }
-        let log = std::fs::read_to_string(log).expect("it is there");
+        // Another thread writes the log, possibly after the answer.
+        let logged = || std::fs::read_to_string(&log).ok().filter(|log| log.contains(why));
+        let log = wait_until(why, PATIENCE, logged);
         assert_eq!(log.matches(why).count(), 1, "{log}");
     }
     let value: i64 = redis::cmd("INCR").arg("a").query(&mut connect(port.number())).expect("ours");
