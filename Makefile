@@ -47,10 +47,9 @@ page-test:
 	cd crates/redis-failover/tests/page && npm install --no-package-lock --no-audit --no-fund --loglevel=error && \
 		timeout 120 node page.test.js
 
-# Damaged input for every parser that strangers can reach, for so many SECONDS each, from another SEED each time.
+# Searches for input that breaks a parser, for so many SECONDS each. `make fuzz FUZZ="resp http"` runs only these targets.
 fuzz:
-	FUZZ_SECONDS=$(or $(SECONDS),60) FUZZ_SEED=$(or $(SEED),$$(date +%s)) \
-		$(CARGO) test --release -p redis-failover --lib -- damaged --nocapture
+	bash fuzz/run.sh $(or $(SECONDS),60) $(FUZZ)
 
 # Real clients of Redis, before the same faults through a front, with three nodes of ours and with three Sentinels: one round, or
 # as many as fit into MINUTES. Apart from the other tests, because it needs Python, Node.js, Go and Java with Maven.

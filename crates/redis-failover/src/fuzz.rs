@@ -1,132 +1,68 @@
-//! Damages good input at random, for the tests of all parsers that strangers can reach.
-//!
-//! Every run of the tests takes a moment for it. `make fuzz` goes on for as long as one likes. What makes a parser fail is
-//! printed with its seed, and becomes a test of its own.
+//! Lets the targets in `fuzz/` reach the parsers that are not public. Only `cargo fuzz` builds this.
 
-use std::env;
-use std::str::FromStr;
-use std::time::Duration;
+use bytes::BytesMut;
+use failover_core::time::Time;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use fastrand::Rng;
-use tokio::time::Instant;
+use crate::broker::raft::message;
+use crate::peers::wire;
+use crate::redis::resp::{Decoder, Limits};
+use crate::redis::{ServerInfo, replication};
+use crate::{node_calls, sentinel};
 
-/// Inputs of one run that has no time given.
-const INPUTS: u64 = 2_000;
-const BYTES_MAX: usize = 8 * 1024;
-const EDITS_MAX: u32 = 8;
-/// What parsers stumble over rather than over any byte.
-const PIECES: &[&[u8]] = &[
-    b"0",
-    b"-1",
-    b"2147483648",
-    b"9223372036854775807",
-    b"18446744073709551616",
-    b"1e999",
-    b"\r\n",
-    b"\n",
-    b"\0",
-    b"\"",
-    b"\\",
-    b"{",
-    b"}",
-    b"[",
-    b"]",
-    b",",
-    b":",
-    b"=",
-    b"%",
-    b"%zz",
-    b" ",
-    b"null",
-    b"\xff",
-    b"\xef\xbb\xbf",
-    b"\xed\xa0\x80",
-    b"::",
-    b"*",
-    b"$",
-];
-
-/// Damaged inputs, one after the other.
-pub(crate) struct Damaged<'a> {
-    examples: &'a [&'a [u8]],
-    random: Rng,
-    seed: u64,
-    made: u64,
-    until: Option<Instant>,
-    last: Vec<u8>,
-}
-
-/// Makes inputs out of these examples. `FUZZ_SEED` and `FUZZ_SECONDS` change what and how many.
-pub(crate) fn damaged<'a>(examples: &'a [&'a [u8]]) -> Damaged<'a> {
-    let seed = variable("FUZZ_SEED").unwrap_or(1);
-    let until = variable("FUZZ_SECONDS").map(|secs| Instant::now() + Duration::from_secs(secs));
-    Damaged { examples, random: Rng::with_seed(seed), seed, made: 0, until, last: Vec::new() }
-}
-
-fn variable<T: FromStr>(name: &str) -> Option<T> {
-    env::var(name).ok()?.parse().ok()
-}
-
-impl Damaged<'_> {
-    fn damage(&mut self) -> Vec<u8> {
-        let random = &mut self.random;
-        let mut input = random.choice(self.examples).expect("there are examples").to_vec();
-        for _ in 0..random.u32(1..=EDITS_MAX) {
-            let at = random.usize(0..=input.len());
-            let end = random.usize(at..=input.len().min(at + 32));
-            match random.u8(0..6) {
-                0 if at < input.len() => input[at] ^= 1 << random.u8(0..8),
-                1 => drop(input.drain(at..end)),
-                2 => {
-                    let again = input[at..end].to_vec();
-                    input.splice(at..at, again);
-                }
-                3 => input.truncate(at),
-                4 => {
-                    let other = random.choice(self.examples).expect("there are examples");
-                    let from = random.usize(0..=other.len());
-                    input.splice(at..end, other[from..].iter().copied());
-                }
-                _ => {
-                    let piece = random.choice(PIECES).expect("there are pieces");
-                    input.splice(at..end, piece.iter().copied());
-                }
-            }
-            input.truncate(BYTES_MAX);
-        }
-        input
+/// Reads the input as replies of a server, as its `INFO`, and as requests of a Sentinel client.
+///
+/// # Panics
+/// If the result depends on how the input is cut into packets.
+pub fn resp(input: &[u8]) {
+    let piece_bytes = usize::from(input.last().copied().unwrap_or_default()) + 1;
+    let replies = |piece_bytes| {
+        let mut decoder = Decoder::new();
+        let next = |buffer: &mut _| decoder.decode(buffer, &Limits::DEFAULT);
+        // As text, because a double that is not a number does not equal itself.
+        format!("{:?}", in_pieces(input, piece_bytes, next))
+    };
+    assert_eq!(replies(usize::MAX), replies(piece_bytes));
+    let requests = |piece_bytes| in_pieces(input, piece_bytes, sentinel::request::take);
+    assert_eq!(requests(usize::MAX), requests(piece_bytes));
+    if let Ok(server) = ServerInfo::parse(input) {
+        let _ = replication(input, &server, None, Time::from_millis(1));
     }
 }
 
-impl Iterator for Damaged<'_> {
-    type Item = Vec<u8>;
-
-    fn next(&mut self) -> Option<Vec<u8>> {
-        let goes_on = match self.until {
-            Some(until) => Instant::now() < until,
-            None => self.made < INPUTS,
-        };
-        if !goes_on {
-            if self.until.is_some() {
-                eprintln!("FUZZ_SEED={}: {} inputs", self.seed, self.made);
-            }
-            return None;
-        }
-        self.made += 1;
-        self.last = self.damage();
-        Some(self.last.clone())
-    }
+/// Reads the input as a frame of another node, and as each message that a frame can hold.
+///
+/// # Panics
+/// If a message is understood, and cannot be passed on.
+pub fn nodes(input: &[u8]) {
+    wire::check(input);
+    pass_on::<node_calls::Ask>(input);
+    pass_on::<node_calls::Reply>(input);
+    pass_on::<message::Ask>(input);
+    pass_on::<message::Answer>(input);
 }
 
-impl Drop for Damaged<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!(
-                "FUZZ_SEED={}, input {}: {:?}",
-                self.seed,
-                self.made,
-                self.last.escape_ascii().to_string()
-            );
+/// Everything that `next` reads before its first error.
+fn in_pieces<T, E>(
+    input: &[u8],
+    piece_bytes: usize,
+    mut next: impl FnMut(&mut BytesMut) -> Result<Option<T>, E>,
+) -> Vec<T> {
+    let (mut buffer, mut all) = (BytesMut::new(), Vec::new());
+    for piece in input.chunks(piece_bytes) {
+        buffer.extend_from_slice(piece);
+        while let Some(read) = next(&mut buffer).transpose() {
+            let Ok(item) = read else { return all };
+            all.push(item);
         }
+    }
+    all
+}
+
+fn pass_on<T: DeserializeOwned + Serialize>(input: &[u8]) {
+    if let Ok(message) = serde_json::from_slice::<T>(input) {
+        let written = serde_json::to_vec(&message).expect("what was read can be written");
+        serde_json::from_slice::<T>(&written).expect("what was written can be read");
     }
 }

@@ -67,6 +67,8 @@ pub mod cli;
 mod clock;
 mod cluster;
 pub mod config;
+#[cfg(test)]
+mod damage;
 mod doctor;
 mod driver;
 mod events;
@@ -74,8 +76,8 @@ mod events;
 pub mod fault;
 mod feed;
 pub mod front;
-#[cfg(test)]
-mod fuzz;
+#[cfg(fuzzing)]
+pub mod fuzz;
 mod glob;
 mod guard;
 mod hello;

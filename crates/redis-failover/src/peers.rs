@@ -16,7 +16,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 mod warnings;
-mod wire;
+pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -18,7 +18,7 @@ mod instances;
 mod interview;
 mod login;
 mod probe;
-mod resp;
+pub(crate) mod resp;
 mod slot;
 mod snapshot;
 #[cfg(test)]
@@ -27,7 +27,7 @@ mod turns;
 
 pub(crate) use client::{Client, Unanswered};
 pub(crate) use flavor::{ErrorKind, SLAVEOF, Version, Words, is_from};
-#[cfg(test)]
+#[cfg(any(test, fuzzing))]
 pub(crate) use info::replication;
 pub(crate) use info::{ServerInfo, fields};
 pub(crate) use instances::{Instances, Logins, LoginsByGroup};

@@ -30,7 +30,7 @@ mod maps;
 mod node;
 mod removals;
 mod reply;
-mod request;
+pub(crate) mod request;
 mod session;
 mod settings;
 #[cfg(test)]

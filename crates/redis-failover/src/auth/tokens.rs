@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn damaged_files_are_read_or_refused() {
-        for input in crate::fuzz::damaged(&[b"# people\nalice a1\r\nbob\tb2\n"]) {
+        for input in crate::damage::damaged(&[b"# people\nalice a1\r\nbob\tb2\n"]) {
             if let Ok(tokens) = parse(&input) {
                 assert!(tokens.iter().all(|(name, _)| !name.is_empty() && !name.contains(':')));
             }

@@ -11,7 +11,7 @@ mod leadership;
 mod lease;
 mod machine;
 mod members;
-mod message;
+pub(crate) mod message;
 mod network;
 mod propose;
 mod recover;

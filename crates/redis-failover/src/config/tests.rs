@@ -318,7 +318,7 @@ fn damaged_files_are_read_or_refused() {
                   [[webhook]]\nurl = \"http://a/\"\nevents = [\"halted\"]\n[[front]]\nlisten = \":1\"\ngroup = \"a\"\n";
     let settings: String =
         shipped.lines().filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join("\n");
-    for input in crate::fuzz::damaged(&[settings.as_bytes(), groups.as_bytes()]) {
+    for input in crate::damage::damaged(&[settings.as_bytes(), groups.as_bytes()]) {
         let Ok(text) = crate::text_file::decode(&input) else { continue };
         let mut draft = Draft::default();
         if let Ok(file) = file::parse(Path::new("damaged.toml"), &text) {

@@ -234,7 +234,7 @@ mod tests {
         let (invitation, first) = Invitation::new(&secret, HELLO).expect("there is randomness");
         let (second, _) = join(&secret, HELLO, &first).expect("it is an invitation");
         let mut waiting = invitation.0;
-        for input in crate::fuzz::damaged(&[&first, &second, &frame]) {
+        for input in crate::damage::damaged(&[&first, &second, &frame]) {
             // Tried with the same state each time: it stays as it was when something is refused.
             if input != second {
                 assert!(waiting.read_message(&input, &mut []).is_err());

@@ -274,6 +274,19 @@ pub(super) fn take_answer(mut frame: BytesMut) -> Option<(u64, Status, Vec<u8>)>
     Some((number, status, frame.into()))
 }
 
+/// Reads any bytes as each kind of frame. What is understood must be written as it came.
+#[cfg(any(test, fuzzing))]
+pub(crate) fn check(input: &[u8]) {
+    if let Ok(message) = Hello::decode(input) {
+        assert_eq!(message.encode(), input);
+    }
+    if let Ok(message) = Reply::decode(input) {
+        assert_eq!(message.encode(), input);
+    }
+    let _ = take_call(BytesMut::from(input));
+    let _ = take_answer(BytesMut::from(input));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -358,16 +371,8 @@ mod tests {
         let welcome = Reply::Welcome { has_secret: true, nonce }.encode();
         let refused = Reply::Refused(Refusal::Full).encode();
         let invitation = Reply::Invitation([5; KEY_BYTES]).encode();
-        for input in crate::fuzz::damaged(&[&hello, &welcome, &refused, &invitation]) {
-            // What is understood is written as it came.
-            if let Ok(message) = Hello::decode(&input) {
-                assert_eq!(message.encode()[..], input);
-            }
-            if let Ok(message) = Reply::decode(&input) {
-                assert_eq!(message.encode()[..], input);
-            }
-            let _ = take_call(BytesMut::from(&input[..]));
-            let _ = take_answer(BytesMut::from(&input[..]));
+        for input in crate::damage::damaged(&[&hello, &welcome, &refused, &invitation]) {
+            check(&input);
         }
     }
 

@@ -13,13 +13,13 @@ const WORDS_MAX: usize = 1024;
 /// request is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR Protocol error: {0}")]
-pub(super) struct Broken(String);
+pub(crate) struct Broken(String);
 
 /// Takes the next request out of the buffer; `None` if it is incomplete. An empty line is a request without words.
 ///
 /// # Errors
 /// If the bytes are not a request, or exceed a limit.
-pub(super) fn take(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Broken> {
+pub(crate) fn take(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Broken> {
     match buffer.first() {
         None => Ok(None),
         Some(b'*') => take_list(buffer),
@@ -210,7 +210,7 @@ mod tests {
             b"SENTINEL MASTER \"my \\\"first\\\" \\x41\" 'it\\'s'\r\nPING\r\n",
             b"*1\r\n$4\r\nPING\r\n*0\r\n\r\n",
         ];
-        for input in crate::fuzz::damaged(&examples) {
+        for input in crate::damage::damaged(&examples) {
             let mut buffer = BytesMut::from(&input[..]);
             while let Ok(Some(words)) = take(&mut buffer) {
                 assert!(words.len() <= input.len());

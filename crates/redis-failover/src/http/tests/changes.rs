@@ -294,7 +294,7 @@ async fn damaged_bodies_are_read_or_refused() {
         ("DELETE", "/master", form),
     ];
     for (body, (method, uri, kind)) in
-        crate::fuzz::damaged(&examples).zip(calls.into_iter().cycle())
+        crate::damage::damaged(&examples).zip(calls.into_iter().cycle())
     {
         let body = String::from_utf8_lossy(&body);
         let status = rig.send(method, uri, Some(kind), &body).await.status;

@@ -391,7 +391,7 @@ fn damaged_replies_are_read_or_refused() {
         b"=7\r\ntxt:abc\r\n|1\r\n+k\r\n+v\r\n:1\r\n!5\r\nERR x\r\n",
         b"*1\r\n*1\r\n*1\r\n*1\r\n$0\r\n\r\n",
     ];
-    for input in crate::fuzz::damaged(&examples) {
+    for input in crate::damage::damaged(&examples) {
         let (mut decoder, mut buffer) = (Decoder::new(), BytesMut::from(&input[..]));
         while let Ok(Some(frame)) = decoder.decode(&mut buffer, &SMALL) {
             let (elements, depth, bytes) = size(&frame);
