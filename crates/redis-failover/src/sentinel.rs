@@ -156,7 +156,7 @@ impl Place {
     async fn listener(self) -> Listener {
         match self.listener {
             Some(listener) => listener,
-            // That it is in use was logged at the start.
+            // The start-up log already says that the address is in use.
             None => Listener::open_when_free(&self.addr, self.certificates.as_ref(), drop).await,
         }
     }

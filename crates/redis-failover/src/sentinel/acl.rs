@@ -1,4 +1,4 @@
-//! `ACL`: there is one user, `default`, beside whoever has logged in with a token.
+//! `ACL`: there is one user, `default`, in addition to clients that have logged in with a token.
 
 use bytes::Bytes;
 

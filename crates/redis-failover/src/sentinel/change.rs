@@ -23,7 +23,7 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum time to wait for the result of a failover. Sentinel does not wait at all, but then a refusal would be lost.
 const FAILOVER_BEGUN: Duration = Duration::from_millis(500);
 
-/// `FAILOVER name`: a switchover if the master is up, otherwise a failover. `by` is who asks.
+/// `FAILOVER name`: a switchover if the master is up, otherwise a failover. `by` names the caller.
 pub(super) async fn failover(context: &Arc<Context>, by: Option<String>, args: &[Bytes]) -> Reply {
     let Some(group) = context.group(&text(&args[0])) else { return unknown() };
     // Valkey 9 has this option for a failover without lost writes, which is the default here.
@@ -118,7 +118,7 @@ pub(super) async fn monitor(context: &Context, args: &[Bytes]) -> Reply {
     }
 }
 
-/// Sets the quorum of a group that was added. One that this cluster cannot have is no reason to refuse the group.
+/// Sets the quorum of a group that was added. The group is accepted even if this cluster cannot have that quorum.
 async fn with_quorum(context: &Context, name: &GroupName, quorum: u64) -> Reply {
     if let Err(Reply::Error(why)) =
         settings::tune(context, name, &[(Tunable::Quorum, quorum)]).await

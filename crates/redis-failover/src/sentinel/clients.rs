@@ -35,7 +35,7 @@ pub(super) struct Client {
     said: Mutex<Said>,
 }
 
-/// What a client told about itself, and its last command.
+/// The details that a client reported about itself, and its last command.
 #[derive(Clone, Debug)]
 pub(super) struct Said {
     pub(super) name: String,

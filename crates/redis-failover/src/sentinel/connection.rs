@@ -244,7 +244,7 @@ fn kill(session: &mut Session, args: &[Bytes], now: Time) -> Reply {
     for client in session.context.clients.all().iter().filter(|client| wanted.fits(client)) {
         killed += 1;
         if client.id == session.client().id {
-            // After the reply.
+            // Close the connection after the reply.
             session.ends = true;
         } else {
             client.killed.notify_one();

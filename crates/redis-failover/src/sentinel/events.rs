@@ -244,7 +244,7 @@ impl Teller {
                 let channel = if returned { "+convert-to-slave" } else { "+fix-slave-config" };
                 self.say(channel, instance(name, known, addr));
             }
-            // It may have been forgotten.
+            // The replica may have been forgotten.
             What::ReplicaEvent { addr } => {
                 let is_known =
                     |group: &GroupView| group.instances.iter().any(|one| one.addr == *addr);

@@ -1,5 +1,5 @@
-//! How Sentinel clients log in: with a token and its name, with the password in a file, with which they may read, or as the
-//! users of a `sentinel.conf`.
+//! How Sentinel clients log in: with a token and its name, with the read-only password from a file, or as a user of a
+//! `sentinel.conf`.
 
 use std::path::{Path, PathBuf};
 
@@ -13,11 +13,11 @@ use crate::watched_files::{Content, Fault, Kept, Source};
 /// The user of a client that names none.
 pub(super) const DEFAULT_USER: &str = "default";
 
-/// Who may log in.
+/// The accepted logins.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
     file: Option<Kept<PasswordFile>>,
-    /// None: only the password in the file counts, and tokens.
+    /// If empty, only tokens and the password in the file are accepted.
     users: Vec<SentinelUser>,
     access: Access,
 }
@@ -27,12 +27,12 @@ pub(crate) struct Logins {
 struct PasswordFile(PathBuf);
 
 impl Logins {
-    /// Reads the file. Without a usable one its password admits nobody.
+    /// Reads the file. If the file is unusable, no client can log in with its password.
     pub(crate) fn new(file: Option<PathBuf>, users: Vec<SentinelUser>, access: Access) -> Self {
         Self { file: file.map(|path| Kept::or_nothing(PasswordFile(path))), users, access }
     }
 
-    /// Whether a client that names no user has a password to give.
+    /// Whether the default user has a password.
     pub(super) fn has_password(&self) -> bool {
         let user = self.user(DEFAULT_USER.as_bytes());
         self.file.is_some() || user.is_some_and(|user| user.digests.is_some())
@@ -47,7 +47,7 @@ impl Logins {
         }
     }
 
-    /// Who has logged in; `None` if the login is refused.
+    /// Returns the authenticated caller; `None` if the login is refused.
     pub(super) async fn log_in(&self, peer: Peer, user: &[u8], password: &[u8]) -> Option<Caller> {
         let name = std::str::from_utf8(user).ok()?;
         if let Some(caller) = self.access.log_in(Some(name), password).await {

@@ -95,7 +95,7 @@ impl Removals {
         }
     }
 
-    /// Before the leader is asked; `false` if the group was added again.
+    /// Marks the removal as final before it is sent to the leader; `false` if the group was added again.
     fn leave(&self, name: &GroupName, number: u64) -> bool {
         match self.told().hidden.get_mut(name) {
             Some(hidden) if hidden.number == number => {

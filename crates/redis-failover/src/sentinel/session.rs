@@ -87,7 +87,7 @@ pub(super) async fn hold(arrival: Arrival, context: Arc<Context>) {
         _ = session.run(stream.as_mut()) => {}
         () = client.killed.notified() => {}
     }
-    // With TLS a client is told that this is the end.
+    // With TLS, this sends `close_notify` to the client.
     let _ = stream.shutdown().await;
 }
 
@@ -155,7 +155,7 @@ impl Session {
     async fn flush(&mut self, stream: &mut Timed<'_>) -> io::Result<()> {
         if !self.out.is_empty() {
             stream.write_all(&self.out).await?;
-            // TLS may keep some of it back otherwise.
+            // Otherwise TLS may keep part of the data in its buffer.
             stream.flush().await?;
             self.out.clear();
         }
@@ -167,7 +167,7 @@ impl Session {
         &self.place.client
     }
 
-    /// Who asks, if that is known.
+    /// The name of the logged-in caller, if known.
     pub(super) fn name(&self) -> Option<String> {
         let name = &*self.caller.name;
         (name != DEFAULT_USER).then(|| name.to_owned())
