@@ -1,5 +1,5 @@
-//! What one server answered, as plain data. Each item may be missing, because a server may refuse it or not know it; a rule
-//! that needs what is missing says nothing.
+//! The answers of one server, as plain data. Any item may be missing, because a server may refuse or not support the
+//! command. A rule that needs a missing item reports nothing.
 //!
 //! Passwords are kept only to be compared, and nothing here prints them.
 
@@ -13,10 +13,10 @@ use sha2::{Digest as _, Sha256};
 
 use crate::redis::{self, ErrorKind, Frame, ServerInfo, Version, Words, fields};
 
-/// How much of a setting is kept. The longest that a rule reads has about a hundred characters.
+/// Maximum stored length of a setting. The longest that a rule reads has about a hundred characters.
 const SETTING_CHARS_MAX: usize = 1000;
 
-/// What is asked with `CONFIG GET`.
+/// A parameter that is read with `CONFIG GET`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Parameter {
     AnnounceIp,
@@ -111,7 +111,7 @@ impl Parameter {
         }
     }
 
-    /// Its name in the server's words.
+    /// The name of the parameter on this server.
     pub(super) fn name(self, words: &Words) -> String {
         self.modern().replace("replica", words.replica)
     }
@@ -121,7 +121,7 @@ impl Parameter {
     }
 }
 
-/// What the program's own user must be allowed to do.
+/// A permission that the user of this program needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Right {
     Ping,
@@ -133,7 +133,7 @@ pub(super) enum Right {
     CutClients,
     PauseWrites,
     ResumeWrites,
-    /// Only where the program fences by settings.
+    /// Needed only if the program fences by changing settings.
     Configure,
 }
 
@@ -151,7 +151,7 @@ impl Right {
         Self::Configure,
     ];
 
-    /// A command that needs it, in the words of the server.
+    /// A command that needs this right, as this server names it.
     pub(super) fn command(self, words: &Words) -> Vec<&'static str> {
         match self {
             Self::Ping => vec!["PING"],
@@ -167,7 +167,7 @@ impl Right {
         }
     }
 
-    /// How it is granted.
+    /// The ACL rule that grants this right.
     pub(super) fn grant(self, words: &Words) -> String {
         match self {
             Self::Ping => "+ping".to_owned(),
@@ -193,7 +193,7 @@ pub(super) enum Allowed {
     Unknown,
 }
 
-/// What is asked, for saying what was not answered.
+/// The subject of a query, used to report missing answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     Info,
@@ -204,7 +204,7 @@ pub(super) enum Topic {
 }
 
 impl Topic {
-    /// The question, and the right that it takes.
+    /// The query, and the right that it requires.
     pub(super) fn words(self) -> (&'static str, &'static str) {
         match self {
             Self::Info => ("INFO", "+info"),
@@ -216,7 +216,7 @@ impl Topic {
     }
 }
 
-/// A user of the server, as far as logging in goes. It has no `Debug`, because hashes of passwords are secrets too.
+/// The login data of a user of the server. It has no `Debug`, because hashes of passwords are secrets too.
 #[derive(Clone)]
 pub(super) struct Account {
     enabled: bool,
@@ -247,12 +247,12 @@ impl Account {
         })
     }
 
-    /// Whether somebody who sends no login at all is this user.
+    /// Whether a client is authenticated as this user without a login.
     pub(super) fn needs_no_password(&self) -> bool {
         self.enabled && self.without_password
     }
 
-    /// Whether this password is one of its own. A user without a password takes any, but the default user refuses a
+    /// Whether the user accepts this password. A user without a password accepts any, but the default user refuses a
     /// password that is sent without a name.
     pub(super) fn lets_in(&self, password: &SecretString, named: bool) -> bool {
         if !self.enabled {
@@ -267,7 +267,7 @@ impl Account {
     }
 }
 
-/// By how much the history of a master grew.
+/// The growth of a master's replication offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Growth {
     pub(super) bytes: u64,
@@ -276,7 +276,7 @@ pub(super) struct Growth {
 
 impl Growth {
     pub(super) fn bytes_per_sec(self) -> f64 {
-        // Beyond 2^53 it is rounded, which no network comes near.
+        // Values above 2^53 are rounded; real traffic is far below that.
         self.bytes as f64 / self.within.as_secs_f64().max(0.001)
     }
 }
@@ -286,7 +286,7 @@ pub(super) struct Answers {
     pub(super) health: Health,
     pub(super) facts: Option<Facts>,
     pub(super) server: Option<ServerInfo>,
-    /// Whether it was reached without leaving this machine.
+    /// Whether the server was reached over loopback.
     pub(super) by_loopback: bool,
     pub(super) info: BTreeMap<String, String>,
     pub(super) settings: BTreeMap<Parameter, String>,
@@ -295,14 +295,14 @@ pub(super) struct Answers {
     pub(super) rights: BTreeMap<Right, Allowed>,
     /// By name; `None`: it has no such user.
     pub(super) accounts: BTreeMap<String, Option<Account>>,
-    /// Of a master that was asked twice.
+    /// Set for a master whose offset was read twice.
     pub(super) growth: Option<Growth>,
-    /// What was not answered, and why not: a sentence.
+    /// The unanswered queries, each with the reason as a sentence.
     pub(super) unanswered: BTreeMap<Topic, String>,
 }
 
 impl Answers {
-    /// Of a server that greeted us and was not asked anything yet.
+    /// Empty answers for a server that has only completed the handshake.
     pub(super) fn new(health: Health, facts: Option<Facts>, server: Option<ServerInfo>) -> Self {
         Self {
             health,
@@ -320,7 +320,7 @@ impl Answers {
         }
     }
 
-    /// What the server understands. One that does not say what it is is taken for a new one.
+    /// The command and parameter names that the server uses. A server of unknown version is treated as a recent one.
     pub(super) fn words(&self) -> Words {
         let newest = Version::new(u16::MAX, 0, 0);
         let of_newest = || Words::of(failover_core::instance::Flavor::Redis, newest);
@@ -343,7 +343,7 @@ impl Answers {
         self.text(parameter).is_some_and(|set| set.eq_ignore_ascii_case(value))
     }
 
-    /// Its name in the server's own words.
+    /// The name of the parameter on this server.
     pub(super) fn name(&self, parameter: Parameter) -> String {
         parameter.name(&self.words())
     }
@@ -366,7 +366,7 @@ impl Answers {
         if !set.expose_secret().is_empty() {
             return Some(false);
         }
-        // Before Redis 6 there was no other way to have one.
+        // Before Redis 6 there was no other way to set a password.
         let old = self.server.as_ref().is_some_and(|server| !has_users(server));
         old.then_some(true)
     }
@@ -384,7 +384,7 @@ impl Answers {
         }
     }
 
-    /// The answer to `CONFIG GET` of one parameter. One that the server does not have is answered with nothing.
+    /// The answer to `CONFIG GET` of one parameter. The answer is empty if the server does not have the parameter.
     pub(super) fn read_setting(&mut self, parameter: Parameter, frame: &Frame) {
         if let Some(refusal) = frame.refusal() {
             self.unanswered.insert(Topic::Settings, refusal.to_string());
@@ -409,7 +409,7 @@ impl Answers {
         if parameter.is_password() {
             self.passwords.insert(parameter, SecretString::from(value));
         } else {
-            // It is shown to people, whose terminals obey control characters.
+            // The value is printed to terminals, which interpret control characters.
             let shown = value.chars().filter(|c| !c.is_control()).take(SETTING_CHARS_MAX);
             self.settings.insert(parameter, shown.collect());
         }
@@ -425,12 +425,12 @@ impl Answers {
         }
     }
 
-    /// The answer to `ACL DRYRUN`: `OK`, or why not as a text, or an error when there is no such command.
+    /// The answer to `ACL DRYRUN`: `OK`, the reason for the denial as text, or an error when there is no such command.
     pub(super) fn read_right(&mut self, right: Right, frame: &Frame) {
         let allowed = match (frame.text(), frame.refusal()) {
             (Some(b"OK"), _) => Allowed::Yes,
             (Some(_), _) => Allowed::No,
-            // The same error says of a user that there is none.
+            // The same error is returned for an unknown user.
             (None, Some(refusal)) if refusal.sentence().starts_with("ERR Command ") => {
                 Allowed::Unknown
             }
@@ -443,14 +443,14 @@ impl Answers {
         self.rights.insert(right, allowed);
     }
 
-    /// The answer to `ACL DRYRUN` of the older name for following.
+    /// The answer to `ACL DRYRUN` of `SLAVEOF`, the older name of `REPLICAOF`.
     pub(super) fn read_older_right(&mut self, frame: &Frame) {
         if frame.text() == Some(b"OK") {
             self.rights.insert(Right::Follow, Allowed::Yes);
         }
     }
 
-    /// The answer to a command that changes whom it follows, with a port that is none.
+    /// The answer to `REPLICAOF` or `SLAVEOF` with an invalid port.
     pub(super) fn read_attempt(&mut self, frame: &Frame) {
         let Some(refusal) = frame.refusal() else { return };
         let sentence = refusal.sentence();
@@ -464,8 +464,8 @@ impl Answers {
         self.rights.insert(Right::Follow, allowed);
     }
 
-    /// The answer to `COMMAND INFO` of the command of one right, which has nothing in it when there is none. It tells
-    /// less than `ACL DRYRUN`, whose word counts.
+    /// The answer to `COMMAND INFO` for the command of one right; empty if the command does not exist. `ACL DRYRUN` gives
+    /// more information and takes precedence.
     pub(super) fn read_command(&mut self, right: Right, frame: &Frame) {
         if let Frame::Array(items) = frame
             && matches!(items.as_slice(), [Frame::Null] | [])
@@ -483,12 +483,12 @@ impl Answers {
     }
 }
 
-/// Whether the server knows users with rights of their own.
+/// Whether the server supports ACL users.
 pub(super) fn has_users(server: &ServerInfo) -> bool {
     is_from(server, Version::new(6, 0, 0))
 }
 
-/// Whether it is Valkey, or a Redis that is at least as new.
+/// Whether the server is Valkey, or Redis of at least this version.
 pub(super) fn is_from(server: &ServerInfo, version: Version) -> bool {
     redis::is_from(server.flavor, server.number(), version)
 }

@@ -1,4 +1,4 @@
-//! What the doctor finds, as it is served.
+//! The findings of the doctor, in the format of the API.
 
 use failover_core::addr::Addr;
 use serde::Serialize;
@@ -81,7 +81,7 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    /// Whether a failover would fail for it, and nothing else says so: what the diagnosis is about is shown anyway.
+    /// Whether this problem would make a failover fail and is not already shown by the diagnosis.
     pub(super) fn is_hidden_error(&self) -> bool {
         self.severity == Severity::Error
             && !matches!(

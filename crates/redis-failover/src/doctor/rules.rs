@@ -22,7 +22,7 @@ use super::ask::Examined;
 use super::finding::Finding;
 use crate::cluster::ClusterView;
 
-/// Most names of one kind in a sentence; the others are counted.
+/// Maximum number of names of one kind in a sentence; the others are counted.
 const NAMED_MAX: usize = 4;
 
 /// Everything that rules look at.
@@ -77,7 +77,7 @@ pub(super) fn all(case: &Case<'_>) -> Vec<Finding> {
 }
 
 impl<'a> Case<'a> {
-    /// Every instance that told something, with what it told.
+    /// Every instance that answered, with its answers.
     fn told(&self) -> impl Iterator<Item = (&'a Addr, &'a Answers)> {
         let told = |examined: &'a Examined| {
             examined.told.as_ref().ok().map(|answers| (&examined.addr, answers))
@@ -85,7 +85,7 @@ impl<'a> Case<'a> {
         self.examined.iter().filter_map(told)
     }
 
-    /// One finding for each instance of which a rule says something.
+    /// Applies a rule to each instance and collects the findings.
     fn each(&self, rule: impl Fn(&'a Addr, &'a Answers) -> Option<Finding>) -> Vec<Finding> {
         self.told().filter_map(|(addr, answers)| rule(addr, answers)).collect()
     }
@@ -94,19 +94,19 @@ impl<'a> Case<'a> {
         *addr == self.group.master
     }
 
-    /// What the recorded master told.
+    /// The answers of the recorded master.
     fn master(&self) -> Option<&'a Answers> {
         self.told().find(|(addr, _)| self.is_master(addr)).map(|(_, answers)| answers)
     }
 
-    /// The picture of every instance that is not the recorded master.
+    /// The view of every instance that is not the recorded master.
     fn replicas(&self) -> impl Iterator<Item = &'a InstanceView> {
         let master = &self.group.master;
         self.group.instances.iter().filter(move |instance| instance.addr != *master)
     }
 }
 
-/// `a, b and c`, of which at most so many are named.
+/// Formats `a, b and c`, with at most `NAMED_MAX` names.
 fn listed(names: &[String]) -> String {
     match names {
         [] => String::new(),
@@ -123,17 +123,17 @@ fn cli(addr: &Addr, command: &str) -> String {
     format!("redis-cli -h {} -p {} {command}", addr.host(), addr.port())
 }
 
-/// A setting, to be changed at once and for good.
+/// Advice on how to change a setting both at run time and permanently.
 fn set(addr: &Addr, name: &str, value: &str) -> String {
     format!("{}, and run CONFIG REWRITE", cli(addr, &format!("CONFIG SET {name} {value}")))
 }
 
-/// Whether a host is this machine as it names itself: whoever puts everything there tries something out.
+/// Whether a host is a loopback address or name. A setup that runs entirely on loopback is assumed to be a trial.
 fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// The host that all of them have in common, unless it is this machine for a trial.
+/// The host that all addresses share, unless it is loopback (a trial setup).
 fn common_host<'a>(addrs: impl Iterator<Item = &'a Addr>) -> Option<&'a str> {
     let mut hosts = addrs.map(Addr::host);
     let first = hosts.next()?;
@@ -142,7 +142,7 @@ fn common_host<'a>(addrs: impl Iterator<Item = &'a Addr>) -> Option<&'a str> {
     (others.all(|host| host == first) && !is_loopback(first)).then_some(first)
 }
 
-/// A size as people read it.
+/// A size in human-readable form.
 fn size(bytes: f64) -> String {
     const UNITS: [&str; 4] = ["B", "KiB", "MiB", "GiB"];
     let mut size = bytes;

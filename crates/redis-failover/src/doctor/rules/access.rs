@@ -1,4 +1,4 @@
-//! Whether this node gets at the servers, what it may do there, and who else watches them.
+//! Whether this node can reach the servers, which permissions it has, and whether other programs monitor them.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::passwords::undecided;
 use super::{Case, cli, is_loopback, listed, set};
 use crate::redis::{Mute, Version};
 
-/// How a server that is in protected mode turns clients away.
+/// The error code with which a server in protected mode rejects clients.
 const DENIED: &str = "DENIED";
 
 /// Whether the master says that a replica is attached under this address.
@@ -25,7 +25,7 @@ fn is_attached(case: &Case<'_>, addr: &Addr) -> bool {
     }
 }
 
-/// Whether nothing could be reached at an address, as if it led nowhere.
+/// Whether the error means that the address is unreachable.
 fn leads_nowhere(why: &Mute) -> bool {
     match why {
         Mute::Refused | Mute::Unreachable(_) => true,
@@ -33,7 +33,7 @@ fn leads_nowhere(why: &Mute) -> bool {
     }
 }
 
-/// The address that a replica tells its master is the one under which everybody looks for it.
+/// Nodes and clients connect to a replica at the address that it announces to its master.
 pub(super) fn announced_address(case: &Case<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for examined in case.examined {
@@ -72,7 +72,7 @@ pub(super) fn announced_address(case: &Case<'_>) -> Vec<Finding> {
     findings
 }
 
-/// An instance that told nothing, for another reason than those that have a rule of their own.
+/// Reports instances that did not answer, unless another rule covers the reason.
 pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for examined in case.examined {
@@ -108,7 +108,7 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
 pub(super) fn login(case: &Case<'_>) -> Vec<Finding> {
     case.each(|addr, answers| {
         let Health::Auth(words) = &answers.health else { return None };
-        // Whoever is let in, and may not do this or that, lacks rights.
+        // The login succeeded, but the user lacks permissions.
         if words.contains("NOPERM") {
             return None;
         }
@@ -280,7 +280,7 @@ pub(super) fn other_monitor(case: &Case<'_>) -> Vec<Finding> {
     )]
 }
 
-/// What was not answered, and is therefore not known.
+/// Reports the queries that were not answered.
 pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
     let undecided = undecided(case);
     let mut silent: BTreeMap<Topic, Vec<(&Addr, &str)>> = BTreeMap::new();
@@ -297,7 +297,7 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
                 Topic::Subscribers => answers.info_number("pubsub_channels") != Some(0),
                 Topic::Accounts => undecided.contains(addr),
             };
-            // Whoever is not let in says so once.
+            // A failed login is reported only once.
             let let_in =
                 !matches!(&answers.health, Health::Auth(words) if !words.contains("NOPERM"));
             if matters && let_in {

@@ -1,4 +1,4 @@
-//! Who could take over, and who could not.
+//! Which replicas could be promoted, and which could not.
 
 use failover_core::policy::AcrossLocations;
 use failover_core::record::Rule;
@@ -38,7 +38,7 @@ fn is_barred(instance: &InstanceView) -> bool {
     instance.rule == Some(Rule::Never.name())
 }
 
-/// Whether it stands elsewhere than the master and may not be promoted for that.
+/// Whether the instance may not be promoted because its location differs from the master's.
 fn is_too_far(case: &Case<'_>, instance: &InstanceView) -> bool {
     let of_master = case.group.instances.iter().find(|known| case.is_master(&known.addr));
     let here = of_master.and_then(|master| master.location.as_deref());
@@ -98,8 +98,8 @@ pub(super) fn none_eligible(case: &Case<'_>) -> Vec<Finding> {
     vec![Finding::new(Severity::Error, code, None, message, fix)]
 }
 
-/// One that could not be promoted although nobody wants that. Where nobody could be, or it is not reached at all, other
-/// rules speak.
+/// Reports replicas that are unintentionally not eligible. Other rules cover unreachable replicas and groups without any
+/// eligible replica.
 pub(super) fn not_eligible(case: &Case<'_>) -> Vec<Finding> {
     if !case.replicas().any(|replica| replica.eligible) {
         return Vec::new();
@@ -137,7 +137,7 @@ pub(super) fn one_host(case: &Case<'_>) -> Vec<Finding> {
     )]
 }
 
-/// A replica of a replica: it loses its data's source with a server that is no master.
+/// Reports a replica of a replica: it stops receiving data when the intermediate replica fails.
 pub(super) fn chained(case: &Case<'_>) -> Vec<Finding> {
     case.each(|addr, answers| {
         let source = answers.facts.as_ref()?.follows()?;

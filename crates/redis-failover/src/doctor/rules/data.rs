@@ -1,4 +1,4 @@
-//! What outlasts a restart: data and roles.
+//! Whether data and roles survive a restart.
 
 use failover_core::addr::Addr;
 
@@ -6,7 +6,7 @@ use super::super::answers::{Answers, Parameter};
 use super::super::finding::{Code, Finding};
 use super::{Case, set};
 
-/// Who starts it again, as far as it says so itself.
+/// The supervisor that restarts the server, as reported by the server.
 fn supervisor(answers: &Answers) -> &'static str {
     match (answers.info_text("process_supervised"), answers.info_text("process_id")) {
         (Some("systemd"), _) => "systemd restarts it",
@@ -40,7 +40,7 @@ pub(super) fn persistence(case: &Case<'_>) -> Vec<Finding> {
     })
 }
 
-/// A server that could not save refuses writes, as a master right after its promotion too.
+/// A server whose last save failed refuses writes, also right after its promotion.
 pub(super) fn saving(case: &Case<'_>) -> Vec<Finding> {
     case.each(|addr, answers| {
         let failed = |field| answers.info_text(field) == Some("err");

@@ -1,4 +1,4 @@
-//! Whether every instance could follow every other one at the port by which that one is known.
+//! Whether every instance could replicate from every other instance at its registered port.
 
 use failover_core::addr::Addr;
 

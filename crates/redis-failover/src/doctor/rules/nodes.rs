@@ -104,7 +104,7 @@ pub(super) fn one_host(case: &Case<'_>) -> Vec<Finding> {
     )]
 }
 
-/// Each node finds its own server there, and votes about that one.
+/// With a loopback address, each node reaches a different server and votes on that one.
 pub(super) fn loopback(case: &Case<'_>) -> Vec<Finding> {
     let members = || case.cluster.members.iter().filter_map(|member| member.addr.as_ref());
     let is_one_host = members().all(Addr::is_loopback) || common_host(members()).is_some();
@@ -122,7 +122,7 @@ pub(super) fn loopback(case: &Case<'_>) -> Vec<Finding> {
     )]
 }
 
-/// What the program itself says of the group: what it does not act on now, it does not act on in an hour either.
+/// Reports the diagnosis of the group: a condition that blocks action now will still block it later.
 pub(super) fn state(case: &Case<'_>) -> Vec<Finding> {
     let group = case.group;
     let resume = format!("find out why, then POST /v1/groups/{}/resume", group.name);
@@ -146,7 +146,7 @@ pub(super) fn state(case: &Case<'_>) -> Vec<Finding> {
         ),
         StatusView::Active | StatusView::FailingOver | StatusView::SwitchingOver => {}
     }
-    // What these two say has rules of its own.
+    // Separate rules cover `NoReplicas` and `NoEligibleReplica`.
     if !["Healthy", "NoReplicas", "NoEligibleReplica"].contains(&group.diagnosis.name) {
         let diagnosis = &group.diagnosis;
         let idle = diagnosis.not_acting_because.as_deref();

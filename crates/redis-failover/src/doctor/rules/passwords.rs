@@ -1,6 +1,6 @@
 //! Whether every instance could follow every other one: it logs in there with its `masterauth`.
 //!
-//! Passwords are compared, and only what came of it is said.
+//! Passwords are compared, and only the result is reported.
 
 use std::collections::BTreeSet;
 
@@ -73,7 +73,7 @@ pub(super) fn mismatch(case: &Case<'_>) -> Vec<Finding> {
     })
 }
 
-/// The instances of which it is not known whether the others could log in there.
+/// The instances for which it is unknown whether the others could log in to them.
 pub(super) fn undecided<'a>(case: &Case<'a>) -> BTreeSet<&'a Addr> {
     pairs(case)
         .into_iter()

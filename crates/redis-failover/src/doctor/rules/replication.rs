@@ -10,10 +10,10 @@ use crate::redis::Version;
 /// A backlog has to last for the time until a silent master is replaced and for this much more, in which replicas are
 /// repointed one after the other, or one of them is restarted.
 const AWAY_TIME: Duration = Duration::from_secs(10);
-/// What a recommended backlog holds, in times of what it has to.
+/// The recommended backlog size, as a multiple of the required size.
 const ROOM: f64 = 4.0;
 const MIB: f64 = 1024.0 * 1024.0;
-/// A master that grew less than this between two looks is idle: a `PING` to its replicas is 14 bytes.
+/// A master that grew less than this between two readings is idle: a `PING` to its replicas is 14 bytes.
 const IDLE_BYTES_MAX: u64 = 64;
 
 pub(super) fn backlog(case: &Case<'_>) -> Vec<Finding> {
@@ -156,10 +156,10 @@ pub(super) fn stale_data(case: &Case<'_>) -> Vec<Finding> {
     })
 }
 
-/// A master that misses replicas refuses writes. After a failover there is one replica less than before.
+/// A master with too few replicas refuses writes. After a failover there is one fewer replica than before.
 pub(super) fn min_replicas(case: &Case<'_>) -> Vec<Finding> {
     if case.group.fencing.mode != "none" {
-        // The program keeps the number itself then.
+        // In this case the program manages the setting itself.
         return Vec::new();
     }
     let replicas = u64::try_from(case.replicas().count()).unwrap_or(u64::MAX);

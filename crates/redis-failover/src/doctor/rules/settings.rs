@@ -1,4 +1,4 @@
-//! Where instances differ, so that clients meet another server after a failover.
+//! Differences between instances that clients would notice after a failover.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::super::finding::{Code, Finding, Severity};
 use super::{Case, listed, set, size};
 use crate::redis::ServerInfo;
 
-/// Settings that clients notice, and that are the same everywhere unless somebody forgot one.
+/// Settings that clients notice, and that usually differ only by mistake.
 const NOTICED: [Parameter; 3] =
     [Parameter::Databases, Parameter::KeyspaceEvents, Parameter::MaxMemoryPolicy];
 
