@@ -52,10 +52,10 @@ pub(crate) use value::{Value, parse_server, split_addresses};
 
 pub use crate::tls::{ListenTlsConfig, TlsConfig};
 
-/// Longest `failover_timeout`: a longer one would be a setting that never acts.
+/// Maximum `failover_timeout`. A longer timeout would never take effect.
 const FAILOVER_TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
-/// Everything that one node is told at its start.
+/// The complete start-up configuration of one node.
 ///
 /// The default is what runs without file, environment and flags. `Debug` shows no password.
 ///
@@ -74,12 +74,12 @@ const FAILOVER_TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 pub struct Config {
     /// Where HTTP is served; `None`: not at all, which is the default without the feature `http`.
     pub addr: Option<ListenAddr>,
-    /// How the listeners speak TLS whose addresses ask for it.
+    /// TLS settings for the listeners whose addresses begin with `tls://`.
     pub tls: ListenTlsConfig,
-    /// The file with the tokens of those who may do everything, a line for each: a name and the token. Without this file and
-    /// the next one, everybody may do everything.
+    /// The file with the tokens that grant full access, a line for each: a name and the token. Without this file and the
+    /// next one, all clients have full access.
     pub operate_tokens_file: Option<PathBuf>,
-    /// The same of those who may only read; `None`: reading needs no token.
+    /// The file with the read-only tokens; `None`: reading needs no token.
     pub read_tokens_file: Option<PathBuf>,
     /// Names by which browsers reach this node, if it is not by its address.
     pub http_names: Vec<String>,
@@ -87,14 +87,14 @@ pub struct Config {
     pub sentinel_addr: Option<ListenAddr>,
     /// The file with the password of these clients, who may then only read; `None`: no login, and they may do everything.
     pub sentinel_password_file: Option<PathBuf>,
-    /// Who may log in as such a client, when there is no such file; none: everybody may do everything without a login.
+    /// The users of Sentinel clients if there is no password file; empty: full access without a login.
     pub sentinel_users: Vec<SentinelUser>,
     /// More addresses where these clients are answered, for a node that has one for each network.
     pub sentinel_more_addrs: Vec<ListenAddr>,
-    /// Where these clients reach this node, if that is not where it listens: without a host only the port is another,
-    /// and with port 0 only the host.
+    /// The address announced to these clients, if it differs from the listen address. Without a host it overrides only the
+    /// port, and with port 0 only the host.
     pub sentinel_announce_addr: Option<ListenAddr>,
-    /// Addresses where clients of Redis are carried to the servers of a group.
+    /// Addresses where clients of Redis are forwarded to the servers of a group.
     pub fronts: Vec<FrontConfig>,
     /// The name of this node in views, history and logs. With any other broker than `none` it is the address of the
     /// node, whatever is written here.
@@ -108,13 +108,13 @@ pub struct Config {
     pub groups: Vec<GroupConfig>,
     /// The rules of every group that has none of its own.
     pub policy: Policy,
-    /// How instances are logged in to, where a group has no credentials of its own.
+    /// The login for instances of groups without their own credentials.
     pub credentials: Credentials,
-    /// What is run when something happens to a group that has no scripts of its own.
+    /// The scripts for events of groups without their own scripts.
     pub scripts: Scripts,
-    /// What holds for all scripts.
+    /// Settings that apply to all scripts.
     pub script_limits: ScriptLimits,
-    /// Services that are told by HTTP what happens.
+    /// Services that receive events over HTTP.
     pub webhooks: Vec<WebhookConfig>,
     /// xcodis, whose proxies are told of new masters.
     pub xcodis: XcodisConfig,
@@ -122,15 +122,15 @@ pub struct Config {
     pub codis: CodisConfig,
     /// How nodes agree.
     pub broker: BrokerKind,
-    /// What all nodes know and nobody else; `None`: nodes do not prove to each other who they are.
+    /// The secret that all nodes share; `None`: nodes do not authenticate each other.
     pub cluster_secret: Option<SecretString>,
-    /// Whether nodes may do without a secret where others can reach them.
+    /// Whether nodes may run without a secret on addresses that other hosts can reach.
     pub cluster_open: bool,
-    /// What the broker `raft` needs; any other takes the address in it alone.
+    /// Settings of the broker `raft`. Other brokers use only its address.
     pub raft: RaftConfig,
-    /// What the broker `zk` needs; any other ignores it.
+    /// Settings of the broker `zk`. Other brokers ignore them.
     pub zk: ZkConfig,
-    /// What the broker `etcd` needs; any other ignores it.
+    /// Settings of the broker `etcd`. Other brokers ignore them.
     pub etcd: EtcdConfig,
     /// What is logged, and how.
     pub log: LogConfig,
@@ -138,9 +138,9 @@ pub struct Config {
     pub log_file: Option<PathBuf>,
     /// Whether the program reads its settings again at a SIGHUP, instead of stopping.
     pub reload_on_hup: bool,
-    /// What a person should know about where settings come from, and which were left out. The program logs it once.
+    /// Notes for the operator about the sources of settings and about ignored settings. The program logs them once.
     pub notes: Vec<String>,
-    /// Whether everything is written down, to be gone through again.
+    /// The journal, which records all events for replay.
     pub journal: JournalConfig,
 }
 
@@ -164,7 +164,7 @@ pub struct GroupConfig {
     pub paused: bool,
 }
 
-/// How an instance is logged in to.
+/// The login for an instance.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     /// ACL user; `None`: the default user.
@@ -177,7 +177,7 @@ pub struct Credentials {
     pub tls: Option<TlsConfig>,
 }
 
-/// What happens to what an earlier run saved.
+/// How the state saved by an earlier run is treated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SavedState {
     /// It is kept, and what is configured is added.
@@ -190,7 +190,7 @@ pub enum SavedState {
 /// How nodes agree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BrokerKind {
-    /// One node decides alone, and nothing outlasts it.
+    /// One node decides alone, and no state is persisted.
     #[default]
     None,
     /// The Raft that is built in.
@@ -236,7 +236,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// What is wrong, in which group and by which settings, so that a position can be looked up.
+/// A validation error with its group and settings, which are used to look up its position.
 pub(crate) struct Problem {
     pub(crate) group: Option<usize>,
     pub(crate) keys: Vec<&'static str>,
@@ -297,8 +297,8 @@ impl Config {
     /// Reads a `sentinel.conf` over the defaults, without looking at flags or environment.
     ///
     /// # Errors
-    /// When the file cannot be read, or with the place of what is wrong or not possible here. A file that names other
-    /// Sentinels is refused: it does not say how their successors agree.
+    /// If the file cannot be read, or has an invalid or unsupported directive; the error has the position. A file that names
+    /// other Sentinels is refused, because it does not say how the nodes that replace them form a cluster.
     pub fn from_sentinel_file(path: &Path) -> Result<Self, ConfigError> {
         let mut draft = Draft::default();
         draft.add_sentinel_file(read_sentinel_file(path)?)?;
@@ -376,7 +376,7 @@ impl Config {
         self.check_fronts()
     }
 
-    /// Works out what follows from other settings; doing it again changes nothing.
+    /// Computes the values that are derived from other settings. Idempotent.
     pub(crate) fn settle(&mut self) {
         let longest = match self.broker {
             BrokerKind::None => return,
@@ -414,7 +414,7 @@ impl GroupConfig {
 }
 
 impl Problem {
-    /// A policy names its settings in its sentence: that is how their place is found.
+    /// The message of a policy error names its settings, which is how their position is found.
     fn of_policy(group: Option<usize>, message: String) -> Self {
         let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
         let keys = message

@@ -29,7 +29,7 @@ pub enum Origin {
     },
 }
 
-/// Why nothing was started. Its `Display` is complete, also with the cause below it.
+/// A configuration error that prevents the start. Its `Display` includes the underlying cause.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// A value is wrong, or contradicts another, and was written in a known place.
@@ -48,16 +48,16 @@ pub enum ConfigError {
     Unreadable {
         /// The path as it was given.
         path: PathBuf,
-        /// What the system said.
+        /// The error from the operating system.
         error: io::Error,
     },
-    /// The command line has something that is no flag with its value.
+    /// The command line has an argument that is not a valid flag with its value.
     #[error("{0}; see redis-failover --help")]
     Usage(String),
 }
 
 impl Origin {
-    /// This place as an error.
+    /// An error at this origin.
     pub(crate) fn error(&self, message: impl Into<String>) -> ConfigError {
         ConfigError::At { origin: self.clone(), message: message.into() }
     }

@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A character in the line of this byte that only looks right, and its position.
+    /// Finds a look-alike character in the line that contains this byte, and returns its position.
     fn mistaken(&self, byte: usize) -> Option<(usize, String)> {
         let line = self.line_starts.partition_point(|start| *start <= byte);
         let start = self.line_starts[line - 1];

@@ -1,4 +1,4 @@
-//! Addresses for clients of Redis, each of which leads to the servers of one group.
+//! Settings of fronts: addresses that forward Redis clients to the servers of one group.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use failover_front::{Role, Settings};
 use super::value::{Fault, Value, store};
 use super::{Config, ListenAddr, Problem, check_group_name};
 
-/// Nobody waits longer for an answer.
+/// Upper limit of the hold time. No client waits longer for a reply.
 const HOLD_MAX: Duration = Duration::from_secs(3600);
 
 /// An address where clients connect as if it were Redis.
@@ -17,19 +17,19 @@ pub struct FrontConfig {
     pub listen: ListenAddr,
     /// The name of the group. It may be registered later.
     pub group: String,
-    /// Where it leads, and how long requests may wait.
+    /// Which servers it forwards to, and how long requests may wait.
     pub settings: Settings,
-    /// How far behind a replica may be that clients are led to, in bytes; 0: no limit.
+    /// Maximum lag in bytes of a replica that receives clients; 0: no limit.
     pub max_lag_bytes: u64,
 }
 
 impl FrontConfig {
-    /// Leads to the master of a group.
+    /// A front that forwards to the master of a group.
     pub fn new(listen: ListenAddr, group: &str) -> Self {
         Self { listen, group: group.to_owned(), settings: Settings::default(), max_lag_bytes: 0 }
     }
 
-    /// Sets what has this name in a file, and as a flag of the command. Returns whether there is such a thing.
+    /// Sets a setting by its name in the file, which is also its flag. Returns whether the setting exists.
     pub(crate) fn set(&mut self, name: &str, value: &Value) -> Result<bool, Fault> {
         let settings = &mut self.settings;
         match name {
@@ -55,7 +55,7 @@ impl FrontConfig {
         Ok(true)
     }
 
-    /// Whether the values can be what somebody means.
+    /// Checks that the values are plausible.
     pub(crate) fn check(&self) -> Result<(), String> {
         check_group_name(&self.group).map_err(|why| format!("group: {why}"))?;
         if self.settings.hold_max > HOLD_MAX {

@@ -1,10 +1,10 @@
 //! Reads a `sentinel.conf`, as people or a Sentinel wrote it, as another source of settings.
 //!
-//! `lines` splits files into words as Redis does, `node` and `guarded` understand the directives, `users` who may log in,
-//! and `others` makes sure that several nodes agree. The file is never written to.
+//! `lines` splits files into words as Redis does, `node` and `guarded` parse the directives, `users` parses the logins, and
+//! `others` makes sure that several nodes agree. The file is never written to.
 //!
-//! Every other source wins over this one: where a flag, the environment or the config file has a setting, it counts for
-//! all groups of this file.
+//! Every other source overrides this one: where a flag, the environment or the config file has a setting, it applies to all
+//! groups of this file.
 
 mod guarded;
 mod lines;
@@ -23,10 +23,10 @@ use guarded::Guarded;
 use lines::Lines;
 use node::Node;
 
-/// Somebody who may log in as a Sentinel client. `Debug` shows digests and no password.
+/// A user who may log in as a Sentinel client. `Debug` shows digests and no password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SentinelUser {
-    /// The name; `default` is who logs in without one.
+    /// The name; `default` is used for logins without a name.
     pub name: String,
     /// SHA-256 digests of the passwords; `None`: no password is needed.
     pub digests: Option<Vec<[u8; 32]>>,
@@ -34,9 +34,9 @@ pub struct SentinelUser {
     pub may_change: bool,
 }
 
-/// A `sentinel.conf`, taken apart.
+/// A parsed `sentinel.conf`.
 pub(crate) struct SentinelFile {
-    /// The place of the file as a whole.
+    /// The origin of the file as a whole.
     start: Origin,
     node: Node,
     guarded: Guarded,
@@ -47,7 +47,7 @@ pub(crate) struct SentinelFile {
 /// Reads a `sentinel.conf` and what it includes.
 ///
 /// # Errors
-/// When it cannot be read, or with the place of what is wrong or not possible here.
+/// If the file cannot be read, or has an invalid or unsupported directive. The error has the position.
 pub(crate) fn read(path: &Path) -> Result<SentinelFile, ConfigError> {
     let lines = Lines::read(path)?;
     let start = Origin::File { path: path.into(), line: 1, column: 1 };
@@ -69,7 +69,7 @@ pub(crate) fn read(path: &Path) -> Result<SentinelFile, ConfigError> {
 }
 
 impl SentinelFile {
-    /// The settings of the whole node, to be laid below all other sources.
+    /// The settings of the whole node, which all other sources override.
     pub(super) fn given(&self) -> Vec<Given> {
         let given = |key, value, origin: &Origin| Given {
             setting: Setting::of_key(key).expect("the keys here are settings"),
@@ -101,14 +101,15 @@ impl SentinelFile {
     /// Completes the config when all sources are known, and returns the groups.
     ///
     /// # Errors
-    /// When other Sentinels guard the same groups, and this node was not told how to agree with their successors.
+    /// If other Sentinels monitor the same groups, and this node has no settings to form a cluster with the nodes that
+    /// replace them.
     pub(super) fn settle(
         self,
         config: &mut Config,
         origins: &BTreeMap<&'static str, Origin>,
     ) -> Result<Vec<GivenGroup>, ConfigError> {
         self.check_others(config, origins)?;
-        // A Sentinel accepts certificates of other names, and this program does not: somebody has to look at them.
+        // Sentinel does not verify the names in certificates, but this program does, so the operator must check them.
         if let Some(at) = &self.node.servers_speak_tls
             && !origins.contains_key("redis_tls")
         {
@@ -154,7 +155,7 @@ impl SentinelFile {
     }
 }
 
-/// Takes out what another source says for all groups.
+/// Removes the group settings that another source sets for all groups.
 fn yield_to_others(
     group: &mut GivenGroup,
     origins: &BTreeMap<&'static str, Origin>,
@@ -177,7 +178,7 @@ fn yield_to_others(
     });
 }
 
-/// A node that is alone on purpose cannot ask a second one.
+/// A node that is configured to run alone cannot reach a quorum above 1.
 fn lower_quorum(group: &mut GivenGroup, notes: &mut Vec<String>) {
     let name = group.name.clone().unwrap_or_default();
     for given in group.given.iter_mut().filter(|given| given.setting.key == "quorum") {

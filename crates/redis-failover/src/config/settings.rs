@@ -1,5 +1,5 @@
-//! Every setting, once: its names, its help and how its value is understood. Flags, environment,
-//! file and `--help` are all made from this table.
+//! Every setting, once: its names, its help and how its value is parsed. Flags, environment, file and `--help` are all made
+//! from this table.
 
 use failover_core::policy::{AcrossLocations, Fencing, OnFailedFailover, Policy};
 
@@ -14,7 +14,7 @@ pub(crate) struct Setting {
     /// Its table in the file, empty at the top, and its key there.
     pub(crate) table: &'static str,
     pub(crate) name: &'static str,
-    /// What stands for the value in the help.
+    /// The placeholder for the value in the help.
     pub(crate) shown: &'static str,
     pub(crate) help: &'static str,
     /// A password on a command line is seen by everyone on that machine.
@@ -25,7 +25,7 @@ pub(crate) struct Setting {
 /// What a setting changes.
 #[derive(Clone, Copy)]
 pub(crate) enum Set {
-    /// Something of the whole node.
+    /// A setting of the whole node.
     Config(fn(&mut Config, &Value) -> Result<(), Fault>),
     /// A rule, of all groups or of one.
     Policy(fn(&mut Policy, &Value) -> Result<(), Fault>),
@@ -33,7 +33,7 @@ pub(crate) enum Set {
     Login(fn(&mut Login, &Value) -> Result<(), Fault>),
     /// A script, of all groups or of one.
     Scripts(fn(&mut Scripts, &Value) -> Result<(), Fault>),
-    /// Something of the whole node that is worked out when every source was read.
+    /// A setting of the whole node that is resolved after all sources are read.
     Late(fn(&mut Late, &Value) -> Result<(), Fault>),
 }
 
@@ -349,7 +349,7 @@ impl Setting {
         Self::all().any(|setting| !setting.table.is_empty() && setting.table == name)
     }
 
-    /// Whether a `[[group]]` can have its own.
+    /// Whether a `[[group]]` can override this setting.
     pub(crate) fn is_per_group(&self) -> bool {
         matches!(self.set, Set::Policy(_) | Set::Login(_) | Set::Scripts(_))
     }

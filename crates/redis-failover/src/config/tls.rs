@@ -5,7 +5,7 @@ use crate::tls::{Certificates, ListenTlsConfig, Tls};
 use crate::watched_files::Fault;
 
 impl Config {
-    /// What the listeners show to clients; `None`: nothing is configured.
+    /// The certificates that the listeners present to clients; `None`: nothing is configured.
     pub(crate) fn certificates(&self) -> Result<Option<Certificates>, Problem> {
         if self.tls == ListenTlsConfig::default() {
             return match self.listeners().find(|(_, addr)| addr.is_tls()) {

@@ -1,4 +1,4 @@
-//! A value as a source wrote it, and how it is understood.
+//! Raw setting values, and their parsers.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use super::{ConfigError, ListenAddr, Origin, SavedState};
 
 /// A value as its source wrote it. It may be a password, so it cannot be printed.
 pub(crate) enum Value {
-    /// From a flag or the environment, which know no types.
+    /// From a flag or the environment, which are untyped.
     Word(String),
     /// From the file, in quotes.
     Text(String),
@@ -22,7 +22,7 @@ pub(crate) enum Value {
     Float(f64),
     Switch(bool),
     List(Vec<(Self, Origin)>),
-    /// What no setting takes, in words.
+    /// A type that no setting accepts, with its description.
     Other(&'static str),
 }
 
@@ -43,8 +43,8 @@ impl Fault {
         Self { message: message.into(), origin: None }
     }
 
-    /// As an error of the setting with that key, at its own place, else at that of the whole
-    /// value. A place in a file does not name the setting, so the sentence does.
+    /// Converts to an error of the setting `key`, at the position of the fault or else of the whole value. A file position
+    /// does not identify the setting, so the message names it.
     pub(crate) fn of(self, key: &str, origin: &Origin) -> ConfigError {
         let origin = self.origin.as_ref().unwrap_or(origin);
         match origin {
@@ -77,7 +77,7 @@ impl Value {
         }
     }
 
-    /// A text; an empty one takes an earlier source's away.
+    /// A text. An empty text clears the value from an earlier source.
     pub(super) fn optional(&self) -> Result<Option<String>, Fault> {
         self.text().map(|text| (!text.is_empty()).then(|| text.to_owned()))
     }
@@ -86,7 +86,7 @@ impl Value {
         parse_server(self.text()?)
     }
 
-    /// Where to listen; an empty text is nowhere.
+    /// A listen address. An empty text disables the listener.
     pub(super) fn listen_addr(&self) -> Result<Option<ListenAddr>, Fault> {
         match self.text()? {
             "" => Ok(None),
@@ -99,7 +99,7 @@ impl Value {
         Ok(addrs.into_iter().flat_map(|addrs: Vec<Addr>| addrs).collect())
     }
 
-    /// Servers of a store, whose addresses are looked at later.
+    /// Servers of a store, whose addresses are validated later.
     pub(super) fn servers(&self) -> Result<Vec<String>, Fault> {
         Ok(self.texts()?.iter().flat_map(|text| split_addresses(text)).map(str::to_owned).collect())
     }
@@ -108,7 +108,7 @@ impl Value {
         self.list(|text| Ok(text.to_owned()))
     }
 
-    /// An empty one takes an earlier source's away.
+    /// A password. An empty text clears the password from an earlier source.
     pub(super) fn password(&self) -> Result<Password, Fault> {
         self.text().map(|text| match text {
             "" => Password::None,
@@ -149,7 +149,7 @@ impl Value {
         u32::try_from(number).map_err(|_| Fault::new(format!("{number} is too large")))
     }
 
-    /// An empty one is none.
+    /// A path. An empty text gives `None`.
     pub(super) fn path(&self) -> Result<Option<PathBuf>, Fault> {
         self.text().map(|text| (!text.is_empty()).then(|| text.into()))
     }
@@ -218,7 +218,7 @@ impl Value {
             Self::Word(text) => {
                 text.parse().map_err(|_| Fault::new(format!("\"{text}\" is not a number")))
             }
-            // Beyond 2^53 it is rounded, which no setting comes near.
+            // Values above 2^53 are rounded; real settings are far below that.
             Self::Integer(number) => Ok(*number as f64),
             Self::Float(number) => Ok(*number),
             Self::Text(_) | Self::Switch(_) | Self::List(_) | Self::Other(_) => {
@@ -246,7 +246,7 @@ impl Value {
         usize::try_from(number).map_err(|_| Fault::new(format!("{number} is too large")))
     }
 
-    /// Says what a value is without repeating it.
+    /// An error that names the type of the value, but not its content.
     fn expected(&self, what: &str) -> Fault {
         let is = match self {
             Self::Word(_) | Self::Text(_) => "a text",

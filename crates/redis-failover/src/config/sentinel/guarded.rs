@@ -9,7 +9,7 @@ use super::node::{Node, is_yes, one};
 use crate::config::draft::GivenGroup;
 use crate::config::{ConfigError, Given, Origin, Setting, Value};
 
-/// What a Sentinel uses for a group that has no line of its own. It does not write these values either.
+/// Sentinel's defaults for a group. Sentinel does not write default values to its file.
 const DOWN_AFTER_MS: u32 = 30_000;
 const FAILOVER_TIMEOUT_MS: u32 = 180_000;
 
@@ -40,7 +40,7 @@ enum GroupValue {
 }
 
 impl Guarded {
-    /// Understands `sentinel monitor`, to which other lines refer, wherever they are.
+    /// Parses `sentinel monitor`, to which other lines refer, wherever they are.
     pub(super) fn add_group(&mut self, words: &[Word]) -> Result<(), ConfigError> {
         let [word, name, host, port, quorum] = words else {
             let at = &words[0].at;
@@ -54,7 +54,7 @@ impl Guarded {
         Ok(())
     }
 
-    /// Understands every other line.
+    /// Parses every other line.
     pub(super) fn add(
         &mut self,
         line: &Line,
@@ -68,7 +68,7 @@ impl Guarded {
         let whole = || Line { name: what.clone(), args: args.to_vec() };
         match word.as_str() {
             "monitor" => {}
-            // What a Sentinel remembers of itself.
+            // The saved state of the Sentinel itself.
             "myid" | "current-epoch" => {}
             "announce-ip" => {
                 self.announce_host = Some(one(&whole())?.text.clone()).filter(|ip| !ip.is_empty());
@@ -171,7 +171,7 @@ impl Guarded {
         }
     }
 
-    /// Where a group asks for other Sentinels, if any does: a quorum above 1.
+    /// A group that needs other Sentinels (a quorum above 1), and where it is configured.
     pub(super) fn wants_others(&self) -> Option<(&str, u32, &Origin)> {
         let wants = |group: &&Group| group.quorum.0 > 1;
         let (name, group) = self.groups.iter().find(|(_, group)| wants(group))?;
@@ -188,8 +188,8 @@ impl Guarded {
         self.groups.into_iter().map(|(name, group)| group.given(name)).collect()
     }
 
-    /// A Sentinel never forgets a replica. One that moved to another group is listed in both, and belongs to whichever
-    /// has it now: the servers know.
+    /// A Sentinel never forgets a replica. A replica that moved to another group is listed in both; the servers report which
+    /// group it is in now.
     fn keep_own_replicas(&mut self) {
         let mut owners: BTreeMap<Addr, usize> = BTreeMap::new();
         for group in self.groups.values() {

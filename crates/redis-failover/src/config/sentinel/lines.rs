@@ -11,7 +11,7 @@ use crate::text_file::{self, NoText};
 
 /// Maximum length of one file. A Sentinel writes a few lines for each group.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Maximum depth of `include`, so that a file that includes itself ends.
+/// Maximum depth of `include`, which stops a file that includes itself.
 const INCLUDES_MAX: usize = 16;
 
 /// A word of a line, without its quotes.
@@ -35,7 +35,7 @@ pub(super) struct Lines {
 }
 
 impl Lines {
-    /// Reads a file. `include` is followed where it stands, relative to the last `dir`, as Redis does.
+    /// Reads a file. `include` is expanded in place, relative to the last `dir`, as Redis does.
     pub(super) fn read(path: &Path) -> Result<Self, ConfigError> {
         let mut lines = Self::default();
         let text = text_of(path)
@@ -44,7 +44,7 @@ impl Lines {
         Ok(lines)
     }
 
-    /// Takes a text apart; `path` is its name in messages.
+    /// Splits a text into lines and words; `path` is its name in messages.
     pub(super) fn add(
         &mut self,
         path: &Path,
@@ -88,7 +88,7 @@ impl Lines {
         Ok(())
     }
 
-    /// A path as Redis understands it, which works in `dir`.
+    /// Resolves a path relative to `dir`, as Redis does.
     pub(super) fn under_dir(&self, path: &str) -> PathBuf {
         self.dir.as_ref().map_or_else(|| path.into(), |dir| dir.join(path))
     }
@@ -155,7 +155,7 @@ fn split(path: &Arc<Path>, line: usize, text: &str) -> Result<Option<Line>, Conf
         .map(|(at, text)| Word { text, at: origin(at) });
     let Some(mut name) = words.next() else { return Ok(None) };
     name.text.make_ascii_lowercase();
-    // A character that only looks like a space makes one long word, which no directive is.
+    // A character that only looks like a space makes one long word, which is not a valid directive.
     if let Some((at, why)) = text_file::mistaken(text).filter(|_| !name.text.is_ascii()) {
         return Err(origin(at).error(why));
     }
@@ -194,7 +194,7 @@ fn words(text: &str) -> Result<Vec<(usize, String)>, Refused> {
     }
 }
 
-/// Reads up to the end of a quoted text that begins at `at`, and returns the place behind it.
+/// Reads up to the end of a quoted text that begins at `at`, and returns the position after it.
 fn quoted(bytes: &[u8], mut at: usize, word: &mut Vec<u8>) -> Option<usize> {
     let quote = bytes[at - 1];
     loop {

@@ -7,10 +7,10 @@ use super::lines::{Line, Lines, Word};
 use super::users::Users;
 use crate::config::{ConfigError, ListenAddr, Origin};
 
-/// Where a Sentinel listens that was not told.
+/// The default port of Sentinel.
 const PORT: u16 = 26379;
 
-/// Directives that are left out, with what to do instead. The values that are the same as leaving them out come last.
+/// Ignored directives, each with what to do instead and the values that are equivalent to omitting it.
 const LEFT_OUT: &[(&str, &str, &[&str])] = &[
     (
         "daemonize",
@@ -39,14 +39,14 @@ pub(super) struct Node {
     pub(super) users: Users,
     pub(super) log_level: Option<(&'static str, Origin)>,
     pub(super) log_file: Option<(PathBuf, Origin)>,
-    /// What was left out, a sentence each, with what to do instead.
+    /// The ignored directives, a sentence each, with what to do instead.
     pub(super) notes: Vec<String>,
     /// Directives that mean nothing to this program, by their names.
     pub(super) meaningless: BTreeSet<String>,
 }
 
 impl Node {
-    /// Understands one directive.
+    /// Parses one directive.
     pub(super) fn add(&mut self, line: &Line, lines: &Lines) -> Result<(), ConfigError> {
         let name = line.name.text.as_str();
         match name {
@@ -104,7 +104,7 @@ impl Node {
         }
     }
 
-    /// Says once what was left out.
+    /// Adds a note about an ignored directive, once.
     pub(super) fn note(&mut self, at: &Origin, name: &str, instead: &str) {
         let about = format!("{name} is not used: ");
         if !self.notes.iter().any(|note| note.contains(&about)) {
@@ -126,7 +126,7 @@ impl Node {
         })
     }
 
-    /// Where to listen; none: nowhere. `start` is the place of what is not in the file.
+    /// The listen addresses; may be empty. `start` is the origin of values that are not in the file.
     pub(super) fn listen(&self, start: &Origin) -> Result<Vec<(ListenAddr, Origin)>, ConfigError> {
         let (port, at) = match &self.port {
             Some((0, _)) => return Ok(Vec::new()),
@@ -135,7 +135,7 @@ impl Node {
         };
         let mut addrs = Vec::new();
         for word in &self.binds {
-            // With a dash it may be missing on this host.
+            // A leading dash marks an address that may not exist on this host.
             let host = word.text.trim_start_matches('-');
             let text = match host {
                 "*" | "::*" => format!(":{port}"),
@@ -150,7 +150,7 @@ impl Node {
             addrs.push((addr, word.at.clone()));
         }
         if addrs.is_empty() {
-            // Redis then answers nobody from elsewhere.
+            // In protected mode without a password, Redis accepts only local clients.
             let addr = match self.is_protected && self.users.is_open() {
                 true => format!("127.0.0.1:{port}").parse()?,
                 false => ListenAddr::any(port),

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::lines::Word;
 use crate::config::{ConfigError, SentinelUser};
 
-/// The name that a client has without one.
+/// The user of a client that sends no user name.
 const DEFAULT: &str = "default";
 
 /// The users by their names.
@@ -15,7 +15,7 @@ const DEFAULT: &str = "default";
 pub(super) struct Users(BTreeMap<String, SentinelUser>);
 
 impl Users {
-    /// `requirepass`: the password of the default user; an empty one takes it away.
+    /// `requirepass`: the password of the default user; an empty one clears it.
     pub(super) fn require(&mut self, password: &str) {
         let user = self.0.entry(DEFAULT.to_owned()).or_insert_with(everybody);
         user.digests = match password {
@@ -27,7 +27,7 @@ impl Users {
     /// `user NAME RULE …`, as Redis writes it or as people do.
     pub(super) fn add(&mut self, words: &[Word]) -> Result<(), ConfigError> {
         let [name, rules @ ..] = words else { return Ok(()) };
-        // A user begins with nothing, and each line replaces an earlier one.
+        // A user begins without passwords or rights, and each line replaces an earlier one.
         let mut user = SentinelUser { digests: Some(Vec::new()), ..everybody() };
         (user.name, user.may_change) = (name.text.clone(), false);
         let (mut is_on, mut may_read) = (false, false);
@@ -49,7 +49,7 @@ impl Users {
                     may_read = true;
                     user.may_change |= text.eq_ignore_ascii_case("+@all");
                 }
-                // Whoever may not use all commands of Sentinel only reads here.
+                // A user who may not run all Sentinel commands gets read-only access.
                 Some(("-", what)) => {
                     let what = what.to_ascii_lowercase();
                     may_read &= what != "@all";
@@ -79,7 +79,7 @@ impl Users {
         self.0.get(DEFAULT).is_none_or(|user| user.digests.is_none())
     }
 
-    /// All users; none if everybody may do everything, as without any line.
+    /// All users; empty if access is unrestricted, as in a file without these lines.
     pub(super) fn all(mut self) -> Vec<SentinelUser> {
         self.0.entry(DEFAULT.to_owned()).or_insert_with(everybody);
         let users: Vec<SentinelUser> = self.0.into_values().collect();
@@ -87,7 +87,7 @@ impl Users {
     }
 }
 
-/// The default user as long as nothing is said of it.
+/// The default user if the file does not configure it.
 fn everybody() -> SentinelUser {
     SentinelUser { name: DEFAULT.to_owned(), digests: None, may_change: true }
 }
