@@ -1,11 +1,11 @@
 //! Node to node: one TCP port for Raft's messages, views and forwarded requests.
 //!
-//! Bytes in, bytes out: a call carries a body to another node and brings an answer back, and nothing here knows what is
-//! in them. `link` is the calling side, one task for each node and [`Lane`]; `server` is the answering side;
-//! `handshake` says who may talk; `wire` knows the bytes of it; `encryption` has the keys, and `seal` what becomes of
-//! each frame; `stream` is the only place that knows what a connection is made of.
+//! A call sends a body to another node and returns an answer; this module treats both as opaque bytes. `link` is the calling
+//! side, with one task for each node and [`Lane`]; `server` is the answering side; `handshake` authenticates nodes; `wire`
+//! defines the message format; `encryption` has the keys; `seal` protects each frame; `stream` is the only module that
+//! depends on the transport.
 //!
-//! A call that failed says whether it can have arrived, because only then may it be made again.
+//! A failed call reports whether it may have arrived, because it is safe to retry only if it did not.
 
 mod encryption;
 mod handshake;
@@ -35,39 +35,39 @@ use link::{Call, Dialer};
 
 /// Largest frame after the handshake, before it is encrypted.
 const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// The same on the network.
+/// Largest frame after encryption.
 const SEALED_FRAME_BYTES_MAX: usize = encryption::encrypted_bytes_max(FRAME_BYTES_MAX);
-/// What a frame has besides its body: a number, a status, the seal of earlier releases.
+/// The overhead of a frame: a number, a status, the seal of earlier releases.
 const FRAME_EXTRA_BYTES_MAX: usize = 8 + 1 + seal::SEAL_BYTES;
 /// Largest body of a call or an answer.
 pub(crate) const BODY_BYTES_MAX: usize = FRAME_BYTES_MAX - FRAME_EXTRA_BYTES_MAX;
-/// Largest frame of the handshake, so that a stranger cannot make us keep much.
+/// Largest frame of the handshake, so that an unauthenticated caller cannot use much memory.
 const HANDSHAKE_FRAME_BYTES_MAX: usize = 1024;
 /// How long one address may take to accept a connection, and then to finish the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a connection may take to say who it is, on the answering side.
+/// How long a connection may take to finish the handshake, on the answering side.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// A connection that takes no byte of what it is sent for so long is given up.
+/// A connection is closed when a write makes no progress for this long.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Unacknowledged bytes older than this mean that the host is gone or cut off. Shorter than the pauses between the
 /// system's later retransmissions, so that a healed network is used again at once, by a new connection.
 const USER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a connection may be silent until the system asks whether the other side is still there.
+/// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
-/// The pause between two such questions.
+/// The pause between keepalive probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection without a call for so long is closed by the calling side; the next call opens another.
 const IDLE_CLOSE: Duration = Duration::from_secs(60);
-/// The answering side waits longer for a caller that went silent, and then gives its place to another.
+/// The answering side waits longer before it closes an idle connection and frees its slot.
 const SILENT_CLOSE: Duration = Duration::from_secs(120);
-/// Most calls that wait to be written to one node in one lane.
+/// Maximum number of calls that wait to be written to one node in one lane.
 const CALLS_WAITING_MAX: usize = 256;
-/// Most calls on one connection that were written and not answered, counted on both sides.
+/// Maximum number of calls on one connection that were written and not answered, counted on both sides.
 const CALLS_IN_FLIGHT_MAX: usize = 256;
-/// Most connections to this node that finished the handshake.
+/// Maximum number of connections to this node that finished the handshake.
 const CONNECTIONS_MAX: usize = 256;
-/// Most connections to this node that did not finish it yet. One more throws the oldest out: a flood of strangers
-/// empties the room for itself, and a node is through in a moment.
+/// Maximum number of connections to this node that are still in the handshake. A further connection evicts the oldest. A
+/// flood therefore evicts its own connections, because a real node finishes the handshake quickly.
 const STRANGERS_MAX: usize = 256;
 
 /// Each lane has connections of its own, so that a long message in one never delays the other.
@@ -90,10 +90,10 @@ pub(crate) enum CallError {
     Unknown(String),
 }
 
-/// What all nodes know and nobody else, if they share anything; it is set before anybody is called.
+/// The shared secret of the nodes, if any. It is set before the first call.
 pub(crate) type Secret = Arc<OnceLock<Option<SecretString>>>;
 
-/// The ways to the tasks that write.
+/// The channels to the link tasks.
 type Links = BTreeMap<(Addr, Lane), mpsc::Sender<Call>>;
 
 /// Calls other nodes. A clone shares the connections.
@@ -115,7 +115,7 @@ impl Peers {
         Self::sharing(me, Arc::new(secret.into()), resolver, clock)
     }
 
-    /// The same when it is found out later what the nodes share.
+    /// Like `new`, for a secret that becomes known later.
     pub(crate) fn sharing(me: Addr, secret: Secret, resolver: Resolver, clock: Clock) -> Self {
         let dialer = Arc::new(Dialer::new(me, secret, resolver, clock));
         Self { dialer, links: Arc::default() }
@@ -144,7 +144,7 @@ impl Peers {
             Ok(Err(_)) => "the program is stopping".to_owned(),
             Err(_) => format!("it was not answered within {} ms", limit.as_millis()),
         };
-        // Whoever is first decides: the link, which writes it then, or this, and it is never written.
+        // If the link set the flag first, it writes the call. Otherwise the call is never written.
         if taken.swap(true, Ordering::AcqRel) {
             Err(CallError::Unknown(format!("the node {to} may have got it, but {why}")))
         } else {
@@ -183,7 +183,7 @@ impl Peers {
         }
         links.retain(|_, link| !link.is_closed());
         let (link, calls) = mpsc::channel(CALLS_WAITING_MAX);
-        // There is room: nothing is in it.
+        // The channel is empty, so it has capacity.
         let _ = link.try_send(call);
         tokio::spawn(link::run(Arc::clone(&self.dialer), to.clone(), lane, calls));
         links.insert(key, link);

@@ -1,9 +1,9 @@
 //! Encryption between two nodes that have the same secret: the Noise protocol, by the crate `snow`.
 //!
-//! The node that was called begins, with a fresh public key and nothing else, so that a stranger who connects learns
-//! nothing that depends on the secret. The caller answers with another key and proves that it has the secret. That proof
-//! is encrypted with what only these two can compute from their keys: in a recording no secrets can be tried out. It also
-//! covers the first message of the caller, which nobody between the two can change then.
+//! The called node first sends only a fresh public key, so that an unauthenticated caller learns nothing that depends on the
+//! secret. The caller answers with its own key and proves that it has the secret. The proof is encrypted with a value that
+//! only these two nodes can compute from their keys, so a recording cannot be used to guess the secret. The proof also
+//! covers the first message of the caller, so an attacker in between cannot change that message.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ const PROTOCOL: &str = "Noise_NNpsk2_25519_ChaChaPoly_BLAKE2s";
 const SECRET_PLACE: u8 = 2;
 /// Length of both messages: a public key, and a tag.
 pub(super) const KEY_BYTES: usize = 32 + TAG_BYTES;
-/// What is at the end of each encrypted piece.
+/// Length of the authentication tag at the end of each encrypted piece.
 pub(super) const TAG_BYTES: usize = 16;
 /// Longest piece that is encrypted at once, with its tag.
 const PIECE_BYTES_MAX: usize = 65_535;
@@ -41,7 +41,7 @@ impl Invitation {
         Ok((Self(state), key))
     }
 
-    /// Takes the key of the caller, who has the same secret if this is no error.
+    /// Reads the key of the caller. Success proves that the caller has the same secret.
     pub(super) fn accept(mut self, key: &[u8]) -> Result<Seals, snow::Error> {
         self.0.read_message(key, &mut [])?;
         seals(self.0)
@@ -81,13 +81,13 @@ fn seals(state: HandshakeState) -> Result<Seals, snow::Error> {
     Ok(Seals { outgoing: Seal::encrypted(Arc::clone(&state)), incoming: Seal::encrypted(state) })
 }
 
-/// How long a frame is at most once it is encrypted.
+/// Maximum length of an encrypted frame.
 pub(super) const fn encrypted_bytes_max(plain_bytes_max: usize) -> usize {
     plain_bytes_max + TAG_BYTES * (plain_bytes_max / (PIECE_BYTES_MAX - TAG_BYTES) + 1)
 }
 
-/// Encrypts a frame in pieces, each with a number of its own. The last one is marked: a frame that is cut short, or put
-/// together from two, does not fit.
+/// Encrypts a frame in pieces, each with a number of its own. The last one is marked, so a truncated or spliced frame fails
+/// to decrypt.
 pub(super) fn encrypt(
     by: &StatelessTransportState,
     pieces: &mut u64,
@@ -108,7 +108,7 @@ pub(super) fn encrypt(
     }
 }
 
-/// The frame that was encrypted, if it is the one that was sent at this place.
+/// Decrypts a frame. Fails unless it is the frame that was sent at this position in the stream.
 pub(super) fn decrypt(
     by: &StatelessTransportState,
     pieces: &mut u64,

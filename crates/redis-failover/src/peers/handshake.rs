@@ -1,12 +1,12 @@
-//! Who may talk: the first messages of a connection, on both sides.
+//! The handshake: the first messages of a connection, on both sides.
 //!
-//! The caller says whom it asks for. With a secret it proves first that it has it, so that a stranger who knocks learns
-//! nothing that depends on it; then the other side does. A node with a secret never talks to one without, in either
-//! direction.
+//! The caller names the node that it wants to reach. With a secret, the caller authenticates first, so that an
+//! unauthenticated caller learns nothing that depends on the secret. Then the other side authenticates. A node with a secret
+//! never talks to one without, in either direction.
 //!
-//! Two nodes that have a secret and can encrypt always do. A caller says that it can in its first message, and whatever
-//! proves the secret covers that message as it was sent. Somebody between the two who takes it out, to have them talk as
-//! with earlier releases, therefore only keeps them from talking.
+//! Two nodes that have a secret and can encrypt always do. A caller offers encryption in its first message, and every proof
+//! of the secret covers that message as it was sent. An attacker who removes the offer, to force the protocol of earlier
+//! releases, only makes the handshake fail.
 
 use std::fmt;
 use std::io;
@@ -42,15 +42,15 @@ impl Seals {
 pub(super) struct Accepted {
     pub(super) lane: Lane,
     pub(super) seals: Seals,
-    /// Its place among those that may be open.
+    /// The permit that counts this connection against the limit.
     pub(super) place: OwnedSemaphorePermit,
 }
 
-/// Why a connection is not opened, in words that follow the name of the other side.
+/// Why a handshake failed. The text is printed after the name of the other side.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Failed {
     pub(super) why: String,
-    /// A person has to change something, so it is to be logged.
+    /// The failure needs action by an operator, so it is logged.
     pub(super) is_mistake: bool,
 }
 
@@ -78,7 +78,7 @@ pub(super) async fn open(
     let seals = match (secret, Reply::decode(&welcome)?) {
         (_, Reply::Refused(refusal)) => return Err(refused(refusal)),
         (Some(secret), Reply::Invitation(key)) => join(wire, secret, &hello, &key).await?,
-        // Nobody is invited who did not offer it.
+        // An invitation is valid only if the caller offered encryption.
         (None, Reply::Invitation(_)) => return Err(Garbage::Stranger.into()),
         (None, Reply::Welcome { has_secret: false, .. }) => Seals::plain(),
         (None, Reply::Welcome { has_secret: true, .. }) => return Err(refused(Refusal::NoSecret)),
@@ -116,7 +116,7 @@ async fn prove(wire: &mut Wire, transcript: Transcript<'_>) -> Result<Seals, Fai
     Ok(Seals { outgoing: transcript.seal(Side::Caller), incoming: transcript.seal(Side::Answerer) })
 }
 
-/// What came in the place of a proof: a refusal, or the proof of another secret.
+/// The error for a frame that is not the expected proof: a refusal, or the proof of a different secret.
 fn not_proved(frame: &[u8]) -> Failed {
     match Reply::decode(frame) {
         Ok(Reply::Refused(refusal)) => refused(refusal),
@@ -127,7 +127,7 @@ fn not_proved(frame: &[u8]) -> Failed {
 /// Where a connection arrived.
 #[derive(Clone, Copy)]
 pub(super) struct Here<'a> {
-    /// What the other nodes call this one.
+    /// The address by which other nodes know this node.
     pub(super) me: &'a Addr,
     /// The address that it arrived at.
     pub(super) local: SocketAddr,
@@ -179,8 +179,8 @@ pub(super) async fn accept(
     Ok(Accepted { lane: hello.lane, seals, place })
 }
 
-/// The last word of the handshake, from which the caller knows that this side has the secret, and the seals; `None` when
-/// the caller has another secret.
+/// The last message of the handshake, from which the caller knows that this side has the secret, and the seals; `None` when
+/// the caller has a different secret.
 type Proved = Option<(BytesMut, Seals)>;
 
 /// Agrees with the caller on keys that only a node with the same secret can have.
@@ -195,7 +195,7 @@ async fn invite(wire: &mut Wire, secret: &SecretString, hello: &[u8]) -> Result<
     Ok(Some((last, seals)))
 }
 
-/// Has a node of an earlier release prove that it has the secret.
+/// Verifies that a node of an earlier release has the secret.
 async fn examine(wire: &mut Wire, secret: &SecretString, hello: &[u8]) -> Result<Proved, Failed> {
     let welcome = Reply::Welcome { has_secret: true, nonce: nonce()? }.encode();
     send(wire, welcome.clone()).await?;
@@ -210,10 +210,10 @@ async fn examine(wire: &mut Wire, secret: &SecretString, hello: &[u8]) -> Result
     Ok(Some((BytesMut::from(&transcript.proof(Side::Answerer)[..]), seals)))
 }
 
-/// Tells the caller why, and gives the words for the log of this side.
+/// Sends the refusal to the caller, and returns the message for the local log.
 async fn refuse(wire: &mut Wire, refusal: Refusal, from: &str) -> Failed {
     let _ = send(wire, Reply::Refused(refusal).encode()).await;
-    // A stranger may say anything here; only an address is repeated.
+    // This text is untrusted, so it is logged only if it is a valid address.
     let name = match from.parse::<Addr>() {
         Ok(addr) => format!(" (it says that it is the node {addr})"),
         Err(_) => String::new(),
@@ -232,7 +232,7 @@ async fn refuse(wire: &mut Wire, refusal: Refusal, from: &str) -> Failed {
     Failed { why: format!("{why}{name}"), is_mistake: true }
 }
 
-/// The same for the calling side.
+/// The log message for a refusal, on the calling side.
 fn refused(refusal: Refusal) -> Failed {
     let why = match refusal {
         Refusal::NoSecret => "has a cluster_secret, but this node has none",
@@ -247,9 +247,9 @@ fn refused(refusal: Refusal) -> Failed {
 }
 
 impl Here<'_> {
-    /// Whether a caller who asks for this address means this node. Addresses are given out again: without this a call for
-    /// a node that is gone could be answered by the one that has its address now. A name that leads here although this
-    /// node has another one is somebody else's; where this node has none, a name's port is all that can be compared.
+    /// Whether the address that a caller asks for identifies this node. Addresses are reused: without this check, a call for
+    /// a removed node could be answered by the node that now has its address. If this node has a host name, a different name
+    /// that resolves to it belongs to another node. If it has no host name, only the port of a name can be compared.
     fn is(self, asked: &str) -> bool {
         let Ok(asked) = asked.parse::<Addr>() else {
             return false;
@@ -274,7 +274,7 @@ async fn send(wire: &mut Wire, frame: BytesMut) -> Result<(), Failed> {
     wire.writer.send(frame.freeze()).await.map_err(Into::into)
 }
 
-/// The other side has the next word, and there must be one.
+/// Reads the next frame. A closed connection is an error.
 async fn receive(wire: &mut Wire) -> Result<BytesMut, Failed> {
     match wire.reader.next().await {
         Some(Ok(frame)) => Ok(frame),
@@ -300,7 +300,7 @@ impl From<snow::Error> for Failed {
         if error == snow::Error::Rng {
             return Self::without_random_numbers(&error);
         }
-        // What came is no key.
+        // The received bytes are not a key.
         Garbage::Stranger.into()
     }
 }

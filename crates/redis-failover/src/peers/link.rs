@@ -24,8 +24,8 @@ use crate::resolve::Resolver;
 pub(super) struct Call {
     pub(super) body: Vec<u8>,
     pub(super) reply: Reply,
-    /// Set by the link when it is about to write it, and by the caller when it gives up: the second one knows from it
-    /// whether it was written.
+    /// Set by the link before it writes the call, and by the caller when it gives up. The side that comes second learns from
+    /// this flag whether the call is written.
     pub(super) taken: Arc<AtomicBool>,
 }
 
@@ -33,7 +33,7 @@ type Reply = oneshot::Sender<Result<Vec<u8>, CallError>>;
 type Calls = mpsc::Receiver<Call>;
 
 impl Call {
-    /// Whether it is to be written; its caller may have given up.
+    /// Claims the call for writing; `false` if its caller has given up.
     fn take(&self) -> bool {
         !self.reply.is_closed() && !self.taken.swap(true, Ordering::AcqRel)
     }
@@ -106,7 +106,7 @@ impl Dialer {
             }
             Err(_) => Self::timed_out(to, "did not say who it is"),
         };
-        // Its name may lead elsewhere by now.
+        // The name may now resolve to another address.
         self.resolver.forget(to);
         Err(why)
     }
@@ -116,7 +116,7 @@ impl Dialer {
     }
 }
 
-/// Runs until nobody can call any more, or nobody did for a while.
+/// Runs until all senders are dropped, or the link has been idle for a while.
 pub(super) async fn run(dialer: Arc<Dialer>, to: Addr, lane: Lane, mut calls: Calls) {
     loop {
         let first = match timeout(IDLE_CLOSE, calls.recv()).await {
@@ -142,7 +142,7 @@ pub(super) async fn run(dialer: Arc<Dialer>, to: Addr, lane: Lane, mut calls: Ca
 
 fn refuse(call: Call, why: &str) {
     if call.take() {
-        // Nobody may wait any more.
+        // The caller may have stopped waiting.
         let _ = call.reply.send(Err(CallError::NotSent(why.to_owned())));
     }
 }
@@ -175,7 +175,8 @@ fn lock(pending: &Shared) -> MutexGuard<'_, Pending> {
     pending.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Writes calls and hands out answers until the connection ends. What was written and not answered is unknown then.
+/// Writes calls and hands out answers until the connection ends. Calls that were written but not answered then have an
+/// unknown outcome.
 async fn converse(to: &Addr, wire: Wire, seals: Seals, first: Call, calls: &mut Calls) {
     let pending = Shared::default();
     let Wire { mut reader, mut writer } = wire;
@@ -205,7 +206,7 @@ async fn read(to: &Addr, reader: &mut stream::Reader, seal: &mut Seal, pending: 
         let Some((number, status, body)) = wire::take_answer(frame) else {
             return format!("the node {to} answered something that is no answer");
         };
-        // Its caller may have given up, and the number with it.
+        // The caller may have given up, and its entry may have been removed.
         let Some(reply) = lock(pending).replies.remove(&number) else {
             continue;
         };
@@ -235,7 +236,7 @@ async fn write(
         let call = match next.take().map_or_else(|| calls.try_recv(), Ok) {
             Ok(call) => call,
             Err(_) => {
-                // Nothing more waits, so what was put together may go.
+                // The queue is empty, so flush the buffered frames.
                 if let Err(error) = stream::flush(writer).await {
                     return format!("the connection to the node {to} broke: {error}");
                 }

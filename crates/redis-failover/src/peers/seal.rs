@@ -1,8 +1,8 @@
-//! What becomes of frames on their way, and how nodes of earlier releases prove that they have the secret.
+//! How frames are protected in transit, and how nodes of earlier releases prove that they have the secret.
 //!
-//! The number of a frame is not sent but counted, so a frame that is left out, repeated or moved does not fit any more.
-//! With earlier releases everything is derived from the two messages that open a connection, which have a fresh random
-//! number of each side: a proof is good for one connection, and so is the key of its frames.
+//! The number of a frame is not sent but counted, so a frame that is dropped, replayed or reordered fails verification. With
+//! earlier releases everything is derived from the two messages that open a connection, which have a fresh random number of
+//! each side: a proof is valid for one connection, and so is the key of its frames.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ type HmacSha256 = Hmac<Sha256>;
 
 /// Length of a proof.
 pub(super) const PROOF_BYTES: usize = 32;
-/// Length of what is at the end of a sealed frame.
+/// Length of the authentication tag at the end of a sealed frame.
 pub(super) const SEAL_BYTES: usize = 32;
 
 /// A proof of knowing the secret.
@@ -91,7 +91,7 @@ fn keyed(key: &[u8]) -> HmacSha256 {
 #[cfg_attr(test, derive(Clone))]
 pub(super) struct Seal {
     way: Way,
-    /// What was sealed or opened so far.
+    /// The number of frames sealed or opened so far.
     count: u64,
 }
 
@@ -101,7 +101,7 @@ enum Way {
     Plain,
     /// Nodes of earlier releases can only tell whether a frame was altered.
     Signed(HmacSha256),
-    /// Nobody else can read them either.
+    /// Frames are authenticated and encrypted.
     Encrypted(Arc<StatelessTransportState>),
 }
 
@@ -137,7 +137,7 @@ impl Seal {
         }
     }
 
-    /// Takes the seal off a frame that came. `false`: it is not the one that was sent at this place.
+    /// Verifies a received frame and removes its seal. `false`: it is not the frame that was sent at this position.
     pub(super) fn open(&mut self, frame: &mut BytesMut) -> bool {
         match &self.way {
             Way::Plain => true,

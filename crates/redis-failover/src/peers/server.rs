@@ -1,6 +1,7 @@
-//! The answering side: takes connections, finds out who they are, and answers their calls.
+//! The answering side: accepts connections, authenticates them, and answers their calls.
 //!
-//! Strangers have a small room of their own and little time in it, so that any number of them takes nothing from nodes.
+//! Connections that have not finished the handshake (strangers) have a separate small limit and a short timeout, so they
+//! cannot use up the resources of nodes.
 
 use std::collections::VecDeque;
 use std::io;
@@ -28,7 +29,7 @@ use super::{
 };
 use crate::clock::Clock;
 
-/// The pause after the system has no room for one more connection: the condition ends only when others close theirs.
+/// The pause after `accept` fails for lack of resources. The condition ends only when other connections are closed.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
 /// What all connections share.
@@ -57,7 +58,7 @@ pub(super) async fn serve<F, Fut>(
         strangers: Mutex::default(),
         warnings: Warnings::new(Clock::start()),
     });
-    // Dropped at the end, which cuts every connection.
+    // Dropped at the end, which closes every connection.
     let mut connections = JoinSet::new();
     let mut shutdown = pin!(shutdown);
     for id in 0_u64.. {
@@ -68,10 +69,10 @@ pub(super) async fn serve<F, Fut>(
                 Some(_) = connections.join_next() => {}
                 accepted = listener.accept() => match accepted {
                     Ok(accepted) => break accepted,
-                    // It went before it was taken.
+                    // The client disconnected before it was accepted.
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                     Err(error) => {
-                        // Where the system has no room, the strangers' is given back to it.
+                        // The system is out of resources, so close all connections that are still in the handshake.
                         house.throw_out(0);
                         tracing::debug!("no node can connect for a moment: {error}");
                         sleep(ACCEPT_RETRY).await;
@@ -79,7 +80,7 @@ pub(super) async fn serve<F, Fut>(
                 },
             }
         };
-        // Kept until its handle is in the list, so that the task finds it there.
+        // The lock is held until the task's handle is in the list, so that the task finds it there.
         let mut strangers = house.strangers();
         let task = attend(Arc::clone(&house), id, stream, from, answer.clone());
         strangers.push_back((id, connections.spawn(task)));
@@ -93,7 +94,7 @@ impl House {
         self.strangers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The oldest strangers go until so many are left.
+    /// Closes the oldest connections that are still in the handshake, until at most `left_max` remain.
     fn throw_out(&self, left_max: usize) {
         let mut strangers = self.strangers();
         while strangers.len() > left_max
@@ -103,13 +104,13 @@ impl House {
         }
     }
 
-    /// It is known who this is, or that it is nobody.
+    /// Removes a connection from the list of strangers after its handshake has succeeded or failed.
     fn is_no_stranger(&self, id: u64) {
         self.strangers().retain(|(stranger, _)| *stranger != id);
     }
 }
 
-/// One connection, from its first byte to its end. How it ends is the caller's affair, who knows it too.
+/// Serves one connection until it ends. The calling node also sees how it ends, and handles that.
 async fn attend<F, Fut>(house: Arc<House>, id: u64, stream: TcpStream, from: SocketAddr, answer: F)
 where
     F: Fn(Lane, Vec<u8>) -> Fut + Clone + Send + Sync + 'static,
@@ -133,7 +134,7 @@ where
             let why = format!("a connection from {host} is refused: it {}", failed.why);
             house.warnings.warn(host, &why);
         }
-        // It said nothing and went, as whatever looks whether a port is open does, or it was too slow.
+        // The client was too slow, or disconnected without sending anything, as a port check does.
         Ok(Err(_)) | Err(_) => {}
     }
 }
@@ -164,7 +165,7 @@ async fn read<F, Fut>(
     F: Fn(Lane, Vec<u8>) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Vec<u8>> + Send + 'static,
 {
-    // Dropped with the connection: nobody would hear the answers.
+    // Dropped with the connection: the answers could not be delivered.
     let mut working = JoinSet::new();
     loop {
         let mut frame = match timeout(SILENT_CLOSE, reader.next()).await {
@@ -215,7 +216,7 @@ async fn write(
         let (number, status, body) = match answered.try_recv() {
             Ok(next) => next,
             Err(_) => {
-                // Nothing more waits, so what was put together may go.
+                // The queue is empty, so flush the buffered frames.
                 if stream::flush(writer).await.is_err() {
                     return;
                 }

@@ -1,6 +1,6 @@
-//! What a connection is made of: TCP, cut into frames by a length before each.
+//! The transport: TCP with length-prefixed frames.
 //!
-//! This is the only place that knows, on both sides.
+//! No other module depends on the transport, on either side.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,9 +19,9 @@ use super::{
     USER_TIMEOUT, WRITE_TIMEOUT,
 };
 
-/// The frames that come.
+/// Incoming frames.
 pub(super) type Reader = FramedRead<ReadHalf<TcpStream>, LengthDelimitedCodec>;
-/// The frames that go; a write that makes no progress fails after a while.
+/// Outgoing frames; a write that makes no progress fails after a while.
 pub(super) type Writer =
     FramedWrite<Pin<Box<TimeoutWriter<WriteHalf<TcpStream>>>>, LengthDelimitedCodec>;
 
@@ -35,14 +35,14 @@ pub(super) struct Wire {
 pub(super) async fn connect(socket: SocketAddr) -> io::Result<Wire> {
     let stream = TcpStream::connect(socket).await?;
     if stream.local_addr()? == socket {
-        // The system gave this end the very port that nobody listens on, and connected it to itself.
+        // TCP self-connection: nothing listens on the target port, and the system chose that port as the source port.
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
     Ok(Wire::new(stream))
 }
 
 impl Wire {
-    /// Around a connection that was opened or accepted.
+    /// Wraps a connection that was opened or accepted.
     pub(super) fn new(stream: TcpStream) -> Self {
         let raw = SockRef::from(&stream);
         let keepalive =
@@ -60,14 +60,14 @@ impl Wire {
         }
     }
 
-    /// The other side is a node: long frames are fine from here on.
+    /// Allows long frames, once the other side is known to be a node.
     pub(super) fn open_up(&mut self) {
         self.reader.decoder_mut().set_max_frame_length(SEALED_FRAME_BYTES_MAX);
         self.writer.encoder_mut().set_max_frame_length(SEALED_FRAME_BYTES_MAX);
     }
 }
 
-/// Sends what was put together, as soon as nothing more waits to be added.
+/// Flushes the buffered frames. Called when no more frames are queued.
 pub(super) async fn flush(writer: &mut Writer) -> io::Result<()> {
     SinkExt::<Bytes>::flush(writer).await
 }

@@ -1,4 +1,4 @@
-//! What is said at most once a minute of each: a node that is refused tries again many times a second.
+//! Limits warnings to one a minute for each node or host, because a refused node retries many times a second.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -8,9 +8,9 @@ use failover_core::time::Time;
 
 use crate::clock::Clock;
 
-/// How long nothing more is said of the same one.
+/// Minimum time between two warnings about the same node or host.
 const QUIET: Duration = Duration::from_secs(60);
-/// Most that are remembered; beyond it nothing is said of any other until one of them is forgotten.
+/// Maximum number of tracked nodes or hosts. Warnings about further ones are dropped until an entry expires.
 const REMEMBERED_MAX: usize = 256;
 
 /// Warnings about nodes or hosts.
@@ -25,7 +25,7 @@ impl<K: Ord> Warnings<K> {
         Self { clock, said: Mutex::default() }
     }
 
-    /// Logs it, unless something was logged of the same one within the last minute.
+    /// Logs the warning, unless one was logged for the same key within the last minute.
     pub(super) fn warn(&self, about: K, sentence: &str) {
         if self.is_due(about, self.clock.now()) {
             tracing::warn!("{sentence}");

@@ -1,7 +1,7 @@
 //! The bytes of the handshake, and of the frames after it.
 //!
-//! The first eight bytes of the first two messages and the version after them keep their place in every version, so that
-//! a node of another one can be told apart from a stranger.
+//! The first eight bytes of the first two messages and the version after them keep their position in every version, so that
+//! a node of another version can be distinguished from an unrelated program.
 
 use bytes::{Buf as _, BufMut as _, BytesMut};
 
@@ -15,7 +15,7 @@ pub(super) const VERSION: u16 = 1;
 /// Length of the random number of each side.
 pub(super) const NONCE_BYTES: usize = 32;
 
-/// What the random number of a caller begins with if it can encrypt. Earlier releases take it for random too.
+/// The nonce prefix of a caller that supports encryption. Earlier releases treat it as random bytes.
 const ENCRYPTS: &[u8; 8] = b"encrypts";
 
 const HELLO: u8 = 1;
@@ -23,7 +23,7 @@ const WELCOME: u8 = 2;
 const REFUSED: u8 = 3;
 const INVITATION: u8 = 4;
 
-/// What a caller opens a connection with.
+/// The first message of a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
     pub(super) lane: Lane,
@@ -35,37 +35,37 @@ pub(super) struct Hello {
     pub(super) from: String,
 }
 
-/// What the other side answers.
+/// The reply to the first message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     /// The connection is open; with a secret, once both have proved that they have it.
     Welcome { has_secret: bool, nonce: [u8; NONCE_BYTES] },
-    /// Both have a secret and can encrypt, and this is the first key. Only a caller that says it can is sent this.
+    /// Both have a secret and can encrypt, and this is the first key. Sent only to a caller that offered encryption.
     Invitation(Key),
-    /// It is not, and will be closed.
+    /// The connection is refused and will be closed.
     Refused(Refusal),
 }
 
 /// Why a connection is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// It has a secret and the caller has none.
+    /// The called node has a secret and the caller has none.
     NoSecret,
-    /// It has none and the caller has one.
+    /// The called node has no secret and the caller has one.
     Secret,
-    /// The two have different ones.
+    /// The nodes have different secrets.
     WrongSecret,
-    /// It is not the node that the caller asks for.
+    /// The called node is not the one that the caller asks for.
     Elsewhere,
-    /// It is the node that calls.
+    /// The node has called itself.
     Itself,
-    /// It has as many connections as it takes.
+    /// The called node has reached its connection limit.
     Full,
-    /// It speaks another version, which stands in the message itself.
+    /// The called node uses another protocol version, which the message contains.
     Version,
 }
 
-/// Why what came is not a message.
+/// Why the received bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Garbage {
     /// No node of this program sends that.
@@ -75,12 +75,12 @@ pub(super) enum Garbage {
 }
 
 impl Hello {
-    /// Says with its random number that this caller can encrypt.
+    /// Marks the nonce to show that this caller supports encryption.
     pub(super) fn offer_encryption(&mut self) {
         self.nonce[..ENCRYPTS.len()].copy_from_slice(ENCRYPTS);
     }
 
-    /// Whether the caller wants to encrypt, as everyone does who can and has a secret.
+    /// Whether the caller offers encryption. Every caller that supports it and has a secret does.
     pub(super) fn offers_encryption(&self) -> bool {
         self.has_secret && self.nonce.starts_with(ENCRYPTS)
     }
@@ -224,14 +224,14 @@ fn end(input: &[u8]) -> Result<(), Garbage> {
     if input.is_empty() { Ok(()) } else { Err(Garbage::Stranger) }
 }
 
-/// What became of a call that reached the other node.
+/// The outcome of a call that reached the other node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
     /// The body is the answer.
     Answered,
-    /// It has too many calls of this connection; this one was thrown away.
+    /// The node has too many pending calls on this connection, and dropped this call.
     Busy,
-    /// It was carried out, and its answer is too long to be sent.
+    /// The call was executed, but its answer is too long to send.
     TooLong,
 }
 
@@ -249,7 +249,7 @@ pub(super) fn take_call(mut frame: BytesMut) -> Option<(u64, Vec<u8>)> {
     Some((number, frame.into()))
 }
 
-/// An answer: the number of its call, what became of it, and the body.
+/// An answer: the number of its call, the status, and the body.
 pub(super) fn answer(number: u64, status: Status, body: &[u8]) -> BytesMut {
     let mut out = BytesMut::with_capacity(body.len() + super::FRAME_EXTRA_BYTES_MAX);
     out.put_u64(number);
@@ -262,7 +262,7 @@ pub(super) fn answer(number: u64, status: Status, body: &[u8]) -> BytesMut {
     out
 }
 
-/// The number of the call that is answered, what became of it, and the body.
+/// The number of the call that is answered, the status, and the body.
 pub(super) fn take_answer(mut frame: BytesMut) -> Option<(u64, Status, Vec<u8>)> {
     let number = frame.try_get_u64().ok()?;
     let status = match frame.try_get_u8().ok()? {
