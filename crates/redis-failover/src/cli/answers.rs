@@ -1,4 +1,4 @@
-//! What nodes answer, as far as commands show it. Later versions may say more.
+//! The fields of node answers that commands show. Later versions may add fields.
 
 use failover_core::time::Time;
 use serde::{Deserialize, Deserializer};
@@ -7,14 +7,14 @@ use super::Failure;
 use super::nodes::Nodes;
 use crate::http_addr::HttpAddr;
 
-/// What every answer to a question says beside its content.
+/// The metadata in every answer to a read request.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Read<T> {
     /// The node that answers.
     pub(super) node: String,
-    /// The node that acts.
+    /// The leader.
     pub(super) leader: Option<String>,
-    /// What time it is for that node.
+    /// The current time on the answering node.
     #[serde(deserialize_with = "moment")]
     pub(super) as_of: Time,
     /// How old the answer may be.
@@ -85,7 +85,7 @@ pub(super) struct Member {
 }
 
 impl Cluster {
-    /// Asks who the nodes are, and turns to the one that leads: the others do not know why nothing is done.
+    /// Reads the list of nodes and switches to the leader, because only the leader knows why no action is taken.
     pub(super) async fn find_leader(nodes: &Nodes) -> Result<Read<Self>, Failure> {
         let cluster: Read<Self> = nodes.get("/v1/cluster").await?.read()?;
         if let Some(http) = cluster.content.leader_http() {
@@ -94,13 +94,13 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Where the node that leads can be asked, if that is known.
+    /// The HTTP address of the leader, if known.
     pub(super) fn leader_http(&self) -> Option<&HttpAddr> {
         self.members.iter().find(|member| member.role == "leader")?.http.as_ref()
     }
 }
 
-/// A moment as nodes write it.
+/// Parses a timestamp in the format of the API.
 pub(super) fn moment<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Time, D::Error> {
     let text = String::deserialize(deserializer)?;
     Time::parse(&text).ok_or_else(|| serde::de::Error::custom("it is no moment"))

@@ -10,8 +10,8 @@ use crate::config::ConfigError;
 const SHELL: &str = "shell";
 const NAME: &str = "redis-failover";
 
-/// One dash is as good as two, which the generated part does not know. Flags of the daemon are many, and offered when
-/// a dash was typed.
+/// Flags may have one dash or two, which the generated script does not handle. The daemon has many flags, so they are
+/// offered only after a dash is typed.
 const BASH: &str = r#"
 _redis_failover_any_dashes() {
     local typed="$2"

@@ -1,6 +1,7 @@
-//! `redis-failover doctor`: asks a running node what would make failovers fail, lose data or surprise, and tells people.
+//! `redis-failover doctor`: asks a running node what would make failovers fail, lose data or behave unexpectedly, and prints
+//! the findings.
 //!
-//! The node has the passwords and the sight that a failover would have, so it does the examining.
+//! The node runs the checks, because it has the passwords and network access that a failover would use.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -66,16 +67,16 @@ pub(super) fn read(
     Ok(Parsed::Doctor(Doctor { nodes, group, json }))
 }
 
-/// What is to be examined, and by whom.
+/// The groups to examine, and the nodes to ask.
 #[derive(Clone, Debug)]
 pub struct Doctor {
     nodes: Nodes,
-    /// The answers of the node are told as they are, one in a line.
+    /// Print the raw answers of the node, one per line.
     json: bool,
     group: Option<String>,
 }
 
-/// Whether anything was found that a person should see to.
+/// Whether anything was found that needs attention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
     /// Nothing, or only notes.
@@ -96,7 +97,7 @@ struct Groups {
     groups: Vec<Group>,
 }
 
-/// What the node says of one group. What it says beside is left for others.
+/// The node's report on one group. Other fields are ignored.
 #[derive(Deserialize)]
 struct Report {
     node: String,
@@ -119,16 +120,16 @@ struct Finding {
 enum Severity {
     Error,
     Warning,
-    /// Also whatever a later version thinks of.
+    /// Also any severity that a later version adds.
     #[serde(other)]
     Info,
 }
 
 impl Doctor {
-    /// Examines one group after the other and says each as soon as it is known.
+    /// Examines one group after the other and prints each report as soon as it is known.
     ///
     /// # Errors
-    /// A sentence, when the node or a group could not be asked; the other groups were told then.
+    /// A sentence, when the node or a group could not be asked; the other groups are still reported.
     pub async fn run(&self, mut say: impl FnMut(&str)) -> Result<Found, String> {
         let names = match &self.group {
             Some(group) => vec![group.clone()],

@@ -1,4 +1,4 @@
-//! What a node tells as it happens: the server-sent events of `/v1/events`.
+//! Reads the server-sent events of `/v1/events`.
 
 use std::time::Duration;
 
@@ -11,46 +11,46 @@ use super::Failure;
 use super::nodes::{Nodes, segment};
 use crate::http_addr::HttpAddr;
 
-/// A node that has nothing to tell says so every 10 s.
+/// An idle node sends a keepalive every 10 s.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
 /// Longest event: ten thousand groups with a replica each take about a third of it.
 const EVENT_BYTES_MAX: usize = 64 << 20;
-/// What stands between two events.
+/// The separator between two events.
 const END: &[u8] = b"\n\n";
 
 /// Listens to one node.
 pub(super) struct Events {
-    /// Which.
+    /// The address of that node.
     pub(super) node: HttpAddr,
     body: Incoming,
-    /// What came and was not given out yet.
+    /// Received bytes that were not returned yet.
     pending: Vec<u8>,
-    /// So much of it has no end of an event.
+    /// The length of the prefix of `pending` that is known to contain no separator.
     searched: usize,
 }
 
-/// Something that happened.
+/// One server-sent event.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Event {
-    /// `snapshot`, `change`, or what a later version thinks of.
+    /// `snapshot`, `change`, or a kind that a later version adds.
     pub(super) kind: String,
     /// JSON.
     pub(super) data: String,
 }
 
 impl Events {
-    /// Begins to listen to the first node that has room for it.
+    /// Opens the stream on the first node that accepts another subscriber.
     ///
     /// # Errors
-    /// When none has.
+    /// If no node accepts it.
     pub(super) async fn open(nodes: &Nodes) -> Result<Self, Failure> {
         Self::begin(nodes, "/v1/events").await
     }
 
-    /// The same of one group only.
+    /// Like `open`, for one group only.
     ///
     /// # Errors
-    /// When no node has room for it.
+    /// If no node accepts another subscriber.
     pub(super) async fn of_group(nodes: &Nodes, group: &str) -> Result<Self, Failure> {
         Self::begin(nodes, &format!("/v1/events?group={}", segment(group))).await
     }
@@ -60,10 +60,10 @@ impl Events {
         Ok(Self { node, body, pending: Vec::new(), searched: 0 })
     }
 
-    /// Waits for the next event. Nothing is lost when this is given up and called again.
+    /// Waits for the next event. Cancel safe: no data is lost if the future is dropped.
     ///
     /// # Errors
-    /// A sentence, when there will be none any more.
+    /// A sentence, if the stream has ended.
     pub(super) async fn next(&mut self) -> Result<Event, String> {
         loop {
             if let Some(event) = self.take() {
@@ -86,7 +86,7 @@ impl Events {
         }
     }
 
-    /// The first event that came whole.
+    /// Takes the first complete event from the buffer.
     fn take(&mut self) -> Option<Event> {
         loop {
             let Some(at) = memmem::find(&self.pending[self.searched..], END) else {
@@ -104,7 +104,7 @@ impl Events {
     }
 }
 
-/// An event from its lines; `None` when it says nothing, and only shows that somebody is there.
+/// Parses an event from its lines; `None` for a keepalive.
 fn parse(lines: &str) -> Option<Event> {
     let field = |name: &str| {
         lines

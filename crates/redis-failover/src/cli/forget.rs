@@ -1,4 +1,4 @@
-//! `redis-failover forget`: a replica that is gone for good.
+//! `redis-failover forget`: removes a replica that is permanently gone.
 
 use clap::{ArgMatches, Command};
 use hyper::Method;

@@ -1,4 +1,4 @@
-//! `redis-failover front`: an address beside an application that leads to the servers of a group.
+//! `redis-failover front`: a proxy next to an application that forwards to the servers of a group.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -32,11 +32,11 @@ const SETTINGS: [(&str, &str, &str); 4] = [
     ("max_lag_bytes", "BYTES", "how far behind a replica may be, 0 for no limit [default: 0]"),
 ];
 
-/// How servers are reached, with the names that nodes have for it.
+/// The settings for connections to servers, with the same names as on a node.
 const SERVER_SETTINGS: [&str; 5] =
     ["redis_tls", "redis_ca_file", "redis_cert_file", "redis_key_file", "redis_server_name"];
 
-/// How often a node is asked though it tells what happens: whether it is still there, and how far behind replicas are.
+/// How often a node is polled in addition to its event stream, to check that it is alive and to read the lag of replicas.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long it may take to answer.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -131,7 +131,7 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
     Ok(Exit::Done)
 }
 
-/// Learns from the nodes where the group is, for ever.
+/// Tracks the servers of the group through the nodes. Never returns.
 async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
     let path = format!("/v1/groups/{}", segment(group));
     let mut events: Option<Events> = None;
@@ -144,7 +144,7 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
                 tokio::select! {
                     answer = &mut answer => break answer,
                     Some(group) = next(&mut events) => {
-                        // What is on its way is older.
+                        // The answer to a poll in flight is older than this event.
                         is_told = true;
                         guide.lead(group);
                     }
@@ -185,7 +185,7 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
     }
 }
 
-/// The group when it changes next, or nothing when the node tells no more; never, while none tells.
+/// Waits for the next change of the group; `None` when the stream ends. Waits for ever if there is no stream.
 async fn next(events: &mut Option<Events>) -> Option<Seen> {
     let Some(listened) = events else { return std::future::pending().await };
     loop {

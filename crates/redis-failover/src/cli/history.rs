@@ -1,4 +1,4 @@
-//! `redis-failover history`: what was done to whom, why, and what it cost.
+//! `redis-failover history`: past operations, with their instances, reasons and cost.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::config::ConfigError;
 const GROUP: &str = "group";
 const ID: &str = "id";
 const LIMIT: &str = "limit";
-/// Entries among which the last change of a master is, unless replicas came and went all the time.
+/// Enough entries to include the last change of master, unless replicas were added and removed very often.
 pub(super) const RECENT: u64 = 64;
 /// More than a group keeps.
 const ALL: u64 = 1000;
@@ -67,7 +67,7 @@ pub(super) fn read(
     })))
 }
 
-/// Where the newest entries are, of one group or of all.
+/// The API path of the newest entries, of one group or of all.
 pub(super) fn path(group: Option<&str>, limit: u64) -> String {
     const START: &str = "/v1/history?";
     let mut query = form_urlencoded::Serializer::for_suffix(START.to_owned(), START.len());
@@ -154,12 +154,12 @@ impl History {
 }
 
 impl Entry {
-    /// Whether the group may have got another master by it.
+    /// Whether this entry may have changed the master of the group.
     fn is_change(&self) -> bool {
         matches!(self.kind.as_str(), "failover" | "manual_failover" | "switchover" | "adoption")
     }
 
-    /// What the entry is called within its group.
+    /// The number of the entry within its group.
     fn number(&self) -> &str {
         let rest = self.id.strip_prefix(self.group.as_str());
         rest.and_then(|rest| rest.strip_prefix('-')).unwrap_or(&self.id)
@@ -178,7 +178,7 @@ impl Entry {
         Text::new(&self.outcome, tone)
     }
 
-    /// From whom to whom, and what it cost, as far as it did.
+    /// The old and new master, and the cost, if any.
     fn course(&self) -> Option<String> {
         let masters = self.new_master.as_ref().filter(|new| **new != self.old_master);
         let masters = masters.filter(|_| self.is_change());
@@ -189,7 +189,7 @@ impl Entry {
         (!parts.is_empty()).then(|| parts.join(", "))
     }
 
-    /// When and what, in two lines.
+    /// The time and a summary, in two lines.
     pub(super) fn in_brief(&self, now: Time, output: &Output) -> Vec<String> {
         let ago = age(now.since(self.started_at));
         let course = self.course().unwrap_or_else(|| self.reason.clone());
@@ -200,7 +200,7 @@ impl Entry {
         lines
     }
 
-    /// Every step, and everyone who could have taken over.
+    /// Every step, and every candidate.
     fn in_full(&self, output: &Output) -> String {
         let Self { group, reason, cause, leader, .. } = self;
         let title = format!("{group}: {}, {}", self.kind(), self.outcome);

@@ -1,6 +1,6 @@
 //! `redis-failover import`: reads what running Sentinels monitor, and registers it with nodes, or prints it as a config file.
 //!
-//! The groups are paused unless somebody says that no Sentinel acts: two programs must not fail over the same master.
+//! The groups are paused unless the user states that no Sentinel acts: two programs must not fail over the same master.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -27,7 +27,7 @@ const ACTIVE: &str = "active";
 const SEEN_WITHIN: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Why the groups are paused, as everybody reads it.
+/// The pause reason that is shown for imported groups.
 const REASON: &str = "imported from Sentinel, which still acts; see redis-failover takeover";
 
 const AFTER_HELP: &str = "\
@@ -116,7 +116,7 @@ impl Import {
         Ok(exit)
     }
 
-    /// Says something to a person.
+    /// Prints a message for the user.
     fn say(&self, text: &str) {
         if !self.output.json {
             self.output.say(&clean(text));
@@ -174,7 +174,7 @@ impl Import {
         });
         self.nodes.ask(&Method::PUT, &path, Some(&body), CHANGE_TIMEOUT).await?;
         let mut notes = Vec::new();
-        // One after the other, so that a quorum that this cluster cannot have does not keep the others out.
+        // One after the other, so that a quorum that this cluster cannot have does not block the other settings.
         for (setting, value) in settings(&found.monitored) {
             let body = Value::Object([(setting.to_owned(), value.into())].into_iter().collect());
             let path = format!("{path}/settings");
@@ -199,7 +199,7 @@ impl Import {
         Ok(problems.is_empty())
     }
 
-    /// The group when the node has seen its master, or after a while as it is then.
+    /// Returns the group once the node has seen its master, or in its current state after a timeout.
     async fn look(&self, name: &str) -> Result<Group, Failure> {
         let until = Instant::now() + SEEN_WITHIN;
         loop {
@@ -243,7 +243,7 @@ impl Import {
     }
 }
 
-/// What a Sentinel was told about a group, in the names and units of nodes.
+/// Sentinel's settings for a group, in the names and units of nodes.
 fn settings(monitored: &Monitored) -> Vec<(&'static str, u64)> {
     let number = |name: &str| monitored.field(name)?.parse().ok();
     [

@@ -16,15 +16,15 @@ pub struct Job {
 /// How a command ended, as its exit status tells it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// It was done, or nothing was found.
+    /// The command succeeded, or found no problems.
     Done,
     /// No node could be asked, or none can decide. Nothing was changed.
     NotAsked,
-    /// The call itself is wrong. Nothing was changed.
+    /// The command line is invalid. Nothing was changed.
     BadCall,
-    /// It was refused or undone, or something was found that a person should see to.
+    /// The change was refused or undone, or the command found a problem that needs attention.
     Refused,
-    /// It may have happened, or may still happen.
+    /// The change may have happened, or may still happen.
     Unknown,
 }
 
@@ -55,7 +55,7 @@ impl Job {
         self.is_service
     }
 
-    /// The same, of a command that answers in JSON if it is asked to: also what a node refuses is its answer then.
+    /// Like `new`, for a command with optional JSON output. In JSON mode a refusal by a node is also printed as the answer.
     pub(super) fn answering(
         output: Output,
         run: impl AsyncFnOnce(&Output) -> Result<Exit, Failure> + 'static,

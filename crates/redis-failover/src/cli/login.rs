@@ -1,4 +1,4 @@
-//! What a command shows to nodes, and which of them it believes.
+//! The credentials that a command sends to nodes, and the node certificates that it trusts.
 
 use std::cell::OnceCell;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ const HEADING: &str = "Nodes with a login or TLS";
 /// A connection to a node, encrypted or not.
 pub(super) type Stream = Either<TcpStream, Opened>;
 
-/// What the flags and the environment give. A clone is the same one.
+/// The login from the flags and the environment. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Login(Rc<Given>);
 
@@ -61,7 +61,7 @@ pub(super) fn args() -> [Arg; 4] {
 }
 
 impl Login {
-    /// From the flags, else from the environment. Files that are named must be of use.
+    /// From the flags, else from the environment. Files that are named must be usable.
     pub(super) fn read(
         matches: &ArgMatches,
         environment: Environment<'_>,
@@ -96,7 +96,7 @@ impl Login {
         Some(value)
     }
 
-    /// Agrees on the encryption with a node, if that speaks TLS. The error is a sentence.
+    /// Does the TLS handshake if the node uses TLS. The error is a sentence.
     pub(super) async fn begin(&self, node: &HttpAddr, stream: TcpStream) -> Result<Stream, String> {
         if !node.is_tls {
             return Ok(Either::Left(stream));
@@ -104,7 +104,7 @@ impl Login {
         self.outgoing()?.begin(node.addr.host(), stream).await.map(Either::Right)
     }
 
-    /// Why a node that speaks TLS took no request, if that is why there was an error.
+    /// The reason why a TLS node rejected the connection, if that caused the error.
     pub(super) fn refusal(&self, node: &HttpAddr, error: &hyper::Error) -> Option<String> {
         self.0.outgoing.get()?.as_ref().ok()?.explain(node.addr.host(), error)
     }

@@ -1,4 +1,4 @@
-//! `redis-failover members`: the nodes of the cluster, and how one is taken in or out.
+//! `redis-failover members`: lists, adds and removes the nodes of the cluster.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(super) fn command() -> Command {
     Command::new("members")
         .about("Lists the nodes of the cluster, adds one or removes one")
         .disable_help_subcommand(true)
-        // A flag before the verb would not act.
+        // A flag before the verb would have no effect.
         .args_conflicts_with_subcommands(true)
         .args(nodes::args())
         .arg(output::arg())

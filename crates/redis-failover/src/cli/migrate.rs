@@ -1,7 +1,7 @@
 //! `redis-failover migrate`: copies the record from one broker to another while nothing is done to any group.
 //!
-//! It talks to the stores themselves and not to nodes, so that it is the same in every direction. Nothing is written
-//! before everything is known to fit, and what was written is read back.
+//! It talks to the stores themselves and not to nodes, so that it is the same in every direction. Nothing is written until
+//! all checks have passed, and what was written is read back.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -18,7 +18,7 @@ use crate::config::{ConfigError, EtcdConfig, Origin, Password, SecretString, Tls
 
 const FROM: &str = "from";
 const TO: &str = "to";
-/// Groups that are named when they stand in the way.
+/// Maximum number of blocking groups that an error names.
 const NAMED_MAX: usize = 5;
 
 const AFTER_HELP: &str = "\
@@ -55,7 +55,7 @@ pub(super) fn read(
     Ok(Parsed::Migrate(Box::new(Migrate { from: place(FROM)?, to: place(TO)? })))
 }
 
-/// From where to where the record is copied.
+/// The source and destination of the copy.
 #[derive(Clone, Debug)]
 pub struct Migrate {
     from: Place,
@@ -81,7 +81,7 @@ impl Migrate {
     /// Copies, and says what was copied and what is next.
     ///
     /// # Errors
-    /// A sentence; nothing that was written is to be used then.
+    /// A sentence. After an error, data written to the destination must not be used.
     pub async fn run(&self, mut say: impl FnMut(&str)) -> Result<(), String> {
         let Self { from, to } = self;
         let (record, _) =
@@ -109,7 +109,7 @@ impl Migrate {
     }
 }
 
-/// What is being done would be lost, or done twice.
+/// An operation in progress would be lost, or executed twice.
 fn may_be_copied(record: &Record) -> Result<(), String> {
     if record.is_empty() {
         return Err("there is no group".to_owned());

@@ -39,7 +39,7 @@ pub(super) fn in_one_sentence(error: &clap::Error, of_command: Option<&Command>)
             );
         }
         None if is_unknown => {
-            // The last one is the nearest.
+            // The last suggestion is the closest match.
             return match texts(error, ContextKind::SuggestedSubcommand).last() {
                 Some(other) => format!("there is no command \"{given}\", but there is {other}"),
                 None => format!("there is no command \"{given}\""),
@@ -73,7 +73,7 @@ fn unknown_flag(error: &clap::Error, name: &str, of_command: Option<&Command>) -
         let command = command.get_name();
         return format!("write {name} behind the command: redis-failover {command} {name}");
     }
-    // A known flag is unknown to the parser when it stands behind a command.
+    // A known flag is unknown to the parser when it follows a command.
     match (of_command, text(error, ContextKind::SuggestedArg)) {
         (Some(command), _) if setting.is_some() => {
             let (command, takes) = (command.get_name(), takes(command));
@@ -84,9 +84,9 @@ fn unknown_flag(error: &clap::Error, name: &str, of_command: Option<&Command>) -
     }
 }
 
-/// What a command takes, as a list in words.
+/// The arguments of a command, as a readable list.
 pub(super) fn takes(command: &Command) -> String {
-    // What stands under a heading of its own is for nodes that want more.
+    // Flags under their own help heading (login and TLS) are left out, because only some setups need them.
     let args = command.get_arguments().filter(|arg| arg.get_help_heading().is_none());
     let args = args.map(|arg| match (arg.get_long(), arg.get_value_names()) {
         (Some(long), _) => format!("--{long}"),

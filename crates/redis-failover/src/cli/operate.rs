@@ -15,7 +15,7 @@ use super::output::{self, Output};
 use super::{Environment, Failure};
 use crate::config::{ConfigError, Origin};
 
-/// Groups that are named when several are concerned.
+/// Maximum number of affected groups that are listed by name.
 pub(super) const NAMED_MAX: usize = 5;
 
 const GROUP: &str = "group";
@@ -41,7 +41,7 @@ pub(super) struct Change {
     pub(super) body: Option<Value>,
 }
 
-/// When something ends by itself.
+/// When a pause or rule expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Never,
@@ -100,7 +100,7 @@ impl Operator {
         Ok(vec![answer.read::<Read<OneGroup>>()?.content.group])
     }
 
-    /// Has a change made when somebody agreed with it.
+    /// Sends the change after the user has confirmed it.
     pub(super) async fn change(
         &self,
         change: &Change,
@@ -114,7 +114,7 @@ impl Operator {
 }
 
 impl End {
-    /// The flags that name it.
+    /// The flags that set the expiry.
     pub(super) fn args(command: Command) -> Command {
         command
             .arg(
@@ -150,7 +150,7 @@ impl End {
         }
     }
 
-    /// The moment by the clock of the nodes, which judge it.
+    /// The expiry time by the clock of the nodes, because they evaluate it.
     pub(super) async fn moment(self, nodes: &Nodes) -> Result<Option<Time>, Failure> {
         match self {
             Self::Never => Ok(None),

@@ -12,7 +12,7 @@ use super::{Exit, Failure};
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What a node says about a group. Everything else is left for others.
+/// A group as a node reports it. Other fields are ignored.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Group {
     pub(super) name: String,
@@ -45,12 +45,12 @@ impl Group {
         Self::answer(nodes, name).await?.read().map(|One { group }| group)
     }
 
-    /// Has the nodes do nothing to it, while another program acts.
+    /// Pauses the group on the nodes while another program manages it.
     pub(super) async fn leave_to_others(&self, nodes: &Nodes, why: &str) -> Result<(), Failure> {
         self.change(nodes, "pause", &json!({ "reason": why, "others_act": true })).await
     }
 
-    /// Has the nodes act on it.
+    /// Resumes the group on the nodes.
     pub(super) async fn resume(&self, nodes: &Nodes) -> Result<(), Failure> {
         self.change(nodes, "resume", &json!({})).await
     }

@@ -1,6 +1,6 @@
-//! What a command prints, and for whom: a person at a terminal, a pipe, or a program that reads JSON.
+//! The output of a command, for a terminal, a pipe, or a program that reads JSON.
 //!
-//! Names and sentences come from servers that anybody may have written to. [`clean`] is their only way to a terminal.
+//! Names and messages come from servers and are untrusted. They must pass through [`clean`] before they reach a terminal.
 
 use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write as _};
@@ -15,7 +15,7 @@ use super::Environment;
 use super::nodes::Answer;
 
 const FORMAT: &str = "format";
-/// Has a terminal begin again at its first line.
+/// Clears the terminal and moves the cursor to the first line.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 /// Where the answer of a command goes.
@@ -23,26 +23,26 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 pub(super) struct Output {
     /// The answer of the node is printed as it is.
     pub(super) json: bool,
-    /// Columns of the terminal; `None` where lines may be as long as they like.
+    /// Columns of the terminal; `None` if the line length is unlimited.
     pub(super) width: Option<usize>,
     colours: bool,
 }
 
-/// What a text stands for, beside its words.
+/// The meaning of a text, which selects its colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Tone {
-    /// Nothing.
+    /// No emphasis.
     #[default]
     Plain,
-    /// It is as it should be.
+    /// A healthy state.
     Good,
-    /// Somebody should see to it.
+    /// Needs attention.
     Warning,
-    /// Applications suffer.
+    /// Applications are affected.
     Bad,
-    /// It is read after everything else.
+    /// Secondary information.
     Quiet,
-    /// It is read first.
+    /// A heading.
     Title,
 }
 
@@ -75,13 +75,13 @@ impl Output {
         }
     }
 
-    /// Prints text that ends with its last line; `false` when nobody reads any more, as behind `| head`.
+    /// Prints text with one final newline; `false` if the reader has closed the pipe, as with `| head`.
     pub(super) fn say(&self, text: &str) -> bool {
         let mut out = std::io::stdout().lock();
         writeln!(out, "{}", text.trim_end()).and_then(|()| out.flush()).is_ok()
     }
 
-    /// The same on an empty screen, if it is one.
+    /// Like `say`, but clears the screen first if the output is a terminal.
     pub(super) fn say_instead(&self, text: &str) -> bool {
         let clear = if self.width.is_some() && !self.json { CLEAR } else { "" };
         self.say(&format!("{clear}{text}\n"))
@@ -92,7 +92,7 @@ impl Output {
         self.say(&answer.text());
     }
 
-    /// Prints what a node answered: in words, or as it is.
+    /// Prints the answer of a node, as readable text or as raw JSON.
     pub(super) fn answer(&self, answer: &Answer, in_words: impl FnOnce() -> String) {
         if self.json {
             self.say_json(answer);
@@ -116,13 +116,13 @@ impl Output {
     }
 }
 
-/// The columns of the terminal, or what terminals usually have.
+/// The width of the terminal, or the usual default.
 fn columns() -> usize {
     let size = rustix::termios::tcgetwinsize(std::io::stdout());
     size.ok().map(|size| usize::from(size.ws_col)).filter(|columns| *columns > 0).unwrap_or(80)
 }
 
-/// The text without anything that a terminal would obey, or that would be read in another order than it stands.
+/// The text without control characters and characters that change the text direction.
 pub(super) fn clean(text: &str) -> String {
     let mut cleaned = String::with_capacity(text.len());
     for c in text.chars() {
@@ -138,7 +138,7 @@ pub(super) fn clean(text: &str) -> String {
     cleaned
 }
 
-/// A time that has passed, as exact as it matters.
+/// Formats an elapsed time with a suitable precision.
 pub(super) fn age(passed: Duration) -> String {
     let seconds = passed.as_secs();
     match seconds {
@@ -149,13 +149,13 @@ pub(super) fn age(passed: Duration) -> String {
     }
 }
 
-/// A moment by the clock that servers log with.
+/// Formats a time in UTC, the time zone that servers log in.
 pub(super) fn moment_in_words(at: Time) -> String {
     let seconds: String = at.to_string().chars().take("2026-01-31T23:59:59".len()).collect();
     format!("{} UTC", seconds.replace('T', " "))
 }
 
-/// A number of bytes, as exact as it matters.
+/// Formats a number of bytes with a suitable precision.
 pub(super) fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
     let (mut whole, mut tenths, mut unit) = (count, 0, 0);

@@ -1,4 +1,4 @@
-//! `redis-failover pause`: nothing is done to a group, or to all, whatever happens.
+//! `redis-failover pause`: stops all actions on one group or on all groups.
 
 use clap::{Arg, ArgMatches, Command};
 use hyper::Method;

@@ -1,4 +1,4 @@
-//! What `switchover` and `failover` have in common: the plan, the question, and what came of it.
+//! What `switchover` and `failover` have in common: the plan, the confirmation and the result.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const DRY_RUN: &str = "dry-run";
 /// How long a node waits for the end of such a change, and a little more.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// What a node says of a change of master, or of what it would be.
+/// A node's report of a completed or planned change of master.
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Replacement {
     pub(super) id: Option<String>,
@@ -63,7 +63,7 @@ pub(super) fn args(command: Command) -> Command {
         .arg(output::arg())
 }
 
-/// A change of master of this `kind`, with what else its request says. It may take `longer` than others.
+/// A change of master of this `kind`, with the other fields of its request. It may take `longer` than others.
 pub(super) fn read(
     (matches, environment): (&ArgMatches, Environment<'_>),
     kind: &'static str,
@@ -94,7 +94,8 @@ pub(super) fn read(
                 return Ok(Exit::Done);
             }
             consent.ask(&plan, output)?;
-            // A switchover waits for whoever was agreed on. After a death the best replica counts, which may be another one.
+            // A switchover waits for the replica that the user confirmed. A failover promotes the best replica, which may be
+            // a different one.
             if kind == "switchover" {
                 wish.insert("to".to_owned(), json!(planned.new_master));
             }
@@ -115,7 +116,7 @@ pub(super) fn read(
 }
 
 impl Replacement {
-    /// What came of it, in words.
+    /// The result as readable text.
     fn said(&self, kind: &str) -> Result<Vec<Text>, Failure> {
         let Self { group, old_master, new_master, reason, .. } = self;
         let more = match &self.id {

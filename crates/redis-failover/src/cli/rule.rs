@@ -1,4 +1,4 @@
-//! `redis-failover rule`: whom people want promoted, or not.
+//! `redis-failover rule`: sets the promotion rule of an instance.
 
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command};

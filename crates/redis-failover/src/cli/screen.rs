@@ -1,4 +1,4 @@
-//! The whole terminal for one picture, given back as it was.
+//! Full-screen output that restores the terminal afterwards.
 
 use std::io::{self, Write as _};
 
@@ -12,15 +12,15 @@ use crossterm::{execute, queue};
 
 /// The terminal, until this is dropped.
 pub(super) struct Screen {
-    /// What stands in each line.
+    /// The current content of each line.
     lines: Vec<String>,
 }
 
 impl Screen {
-    /// Takes the terminal.
+    /// Switches the terminal to full-screen mode.
     ///
     /// # Errors
-    /// When it is none.
+    /// If the output is not a terminal.
     pub(super) fn open() -> io::Result<Self> {
         enable_raw_mode()?;
         let screen = Self { lines: Vec::new() };
@@ -36,7 +36,7 @@ impl Screen {
         size().map(|(columns, lines)| (usize::from(columns), usize::from(lines)))
     }
 
-    /// Has everything drawn again the next time, because the terminal has another size.
+    /// Forces a full redraw, after the terminal was resized.
     ///
     /// # Errors
     /// When the terminal is gone.
@@ -45,7 +45,7 @@ impl Screen {
         execute!(io::stdout(), Clear(ClearType::All))
     }
 
-    /// Shows these lines. Only those are sent that are others than before, for the sake of slow links.
+    /// Shows these lines. Only changed lines are sent, which helps on slow connections.
     ///
     /// # Errors
     /// When the terminal is gone.
@@ -66,7 +66,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // A terminal that is gone needs nothing.
+        // A closed terminal does not need to be restored.
         let _ = execute!(io::stdout(), EnableLineWrap, Show, LeaveAlternateScreen);
         let _ = disable_raw_mode();
     }

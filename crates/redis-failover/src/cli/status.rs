@@ -1,4 +1,4 @@
-//! `redis-failover status`: is anything wrong, what is being done about it, and who would take over.
+//! `redis-failover status`: shows problems, the actions in progress, and the replica that would be promoted.
 
 use std::time::Duration;
 
@@ -113,7 +113,7 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
     Ok(lines.join("\n"))
 }
 
-/// Who would take over if the master died now, as the leader says.
+/// The replica that the leader would promote if the master failed now.
 async fn next_master(nodes: &Nodes, group: &str) -> Option<Replacement> {
     let path = format!("/v1/groups/{}/failover", segment(group));
     let dry_run = json!({ "force": true, "dry_run": true });
@@ -178,7 +178,7 @@ fn instance_row(group: &Group, instance: &Instance, next: Option<&str>, now: Tim
         _ if instance.eligible => "if need be",
         _ => "no",
     };
-    // That it is down is said already.
+    // The row already shows that the instance is down.
     let why = instance.not_eligible_because.as_ref();
     let note = why.filter(|_| takes_over == "no" && instance.state != "down");
     let role = match instance.role.as_str() {

@@ -1,7 +1,6 @@
 //! Rows under a heading, each with sentences below it, in as many columns as the terminal has.
 //!
-//! Where the rows are too long for it, each flows over as many lines as it needs, and nothing is cut: what people see is
-//! what they copy.
+//! Rows that are too long are wrapped and never truncated, so that users can copy complete values.
 
 use unicode_width::UnicodeWidthStr as _;
 
@@ -9,10 +8,10 @@ use super::output::{Output, Tone, clean};
 
 /// Between two columns.
 const GAP: usize = 2;
-/// Before everything that goes on in the next line.
+/// The indentation of continuation lines.
 const INDENT: usize = 2;
 
-/// A table without a line of frame.
+/// A table without borders.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     pub(super) heading: Vec<&'static str>,
@@ -21,7 +20,7 @@ pub(super) struct Table {
     pub(super) notes_below: usize,
 }
 
-/// A row, and what there is to say of it.
+/// A row with its notes.
 #[derive(Debug, Default)]
 pub(super) struct Row {
     pub(super) cells: Vec<Text>,
@@ -29,7 +28,7 @@ pub(super) struct Row {
     pub(super) notes: Vec<Text>,
 }
 
-/// A text in one line, which no terminal obeys.
+/// A single line of text without control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Text {
     words: String,

@@ -1,4 +1,4 @@
-//! `redis-failover top`: all groups as they are now, the worst first, and below what happens.
+//! `redis-failover top`: all groups as they are now, the worst first, with recent events below.
 
 mod picture;
 
@@ -25,7 +25,7 @@ use picture::Picture;
 const DRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the nodes are asked who leads.
 const CLUSTER_INTERVAL: Duration = Duration::from_secs(5);
-/// How long is waited before a node is looked for again.
+/// The pause before the next attempt to reach a node.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn command() -> Command {
@@ -43,7 +43,7 @@ pub(super) fn read(
     let nodes = Nodes::read(matches, environment)?;
     let output = Output::read(matches, environment);
     Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
-        // Whatever is wrong from the beginning is said on the terminal as it is.
+        // Errors at the start are printed before the terminal switches to full-screen mode.
         let cluster = Cluster::find_leader(&nodes).await?;
         if output.json {
             return print(&nodes, output).await;
@@ -62,7 +62,7 @@ pub(super) fn read(
     })))
 }
 
-/// Prints what happens until the node ends, or nobody reads any more.
+/// Prints events until the node stops or the output is closed.
 async fn print(nodes: &Nodes, output: &Output) -> Result<Exit, Failure> {
     let mut events = Events::open(nodes).await?;
     loop {
@@ -112,13 +112,13 @@ fn is_farewell(input: &Input) -> bool {
     leaves && key.kind != KeyEventKind::Release
 }
 
-/// What there is to show.
+/// An update for the screen.
 enum News {
-    /// Who the nodes are now.
+    /// The current nodes.
     Cluster(Read<Cluster>),
     /// Something that happened to a group, or all groups.
     Event(Event),
-    /// Nobody tells anything; a sentence.
+    /// No node sends events; contains the reason.
     Lost(String),
 }
 

@@ -14,21 +14,21 @@ use super::super::overview::{self, Health};
 use super::super::table::{Table, Text, wrapped};
 use super::News;
 
-/// How long a group is marked that changed.
+/// How long a changed group stays highlighted.
 const MARKED_FOR: Duration = Duration::from_secs(5);
-/// What happened before is forgotten.
+/// Maximum number of events that are kept.
 const TOLD_MAX: usize = 50;
 
 pub(super) struct Picture {
     cluster: Read<Cluster>,
-    /// When that was so, by this clock.
+    /// When the cluster state was received, by the local clock.
     cluster_at: Instant,
     groups: BTreeMap<String, Group>,
     /// When groups last changed.
     changed: BTreeMap<String, Instant>,
     /// The newest last.
     told: VecDeque<Change>,
-    /// Why nothing new is heard.
+    /// Why no updates arrive.
     lost: Option<String>,
 }
 
@@ -38,7 +38,7 @@ struct Change {
     at: Time,
     name: String,
     sentence: String,
-    /// `None`: it is monitored no more.
+    /// `None`: the group is no longer monitored.
     group: Option<Group>,
 }
 
@@ -102,7 +102,7 @@ impl Picture {
         lines.push(String::new());
 
         let told = self.told_lines(height / 3, output);
-        // An empty line stands between the two, and the last one says how to leave.
+        // An empty line separates groups and events, and the last line says how to quit.
         let room = height.saturating_sub(lines.len() + told.len() + 2);
         lines.extend(self.group_lines(room, output));
         lines.resize(height.saturating_sub(told.len() + 1), String::new());
@@ -118,7 +118,7 @@ impl Picture {
         groups.sort_by_cached_key(|group| Health::of(group));
         let mut heading = vec![" "];
         heading.extend(overview::HEADING);
-        // No more of them fit, whatever there is to say.
+        // Each group needs at least one line, so no more than these can fit.
         let rows = groups.iter().take(room).map(|group| {
             let changed = self.changed.get(&group.name);
             let is_marked = changed.is_some_and(|at| at.elapsed() < MARKED_FOR);
@@ -134,7 +134,7 @@ impl Picture {
         lines
     }
 
-    /// The last lines of what happened.
+    /// The lines of the most recent events.
     fn told_lines(&self, room: usize, output: &Output) -> Vec<String> {
         let words = |change: &Change| {
             let Change { at, name, sentence, .. } = change;
