@@ -175,7 +175,7 @@ impl ExternalBroker {
         self.0.settings.place.name()
     }
 
-    /// Has changes agreed. The result comes as an event, and is returned at once if it is already known.
+    /// Proposes changes. The result comes as an event, and is returned at once if it is already known.
     pub(crate) fn propose(
         &self,
         id: ProposalId,
@@ -247,7 +247,7 @@ impl ExternalBroker {
         self.standing().term()
     }
 
-    /// Why the broker no longer works, as soon as it does not.
+    /// The reason why the broker stopped working, once it has.
     pub(crate) fn ended(&self) -> watch::Receiver<Option<Ended>> {
         self.0.ended.subscribe()
     }

@@ -53,35 +53,36 @@ use crate::broker::Ended;
 use crate::clock::Clock;
 use crate::peers::{Lane, Peers};
 
-/// Most events that wait for the driver. Raft waits when there is no room.
+/// Maximum number of events that wait for the driver. Raft waits when the queue is full.
 const EVENTS_MAX: usize = 1024;
-/// A snapshot is made after so many entries.
+/// A snapshot is made after this many entries.
 const SNAPSHOT_ENTRIES: u64 = 1000;
-/// So many entries stay when a snapshot has them, for followers that are a little behind.
+/// Number of log entries that are kept after a snapshot, for followers that are slightly behind.
 const KEPT_ENTRIES: u64 = 200;
-/// A part of a snapshot, as it is sent.
+/// The size of the chunks in which a snapshot is sent.
 const CHUNK_BYTES: u64 = 1 << 20;
-/// How long a member may take to write a part of a snapshot down.
+/// Maximum time for a member to store one chunk of a snapshot.
 const CHUNK_TIMEOUT_MS: u64 = 5000;
-/// Most invitations that wait for a node. It follows one.
+/// Maximum number of queued invitations. The node accepts only one.
 const INVITES_MAX: usize = 4;
-/// How long a clean end may take.
+/// Maximum time for a clean shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a member needs to know.
+/// The settings of a member.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     /// The address it advertises.
     pub(crate) addr: Addr,
-    /// Where it stores what it must not forget.
+    /// The directory for persistent state.
     pub(crate) data_dir: PathBuf,
-    /// The members of a cluster that does not exist yet, this one among them or not; later, nodes that are to be members.
+    /// The initial members of a new cluster, with or without this node. For an existing cluster, the nodes that should be
+    /// members.
     pub(crate) cluster: Vec<Addr>,
-    /// Whether saved members that are not among these are cut off.
+    /// Whether saved members that are not in `cluster` are cut off.
     pub(crate) cut_off: bool,
-    /// A leader is heard of this often.
+    /// The interval between heartbeats of the leader.
     pub(crate) heartbeat_ms: u64,
-    /// The shortest and the longest time after which a member that hears nothing wants to lead.
+    /// The minimum and maximum election timeout.
     pub(crate) election_min_ms: u64,
     pub(crate) election_max_ms: u64,
 }
@@ -97,7 +98,7 @@ impl Settings {
     }
 }
 
-/// This node as a member of a cluster, or on its way to be one. A clone is the same node.
+/// This node as a current or joining member of a cluster. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct RaftBroker(Arc<Inner>);
 
@@ -109,11 +110,11 @@ struct Inner {
     lease: Lease,
     contacts: Contacts,
     told: mpsc::Sender<Event>,
-    /// Who this node is, as it is stored.
+    /// The stored identity of this node.
     meta: Mutex<Meta>,
-    /// Gone once it was stopped.
+    /// `None` after the broker was stopped.
     open: Mutex<Option<(Store, StoreThread)>>,
-    /// What it is once it takes part.
+    /// Set once Raft is running.
     running: watch::Sender<Option<Running>>,
     ended: watch::Sender<Option<Ended>>,
     invites: mpsc::Sender<Invited>,
@@ -138,8 +139,8 @@ impl std::fmt::Debug for RaftBroker {
 }
 
 impl RaftBroker {
-    /// Opens the store and takes part in its cluster; without a record, looks for a cluster or founds it, which can take
-    /// for ever and does not keep this waiting. The first event is the record.
+    /// Opens the store and takes part in its cluster; without a record, looks for a cluster or founds it, in the background
+    /// and without a time limit. The first event is the record.
     ///
     /// # Errors
     /// A sentence, when the store cannot be opened or Raft not be started.
@@ -188,7 +189,7 @@ impl RaftBroker {
         Ok((this, events))
     }
 
-    /// Starts Raft, as the member and in the cluster that the store says.
+    /// Starts Raft with the member id and cluster from the store.
     async fn begin(&self) -> Result<(), String> {
         let Inner { settings, told, lease, contacts, clock, peers, .. } = &*self.0;
         let meta = self.meta();
@@ -234,7 +235,7 @@ impl RaftBroker {
         let own = Founder { addr: settings.addr.clone(), nonce: meta.nonce };
         let first = meta.id == MemberId::first(&settings.addr);
         if first && cluster.founders.contains(&own) {
-            // Also when it ended between the two: a founder that wrote nothing yet.
+            // This also covers a founder that stopped after it stored its identity and before it wrote the first entry.
             if cluster.founders.first() == Some(&own) {
                 founding::write_first(&raft, &cluster.list).await?;
             }
@@ -250,7 +251,7 @@ impl RaftBroker {
         Ok(())
     }
 
-    /// Has changes agreed. Its end is told with the other events, unless it is known here and now.
+    /// Proposes changes. The result arrives as an event, or is returned at once if it is already known.
     pub(crate) fn propose(
         &self,
         id: ProposalId,
@@ -284,7 +285,7 @@ impl RaftBroker {
         }
     }
 
-    /// Says who this node is.
+    /// Returns the identity and state of this node.
     fn introduce(&self) -> Answer {
         let meta = self.meta();
         let Some(cluster) = meta.cluster else {
@@ -298,7 +299,7 @@ impl RaftBroker {
         Answer::Member(About { id: meta.id, cluster, members: members.unwrap_or_default() })
     }
 
-    /// Follows an invitation, unless this node is a member of another cluster.
+    /// Accepts an invitation, unless this node is a member of another cluster.
     async fn invited(&self, cluster: Cluster) -> Answer {
         let meta = self.meta();
         match meta.cluster {
@@ -318,7 +319,7 @@ impl RaftBroker {
         }
     }
 
-    /// Says something to another node, and waits for the answer.
+    /// Sends a message to another node, and waits for the answer.
     async fn call(&self, to: &Addr, ask: &Ask, limit: Duration) -> Result<Answer, String> {
         let body = serde_json::to_vec(ask).map_err(|error| error.to_string())?;
         let answer = self.0.peers.call(to, Lane::Raft, body, limit).await;
@@ -327,14 +328,14 @@ impl RaftBroker {
             .map_err(|error| format!("its answer cannot be read: {error}"))
     }
 
-    /// The newest entry of the log that this node has: whatever it committed is in it or before it.
+    /// The index of the newest log entry on this node. Everything that the node committed is at or before this index.
     pub(crate) fn log_index(&self) -> u64 {
         self.running()
             .and_then(|running| running.raft.metrics().borrow().last_log_index)
             .unwrap_or_default()
     }
 
-    /// Waits until this node has applied the log up to an entry, and told what came of it. Ends early when Raft does.
+    /// Waits until this node has applied the log up to an entry, and reported the results. Returns early if Raft stops.
     pub(crate) async fn applied(&self, index: u64) {
         let mut running = self.0.running.subscribe();
         let Ok(Some(running)) = running.wait_for(Option::is_some).await.map(|found| found.clone())
@@ -345,12 +346,12 @@ impl RaftBroker {
         let _ = last.wait_for(|last| last.is_some_and(|last| last.index >= index)).await;
     }
 
-    /// Why it does not work any more, once it does not.
+    /// The reason why the broker stopped working, once it has.
     pub(crate) fn ended(&self) -> watch::Receiver<Option<Ended>> {
         self.0.ended.subscribe()
     }
 
-    /// Ends cleanly: what is to be written is written, and the store is free for the next process.
+    /// Shuts down cleanly: finishes pending writes and releases the store for the next process.
     pub(crate) async fn stop(&self) {
         for task in lock(&self.0.tasks).drain(..) {
             task.abort();
@@ -387,7 +388,7 @@ impl RaftBroker {
         lock(&self.0.open).as_ref().map(|(store, _)| store.clone())
     }
 
-    /// Runs until it ends or this node stops.
+    /// Spawns a task that runs until it ends or this node stops.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let task = tokio::spawn(task).abort_handle();
         lock(&self.0.tasks).push(task);

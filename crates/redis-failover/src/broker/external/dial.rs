@@ -31,7 +31,7 @@ pub(super) async fn connect(server: &str, limit: Duration) -> Result<TcpStream, 
         .map_err(|error| error.to_string())
 }
 
-/// Agrees on the encryption of such a connection. The error is a sentence.
+/// Does the TLS handshake on such a connection. The error is a sentence.
 pub(super) async fn encrypt(
     server: &str,
     stream: TcpStream,

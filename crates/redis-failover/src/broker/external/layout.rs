@@ -171,7 +171,7 @@ pub(super) struct NodeInfo {
 }
 
 impl NodeInfo {
-    /// What this process says.
+    /// The entry for this process.
     pub(super) fn of(who: &Who) -> Self {
         Self {
             addr: who.addr.clone(),
@@ -194,7 +194,7 @@ pub(super) struct MemberInfo {
     pub(super) addr: Addr,
 }
 
-/// Who would lead. The original has the first three.
+/// A candidate for leadership. The original writes the first three fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CandidateInfo {
     pub(super) addr: String,
@@ -202,7 +202,7 @@ pub(super) struct CandidateInfo {
     pub(super) desc: String,
     #[serde(default)]
     pub(super) pid: u32,
-    /// The node's name; one of the original has none.
+    /// The node's name; absent for a node of the original.
     #[serde(default)]
     pub(super) node: Option<NodeId>,
     #[serde(default)]
@@ -215,7 +215,7 @@ impl CandidateInfo {
     }
 }
 
-/// Who leads, as the original wrote it.
+/// The leader, in the format of the original.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct LeaderInfo {
     pub(super) addr: String,

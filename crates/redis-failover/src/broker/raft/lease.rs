@@ -18,7 +18,7 @@ use super::types::{Member, MemberId};
 /// This part of the election time-out is not used, because the clocks of two hosts differ.
 const DRIFT_PART: u32 = 8;
 
-/// The lease of this node. A clone is the same one.
+/// The lease of this node. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct Lease {
     length: Duration,

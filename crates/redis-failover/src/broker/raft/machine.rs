@@ -1,8 +1,7 @@
 //! The state machine: it has the record, and reports changes to the driver.
 //!
-//! Applied entries are reported in order. Entries that are applied again at a start are not: the driver receives the
-//! whole record instead, and then the later changes.
-//! instead, and then what follows it.
+//! Applied entries are reported in order. Entries that are applied again at a start are not: the driver receives the whole
+//! record instead, and then the later changes.
 
 use std::io::Cursor;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

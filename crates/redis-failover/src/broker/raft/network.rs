@@ -40,7 +40,7 @@ pub(crate) struct Ask {
 
 #[cfg(test)]
 impl Ask {
-    /// Of a member that wants to lead.
+    /// A message from a candidate.
     pub(super) fn candidate(
         from: MemberId,
         to: MemberId,
@@ -58,17 +58,17 @@ enum Rpc {
     Snapshot(Chunk),
 }
 
-/// The answer to one.
+/// The reply to a Raft message.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     Append {
         reply: AppendEntriesResponse<MemberId>,
-        /// For how long it elects nobody else, when it follows whoever asked.
+        /// How long the member will not vote for another node, if it follows the sender.
         keeps_ms: u64,
     },
     Vote(VoteResponse<MemberId>),
     Snapshot(Result<InstallSnapshotResponse<MemberId>, InstallSnapshotError>),
-    /// It was not meant for whoever got it, or that one cannot answer: a sentence.
+    /// The message was for another recipient, or the recipient cannot answer; contains the reason.
     Refused(String),
 }
 
@@ -112,7 +112,7 @@ fn from_digits(text: &str) -> Option<Vec<u8>> {
     pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect()
 }
 
-/// When which member was last heard of.
+/// The time of the last contact with each member.
 #[derive(Clone, Default)]
 pub(crate) struct Contacts(Arc<Mutex<Heard>>);
 
@@ -127,21 +127,22 @@ struct Heard {
     refused_said: Option<Time>,
 }
 
-/// More members than a cluster has over its life, so that nobody fills the memory with names.
+/// Bounds memory use. It is larger than the number of members that a cluster has over its lifetime.
 const CONTACTS_MAX: usize = 256;
 
 impl Contacts {
-    /// When something was last heard of a member.
+    /// The time of the last contact with a member.
     pub(crate) fn last(&self, member: MemberId) -> Option<Time> {
         self.heard().members.get(&member).copied()
     }
 
-    /// When this leader was last heard of, as a leader.
+    /// The time of the last contact with this member in its role as leader.
     pub(crate) fn leader(&self, leader: MemberId) -> Option<Time> {
         self.heard().leader.filter(|(heard, _)| *heard == leader).map(|(_, at)| at)
     }
 
-    /// When this node last knew that it had what was agreed: a leader said so, or a majority to this node as the leader.
+    /// When this node last knew that it was up to date: a leader confirmed it, or a majority acknowledged this node as
+    /// leader.
     pub(crate) fn last_led(&self) -> Option<Time> {
         self.heard().leader.map(|(_, at)| at)
     }
@@ -167,7 +168,7 @@ impl Contacts {
         }
     }
 
-    /// This leader was heard of, or was acknowledged by a majority.
+    /// Records that this leader sent a message, or was acknowledged by a majority.
     pub(crate) fn led(&self, leader: MemberId, at: Time) {
         self.heard().leader = Some((leader, at));
     }
@@ -177,7 +178,7 @@ impl Contacts {
     }
 }
 
-/// What both sides need.
+/// State shared by the sending and the receiving side.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) own: MemberId,
@@ -238,7 +239,7 @@ impl Network {
                     "the member {from} is none any more, or not yet: it was taken out, or another has its place"
                 ));
             }
-            // openraft lets followers keep to their leader, but a leader give itself up to whoever asks.
+            // In openraft, followers reject votes while they have a leader, but a leader steps down for any candidate.
             Rpc::Vote(_) if self.lease.holds(self.clock.now()) => {
                 let vote = raft.metrics().borrow().vote;
                 Reply::Vote(VoteResponse { vote, vote_granted: false, last_log_id: None })
@@ -256,7 +257,7 @@ impl Network {
     }
 }
 
-/// Whether this is a member, as far as is known here. A node that knows no member yet knows everybody.
+/// Whether this is a member, as far as is known here. A node that knows no member yet accepts every sender.
 fn knows(raft: &Raft, member: MemberId) -> bool {
     let metrics = raft.metrics();
     let seen = metrics.borrow();
@@ -264,7 +265,7 @@ fn knows(raft: &Raft, member: MemberId) -> bool {
     members.peek().is_none() || members.any(|(id, _)| *id == member)
 }
 
-/// Whether whoever answered so follows whoever asked: its log may differ, but it took the leader for its leader.
+/// Whether the reply shows that the member accepts the sender as its leader, even if their logs differ.
 fn accepted(reply: &AppendEntriesResponse<MemberId>) -> bool {
     match reply {
         AppendEntriesResponse::Success

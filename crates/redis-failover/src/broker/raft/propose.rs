@@ -50,7 +50,7 @@ impl Ours {
         number
     }
 
-    /// Returns the id of a proposal, so that the caller can report its result. Nobody gets it twice.
+    /// Returns the id of a proposal, so that the caller can report its result. Each id is returned only once.
     pub(super) fn end(&self, origin: Origin, number: u64) -> Option<ProposalId> {
         if origin != self.origin {
             return None;
@@ -92,7 +92,7 @@ impl Proposer {
         Self { ours, waiting: sender, acting }
     }
 
-    /// Has changes agreed. The result comes as an event, and is returned at once if it is already known.
+    /// Proposes changes. The result comes as an event, and is returned at once if it is already known.
     pub(crate) fn propose(
         &self,
         id: ProposalId,

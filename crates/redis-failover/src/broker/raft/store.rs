@@ -28,7 +28,7 @@ use writer::{Done, JOBS_MAX, Job, Writer};
 
 use super::types::{Entry, LogId, MemberId, Membership, SnapshotMeta, StorageError, Types, Vote};
 
-/// Most bytes of entries that are sent to a follower at once, unless one entry alone has more.
+/// Maximum total size in bytes of entries that are sent to a follower at once, unless one entry alone is larger.
 const SENT_BYTES_MAX: usize = 1 << 20;
 
 /// Whether a directory has, or had, a store.
@@ -43,7 +43,7 @@ pub(crate) struct Store {
     jobs: mpsc::Sender<Job>,
     failure: Failure,
     written: Written,
-    /// Whose Raft uses this clone.
+    /// The member whose Raft uses this clone.
     own: Option<MemberId>,
     /// Held while a snapshot is written, so that an older one never follows a newer one.
     snapshots: Arc<tokio::sync::Mutex<()>>,
@@ -63,13 +63,13 @@ struct Mirror {
     vote: Option<Vote>,
     committed: Option<LogId>,
     snapshot: Option<(SnapshotMeta, Arc<[u8]>)>,
-    /// Who the members are as of the last entry, agreed or not.
+    /// The membership as of the last entry, committed or not.
     members: Option<Membership>,
 }
 
 /// Entries that the log has now.
 struct Taken {
-    /// As they are written down, by index.
+    /// The encoded entries, by index.
     entries: Vec<(u64, Vec<u8>)>,
     /// The last one.
     last: Option<LogId>,
@@ -77,7 +77,7 @@ struct Taken {
     ahead: bool,
 }
 
-/// An entry, and how long it is when it is written down.
+/// An entry and its encoded length.
 struct Kept {
     entry: Entry,
     bytes: usize,
@@ -101,7 +101,7 @@ impl Mirror {
         self.log.insert(entry.log_id.index, Kept { entry, bytes });
     }
 
-    /// Reads anew who the members are: entries are gone, or a snapshot came.
+    /// Recomputes the membership after entries were removed or a snapshot was installed.
     fn find_members(&mut self) {
         let logged = self.log.values().rev().find_map(|kept| match &kept.entry.payload {
             EntryPayload::Membership(members) => Some(members.clone()),
@@ -111,13 +111,13 @@ impl Mirror {
         self.members = logged.or_else(|| saved.cloned());
     }
 
-    /// Whether the last entry is of `own` as the leader that it is, and not agreed before another member has it too.
+    /// Whether `own` wrote the last entry as the current leader, and the entry needs another member to be committed.
     fn leads_others(&self, own: MemberId) -> bool {
         let last = self.last_log_id().map(|last| last.leader_id);
         let leads = self.vote.is_some_and(|vote| {
             vote.committed && vote.leader_id.node_id == own && last == Some(vote.leader_id)
         });
-        // With the members that are to be as well: a leader that stays alone agrees alone on what it has then.
+        // Also check the future membership: a leader that becomes the only voter commits its entries alone.
         let voters = self.members.iter().flat_map(Membership::get_joint_config);
         leads && voters.map(BTreeSet::len).min() > Some(1)
     }
@@ -153,12 +153,12 @@ impl Store {
         (store, StoreThread(thread))
     }
 
-    /// Where it says why it stopped to work, once it did.
+    /// Holds the reason once the store has failed.
     pub(crate) fn failure(&self) -> Failure {
         self.failure.clone()
     }
 
-    /// The same for the Raft of this member, which may send what it leads with before it is on this disk.
+    /// A clone for the Raft of this member. As leader it may send entries before they are on the local disk.
     pub(super) fn of(&self, own: MemberId) -> Self {
         Self { own: Some(own), ..self.clone() }
     }
@@ -168,7 +168,7 @@ impl Store {
         self.written.clone()
     }
 
-    /// Remembers who this member is.
+    /// Stores the identity of this member.
     ///
     /// # Errors
     /// Why it cannot be written.
@@ -177,8 +177,8 @@ impl Store {
         self.write(|done| Job::Meta(bytes, done)).await
     }
 
-    /// Makes a member that led when it ended stand for election again. openraft would let it go on in the same term, but
-    /// what a process decided is over with the process: the next one must not have its token.
+    /// Makes a member that was the leader when it stopped start a new election. openraft would let it continue in the same
+    /// term, but the decisions of a process end with that process, so the next process must not reuse its token.
     pub(super) async fn resign(&mut self, own: MemberId) -> Result<(), String> {
         let vote = self.mirror().vote;
         match vote {
@@ -190,7 +190,7 @@ impl Store {
         }
     }
 
-    /// Makes this a store that holds nothing, and lets nobody write to it any more.
+    /// Empties the store and rejects all further writes.
     ///
     /// # Errors
     /// Why it cannot be written.
@@ -199,7 +199,7 @@ impl Store {
         self.write(|done| Job::Forget { meta, why, done }).await
     }
 
-    /// Keeps a snapshot in place of the one before, unless that one covers more: this one was begun before it came.
+    /// Replaces the stored snapshot, unless that covers more entries because it arrived while this snapshot was being built.
     pub(super) async fn save_snapshot(
         &self,
         covers: &SnapshotMeta,
@@ -273,7 +273,7 @@ impl Store {
         self.mirror().snapshot.clone()
     }
 
-    /// Has something written, and waits until it is on disk.
+    /// Submits a write, and waits until it is on disk.
     async fn write(&self, job: impl FnOnce(Done) -> Job) -> Result<(), String> {
         let (done, written) = oneshot::channel();
         self.queue(job(done)).await?;
@@ -394,9 +394,10 @@ impl RaftLogStorage<Types> for Store {
     {
         let fail = |why| error(why, StorageIOError::write_logs);
         let Taken { entries, last, ahead } = self.take(entries).map_err(fail)?;
-        // openraft sends entries to the others when it thinks that they are on this disk, and both disks would be waited for one
-        // after the other. So it is told early, and in exchange hears of nobody who has them before this disk has them too
-        // (`network`). That is where Raft allows it: section 10.2.1 of Ongaro's "Consensus: Bridging Theory and Practice".
+        // openraft sends entries to followers only after it considers them written locally, so the two disk writes would run
+        // in sequence. The store therefore reports the write early. In exchange, `network` holds back the acknowledgements
+        // of followers until the local write is done. Raft allows this: see section 10.2.1 of Ongaro's "Consensus: Bridging
+        // Theory and Practice".
         let flushed = if ahead {
             flushed.log_io_completed(Ok(()));
             None

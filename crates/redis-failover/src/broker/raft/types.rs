@@ -143,7 +143,7 @@ pub(crate) struct Member {
     pub(crate) addr: Addr,
 }
 
-/// openraft wants a default where nobody is meant.
+/// openraft requires a default value, which stands for no member.
 impl Default for Member {
     fn default() -> Self {
         Self { addr: Addr::from(SocketAddr::from(([0, 0, 0, 0], 1))) }
@@ -160,7 +160,7 @@ pub(crate) struct Origin(pub(crate) u64);
 pub(crate) struct Proposal {
     /// Which run of which process proposed them.
     pub(crate) origin: Origin,
-    /// Numbered by that one.
+    /// The sequence number within that run.
     pub(crate) number: u64,
     /// Under which leadership they were decided.
     pub(crate) token: Token,
@@ -168,7 +168,7 @@ pub(crate) struct Proposal {
     pub(crate) changes: Changes,
 }
 
-/// Changes, with their text: however many logs and followers get them, they are written as JSON once.
+/// Changes with their JSON encoding, so that they are encoded only once for all logs and followers.
 #[derive(Clone, Debug)]
 pub(crate) struct Changes {
     list: Vec<Change>,
@@ -182,7 +182,7 @@ impl Changes {
         Ok(Self { text: to_raw_value(&list)?, list })
     }
 
-    /// How long they are, in the log and on their way to others.
+    /// Their encoded length, in the log and on the network.
     pub(crate) fn bytes(&self) -> usize {
         self.text.get().len()
     }
@@ -224,8 +224,8 @@ pub(crate) struct Batch {
     pub(crate) proposals: Arc<[Proposal]>,
 }
 
-/// A field and not a tag of an enum: to find a tag, everything beside it would be kept in an intermediate form first, for
-/// every entry that a follower gets.
+/// The version is a field and not an enum tag. To find a tag, serde would first buffer all other fields, for every entry
+/// that a follower receives.
 #[derive(Serialize, Deserialize)]
 struct StoredBatch {
     version: BatchVersion,

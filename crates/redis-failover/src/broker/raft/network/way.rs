@@ -146,7 +146,7 @@ impl Way {
             if accepted(&reply) {
                 way.acked(term, sent, Duration::from_millis(keeps_ms));
             } else {
-                // Before Raft receives it, follows the other node, and perhaps votes for it.
+                // Drop the lease before Raft receives the reply, follows the other node, and perhaps votes for it.
                 way.network.lease.forget(way.network.clock.now());
             }
             // Raft regards these entries as written on this disk (see `store`), and would count them as agreed.

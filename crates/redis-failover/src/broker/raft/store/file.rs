@@ -234,7 +234,7 @@ impl StoreFile {
             file.write_all(&frame)?;
             end += frame.len();
         }
-        // As much again, so that copying costs no more than writing did.
+        // Reserve as much free space as there is content, so that copying costs no more than writing did.
         let size = (end + end.max(ROOM_BYTES_MIN)).next_multiple_of(SECTOR_BYTES);
         let zeros = vec![0; ROOM_BYTES_MIN];
         let mut left = size - end;
@@ -257,7 +257,7 @@ impl StoreFile {
     /// Writes these changes, all or none of them. They are on disk when it returns.
     pub(super) fn append(&mut self, parts: &[Part<'_>]) -> io::Result<()> {
         let frame = frame(parts.iter().copied())?;
-        // The file never ends with a frame: whoever reads it can tell that it has its whole length.
+        // The file never ends with a frame, so a reader can verify that it is not truncated.
         if self.end + frame.len() + ALIGN_BYTES > self.size {
             let bytes = fs::read(&self.path)?;
             let mut content = Content::read(&bytes).map_err(io::Error::other)?;
@@ -274,14 +274,14 @@ impl StoreFile {
     }
 }
 
-/// Makes a name in a directory outlast a crash of the host.
+/// Makes a directory entry survive a crash of the host.
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]
 impl StoreFile {
-    /// One on a disk that has no room.
+    /// A file on a full disk.
     pub(super) fn full(path: PathBuf) -> Self {
         let file = File::options().write(true).open("/dev/full").expect("every Linux has it");
         Self { path, file, end: 0, size: ROOM_BYTES_MIN }
