@@ -39,13 +39,13 @@ pub(crate) struct Caller {
 /// What is known about a client before it sends anything.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer {
-    /// Nobody else can read what it sends: it is encrypted, or stays on this host.
+    /// The connection is encrypted or local, so third parties cannot read it.
     pub(crate) is_private: bool,
     is_encrypted: bool,
     has_certificate: bool,
 }
 
-/// The access rules. A clone is the same one.
+/// The access rules. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
     operate: Option<Kept<TokenFile>>,
@@ -92,12 +92,12 @@ impl Access {
         }
     }
 
-    /// Whether anybody has to log in for anything.
+    /// Whether any operation requires a login.
     pub(crate) fn has_tokens(&self) -> bool {
         self.operate.is_some() || self.read.is_some()
     }
 
-    /// What a client may do that has not logged in.
+    /// The rights of a client that has not logged in.
     pub(crate) fn of_stranger(&self, peer: Peer) -> Rights {
         let lacks_certificate = self.wants_certificates && peer.is_encrypted;
         match self.has_tokens() {
@@ -108,7 +108,7 @@ impl Access {
         }
     }
 
-    /// Finds out whose token this is, and that it is of the given name if there is one.
+    /// Looks up the owner of a token. If `name` is given, the owner must have that name.
     pub(crate) async fn log_in(&self, name: Option<&str>, token: &[u8]) -> Option<Caller> {
         for (file, rights) in [(&self.operate, Rights::All), (&self.read, Rights::Read)] {
             let Some(file) = file else { continue };
@@ -120,7 +120,7 @@ impl Access {
     }
 }
 
-/// What people should know who have not set `operate_tokens_file`.
+/// The warning for a node without `operate_tokens_file`.
 pub(crate) fn warning(config: &Config) -> Option<String> {
     if config.operate_tokens_file.is_some() {
         return None;
@@ -132,7 +132,7 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
     let is_open = |(key, addr): &(&str, &ListenAddr)| {
         !(is_read_only
             || is_here(addr)
-            // Its clients only reach servers, which have logins of their own.
+            // Clients of a front only reach servers, which have logins of their own.
             || *key == "front"
             || (wants_certificates && addr.is_tls())
             || (has_sentinel_login && *key == "sentinel_addr"))

@@ -44,12 +44,12 @@ impl Tls {
         self.config.optional
     }
 
-    /// The name that the certificate of a server must have that is reached as `host`.
+    /// The name required in the certificate of the server at `host`.
     pub(crate) fn name_of<'a>(&'a self, host: &'a str) -> &'a str {
         self.config.server_name.as_deref().filter(|name| *name != ANY_NAME).unwrap_or(host)
     }
 
-    /// The same for connections that somebody else reads and writes.
+    /// The same TLS settings, for connections that other modules read and write.
     pub(crate) fn outgoing(&self) -> Outgoing {
         Outgoing::with(self.trust.clone())
     }

@@ -77,7 +77,7 @@ impl Outgoing {
         opened.map_err(|error| self.explain(host, &error).unwrap_or_else(|| error.to_string()))
     }
 
-    /// The same with the error as it is. [`Self::explain`] knows whether TLS has to do with it.
+    /// Like `begin`, but returns the raw error. [`Self::explain`] finds out whether TLS caused it.
     pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<Opened> {
         let trust = self.0.current().await;
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {

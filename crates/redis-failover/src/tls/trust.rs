@@ -61,8 +61,8 @@ impl Trust {
         self.words.explain(error, name, self.cert_file.is_none())
     }
 
-    /// Why the other side may end a connection as soon as it is encrypted. One that misses a certificate says so right before, and
-    /// what it says is often lost.
+    /// Why the other side may end a connection as soon as it is encrypted. A server that requires a client certificate sends
+    /// an alert just before it closes, and the alert is often lost.
     pub(super) fn why_ended(&self) -> Option<String> {
         self.cert_file.is_none().then(|| {
             let why = self.words.if_anonymous();

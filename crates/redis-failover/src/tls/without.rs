@@ -8,25 +8,25 @@ use tokio::net::TcpStream;
 use super::config::{ListenTlsConfig, TlsConfig};
 use crate::watched_files::Fault;
 
-/// There is none.
+/// Cannot be constructed in this build.
 #[derive(Clone, Debug)]
 pub(crate) enum Tls {}
 
-/// There is none.
+/// Cannot be constructed in this build.
 #[derive(Debug)]
 pub(crate) enum Session {}
 
-/// There are none.
+/// Cannot be constructed in this build.
 #[derive(Clone, Debug)]
 pub(crate) enum Certificates {}
 
-/// There are none.
+/// Cannot be constructed in this build.
 #[derive(Clone, Debug)]
 pub(crate) enum Outgoing {}
 
-/// There is none. It has a type that can be read and written.
+/// Never created in this build. The type only has to support reading and writing.
 pub(crate) type Accepted = TcpStream;
-/// The same.
+/// A placeholder, like `Accepted`.
 pub(crate) type Opened = Box<TcpStream>;
 
 pub(crate) fn has_certificate(_: &Accepted) -> bool {
