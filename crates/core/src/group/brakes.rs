@@ -1,11 +1,10 @@
-//! What forbids a new failover for a while. It outlives leaders.
+//! Temporary blocks on new failovers. They survive a change of leader.
 //!
-//! A failover that failed, or was vetoed, is not tried again at once. Failovers of a moment ago hold back the next one: a
-//! poison query must not burn one replica after the other in milliseconds, and a network that comes and goes must not move
-//! the master each time.
+//! A failover that failed, or was vetoed, is not tried again at once. Recent failovers delay the next one: a poison query
+//! must not crash one replica after the other in milliseconds, and a flapping network must not move the master each time.
 //!
-//! Two nodes' clocks cannot be compared, so that what counts is when this node learned of a failover. After a restart it
-//! takes what others did for having happened just now, and believes the dates of its own.
+//! Two nodes' clocks cannot be compared, so what counts is when this node learned of a failover. After a restart it treats
+//! the failovers of other nodes as having just happened, and trusts the timestamps of its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,30 +17,30 @@ use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Phase};
 use crate::time::Time;
 use crate::watch::Death;
 
-/// So many failovers within `flapping_window` are too many.
+/// This many failovers within `flapping_window` count as flapping.
 const FLAPPING_FAILOVERS: usize = 3;
 
 /// What forbids a new failover.
 #[derive(Debug, Default)]
 pub(super) struct Brakes {
     hold: Option<Hold>,
-    /// How many failovers in a row failed and changed nothing, since the master was well last.
+    /// How many failovers in a row failed and changed nothing, since the master was last healthy.
     failures: u32,
     /// When this node learned of the last failovers, by epoch.
     failovers: BTreeMap<u64, Time>,
 }
 
-/// No failover is begun until a moment, for a reason.
+/// A block on failovers, with its end time and reason.
 #[derive(Debug)]
 struct Hold {
     until: Time,
     why: String,
-    /// After a failed failover, its candidates: one that is not among them ends the hold. Empty after a veto.
+    /// After a failed failover, its candidates: any other candidate ends the hold. Empty after a veto.
     tried: Vec<Attempt>,
 }
 
 impl Brakes {
-    /// Forbids a failover until a moment. After a failed one, only to the candidates that it tried.
+    /// Blocks failovers until `until`. After a failed failover, the block applies only to the candidates that it tried.
     pub(super) fn hold(&mut self, until: Time, why: String, tried: Vec<Attempt>) {
         self.hold = Some(Hold { until, why, tried });
     }
@@ -51,19 +50,19 @@ impl Brakes {
         self.hold.take_if(|hold| hold.until <= now);
     }
 
-    /// A failover begins all the same.
+    /// Ends the hold because a failover starts anyway.
     pub(super) fn end_hold(&mut self) {
         self.hold = None;
     }
 
-    /// The master lives, or a person resumed the group: what held up a failover is over, and the next death is another one.
+    /// Clears the hold because the master is alive or an operator resumed the group. The next failure counts as a new one.
     pub(super) fn release(&mut self) {
         self.hold = None;
         self.failures = 0;
     }
 
-    /// A candidate went away. It may come back able to take over, and nothing is held up for those that were tried when none
-    /// of them is left.
+    /// A candidate went away. It may be eligible when it comes back. The hold ends when none of the tried candidates is
+    /// left.
     pub(super) fn forget_candidate(&mut self, addr: &Addr) {
         self.hold.take_if(|hold| {
             let failed = !hold.tried.is_empty();
@@ -82,7 +81,7 @@ impl Brakes {
         self.hold.as_ref().map_or(&[], |hold| hold.tried.as_slice())
     }
 
-    /// Why no failover is begun, when there is a candidate that was not tried yet, or none.
+    /// Why a failover is blocked, if it is. `has_candidate`: there is a candidate that was not tried yet.
     pub(super) fn forbids(&self, has_candidate: bool) -> Option<&str> {
         let hold = self.hold.as_ref()?;
         (!has_candidate || hold.tried.is_empty()).then_some(&hold.why)
@@ -99,8 +98,8 @@ impl Brakes {
         policy.pause_after(self.failures).min(longest)
     }
 
-    /// Learns of the failovers that happened before this node heard of the group's changes one by one. `me` dated those
-    /// that it led by the clock that it has still.
+    /// Loads the failovers from before this node received the group's changes individually. Those that `me` led have
+    /// timestamps from this node's own clock.
     pub(super) fn recall(
         &mut self,
         now: Time,
@@ -120,7 +119,7 @@ impl Brakes {
         }
     }
 
-    /// Learns of the failover that a commit is, if it is one.
+    /// Records a commit if it is a failover.
     pub(super) fn note_commit(&mut self, now: Time, before: &GroupEntry, entry: &GroupEntry) {
         let kind = entry.saga.as_ref().map(|saga| saga.history.kind);
         if entry.master != before.master && kind == Some(Kind::Failover) {
@@ -135,7 +134,7 @@ impl Brakes {
         }
     }
 
-    /// Until when there were too many failovers, when there were.
+    /// Until when the group counts as flapping, if it does.
     pub(super) fn flapping_until(&self, now: Time, policy: &Policy) -> Option<Time> {
         if self.failovers.len() < FLAPPING_FAILOVERS {
             return None;

@@ -1,4 +1,4 @@
-//! Commands on their way: where each was sent, and which procedure waits for its end. Every end is heard here.
+//! Commands in flight: their targets, and the procedures that wait for them. All results are handled here.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use crate::event::{CommandId, CommandResult};
 use crate::instance::{Facts, MinReplicas};
 use crate::time::Time;
 
-/// Who waits for the end of a command.
+/// The procedure that waits for the result of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// A failover, which has a candidate promoted.
+    /// A failover, which promotes a candidate.
     Promotion,
     /// A change of master, which points a replica at the new one.
     Repointing,
@@ -25,14 +25,14 @@ pub(super) enum Owner {
     Fence(MinReplicas),
     /// The stop of a second master, which has to refuse writes.
     Stop,
-    /// The doubt about a silent master: a replica reconnects to it.
+    /// The check of a silent master: a replica reconnects to it.
     Relink,
     /// A full copy that a replica needs: the master writes a new one.
     Snapshot,
 }
 
 impl Owner {
-    /// Whether it is the work that the leader does now: other work waits for none of its commands.
+    /// Whether the command belongs to the leader's current work. Later work does not wait for such commands.
     fn is_work(&self) -> bool {
         matches!(self, Self::Promotion | Self::Repointing | Self::Repair)
     }
@@ -46,7 +46,7 @@ impl Owner {
     }
 }
 
-/// A command on its way.
+/// A command in flight.
 #[derive(Debug)]
 pub(super) struct Sent {
     pub(super) to: Addr,
@@ -54,23 +54,23 @@ pub(super) struct Sent {
     pub(super) at: Time,
 }
 
-/// All commands of the group whose end is awaited.
+/// All commands of the group whose result is awaited.
 #[derive(Debug, Default)]
 pub(super) struct Commands(BTreeMap<CommandId, Sent>);
 
 impl Commands {
-    /// Notes a command. Of two with the same owner to one instance only the newer one is waited for.
+    /// Records a command. If an owner sends two commands to one instance, only the newer is awaited.
     pub(super) fn note(&mut self, id: CommandId, sent: Sent) {
         self.0.retain(|_, older| older.owner != sent.owner || older.to != sent.to);
         self.0.insert(id, sent);
     }
 
-    /// When the command was sent that one of these waits for.
+    /// When the pending command of a matching owner was sent.
     pub(super) fn sent_at(&self, waits: impl Fn(&Owner) -> bool) -> Option<Time> {
         self.0.values().find(|sent| waits(&sent.owner)).map(|sent| sent.at)
     }
 
-    /// Takes the command that one of these waited for long enough.
+    /// Removes and returns an overdue command of a matching owner.
     pub(super) fn take_overdue(
         &mut self,
         now: Time,
@@ -82,12 +82,12 @@ impl Commands {
         self.0.remove(&id)
     }
 
-    /// These wait for nothing any more.
+    /// Forgets the pending commands of the matching owners.
     pub(super) fn forget(&mut self, waits: impl Fn(&Owner) -> bool) {
         self.0.retain(|_, sent| !waits(&sent.owner));
     }
 
-    /// The leader does other work.
+    /// Forgets the commands of the previous work when the leader starts other work.
     pub(super) fn forget_work(&mut self) {
         self.forget(Owner::is_work);
     }
@@ -122,7 +122,7 @@ impl Group {
         }
     }
 
-    /// Learns from the end of a command what its server is now.
+    /// Updates the known state of a server from the result of a command.
     fn learn_from_end(&mut self, now: Time, sent: &Sent, result: &CommandResult) {
         if matches!(sent.owner, Owner::Relink | Owner::Snapshot) {
             // A replica that reconnects has no link for that reason alone, and a copy may have taken an hour.
@@ -134,7 +134,7 @@ impl Group {
             CommandResult::Done { facts, .. } => {
                 watch.read(now, Facts::clone(facts));
             }
-            // Its connection is gone, and a process without a name may be another one by now.
+            // Its connection is gone, and a server without a run id may have restarted since.
             CommandResult::Unknown(_) if is_named == Some(false) => watch.ended(now),
             // It may be another process than the one that was read last.
             CommandResult::Refused(_) if is_named == Some(true) => watch.ask(now, now),

@@ -1,4 +1,4 @@
-//! What the broker says: what was committed or not, and who leads.
+//! Handles events from the broker: what was committed or not, and who leads.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::time::Time;
 use crate::watch::Watch;
 
 impl Group {
-    /// Learns of the failovers that happened before this node heard of the group's changes one by one. `me` dated those
-    /// that it led by the clock that it has still.
+    /// Loads the failovers from before this node received the group's changes individually. Those that `me` led have
+    /// timestamps from this node's own clock.
     pub fn recall(
         &mut self,
         now: Time,
@@ -36,7 +36,7 @@ impl Group {
     ) {
         let before = self.record.commit(ctx, entry, revision);
         if self.lead.work().is_proposing() {
-            // It was this one, or its revision is over and it will never be.
+            // The pending proposal was either this commit, or has an outdated revision and will never be committed.
             self.turn_to(Work::Idle);
         }
         self.brakes.note_commit(ctx.now, &before, &self.record);
@@ -50,7 +50,7 @@ impl Group {
         if self.record.master != before.master {
             self.members.forget_settled();
             self.reign.succeed(ctx.now);
-            // In a rush its turn comes soon enough: the leader read its role when it promoted it.
+            // During a rush the regular probe is soon enough, because the leader read the role at the promotion.
             if !ctx.rushes
                 && let Some(watch) = self.watches.get_mut(&self.record.master)
             {
@@ -61,7 +61,7 @@ impl Group {
             self.lead.candidate.decided(self.record.epoch, mine.is_some());
         }
         self.follow_entry(ctx);
-        // The hooks are told first: a program that stops after it heard the rest can rely on them.
+        // Hook events are handed out first, so that a program that stops after the other notices can rely on them.
         self.tell_hooks(ctx);
         self.tell_commit(ctx.now, &before, history);
         self.answer_request(history);
@@ -82,8 +82,7 @@ impl Group {
         }
     }
 
-    /// It is not known what becomes of a proposal of this group. Whatever it is, another one with the same revision does
-    /// no harm.
+    /// The outcome of a proposal of this group is unknown. Another proposal with the same revision is safe in either case.
     pub fn unsettled(&mut self, ctx: &Context<'_>, id: u64, why: &str) {
         if matches!(self.lead.work(), Work::Proposing(waiting) if *waiting == id) {
             self.turn_to(Work::Idle);
@@ -94,12 +93,12 @@ impl Group {
         }
     }
 
-    /// The entry as it stands, after changes that this node did not hear one by one.
+    /// Takes the current entry, after changes that this node did not receive individually.
     pub fn restored(&mut self, ctx: &Context<'_>, entry: Arc<GroupEntry>, revision: Revision) {
         let before = self.record.restore(ctx, entry, revision);
         self.reign.restore(ctx.now);
         if self.record.epoch != before.epoch {
-            // The same master may have been replaced and be back: who was with it then may have been left behind since.
+            // The same master may have been replaced and promoted again, so its earlier replicas may have missed a failover.
             self.members.forget_settled();
         }
         self.copies.committed(&before, &self.record);
@@ -115,7 +114,7 @@ impl Group {
     pub fn leadership_changed(&mut self, ctx: &Context<'_>) {
         // A client that waits for a change is told that another leader has it now.
         self.request_deposed();
-        // Whatever was on its way belonged to the old term; the record says where to go on.
+        // Operations in progress belonged to the old term. The record says where to continue.
         (self.term, self.lead) = (Term::begin(ctx.now), Lead::default());
         self.commands.leadership_changed();
         self.copies.leadership_changed();
@@ -128,7 +127,7 @@ impl Group {
         self.standing_changed(ctx);
     }
 
-    /// Membership changed, which what is on its way outlasts.
+    /// The membership changed. Operations in progress continue.
     pub fn standing_changed(&mut self, ctx: &Context<'_>) {
         self.forget_strangers(ctx);
         self.output.note_news(true);

@@ -7,16 +7,16 @@ use crate::time::Time;
 #[derive(Debug)]
 pub(super) struct Conclusion {
     diagnosis: Diagnosis,
-    /// Why, when it was concluded.
+    /// The reason at the time of the diagnosis.
     reason: String,
     since: Time,
     /// Why nothing is done although something is wrong.
     idle_because: Option<String>,
-    /// Who contradicts what this node sees of its master.
+    /// The objection to this node's view of the master, if any.
     veto: Option<Veto>,
 }
 
-/// The master is down for this node, and others say something else or nothing. Each with a sentence.
+/// This node sees the master down, but others disagree or do not answer. Each variant has the reason.
 #[derive(Clone, Debug)]
 pub(crate) enum Veto {
     /// A replica has news of the master, or voters see it up.
@@ -26,7 +26,7 @@ pub(crate) enum Veto {
 }
 
 impl Veto {
-    /// What too few votes are, depending on whether voters are silent or see the master up.
+    /// The veto for too few votes, depending on whether voters are silent or see the master up.
     pub(super) fn of_voters(are_silent: bool, why: String) -> Self {
         if are_silent { Self::QuorumLost(why) } else { Self::Contradicted(why) }
     }
@@ -40,7 +40,7 @@ impl Veto {
 }
 
 impl Conclusion {
-    /// Before anything was heard.
+    /// The initial state, before any instance has answered.
     pub(super) fn new(now: Time) -> Self {
         Self {
             diagnosis: Diagnosis::NotYetSeen,
@@ -55,7 +55,7 @@ impl Conclusion {
         self.diagnosis
     }
 
-    /// Why the diagnosis is what it is, as it was when it was made.
+    /// The reason at the time of the diagnosis.
     pub(super) fn reason(&self) -> &str {
         &self.reason
     }
@@ -65,7 +65,7 @@ impl Conclusion {
         self.since
     }
 
-    /// Takes another diagnosis.
+    /// Sets a new diagnosis.
     pub(super) fn conclude(&mut self, now: Time, diagnosis: Diagnosis, reason: String) {
         self.diagnosis = diagnosis;
         self.since = now;
@@ -82,7 +82,7 @@ impl Conclusion {
         self.idle_because = because;
     }
 
-    /// Who contradicts what this node sees of its master.
+    /// The objection to this node's view of the master, if any.
     pub(super) fn veto(&self) -> Option<&Veto> {
         self.veto.as_ref()
     }

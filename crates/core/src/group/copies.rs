@@ -32,18 +32,20 @@ use snapshot::Snapshot;
 /// The step of a repair after which its instance follows no master.
 const PARTED: &str = "parted";
 
-/// What is known of copies beside the record, and on its way.
+/// The state of full copies that is not in the record, including those in progress.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    /// When instances were told to take over a full copy, by this leadership.
+    /// When instances were told to load a full copy, by this leadership.
     told: BTreeMap<Addr, Time>,
-    /// Who copies, or copied, what the master has since it lost its data, and when that was.
+    /// Instances that copy, or copied, the master's data from after its data loss, and when.
     begun_anew: BTreeMap<Addr, Time>,
-    /// Who was seen to take writes beside the recorded master and copied nothing since, where it would not find that out.
+    /// Instances that accepted writes as a second master and have not loaded a full copy since, for servers that do not
+    /// detect this.
     strays: BTreeSet<Addr>,
     /// The copy that the recorded master gives to replicas.
     snapshot: Option<Snapshot>,
-    /// Who was given a new copy because it took over an old one again and again, and since when it followed that server.
+    /// Replicas that were given a new snapshot because they kept loading an old one, and since when each followed that
+    /// server.
     renewed: BTreeMap<Addr, Time>,
     /// Second masters that were told to refuse writes.
     stopped: BTreeMap<Addr, Stopped>,
@@ -52,7 +54,7 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    /// What was on its way belonged to another leadership.
+    /// Forgets the operations in progress, which belonged to the previous leadership.
     pub(super) fn leadership_changed(&mut self) {
         self.told.clear();
         self.snapshot = None;
@@ -64,7 +66,7 @@ impl Copies {
         self.repaired = Some((addr.clone(), now));
     }
 
-    /// Forgets what was noted beside another master, and what the record says by now.
+    /// Forgets state that applied to a previous master or is now in the record.
     pub(super) fn committed(&mut self, before: &GroupEntry, entry: &GroupEntry) {
         if entry.master != before.master {
             self.strays.clear();
@@ -102,8 +104,8 @@ impl Group {
         self.record.instances.get(addr).and_then(|known| known.copy)
     }
 
-    /// Notes with the promotion of a new master, which reports these facts, who has to copy everything from it: everyone
-    /// but those who surely have a beginning of what it had.
+    /// Records, at the promotion of a new master with these facts, which instances need a full copy: all except those whose
+    /// data is certainly a prefix of the master's.
     pub(super) fn note_owed_copies(&self, entry: &mut GroupEntry, facts: &Facts) {
         if facts.flavor.manners().finds_common {
             return;
@@ -130,7 +132,7 @@ impl Group {
         }
     }
 
-    /// Whether an instance has what the group's master had until now, up to a place between these two.
+    /// Whether an instance has the data of the previous master, up to an offset between `from` and `at`.
     fn begins_alike(&self, addr: &Addr, from: u64, at: u64) -> bool {
         let watch = self.watches.serving(addr);
         let fits = |facts: &&Facts| (from..=at).contains(&facts.offset);
@@ -144,15 +146,15 @@ impl Group {
         has_its && self.is_as_old(addr, at)
     }
 
-    /// Whether an instance and the new master, which was promoted at this offset, have both what the old master had before it lost
-    /// its data, if it did, or both what that one took since.
+    /// Whether an instance and the new master, promoted at this offset, both have data from before the old master's data
+    /// loss, or both from after it. True if there was no loss.
     fn is_as_old(&self, addr: &Addr, at: u64) -> bool {
         let master = self.watches.get(&self.record.master).filter(|watch| watch.lost_writes());
         let Some(master) = master.and_then(Watch::facts) else { return true };
         self.survivors().any(|other| other == addr) == (at > master.offset)
     }
 
-    /// What is wrong with the data of an instance, and is put right by a copy, or after one.
+    /// A problem with the data of an instance that is repaired by a full copy, or after one.
     pub(super) fn wrong_copy(&self, addr: &Addr, watch: &Watch, facts: &Facts) -> Option<Wrong> {
         let master = &self.record.master;
         let follows = follows_recorded(&self.record, &self.watches, addr, facts);
@@ -165,7 +167,7 @@ impl Group {
             });
         }
         match self.copy_of(addr) {
-            // When its master has more it goes on from where it was, and holds something else.
+            // Once its master is ahead, the replica continues from its own offset, and their data differs.
             None if follows
                 && !self.manners().finds_common
                 && (self.is_beyond(watch, facts) || self.lead.drifts.stands(addr)) =>
@@ -180,7 +182,7 @@ impl Group {
                     ),
                 ))
             }
-            // Also while it copies by itself: what it gets then is old.
+            // This also applies during a copy that the replica started itself, because that copy is old.
             Some(FullCopy::Owed) if follows => {
                 Some(Wrong::Repair(Kind::Repair, owing(addr, master)))
             }
@@ -217,8 +219,8 @@ impl Group {
         !facts.flavor.manners().finds_common && !is_syncing(facts) && master.is_some_and(more)
     }
 
-    /// Replicas of a master that has less than it had, which have more than it has. Once one was found it remains one also
-    /// when it was read last.
+    /// Replicas that have more data than their master after it lost data. Once found, a replica still counts even if it was
+    /// read after the master.
     pub(super) fn survivors(&self) -> impl Iterator<Item = &Addr> {
         let found = matches!(self.reign.restarted(), Some(Restarted::Emptied | Restarted::Held(_)));
         self.watches.iter().filter_map(move |(addr, watch)| {
@@ -231,8 +233,8 @@ impl Group {
         })
     }
 
-    /// Whether a replica that was told to take over a full copy has it. Its link is said to be up also for the moment before
-    /// the copy begins, so it has to stand for a while.
+    /// Whether a replica that was told to load a full copy has it. Its link is also reported as up just before the copy
+    /// begins, so it must stay up for a while.
     fn is_copied(&self, addr: &Addr, watch: &Watch, facts: &Facts) -> bool {
         let master = self.watches.serving(&self.record.master);
         let master = master.and_then(Watch::facts).filter(|facts| facts.is_master());
@@ -251,7 +253,7 @@ impl Group {
         stands && self.is_beyond(watch, facts)
     }
 
-    /// How far a repair that is decided now gets an instance with its copy.
+    /// The copy state that an instance reaches through a repair that is decided now.
     pub(super) fn copy_decided(&self, addr: &Addr) -> Option<FullCopy> {
         if self.manners().finds_common || *addr == self.record.master {
             return None;
@@ -261,7 +263,7 @@ impl Group {
             let follows = follows_recorded(&self.record, &self.watches, addr, facts);
             match self.copy_of(addr) {
                 Some(FullCopy::Told) => follows && self.is_copied(addr, watch, facts),
-                // While it was parted another one was made the master, which may have less.
+                // While it was detached, another instance became the master, which may have less data.
                 Some(FullCopy::Parted) if is_parted(&self.record, addr, facts) => {
                     !self.has_more(facts)
                 }
@@ -288,10 +290,10 @@ impl Group {
         }
     }
 
-    /// What brings an instance back to the recorded master. `None`: nothing yet, it is not parted for long enough.
+    /// The command that returns an instance to the recorded master. `None`: it has not been detached for long enough yet.
     ///
     /// # Errors
-    /// A sentence, when it is not what it was when this was decided.
+    /// A sentence, if the instance has changed since the decision.
     pub(super) fn command_to_return(
         &mut self,
         ctx: &Context<'_>,
@@ -334,7 +336,7 @@ impl Group {
         Ok(Some(self.follow(addr)))
     }
 
-    /// Whether a command disconnected an instance from its master, on its way back to it; notes that it did.
+    /// Whether a command detached an instance from its master as a step of its repair. Records the step if so.
     pub(super) fn note_parted(&mut self, ctx: &Context<'_>, addr: &Addr, facts: &Facts) -> bool {
         let parted = is_parted(&self.record, addr, facts);
         if parted {
@@ -343,7 +345,7 @@ impl Group {
         parted
     }
 
-    /// Whether an instance whose repair is open is still to be parted from its master.
+    /// Whether an instance whose repair is open still has to be detached from its master.
     pub(super) fn is_to_be_parted(&self, addr: &Addr) -> bool {
         let parted = self
             .record
@@ -371,7 +373,7 @@ impl Group {
         self.copy_of(addr) == Some(FullCopy::Owed)
     }
 
-    /// Who takes over a full copy of what the recorded master has, other than this one. One at a time is enough for a master.
+    /// Another instance that is loading a full copy from the recorded master. A master should serve only one copy at a time.
     pub(super) fn is_copying(&self, now: Time, other: &Addr) -> Option<&Addr> {
         let finds_common = self.manners().finds_common;
         // Since when it copies, as far as that is known. Where histories are compared, it may be the instance that was
@@ -402,7 +404,7 @@ fn is_to_copy(copy: Option<FullCopy>) -> bool {
     }
 }
 
-/// Whether an instance is parted from its master for a moment: it has all of a copy, and what came since.
+/// Whether an instance is briefly detached from its master: it has a complete copy and the later writes.
 pub(super) fn is_parted(entry: &GroupEntry, addr: &Addr, facts: &Facts) -> bool {
     let copy = entry.instances.get(addr).and_then(|known| known.copy);
     copy == Some(FullCopy::Parted) && facts.is_master() && facts.read_only
@@ -416,7 +418,7 @@ pub(super) fn is_on_its_way(entry: &GroupEntry, addr: &Addr, facts: &Facts) -> b
     elected && facts.is_master() && !facts.flavor.manners().finds_common
 }
 
-/// Whether what an instance holds, and where it listens, lets it be a master.
+/// Whether the data and the port of an instance allow it to be a master.
 pub(super) fn judge_copy(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
     if let Some(why) = facts.flavor.unfit_port(addr.port()) {
         return Err(why);

@@ -1,4 +1,4 @@
-//! Dead, for the cluster: what the replicas must say before a master that this node sees down counts as dead.
+//! What the replicas must say before a master that this node sees down counts as dead.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use crate::time::Time;
 use crate::view::State;
 use crate::watch::{Death, Watch};
 
-/// An idle master's ping may be late by so much, and servers count whole seconds.
+/// An idle master's ping may be late by this much, and servers count whole seconds.
 const PING_MARGIN: Duration = Duration::from_secs(2);
 
 /// What the replicas' answers amount to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Nothing speaks against it.
+    /// No replica contradicts that the master is dead.
     Dead,
     /// These replicas have to be asked (again).
     Ask(Vec<Question>),
@@ -51,7 +51,7 @@ pub(crate) struct Hearing<'a> {
     pub(crate) entry: &'a GroupEntry,
     pub(crate) watches: &'a Watches,
     pub(crate) policy: &'a Policy,
-    /// What the other nodes see. They may reach a replica that this one does not, and its word counts too.
+    /// What the other nodes see. They may reach a replica that this one does not, and that replica's report counts too.
     pub(crate) peers: &'a Peers,
     /// Which replicas were told to reconnect to the master.
     pub(crate) members: &'a Members,
@@ -60,23 +60,23 @@ pub(crate) struct Hearing<'a> {
     pub(crate) sign: Time,
     /// When it was seen down: what was asked before does not count.
     pub(crate) down: Time,
-    /// Who has not answered until then has no say.
+    /// Replicas that have not answered by then are ignored.
     pub(crate) patient_until: Time,
     pub(crate) now: Time,
 }
 
-/// Hears the replicas.
+/// Evaluates the reports of the replicas.
 ///
-/// *Refusing*: every reachable replica says that its link is down. *Hung*, *loading*: no word is needed, a replica's link
-/// to a silent master stays up for a minute; they are only asked for their offsets; but once the path to a hung one is gone
-/// too, a replica that had news of it since has a veto. *Emptied*: nor is it, the master said so itself. *Unreachable*, and a
-/// refusal that a replica contradicts for long: a replica with its link up has a veto while it has news of the master, and an
-/// idle master needs its ping period to give any.
+/// *Refusing*: every reachable replica must report that its link is down. *Hung*, *loading*: no confirmation is needed,
+/// because a link to a silent master stays up for a minute, and replicas are only asked for their offsets. But if a hung
+/// master also becomes unreachable, a replica that has heard from it since then has a veto. *Emptied*: no confirmation is
+/// needed, because the master reported it itself. *Unreachable*, or a refusal that a replica contradicts for a long time: a
+/// replica with its link up has a veto while it hears from the master, and an idle master may be silent for one ping period.
 pub(crate) fn hear(hearing: &Hearing<'_>) -> Verdict {
     let Hearing { entry, watches, policy, peers, death, sign, down, patient_until, now, .. } =
         *hearing;
     if death == Death::Hung && was_never_heard(entry, watches) {
-        // It may serve everybody else: it may want TLS, or this is the port of another program.
+        // The master may be serving other clients: it may require TLS, or this is the port of another program.
         return hear(&Hearing { death: Death::Unreachable, ..*hearing });
     }
     if policy.has(Mutation::ReplicasUnheard) {
@@ -130,11 +130,11 @@ pub(crate) fn hear(hearing: &Hearing<'_>) -> Verdict {
         let answers =
             watch.trouble_since().is_none() && watch.last_reply().is_some_and(|at| at > down);
         if answers && !watch.serves() {
-            // It answers without facts: it is loading, busy, or does not let us in. It has no say.
+            // The replica answers without facts: it is loading, busy, or rejects our login. It is ignored.
             continue;
         }
         let Some(facts) = read else {
-            // One that does not answer in time has no say, and cannot be elected either.
+            // A replica that does not answer in time is ignored, and cannot be elected either.
             if now < patient_until {
                 ask.push(Question { addr: addr.clone(), at: now, since: down });
             }
@@ -158,7 +158,7 @@ pub(crate) fn hear(hearing: &Hearing<'_>) -> Verdict {
             Death::Loading | Death::Emptied => {}
             Death::Hung if !cut_off => {}
             Death::Refusing if now < sign + policy.max_down_time => {
-                // The first moments count; one that contradicts for longer will do so for a while.
+                // Retry quickly at first. A replica that contradicts for longer will probably keep doing so.
                 let pause = if now >= sign + policy.corroboration_timeout {
                     policy.reconnect_interval_max
                 } else {
@@ -190,7 +190,7 @@ pub(super) fn was_never_heard(entry: &GroupEntry, watches: &Watches) -> bool {
     entry.master_run_id.is_none() && !heard_here
 }
 
-/// What speaks for a master whose replica's link is up, and when to look again.
+/// The evidence that the master is alive, from a replica whose link is up, and when to check again.
 fn news(
     hearing: &Hearing<'_>,
     facts: &Facts,
@@ -199,15 +199,15 @@ fn news(
     heard: Option<Time>,
 ) -> Option<(String, Time)> {
     let Hearing { policy, death, sign, now, .. } = *hearing;
-    // News grow old: a master that was heard of since our path to it ended may have died after that.
+    // Evidence expires: a master that was heard after this node lost contact may have died since.
     let fresh = heard.filter(|at| *at > sign && now < *at + ping_period + PING_MARGIN);
     if let Some(heard) = fresh {
         let why = format!("its replica {replica} received data from it at {heard}");
         return Some((why, now + policy.check_interval));
     }
     let silent_enough = sign + ping_period + PING_MARGIN;
-    // One that hung before the path to it was gone need not be idle to be silent. A link that never says when it heard of its
-    // master stays up for ever, and says no more after a longer wait.
+    // A master that hung before it became unreachable can be silent without being idle. A link that does not report its last
+    // I/O stays up for ever, so a longer wait gives no more information.
     let tells = facts.flavor.manners().tells_last_io;
     if death == Death::Hung || !tells || now >= silent_enough {
         return None;

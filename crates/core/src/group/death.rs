@@ -11,7 +11,7 @@ use super::Group;
 use crate::time::Time;
 use crate::watch::{Death, Watch};
 
-/// How a master is dead for this node.
+/// How the master has failed, as this node sees it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sighting {
     pub(super) death: Death,
@@ -44,7 +44,7 @@ impl Group {
         self.reign.is_emptied().then_some(emptied)
     }
 
-    /// Whether nothing is known of the master until it is heard again, because this node stood still.
+    /// Whether the state of the master is unknown until its next answer, because this node was paused.
     pub(super) fn master_is_asked_again(&self) -> bool {
         self.watches.get(&self.record.master).is_some_and(Watch::is_asked_anew)
     }

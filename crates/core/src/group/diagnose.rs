@@ -23,8 +23,8 @@ mod misfit;
 
 use misfit::misconfigured;
 
-/// How long a replica may wait for its first copy: a master begins it 5 s after the first one asked, for all who ask until then
-/// (`repl-diskless-sync-delay`), and the link is down meanwhile.
+/// How long a replica may wait for its first copy: a master begins it 5 s after the first request, for all replicas that
+/// have asked by then (`repl-diskless-sync-delay`), and the link is down meanwhile.
 const FIRST_COPY_WITHIN: Duration = Duration::from_secs(10);
 
 /// What a diagnosis is made from.
@@ -37,15 +37,15 @@ pub(crate) struct Picture<'a> {
     /// Whether a leader is known, or was a moment ago.
     pub(crate) led: bool,
     pub(crate) voters: &'a [NodeId],
-    /// The voters that are known not to be there.
+    /// The voters that are known to be absent.
     pub(crate) absent: &'a [NodeId],
     /// Since when it is known who the recorded master is.
     pub(crate) master_since: Time,
     /// What the other nodes see.
     pub(crate) peers: &'a Peers,
-    /// Who contradicts, a replica that has news of the master or the other voters, and how they know.
+    /// The objection of the other voters, or of a replica that still hears from the master, with its evidence.
     pub(crate) veto: Option<&'a Veto>,
-    /// Until when there were too many failovers.
+    /// Until when the group counts as flapping.
     pub(crate) flapping: Option<Time>,
     /// The recorded master runs as another process than the recorded one.
     pub(crate) restarted: Option<&'a Restarted>,
@@ -112,7 +112,7 @@ impl<'a> Finding<'a> {
     }
 }
 
-/// Concludes, with the reason.
+/// Returns the diagnosis and its reason.
 pub(crate) fn diagnose<'a>(picture: &'a Picture<'a>) -> Finding<'a> {
     let Picture { entry, now, .. } = *picture;
     let master = &entry.master;
@@ -187,12 +187,12 @@ fn auth<'a>(master: &'a Addr, watch: &'a Watch) -> Finding<'a> {
     })
 }
 
-/// What the server or the system said, to be put behind a sentence.
+/// The error text from the server or the system, to be appended to a message.
 pub(crate) fn said(watch: &Watch) -> String {
     watch.detail().map(|detail| format!(" ({detail})")).unwrap_or_default()
 }
 
-/// How a master is dead, in words.
+/// Describes how the master failed.
 pub(crate) fn death_in_words(master: &Addr, death: Death, watch: &Watch, now: Time) -> String {
     let since = watch.lost_since().unwrap_or(now);
     let since = ago(now, since);
@@ -359,12 +359,12 @@ fn alive<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Finding<'a> {
     Finding::new(Diagnosis::Healthy, reason)
 }
 
-/// What replicas do that are where they belong.
+/// The state of the replicas that follow the recorded master.
 #[derive(Default)]
 struct Following<'a> {
     /// How many follow.
     up: usize,
-    /// One whose link is down, and for how many seconds it says so.
+    /// A replica whose link is down, and the duration in seconds that it reports.
     broken: Option<(&'a Addr, Option<u64>)>,
 }
 
@@ -394,7 +394,7 @@ fn following<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Result<Following
             }
             Role::Replica { link: Link::Up { .. }, .. } => following.up += 1,
             Role::Replica { link: Link::Down { since_secs }, .. } => {
-                // A link that was lost a moment ago is on its way back on an ordinary day.
+                // A link that was lost a moment ago normally recovers by itself.
                 let patience = match since_secs {
                     Some(_) => policy.max_down_time,
                     None => policy.max_down_time.max(FIRST_COPY_WITHIN),
@@ -409,8 +409,8 @@ fn following<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Result<Following
     Ok(following)
 }
 
-/// An instance that was not heard yet and is new enough to be waited for; without a name, replicas that the master lists
-/// and the record does not know.
+/// An instance that has not answered yet and is new enough to wait for. `Some(None)`: the master lists replicas that are not
+/// in the record.
 fn unheard<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Option<Option<&'a Addr>> {
     let attached = match watch.facts().map(|facts| &facts.role) {
         Some(Role::Master { replicas }) => replicas.len(),
@@ -425,7 +425,7 @@ fn unheard<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Option<Option<&'a 
     named.or_else(|| (picture.others().next().is_none() && attached > 0).then_some(None))
 }
 
-/// What there is to say of a group that can be failed over.
+/// The description of a group that can be failed over.
 fn well(picture: &Picture<'_>, watch: &Watch, up: usize) -> String {
     let master = &picture.entry.master;
     if let Some(since) = watch.trouble_since() {

@@ -1,4 +1,4 @@
-//! The names of what can be concluded about a group.
+//! The names of the diagnoses of a group.
 
 use crate::view::Severity;
 use crate::watch::Death;
@@ -6,11 +6,11 @@ use crate::watch::Death;
 /// What can be concluded about a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Diagnosis {
-    /// Its instances were not heard yet.
+    /// Its instances have not answered yet.
     NotYetSeen,
     /// The master answers and is a master, and at least one replica could replace it.
     Healthy,
-    /// The master's host says that no process listens.
+    /// The master's host refuses connections.
     MasterCrashed,
     /// The master accepts connections and gives no valid reply.
     MasterHung,
@@ -26,9 +26,9 @@ pub enum Diagnosis {
     MasterBusy,
     /// The master refuses writes because it cannot save.
     MasterMisconfigured,
-    /// The master does not let us in.
+    /// The master rejects our login.
     AuthenticationFailed,
-    /// The recorded master follows another.
+    /// The recorded master follows another server.
     MasterBecameReplica,
     /// A second instance of the group reports to be a master.
     TwoMasters,
@@ -44,9 +44,9 @@ pub enum Diagnosis {
     WholeGroupUnreachable,
     /// No leader is known, or too few voters answer, so that no node acts.
     QuorumLost,
-    /// The master was replaced so often within a short time that every cause is waited for now.
+    /// The master was replaced so often within a short time that the full down time now applies to every kind of failure.
     Flapping,
-    /// All is well until an instance restarts: it cannot write down how it is fenced.
+    /// The group is healthy until an instance restarts: it cannot persist its fencing setting.
     FencingNotDurable,
 }
 

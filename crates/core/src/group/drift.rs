@@ -1,7 +1,7 @@
-//! Roles that were changed by hand: undone after a while, adopted when there is no doubt, and never fought about.
+//! Roles that were changed by hand: undone after a while, adopted when there is no doubt, and never reverted endlessly.
 //!
-//! By hand is what the same process became without having been away. A server that was away and is something else now
-//! returned (see `repair.rs`), or is another server that was given the address.
+//! A change counts as made by hand if the same process changed its role without being away. A server that was away and now
+//! has another role has returned (see `repair.rs`), or is another server that was given the address.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ use crate::time::Time;
 use crate::view::State;
 use crate::watch::Watch;
 
-/// How many changes by hand are undone in one group within [`DRIFT_WINDOW`]. More of them are meant, or another monitor
-/// makes them.
+/// How many changes by hand are undone in one group within [`DRIFT_WINDOW`]. Further changes are intentional, or another
+/// monitor makes them.
 pub(super) const DRIFTS_MAX: usize = 3;
 const DRIFT_WINDOW: std::time::Duration = std::time::Duration::from_secs(3600);
 
@@ -28,12 +28,12 @@ const DRIFT_WINDOW: std::time::Duration = std::time::Duration::from_secs(3600);
 pub(super) struct Drifts(BTreeMap<Addr, Time>);
 
 impl Drifts {
-    /// Notes a change, if it is new. Returns since when it stands.
+    /// Notes a change, if it is new. Returns when it was first seen.
     fn note(&mut self, addr: &Addr, now: Time) -> Time {
         *self.0.entry(addr.clone()).or_insert(now)
     }
 
-    /// Whether a change of an instance stands.
+    /// Whether an instance has a manual change that is still in effect.
     pub(super) fn stands(&self, addr: &Addr) -> bool {
         self.0.contains_key(addr)
     }
@@ -43,17 +43,16 @@ impl Drifts {
         self.0.retain(|addr, _| stands(addr));
     }
 
-    /// What was changed until now is not what may be changed from now on.
+    /// Forgets all changes, so that later ones count as new.
     pub(super) fn clear(&mut self) {
         self.0.clear();
     }
 }
 
 impl Group {
-    /// What to do about a change by hand that stands since a moment: leave it for a while, or for good when it was undone
-    /// often enough.
+    /// Decides how to handle a manual change: leave it for a while, or permanently if it was undone too often.
     pub(super) fn judge_drift(&mut self, now: Time, addr: &Addr, kind: Kind, why: String) -> Wrong {
-        // It stands since now, also while nothing is undone.
+        // Record the start of the change, even while nothing is undone.
         self.lead.drifts.note(addr, now);
         if let Some(until) = self.drift_limit(now) {
             self.timing.wake_at(until);
@@ -65,7 +64,7 @@ impl Group {
         self.let_stand(now, addr, kind, why)
     }
 
-    /// Leaves what may be meant as it is for a while.
+    /// Leaves a possibly intentional change in place for a while.
     fn let_stand(&mut self, now: Time, addr: &Addr, kind: Kind, why: String) -> Wrong {
         let since = self.lead.drifts.note(addr, now);
         let at = since + self.policy.drift_wait;
@@ -78,9 +77,9 @@ impl Group {
         Wrong::Repair(kind, format!("{why}; this lasted {} s", now.since(since).as_secs()))
     }
 
-    /// Until when nothing is undone any more.
+    /// Until when manual changes are no longer undone.
     fn drift_limit(&self, now: Time) -> Option<Time> {
-        // These times are by the clock of the leader of that time. One that is in the future for this clock cannot be
+        // These times are by the clock of the leader of that time. A time that is in the future for this clock cannot be
         // dated, and is ignored.
         let mut undone = self.record.drifts_undone.iter().rev().filter(|at| **at <= now);
         let until = *undone.nth(DRIFTS_MAX - 1)? + DRIFT_WINDOW;
@@ -111,15 +110,15 @@ impl Group {
                  every node"
             ));
         }
-        // What was read before this leadership may be over: another leader may have acted on it.
+        // What was read before this leadership may be outdated: another leader may have acted on it.
         let standing_since = watch.standing_since().max(self.term.since());
         let restarted = match self.manners().keeps_role {
             true => facts.run_id != self.record.master_run_id,
-            // It has no name for its process: it was away, and came back so.
+            // Without a run id, check whether it was away and came back in this role.
             false => watch.came_back_so(),
         };
         let known = facts.replication_id.as_ref().is_none_or(|id| self.record.lineage.contains(id));
-        // A process that was just started has another history, and its data still until it has a link.
+        // A process that was just started has another history, but keeps its data until it has a link.
         let ours = known || restarted && !facts.link_up();
         let what = match restarted {
             true => format!("{master} restarted as a replica of {of}"),
@@ -129,7 +128,7 @@ impl Group {
             return Some(format!("{what}; asking every instance for its role"));
         }
         if let Some(heir) = self.made_by_hand(ctx.now, standing_since) {
-            // Nobody decided for the data of that server: an old configuration file did.
+            // An old configuration file, not an operator, chose the data of that server.
             let share = if restarted { EMPTY_SHARE } else { NOTHING_SHARE };
             if let Some((other, keys)) = self.holder_of_more(&heir, share) {
                 return Some(format!(
@@ -174,7 +173,8 @@ impl Group {
             true if by_old_file => {
                 Wrong::Repair(Kind::Repair, format!("{what}, and there is no master"))
             }
-            // Its file has a name that is not known here. However often it restarts, that is no quarrel with anybody.
+            // Its configuration file has a name that is unknown here. Repeated restarts do not count as a conflict with an
+            // operator.
             true => self.let_stand(ctx.now, &master, Kind::Repair, what),
             false => self.judge_drift(ctx.now, &master, Kind::Repair, what),
         };
@@ -192,7 +192,7 @@ impl Group {
         }
     }
 
-    /// The recorded master takes no writes, and no switchover of ours is why: that is undone like a change by hand.
+    /// The recorded master refuses writes, and not because of our switchover. This is undone like a manual change.
     fn consider_refusing(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
         let master = self.record.master.clone();
         let what = format!("{master} was made to refuse all writes");
@@ -205,12 +205,13 @@ impl Group {
         }
     }
 
-    /// A master that has what the recorded one has, which is a replica, or that it follows: beside it, it is not made a
-    /// master again. One that only came back is made a replica afterwards.
+    /// A master that prevents the recorded master, now a replica, from being promoted again: it has the same data, or the
+    /// recorded master follows it. A master that merely returned is made a replica afterwards.
     pub(super) fn rival(&self, now: Time) -> Option<&Addr> {
         let recorded = self.watches.facts(&self.record.master);
         let followed = recorded.and_then(|facts| self.record.followed_by(facts));
-        // Where roles are forgotten, one that came back with no more than the recorded master has is only what it was once.
+        // If servers do not persist roles, a master that returned with no more data than the recorded master merely has its
+        // old role.
         let forgot = |watch: &Watch, facts: &Facts| {
             !facts.flavor.manners().keeps_role
                 && watch.returned()
@@ -240,14 +241,13 @@ impl Group {
         })
     }
 
-    /// Since when a change by hand of an instance has stood long enough to be undone: what was read before that may be of a
-    /// change that is not complete.
+    /// The time from which a manual change is old enough to be undone. Earlier readings may show an incomplete change.
     pub(super) fn ripe_since(&self, addr: &Addr) -> Time {
         let since = self.lead.drifts.0.get(addr);
         since.map_or(Time::ZERO, |since| *since + self.policy.drift_wait)
     }
 
-    /// Asks everyone what they are since a moment; whether they answered, or were waited for long enough.
+    /// Probes all instances that were not read since `since`. Returns whether all have answered or timed out.
     pub(super) fn everyone_was_asked(&mut self, now: Time, since: Time) -> bool {
         let deadline = since + self.policy.corroboration_timeout;
         let mut unheard = false;
@@ -286,7 +286,7 @@ impl Group {
         }
         let recorded = self.watches.get(&self.record.master)?;
         let recorded_facts = read(recorded);
-        // What the recorded master took over, be it through another one, it cannot lose any more.
+        // The recorded master cannot lose data that it has already replicated, directly or through another server.
         let taken_over = recorded_facts.as_ref().is_some_and(|facts| {
             facts.link_up()
                 && facts.replication_id.is_some()
@@ -296,7 +296,8 @@ impl Group {
             Some(facts) => taken_over || self.record.followed_by(facts) == Some(*addr),
             None => recorded.state() == State::Down,
         };
-        // Where roles are forgotten, one that came back as a master is one by hand only when it took writes since.
+        // If servers do not persist roles, an instance that returned as a master counts as promoted by hand only if it has
+        // accepted writes since.
         let forgot = !heir.flavor.manners().keeps_role
             && self.watches.get(addr).is_some_and(Watch::returned)
             && recorded_facts.is_some_and(|facts| heir.offset <= facts.offset);
@@ -304,12 +305,12 @@ impl Group {
         (followed && fits).then(|| (*addr).clone())
     }
 
-    /// Whether a master that was made by hand has what the group's masters had.
+    /// Whether a master that was made by hand has the data of the group's masters.
     pub(super) fn is_heir(&self, now: Time, facts: &Facts) -> bool {
         judge_heir(&Contest { emptied: false, ..self.contest_at(now) }, facts).is_ok()
     }
 
-    /// The entry in which a master that was made by hand is the recorded one, and what the history says of it.
+    /// The entry in which a master that was made by hand is the recorded one, and the history entry for the adoption.
     pub(super) fn adopt(
         &self,
         now: Time,

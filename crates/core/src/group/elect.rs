@@ -1,4 +1,4 @@
-//! Who could take over, in which order, and why the others cannot. A pure function of what is known.
+//! Which instances could take over, in which order, and why the others cannot. A pure function of what is known.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -26,7 +26,7 @@ mod drawbacks;
 
 pub(crate) use drawbacks::{Drawback, drawbacks, less_memory, size};
 
-/// What an election is held over.
+/// The inputs of an election.
 #[derive(Clone, Copy)]
 pub(crate) struct Contest<'a> {
     pub(crate) entry: &'a GroupEntry,
@@ -41,13 +41,13 @@ pub(crate) struct Contest<'a> {
     /// The recorded master lost its data. Every instance with data of the group is better than it, even one that has begun
     /// to copy what the master has now.
     pub(crate) emptied: bool,
-    /// Only what was asked at or after this counts as an offset; candidates that did not answer since are out.
+    /// Only offsets from probes sent at or after this time count. Candidates that have not answered since are excluded.
     pub(crate) read_after: Option<Time>,
     pub(crate) now: Time,
 }
 
 impl Group {
-    /// Who could take over from a master that died now, of all who ever said anything.
+    /// The election if the master died now, among all instances that have ever answered.
     pub(super) fn contest_at(&self, now: Time) -> Contest<'_> {
         Contest {
             entry: &self.record,
@@ -66,9 +66,9 @@ impl Group {
 /// The outcome of an election.
 #[derive(Clone, Debug)]
 pub(crate) struct Election {
-    /// Everyone, best first, then the refused.
+    /// All candidates, best first, then the refused ones.
     pub(crate) ranking: Vec<RankedCandidate>,
-    /// Who is to be promoted.
+    /// The instance to promote.
     pub(crate) chosen: Option<Addr>,
     /// Why it is not the first of the ranking, when it is not.
     pub(crate) note: Option<String>,
@@ -84,7 +84,7 @@ pub(crate) const IN_CLUSTER_MODE: &str =
 /// candidate.
 #[derive(Clone, Debug)]
 pub(crate) enum Ineligible {
-    /// It has been down for so long.
+    /// It has been down for this long.
     Down(Duration),
     /// Anything else.
     Other(Cow<'static, str>),
@@ -111,12 +111,12 @@ impl From<String> for Ineligible {
     }
 }
 
-/// Ranks all instances but the master: the newest history first, since offsets of two histories cannot be compared and
-/// the older one has nothing of what the last master acknowledged; in one history those last that would be poor masters, then
-/// what rules and locations prefer, lower priority, larger offset, run id. The most advanced is chosen, and the best ranked among equally advanced ones: a replica that is
-/// ahead of the promoted one would be wiped by a full resync, and acknowledged writes with it. (A replica without a
-/// master cannot feed another one: Redis answers `NOMASTERLINK`, so a preferred candidate that is behind cannot be fed
-/// before it is promoted.)
+/// Ranks all instances but the master: the newest history first, since offsets of two histories cannot be compared and the
+/// older one has nothing of what the last master acknowledged. Within one history, instances that would be poor masters come
+/// last, and the rest of the order is by rules and locations, lower priority, larger offset, run id. The most advanced is
+/// chosen, and the best ranked among equally advanced ones: a replica that is ahead of the promoted one would be wiped by a
+/// full resync, and acknowledged writes with it. (A replica without a master cannot feed another one: Redis answers
+/// `NOMASTERLINK`, so a preferred candidate that is behind cannot be fed before it is promoted.)
 pub(crate) fn elect(contest: &Contest<'_>) -> Election {
     let mut eligible: Vec<(&Addr, &Facts)> = Vec::new();
     let mut refused = Vec::new();
@@ -151,7 +151,7 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
         let poorness = drawbacks::poorness(contest, addr, facts);
         (age(facts), poorness, wish, held, facts.run_id.as_deref(), *addr)
     });
-    // Of two that left the group's history at the same place, one may have gone on.
+    // If two instances left the group's history at the same offset, one of them may have later writes.
     let place =
         |addr: &Addr, facts: &Facts| (Reverse(age(facts)), extent(addr, facts), facts.offset);
     let places = eligible.iter().map(|(addr, facts)| place(addr, facts));
@@ -241,7 +241,7 @@ pub(crate) fn judge<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts,
     if unfinished && policy.has(Mutation::UnfinishedSync) {
         return Ok(facts);
     }
-    // The link first: while it copies its master's data, a replica reports a history of its own making.
+    // Check the link first: while it copies its master's data, a replica reports a self-generated replication id.
     judge_link(policy, dead_since, now, facts)?;
     if !is_parted(contest.entry, addr, facts) && !is_on_its_way(contest.entry, addr, facts) {
         judge_history(contest, facts)?;
@@ -263,7 +263,7 @@ pub(crate) fn judge<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts,
 /// What an instance reported, to this node or to one that reaches it.
 fn read<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts, Ineligible> {
     let away = contest.watches.get(addr).filter(|watch| watch.is_out_of_reach());
-    // What others read before it was lost here says nothing of whether they reach it.
+    // Readings of other nodes from before this node lost the instance do not show that they still reach it.
     let read_after = away.and_then(Watch::trouble_since).max(contest.read_after);
     let borrowed =
         contest.peers.facts(contest.now, contest.policy, addr).map(|(_, facts)| facts).filter(
@@ -290,7 +290,7 @@ fn read_here<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts, Inelig
         How::Replied | How::Misconf => None,
         How::Loading => Some("is loading its data"),
         How::Busy => Some("is blocked by a script, or accepts no more clients"),
-        // In doubt, and still up. That refuses it only when a candidate is needed now.
+        // The instance is suspect but still up. It is refused only if a candidate is needed now.
         How::Refusing | How::Silent | How::Garbage | How::Unresolved if read_after.is_none() => {
             None
         }
@@ -304,7 +304,7 @@ fn read_here<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts, Inelig
         return Err(how.into());
     }
     let Some(facts) = watch.facts() else { return Err("has not reported its state yet".into()) };
-    // One whose connection ended may be another by now; only its next answer tells.
+    // An instance whose connection ended may have restarted. Only its next answer shows that.
     let doubted = watch.trouble_since().is_some();
     if contest.policy.has(Mutation::OldAnswers) {
         return Ok(facts);
@@ -329,7 +329,7 @@ pub(crate) fn judge_heir(contest: &Contest<'_>, facts: &Facts) -> Result<(), Str
     }
 }
 
-/// What those replicas of the recorded master report that owe no copy.
+/// The facts of the recorded master's replicas that need no full copy.
 fn whole_replicas<'a>(contest: &Contest<'a>) -> impl Iterator<Item = &'a Facts> {
     let Contest { entry, watches, .. } = *contest;
     watches.iter().filter_map(|(addr, watch)| {
@@ -340,8 +340,8 @@ fn whole_replicas<'a>(contest: &Contest<'a>) -> impl Iterator<Item = &'a Facts> 
     })
 }
 
-/// Whether it can take over from a master that lost its data. How its link is says nothing here: until a full copy has
-/// arrived a replica keeps its data, and with it the name of its history.
+/// Whether it can take over from a master that lost its data. Its link state is irrelevant here: until a full copy has
+/// arrived a replica keeps its data, and with it its replication id.
 fn judge_rescuer(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
     if !facts.flavor.manners().finds_common {
         return judge_history(contest, facts);
@@ -371,14 +371,13 @@ fn judge_rescuer(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<()
     Ok(())
 }
 
-/// How many keys the process behind an address holds, as far as it said.
+/// How many keys the process behind an address holds, if it reported that.
 fn keys_of(contest: &Contest<'_>, addr: &Addr) -> Option<u64> {
     contest.watches.get(addr).and_then(Watch::keys_now)
 }
 
-/// Whether it is a replica of the master that came back with nothing, restarted too, and has what it read from its own disk:
-/// an append-only file does not say of which history it is. It is wiped as soon as it finds its master, so nothing is lost
-/// by making it one.
+/// Whether it is a replica of the emptied master that also restarted and loaded its data from disk. An append-only file has
+/// no replication id. The replica is wiped as soon as it connects to its master, so promoting it loses nothing.
 fn read_its_own_disk(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
     let entry = contest.entry;
     let (Some(nothing), Some(held)) = (keys_of(contest, &entry.master), keys_of(contest, addr))

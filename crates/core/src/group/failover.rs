@@ -30,7 +30,7 @@ pub(super) use repoint::Repointing;
 pub(super) use vet::Vetting;
 
 impl Group {
-    /// Goes on with an open failover, also one that another leader began.
+    /// Continues an open failover, including one that another leader began.
     pub(super) fn drive_failover(&mut self, ctx: &Context<'_>, token: Token) {
         let Some(saga) = &self.record.saga else { return };
         match saga.phase {
@@ -40,7 +40,7 @@ impl Group {
         }
     }
 
-    /// Tells what did not work beside a command.
+    /// Publishes the warnings of a command.
     pub(super) fn warn(&mut self, now: Time, addr: &Addr, warnings: &[String]) {
         for warning in warnings {
             let sentence = format!("{addr}: {warning}");

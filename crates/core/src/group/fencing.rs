@@ -28,28 +28,28 @@ mod tell;
 
 pub(super) use tell::not_durable;
 
-/// What the leader has on its way, and knows beside the record.
+/// The leader's fencing state that is not in the record.
 #[derive(Debug, Default)]
 pub(super) struct Fences {
-    /// When an instance may be told again, and how often in a row it was told in vain.
+    /// When the command to an instance may be retried, and the number of consecutive failures.
     pauses: BTreeMap<Addr, (Time, u32)>,
-    /// The same of one that has its setting and could not write it down: another setting does not wait for that.
+    /// The same for instances that applied the setting but could not persist it. This does not delay a different setting.
     unwritten: BTreeMap<Addr, (Time, u32)>,
     /// When an instance whose setting was changed by another program is set again at the earliest, and how often that
     /// happened.
     undone: BTreeMap<Addr, (Time, u32)>,
-    /// Instances of which it was told that they cannot be fenced.
+    /// Instances that were already reported as impossible to fence.
     unable: BTreeSet<Addr>,
-    /// Since when this leader puts back the settings of a group that leaves.
+    /// Since when this leader has been restoring the settings of a group that is being removed.
     leaving_since: Option<Time>,
-    /// Instances of such a group that have them back.
+    /// Instances of such a group whose settings are restored.
     restored: BTreeSet<Addr>,
 }
 
 /// More replicas than any server has: a master with this setting accepts no writes.
 const NEVER_ENOUGH: u32 = 1_000_000;
 
-/// What keeps a second master from taking writes that cannot be made a replica.
+/// The setting that stops writes on a second master that cannot be made a replica.
 fn stopped(actual: &Fence) -> MinReplicas {
     MinReplicas { to_write: NEVER_ENOUGH, max_lag_secs: actual.set.max_lag_secs.max(1) }
 }
@@ -66,7 +66,7 @@ fn wanted(
     if !is_master || actual.online >= FENCE_REPLICAS {
         return Some(on);
     }
-    // From here on it is a master that raising would stop at once.
+    // From here on, the instance is a master whose writes would stop at once if the setting were raised.
     let is_open = !actual.set.is_on() || decided.is_some_and(|decided| decided.set.to_write == 0);
     match (is_open, decided) {
         (true, None) if !actual.set.is_on() => None,
@@ -76,8 +76,8 @@ fn wanted(
     }
 }
 
-/// Whether it is a replica that could not be promoted whatever happens: it has nothing, until it has copied everything.
-/// While it does, its master would wait for it.
+/// Whether it is a replica that cannot be promoted in any case, because it has no data until its full copy is complete. Its
+/// master would wait for it during the copy.
 pub(super) fn has_no_data(facts: &Facts) -> bool {
     match facts.role {
         Role::Replica { link: Link::Syncing | Link::Down { since_secs: None }, .. } => true,
@@ -107,7 +107,7 @@ impl Group {
         let Some(facts) = master.and_then(Watch::facts).filter(|facts| facts.is_master()) else {
             return;
         };
-        // Until it is known who belongs to the master, nothing is known of its replicas.
+        // The state of the replicas is unknown until it is known which instances belong to the master.
         let may_be_lost = fence.is_some()
             && !self.policy.has(Mutation::FenceKept)
             && facts.fence.is_some_and(|actual| actual.set.is_on() && actual.online == 0);
@@ -121,7 +121,7 @@ impl Group {
         self.send_fence(ctx, token);
     }
 
-    /// The entry with what every instance that answers is to be set to.
+    /// The entry with the target setting of every instance that answers.
     fn fenced_entry(&self, ctx: &Context<'_>, is_lost: bool) -> GroupEntry {
         let fence = self.policy.fence();
         let mut entry = self.record.draft();
@@ -180,7 +180,7 @@ impl Group {
             }
             (_, _) => None,
         };
-        // Done when it is decided.
+        // The change is complete as soon as it is decided.
         let history = reason.map(|reason| HistoryEntry {
             new_master: Some(entry.master.clone()),
             outcome: Outcome::Done,
@@ -201,7 +201,7 @@ impl Group {
         }
         let master = self.watches.get_mut(&self.record.master)?;
         if master.facts()?.asked_at < at {
-            // What it said before that may be of a replica that is only slow.
+            // An earlier report of the master may be about a replica that is only slow.
             master.ask(ctx.now, at);
             return None;
         }
@@ -236,7 +236,7 @@ impl Group {
             let facts = watch.facts().filter(|_| watch.serves());
             since = since.max(match watch.state() {
                 State::Down => watch.since(),
-                // A server of others is no replica of this master.
+                // A server that does not belong to the group is not a replica of this master.
                 State::Up if self.not_ours_because(ctx, addr).is_some() => watch.standing_since(),
                 State::Up if facts.is_some_and(has_no_data) => watch.standing_since(),
                 State::Up | State::Unknown => return None,
@@ -245,7 +245,7 @@ impl Group {
         Some(since)
     }
 
-    /// Whether a quorum of the voters, asked since a moment, sees these replicas lost, and no voter sees one that could be
+    /// Whether a quorum of the voters, asked since `since`, sees these replicas lost, and no voter sees one that could be
     /// promoted.
     fn all_agree(&mut self, ctx: &Context<'_>, token: Token, since: Time, lost: &[Addr]) -> bool {
         let Ok(quorum) = self.policy.quorum_of(ctx.voters.len()) else { return false };
@@ -257,7 +257,7 @@ impl Group {
             match self.term.peers().sees_lost(node, lost, asked, ctx.now, &self.policy) {
                 Some(true) => votes += 1,
                 Some(false) => denies = true,
-                // A voter that knows better gets the time to say so.
+                // Give a voter that may disagree time to answer.
                 None => waits |= self.term.peers().may_answer(node, ctx.now, &self.policy),
             }
         }
@@ -268,7 +268,7 @@ impl Group {
         true
     }
 
-    /// Tells the next instance that is not set as it was decided, the master last.
+    /// Sends the decided setting to the next instance that lacks it, the master last.
     fn send_fence(&mut self, ctx: &Context<'_>, token: Token) {
         let mut next: Option<(Addr, MinReplicas)> = None;
         let mut wakes = Vec::new();
@@ -310,7 +310,8 @@ impl Group {
         }
     }
 
-    /// Opens the fence of the next master with the decision that names it: its replicas come only after it.
+    /// Lifts the fence of the next master in the decision that elects it, because its replicas attach only after the
+    /// promotion.
     pub(super) fn open_candidate(&self, entry: &mut GroupEntry) {
         let Some(saga) = &entry.saga else { return };
         let before = self.record.saga.as_ref().map(|saga| saga.phase);
@@ -344,7 +345,7 @@ impl Group {
         }
     }
 
-    /// What an instance that is told to become a master is set to with the same write.
+    /// The setting that is sent to an instance in the same write as its promotion.
     pub(super) fn promoted_fence(&self, addr: &Addr) -> Option<MinReplicas> {
         let known = self.record.instances.get(addr)?;
         known.fenced.as_ref().map(|fenced| fenced.set)
@@ -353,7 +354,7 @@ impl Group {
     /// The fence as an instance reports it, unless the server belongs to another group.
     fn fence_of(&self, ctx: &Context<'_>, addr: &Addr) -> Option<Fence> {
         let facts = self.watches.serving(addr)?.facts()?;
-        // One that seems to hold more than this group ever had is asked and judged first.
+        // An instance that seems to hold more data than this group ever had is asked and judged first.
         let is_doubted = || {
             let is_second = facts.is_master() && *addr != self.record.master;
             is_second && self.holds_more_than_ever(addr).is_some()
@@ -361,7 +362,7 @@ impl Group {
         facts.fence.filter(|_| !is_doubted() && self.not_ours_because(ctx, addr).is_none())
     }
 
-    /// What is shown of it: what the master says, and else what was decided.
+    /// The displayed fencing state: what the master reports, or else what was decided.
     pub(super) fn fencing_view(&self) -> FencingView {
         let facts = self.watches.facts(&self.record.master);
         let said = facts.filter(|facts| facts.is_master()).and_then(|facts| facts.fence);
@@ -374,7 +375,7 @@ impl Group {
         }
     }
 
-    /// Why the old master of a failover that was carried out as far as it could be may take writes.
+    /// Why the old master may still accept writes after a failover has done all it could.
     pub(super) fn not_fenced_because(&self, old: &Addr) -> Option<String> {
         self.policy.fence()?;
         let master = &self.record.master;

@@ -1,4 +1,4 @@
-//! What hooks are told: handed out on the leader, and taken out of the record when they know.
+//! Hook events: the leader hands them out for delivery, and removes them from the record once they are delivered.
 
 use super::{Context, Group};
 use crate::action::Action;
@@ -7,7 +7,7 @@ use crate::record::GroupEntry;
 use crate::view::State;
 
 impl Group {
-    /// A hook was told, or was given up on; with no name, all that want to be.
+    /// Delivery to a hook succeeded or was abandoned. Without a name, this applies to all subscribed hooks.
     pub fn told(&mut self, ctx: &Context<'_>, number: u64, hook: Option<String>) {
         let untold = &self.record.untold;
         if ctx.leadership.token().is_some() && untold.iter().any(|news| news.number == number) {
@@ -16,12 +16,12 @@ impl Group {
         }
     }
 
-    /// Puts what was told into an entry that is about to be proposed.
+    /// Writes the completed deliveries into an entry that is about to be proposed.
     pub fn put_told_into(&self, entry: &mut GroupEntry) {
         self.lead.told.put_into(entry);
     }
 
-    /// Hands out what is in the record and was not handed out under this leadership.
+    /// Hands out the recorded occurrences that were not yet handed out under this leadership.
     pub(super) fn tell_hooks(&mut self, ctx: &Context<'_>) {
         self.lead.told.committed(&self.record);
         let Some(token) = ctx.leadership.token() else { return };
@@ -36,10 +36,10 @@ impl Group {
         }
     }
 
-    /// Has the record say what was told, when there is nothing else to do: any other decision carries it along.
+    /// Commits the completed deliveries when the group is idle. Otherwise the next decision includes them.
     pub(super) fn record_told(&mut self, ctx: &Context<'_>) {
         let Some(token) = ctx.leadership.token() else { return };
-        // A failover that waits for its time, or for voters who see the master well, is not held up by it.
+        // This does not delay a failover that is on hold, or that waits for voters that see the master up.
         let is_held = self.brakes.hold_until().is_some() || self.conclusion.veto().is_some();
         let waits = self.lead.work().doubt().is_some() && is_held;
         let idle = (self.lead.work().is_idle() || waits)
@@ -52,7 +52,7 @@ impl Group {
         }
     }
 
-    /// The recorded master and what is concluded of it, when it is down for this node.
+    /// The recorded master and the reason of the diagnosis, when it is down for this node.
     pub fn master_down(&self) -> Option<(&Addr, &str)> {
         let master = &self.record.master;
         let down = self.watches.get(master).is_some_and(|watch| watch.state() == State::Down);

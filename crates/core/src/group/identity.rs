@@ -1,5 +1,4 @@
-//! Which server is which: the server's own word comes first, the address second, since names, NAT and announced
-//! addresses differ.
+//! Identifies servers, first by what they report and then by address, since names, NAT and announced addresses differ.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use crate::watch::Watch;
 /// A master lists a replica as soon as that acknowledged something, which it does each second.
 const LISTED_WITHIN: Duration = Duration::from_secs(5);
 
-/// So many names that its replicas have for one master are kept.
+/// Maximum number of replicas' names for one master that are kept.
 const NAMES_MAX: usize = 8;
 
 impl GroupEntry {
@@ -22,7 +21,7 @@ impl GroupEntry {
         self.instances.get(addr).is_some_and(|known| known.attached)
     }
 
-    /// The instance that replicas of the group mean by what they follow.
+    /// The instance that a replica's configured master address refers to.
     pub(super) fn called(&self, of: &Addr) -> Option<&Addr> {
         let named = || self.instances.iter().find(|(_, known)| known.names.contains(of));
         self.instance_of(of).or_else(|| named().map(|(addr, _)| addr))
@@ -43,7 +42,7 @@ impl GroupEntry {
         known.aliases.iter().chain(&known.names).find(|name| !name.is_loopback()).cloned()
     }
 
-    /// A replica of the recorded master has this name for it, whomever it led to before.
+    /// Records a name that a replica uses for the recorded master, replacing any earlier meaning of the name.
     pub(super) fn call_master(&mut self, name: &Addr) {
         if self.called(name) == Some(&self.master) {
             return;
@@ -66,9 +65,9 @@ impl GroupEntry {
 
 /// Whether an instance follows the recorded master, by whatever name it calls it.
 ///
-/// An address that is known decides. One that is not may be another name of the master: then the master's own list of
-/// replicas, or the history that both are on, says so, unless the master names all of its replicas, and this is none of them.
-/// Where there is no history to compare, another name of the master has at least its port, and brings what the master has.
+/// A known address is decisive. An unknown address may be another name of the master. The master's list of replicas or a
+/// shared history confirms that, unless the master identifies all its replicas and this instance is not among them. Without
+/// histories to compare, the address must at least have the master's port and deliver the master's data.
 pub(crate) fn follows_recorded(
     entry: &GroupEntry,
     watches: &Watches,
@@ -87,7 +86,7 @@ pub(crate) fn follows_recorded(
         Role::Replica { .. } => false,
     });
     let attached = entry.is_attached(addr);
-    // A master goes on naming the address of a replica that was cut off, also when another server has it.
+    // A master keeps listing the address of a replica that was cut off, even when another server has it.
     let fits = facts.replication_id.as_ref().is_none_or(|id| {
         !facts.link_up()
             || entry.lineage.contains(id)
@@ -137,7 +136,7 @@ pub(crate) fn twins(entry: &GroupEntry, watches: &Watches) -> Option<(Addr, Addr
         let Some(facts) = watch.facts().filter(|_| watch.serves()) else { continue };
         let Some(run_id) = facts.run_id.as_deref() else { continue };
         if let Some(other) = seen.insert(run_id, addr) {
-            // The master's address is what everyone is told.
+            // Keep the master's address, because clients are given it.
             let (stays, goes) = if *addr == entry.master { (addr, other) } else { (other, addr) };
             return Some((stays.clone(), goes.clone()));
         }
@@ -145,7 +144,7 @@ pub(crate) fn twins(entry: &GroupEntry, watches: &Watches) -> Option<(Addr, Addr
     None
 }
 
-/// Makes one instance of two: `goes` becomes another name of `stays`, and of no other instance.
+/// Merges two instances: `goes` becomes another name of `stays`, and of no other instance.
 pub(crate) fn unite(entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
     let twin = entry.instances.remove(goes).unwrap_or_default();
     for known in entry.instances.values_mut() {

@@ -1,5 +1,5 @@
-//! What this node does while it leads, beside what the record says. It is replaced whole when another node leads, or this one
-//! under another token: the next leader finds in the record where to go on, and simply does the rest again.
+//! The state of this node as leader that is not in the record. It is replaced whole when another node leads, or this one
+//! under another token: the next leader finds in the record where to continue, and simply does the rest again.
 
 use super::Group;
 use super::drift::Drifts;
@@ -12,10 +12,10 @@ use super::work::Work;
 use crate::record::outbox::Told;
 use crate::time::Time;
 
-/// What the leader is doing. Whatever is in a field, only the file of its type changes.
+/// What the leader is doing. Each field is changed only by the file that defines its type.
 #[derive(Debug, Default)]
 pub(super) struct Lead {
-    /// The one thing that is on its way.
+    /// The single operation in progress.
     work: Work,
     /// Until when nothing at all is proposed or commanded, and why: a proposal was not committed, or a command not sent.
     blocked: Option<(Time, String)>,
@@ -25,13 +25,13 @@ pub(super) struct Lead {
     pub(super) switchover: Switchover,
     /// A change of master that a client waits for.
     pub(super) request: OpenRequest,
-    /// What is on its way to keep old masters from taking writes.
+    /// The fencing in progress, which keeps old masters from accepting writes.
     pub(super) fences: Fences,
     /// Roles that were changed by hand.
     pub(super) drifts: Drifts,
     /// A pause that ends.
     pub(super) unpausing: Unpausing,
-    /// What hooks are being told.
+    /// The delivery state of hook events.
     pub(super) told: Told,
 }
 
@@ -40,7 +40,7 @@ impl Lead {
         &self.work
     }
 
-    /// Takes the question to hooks, when it is this one. Nothing is on its way then.
+    /// Takes the pending question to hooks if it matches. No operation is in progress afterwards.
     pub(super) fn take_vetting(&mut self, is_it: impl Fn(&Vetting) -> bool) -> Option<Vetting> {
         if !matches!(&self.work, Work::Vetting(vetting) if is_it(vetting)) {
             return None;
@@ -49,12 +49,12 @@ impl Lead {
         Some(vetting)
     }
 
-    /// To change what is known of the work, and not to begin another one.
+    /// For updating the current work, not for starting other work.
     pub(super) fn work_mut(&mut self) -> &mut Work {
         &mut self.work
     }
 
-    /// Nothing is proposed or commanded until a moment.
+    /// Blocks proposals and commands until `until`.
     pub(super) fn block(&mut self, until: Time, why: String) {
         self.blocked = Some((until, why));
     }
@@ -71,7 +71,7 @@ impl Lead {
 }
 
 impl Group {
-    /// Begins other work. The ends of earlier commands are not awaited any more.
+    /// Begins other work. The results of earlier commands are not awaited any more.
     pub(super) fn turn_to(&mut self, work: Work) {
         self.lead.work = work;
         self.commands.forget_work();

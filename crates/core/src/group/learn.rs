@@ -1,4 +1,4 @@
-//! What the servers teach about their group: its replicas, its history of writes, other names of an instance.
+//! Learns about a group from its servers: its replicas, its history of writes, other names of an instance.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ impl Group {
         watch.facts()?.follows()
     }
 
-    /// Takes a registered address for nothing before it has answered once more.
+    /// Ignores earlier answers from an unconfirmed address until it has answered again.
     pub(crate) fn distrust(&mut self, now: Time) {
         if !self.record.confirmed {
             self.term.distrust(now);
@@ -38,7 +38,8 @@ impl Group {
         }
         let Some(facts) = watch.facts().filter(|_| watch.serves()) else { return };
         if facts.asked_at < self.term.since() {
-            // It may be another group's by another name: an answer says so, and only a leader can make two groups one.
+            // The server may belong to another group under another name. Its answer reveals that, and only a leader can
+            // merge two groups.
             let master = master.clone();
             self.watches.ask(&master, ctx.now, self.term.since());
             return;
@@ -77,8 +78,8 @@ impl Group {
         self.propose(token, what, entry, None);
     }
 
-    /// A master that was dead before it was ever asked is known by the replicas that its owner listed, when they follow
-    /// it. An address that only led to it does not count: it may be the middle of a chain below a living master.
+    /// A master that was dead before it was ever asked is confirmed by the replicas that the operator listed, when they
+    /// follow it. An address that only led to it does not count: it may be the middle of a chain below a living master.
     fn register_dead(&mut self, token: Token) {
         let mut entry = self.record.draft();
         let mut followers = Vec::new();
@@ -137,13 +138,13 @@ impl Group {
         };
         let Role::Master { replicas } = &facts.role else { return false };
         entry.flavor = Some(facts.flavor);
-        // The history of one that may have lost its data is not the group's before that is settled.
+        // The history of a master that may have lost its data is not recorded until that is settled.
         if self.restart_in_doubt().is_none() {
             entry.master_run_id.clone_from(&facts.run_id);
         }
         if let Some(id) = &facts.replication_id
             && entry.lineage.first() != Some(id)
-            // What a replica said since then of what it copies is newer.
+            // A replica's later report of the history that it replicates takes precedence.
             && (!entry.lineage.contains(id)
                 || newest_since(entry, &self.watches).is_none_or(|at| at <= facts.asked_at))
             && self.restart_in_doubt().is_none()
@@ -189,7 +190,7 @@ impl Group {
             let Some(name) = facts.follows().filter(|of| entry.instance_of(of).is_none()) else {
                 continue;
             };
-            // What it followed before may list it for a moment still.
+            // Its previous master may still list it for a moment.
             let since = master.asked_at >= watch.standing_since();
             let listed = || replicas.iter().any(|replica| entry.instance_of(replica) == Some(addr));
             if listed() {
@@ -212,10 +213,10 @@ impl Group {
         for (addr, watch) in self.watches.iter().filter(|(addr, _)| **addr != entry.master) {
             let Some(facts) = watch.facts().filter(|_| watch.serves()) else { continue };
             if entry.followed_by(facts) == Some(&entry.master) {
-                // One that hung answers first what it was asked before, and with a link that it has not found lost yet.
+                // A replica that hung first answers old probes, and reports a link whose loss it has not detected yet.
                 let is_back = facts.asked_at >= watch.answers_since();
                 let history = facts.replication_id.clone().filter(|_| facts.link_up() && is_back);
-                // One that is cut off keeps a link that is only said to be up.
+                // A replica that is cut off still reports its link as up.
                 let heard = facts.link_last_io_secs().map(std::time::Duration::from_secs);
                 let heard = heard.is_some_and(|ago| ago <= self.policy.ping_period);
                 let is_news = master_says.is_none_or(|of| watch.history_since() > of.asked_at);
@@ -225,8 +226,8 @@ impl Group {
                 settled.push((addr.clone(), surely, history.map(|id| (id, heard && is_news))));
             }
         }
-        // What followed a process that was never judged may be a copy of nothing, and one that came back as a replica
-        // passes another one's history on.
+        // A replica of a process that was never checked may have copied an empty data set. A master that came back as a
+        // replica passes on the history of another server.
         let judged = master.and_then(Watch::facts).is_none_or(|facts| {
             facts.is_master()
                 && (facts.run_id == entry.master_run_id || self.reign.is_whole(&facts.run_id))
@@ -247,8 +248,8 @@ impl Group {
                 known.attached = true;
                 let forgets = !self.manners().finds_common;
                 if surely && forgets && known.abandoned.is_some() {
-                    // It may have been a master for a while, and have forgotten that with its process. As long as there is
-                    // no master to copy from, it is what is left.
+                    // The instance may have been a master for a while and then restarted. While there is no master to copy
+                    // from, its data is all that is left.
                     if master_says.is_some() && judged {
                         known.abandoned = None;
                         known.copy = Some(FullCopy::Owed);

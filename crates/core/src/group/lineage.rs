@@ -1,4 +1,4 @@
-//! Whose writes came after whose: the histories of the group's masters, by what servers say of theirs.
+//! Orders the replication histories of the group's masters, based on what the servers report.
 
 use std::time::Duration;
 
@@ -11,22 +11,22 @@ use crate::time::Time;
 use crate::view::Death;
 use crate::watch::Watch;
 
-/// No server starts again and feeds a replica within this.
+/// No server can restart and sync a replica within this time.
 const NOT_BACK_WITHIN: Duration = Duration::from_millis(50);
 
-/// The histories of the group's masters, newest first. What the recorded master last said of itself counts also while
-/// the record does not have it yet: a master that restarted is on a new one, and so is everyone who followed it since.
+/// The histories of the group's masters, newest first. The last report of the recorded master counts even before it is in
+/// the record: a restarted master is on a new history, and so is every replica that has followed it since.
 pub(super) fn lineage<'a>(contest: &Contest<'a>) -> Vec<&'a ReplicationId> {
     let own = contest
         .watches
         .facts(&contest.entry.master)
         .filter(|facts| facts.is_master())
         .and_then(|facts| facts.replication_id.as_ref())
-        // One that the record knows as an older one was read before the record went on.
+        // If the record lists the id as an older one, the reading predates the last update of the record.
         .filter(|id| !contest.emptied && !contest.entry.lineage.contains(id));
     let recorded = contest.entry.lineage.iter();
     match is_unsettled(contest) {
-        // It may have lost everything, and so may its replicas, unless one of them shows otherwise.
+        // The master may have lost everything, and so may its replicas, unless one of them shows otherwise.
         true => whole_copy(contest).into_iter().chain(recorded).chain(own).collect(),
         false => copied(contest)
             .or_else(|| whole_copy(contest))
@@ -38,12 +38,12 @@ pub(super) fn lineage<'a>(contest: &Contest<'a>) -> Vec<&'a ReplicationId> {
 }
 
 /// The history that the recorded master began for its first replica, when it died before it was read again: a replica that
-/// completed a copy has its name. The master must have been seen to go, and the copy to come, or the copy was there when
-/// the master was gone. Another process of the master, which was never read, might have been empty.
+/// completed a copy has its id. This node must have seen the master go down, and must have seen the copy arrive or found it
+/// complete at that time. Another process of the master, which was never read, might have been empty.
 fn copied<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
     let master = &contest.entry.master;
     let watch = contest.watches.get(master)?;
-    // What it got from another master, as a replica, and passed on is not the group's.
+    // A history that it received as a replica of another master, and passed on, does not belong to the group.
     let read_at = watch.facts().filter(|facts| facts.is_master())?.asked_at;
     let seen_to_go = watch.death() == Some(Death::Refusing);
     if contest.emptied || !seen_to_go {
@@ -65,8 +65,8 @@ fn copied<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
 }
 
 /// The history that the recorded master began after it restarted, when it died or fell silent before it reported its data:
-/// its replicas have a copy of that. A copy with as many keys as the others have, and had until the master was read last,
-/// is no copy of an empty master.
+/// its replicas have a copy of that. A copy with as many keys as the others have, and had until the master was read last, is
+/// not a copy of an empty master.
 fn whole_copy<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
     let Contest { entry, watches, emptied, .. } = *contest;
     // As a replica it passes on what another master began.
@@ -83,7 +83,8 @@ fn whole_copy<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
         let is_whole = !is_less(watch.keys_now()?, most, EMPTY_SHARE);
         let fits = follows && facts.was_linked() && is_other && is_whole;
         let is_its = was_fed(watch, facts) && !is_anothers(entry, watches, id);
-        // The record forgets histories: one that slept through several masters comes back with what it had of an older one.
+        // The record drops old histories, and an instance that was down during several failovers comes back with such a
+        // history.
         let is_newer =
             || newest_since(entry, watches).is_none_or(|since| watch.history_since() >= since);
         (fits && is_its && is_newer()).then_some((facts.asked_at, id))
@@ -92,7 +93,7 @@ fn whole_copy<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
     copies.max_by_key(|(asked_at, _)| *asked_at).map(|(_, id)| id)
 }
 
-/// When anybody was first read on the newest history that the record knows.
+/// When any instance was first read on the newest history that the record knows.
 pub(super) fn newest_since(entry: &GroupEntry, watches: &Watches) -> Option<Time> {
     let newest = entry.lineage.first()?;
     let has_it = |watch: &&Watch| {
@@ -110,8 +111,8 @@ pub(super) fn is_anothers(entry: &GroupEntry, watches: &Watches, id: &Replicatio
     })
 }
 
-/// Whether a replica got what it has from the master that it follows. One that was pointed at it a moment ago reports for how
-/// long it has no link too, and means the one that it had to another master.
+/// Whether a replica received its data from the master that it follows. A replica that was just repointed also reports a
+/// link down time, but that refers to its previous master.
 fn was_fed(watch: &Watch, facts: &Facts) -> bool {
     let copied =
         watch.copied().is_some_and(|copied| Some(&copied.id) == facts.replication_id.as_ref());
@@ -147,8 +148,8 @@ pub(super) fn history_age(lineage: &[&ReplicationId], facts: &Facts) -> usize {
     }
 }
 
-/// How far an instance is in the group's history. One that was promoted behind everybody's back took writes of its own since:
-/// they do not count for what the group's master acknowledged.
+/// How far an instance is in the group's history. If it was promoted outside this program, its own later writes do not
+/// count, because the group's master did not acknowledge them.
 pub(super) fn extent_in(lineage: &[&ReplicationId], facts: &Facts) -> u64 {
     let ours = |id: &ReplicationId| lineage.contains(&id);
     let left = facts.replication_id.as_ref().is_some_and(|own| !ours(own))

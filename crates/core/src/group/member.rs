@@ -1,5 +1,4 @@
-//! What is remembered of each server of a group, beside what is seen of it right now (`Watches`) and what the nodes agree on
-//! (`Known`).
+//! Local state for each server of a group, in addition to current observations (`Watches`) and committed state (`Known`).
 
 use std::collections::BTreeMap;
 
@@ -12,9 +11,9 @@ use crate::time::Time;
 /// One server.
 #[derive(Debug, Default)]
 struct Member {
-    /// It was seen to follow the recorded master, as the process that it was then.
+    /// Set if this process was seen to follow the recorded master.
     settled: Option<Settled>,
-    /// What it takes as a master beside the recorded one. Few ever have one.
+    /// The writes that it accepts as a second master. Rarely set.
     second_master: Option<Box<SecondMaster>>,
     /// Its last repair failed.
     failing: Option<Failing>,
@@ -26,7 +25,7 @@ struct Member {
     return_told: Option<Time>,
 }
 
-/// Those of which anything is remembered.
+/// The servers that have any local state.
 #[derive(Debug, Default)]
 pub(super) struct Members(BTreeMap<Addr, Member>);
 
@@ -39,12 +38,12 @@ impl Members {
         self.0.retain(|addr, _| keeps(addr));
     }
 
-    /// How one was seen to follow the recorded master.
+    /// How an instance was seen to follow the recorded master.
     pub(super) fn settled(&self, addr: &Addr) -> Option<&Settled> {
         self.0.get(addr)?.settled.as_ref()
     }
 
-    /// One was seen to follow the recorded master; `None`: it is another process by now.
+    /// Records that an instance follows the recorded master; `None`: its process has changed.
     pub(super) fn note_settled(&mut self, addr: &Addr, settled: Option<Settled>) {
         self.note(addr).settled = settled;
     }
@@ -54,7 +53,7 @@ impl Members {
         self.0.values_mut().for_each(|member| member.settled = None);
     }
 
-    /// What one takes as a master beside the recorded one.
+    /// The writes that an instance accepts as a second master.
     pub(super) fn second_master(&self, addr: &Addr) -> Option<&SecondMaster> {
         self.0.get(addr)?.second_master.as_deref()
     }
@@ -67,34 +66,34 @@ impl Members {
         self.0.values_mut().filter_map(|member| member.second_master.as_deref_mut())
     }
 
-    /// One is a master beside the recorded one.
+    /// Records that an instance is a second master.
     pub(super) fn note_second_master(&mut self, addr: &Addr, second: SecondMaster) {
         self.note(addr).second_master = Some(Box::new(second));
     }
 
-    /// One is no second master any more.
+    /// Records that an instance is no longer a second master.
     pub(super) fn end_second_master(&mut self, addr: &Addr) -> Option<Box<SecondMaster>> {
         self.0.get_mut(addr)?.second_master.take()
     }
 
-    /// The last repairs of one, when they failed.
+    /// The recent failed repairs of an instance.
     pub(super) fn failing(&self, addr: &Addr) -> Option<&Failing> {
         self.0.get(addr)?.failing.as_ref()
     }
 
-    /// The last repair of one failed.
+    /// Records that the last repair of an instance failed.
     pub(super) fn note_failing(&mut self, addr: &Addr, failing: Failing) {
         self.note(addr).failing = Some(failing);
     }
 
-    /// Whatever made its last repair fail is over.
+    /// Forgets the failed repairs of an instance, because their cause is gone.
     pub(super) fn forget_failure(&mut self, addr: &Addr) {
         if let Some(member) = self.0.get_mut(addr) {
             member.failing = None;
         }
     }
 
-    /// How one was told to reconnect to its master.
+    /// The last order for an instance to reconnect to its master.
     pub(super) fn relink(&self, addr: &Addr) -> Option<Relink> {
         self.0.get(addr)?.relink
     }
@@ -107,13 +106,13 @@ impl Members {
         self.0.get_mut(addr)?.relink.as_mut()
     }
 
-    /// When the history last said that one is in trouble, or that it is back.
+    /// When the history last said that an instance is in trouble, or that it is back.
     pub(super) fn told_of(&self, addr: &Addr, in_trouble: bool) -> Option<Time> {
         let member = self.0.get(addr)?;
         if in_trouble { member.trouble_told } else { member.return_told }
     }
 
-    /// The history is about to say that one is in trouble, or that it is back.
+    /// The history is about to say that an instance is in trouble, or that it is back.
     pub(super) fn note_told(&mut self, addr: &Addr, in_trouble: bool, now: Time) {
         let member = self.note(addr);
         let told = if in_trouble { &mut member.trouble_told } else { &mut member.return_told };

@@ -22,7 +22,7 @@ impl Group {
         let mut entry = self.record.draft();
         let other = entry.instance_of(socket).filter(|other| self.is_at(other, socket)).cloned();
         match other {
-            // The master's address is what everyone is told.
+            // Keep the master's address, because clients are given it.
             Some(other) if other == entry.master => self.join(&mut entry, &other, name),
             Some(other) => self.join(&mut entry, name, &other),
             None => {
@@ -67,7 +67,7 @@ impl Group {
         (entry.instance_of(before) != Some(other)).then(|| before.clone())
     }
 
-    /// Whether an instance is at this address now. One that is known by a name may have been there once.
+    /// Whether an instance is at this address now. An instance that is known by a name may have been there once.
     fn is_at(&self, addr: &Addr, socket: &Addr) -> bool {
         addr == socket
             || self.watches.get(addr).is_some_and(|watch| watch.socket.as_deref() == Some(socket))
@@ -82,7 +82,7 @@ impl Group {
         master(self).zip(master(other)).is_some_and(|(a, b)| same_process(&a, &b))
     }
 
-    /// Whether what answers at an address of the group is its recorded master, which has another one.
+    /// Whether the server at an address of the group is the recorded master under another address.
     pub(super) fn is_the_master_itself(&self, addr: &Addr) -> bool {
         let master = &self.record.master;
         let (Some(watch), Some(recorded)) = (self.watches.get(addr), self.watches.get(master))

@@ -1,5 +1,4 @@
-//! The sentences that are told when something was seen or committed. Every node tells what was committed, so that a
-//! listener on any of them hears it.
+//! The notices for observations and commits. Every node publishes commits, so that subscribers on any node receive them.
 
 use super::Group;
 use super::diagnose::said;
@@ -10,7 +9,7 @@ use crate::time::{Time, millis};
 use crate::view::{How, State};
 
 impl Group {
-    /// Tells that an instance went down or came (back) up.
+    /// Announces that an instance went down or came (back) up.
     pub(super) fn tell_state(&mut self, now: Time, addr: &Addr, before: (State, Time)) {
         let Some(watch) = self.watches.get(addr) else { return };
         let (was, since) = before;
@@ -54,7 +53,7 @@ impl Group {
         }
     }
 
-    /// Tells what a committed change means.
+    /// Publishes the notices for a committed change.
     pub(super) fn tell_commit(
         &mut self,
         now: Time,
@@ -210,11 +209,11 @@ impl Group {
         let took = millis(self.record.saga_age(now));
         let target = history.new_master.clone().unwrap_or_else(|| history.old_master.clone());
         let (what, sentence) = match (history.kind, history.outcome) {
-            // That it is up or down, each node tells as it sees it.
+            // Each node announces up and down from its own observations.
             (Kind::ReplicaEvent, _) => {
                 (What::ReplicaEvent { addr: history.old_master.clone() }, history.reason.clone())
             }
-            // Told already, as another master.
+            // Already announced as a change of master.
             (Kind::Adoption, _) => return,
             (Kind::Failover | Kind::ManualFailover, Outcome::Done | Outcome::Running) => (
                 What::FailoverDone { new_master: target.clone() },
@@ -247,7 +246,7 @@ impl Group {
             (Kind::Switchover, Outcome::Failed) => {
                 (What::SwitchoverFailed, format!("the switchover failed: {}", history.reason))
             }
-            // A master's fence, which is done when it is decided.
+            // A change of a master's fence, which is complete as soon as it is decided.
             (Kind::Repair, Outcome::Done) if history.steps.is_empty() => {
                 (What::Repaired { addr: history.old_master.clone() }, history.reason.clone())
             }

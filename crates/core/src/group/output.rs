@@ -1,4 +1,4 @@
-//! What leaves a group: what is to be done outside, and whether there is something new to be shown.
+//! The output of a group: its actions, and whether its view has changed.
 //!
 //! This is the one place where anything is proposed or commanded.
 
@@ -17,7 +17,7 @@ use crate::notice::{Notice, What};
 use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Outcome};
 use crate::time::Time;
 
-/// What the group wants done, until the fleet takes it.
+/// The actions of the group, until the fleet takes them.
 #[derive(Debug)]
 pub(super) struct Output {
     last_id: u64,
@@ -30,18 +30,18 @@ impl Output {
         Self { last_id: 0, actions: VecDeque::new(), has_news: true }
     }
 
-    /// A number for a proposal, a command or a question to hooks that no other one of this group has.
+    /// A new id, unique within this group, for a proposal, a command or a question to hooks.
     pub(super) fn take_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
     }
 
-    /// Has something done outside.
+    /// Queues an action.
     pub(super) fn push(&mut self, action: Action) {
         self.actions.push_back(action);
     }
 
-    /// Notes whether more than ages changed of what is shown.
+    /// Records whether the view changed in more than its ages.
     pub(super) fn note_news(&mut self, is_news: bool) {
         self.has_news |= is_news;
     }
@@ -53,8 +53,8 @@ impl Output {
 }
 
 impl Group {
-    /// Has the group write what it wants done into a queue of the fleet's, or gives that back: thousands of groups need no
-    /// queue of their own.
+    /// Lends the fleet's action queue to the group, or gives it back, so that thousands of groups need no queues of their
+    /// own.
     pub(crate) fn exchange_actions(&mut self, actions: &mut VecDeque<Action>) {
         std::mem::swap(actions, &mut self.output.actions);
     }
@@ -97,7 +97,7 @@ impl Group {
         });
     }
 
-    /// Commands an instance, for an owner who hears the end of it.
+    /// Sends a command to an instance. The owner receives the result.
     pub(super) fn command(
         &mut self,
         now: Time,
@@ -110,7 +110,7 @@ impl Group {
         self.commands.note(id, Sent { to: addr.clone(), owner, at: now });
     }
 
-    /// Commands an instance. The end of the command is not awaited.
+    /// Commands an instance. The result of the command is not awaited.
     pub(super) fn command_unheard(
         &mut self,
         now: Time,
@@ -123,7 +123,7 @@ impl Group {
             true => MADE_WITHIN,
             false => self.policy.command_timeout,
         };
-        // A promotion names the process that was elected itself.
+        // A promotion already carries the run id of the elected process.
         let run_id = if matches!(command, Command::Promote { .. }) {
             None
         } else {
@@ -143,12 +143,13 @@ impl Group {
         id
     }
 
-    /// The process that this node read at an address, by which it judges the server. Another node may reach another one there.
+    /// The run id that this node read at an address and bases its decisions on. Another node may reach a different process
+    /// there.
     pub(super) fn process_read(&self, addr: &Addr) -> Option<Arc<str>> {
         self.watches.facts(addr)?.run_id.clone()
     }
 
-    /// What tells an instance to follow the recorded master.
+    /// The command that tells an instance to follow the recorded master.
     pub(super) fn follow(&self, addr: &Addr) -> Command {
         let master = &self.record.master;
         let master_run_id = self.process_read(master);
@@ -161,7 +162,7 @@ impl Group {
         self.output.push(Action::Publish(Box::new(notice)));
     }
 
-    /// An entry of history that begins now, about the recorded master and what is diagnosed of it, before anything was done.
+    /// A new history entry that starts now, with the recorded master and its diagnosis, before any action.
     pub(super) fn new_history(
         &self,
         (now, me): (Time, &NodeId),

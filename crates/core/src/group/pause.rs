@@ -1,9 +1,9 @@
 //! Pausing a group on request, and what follows when the pause ends.
 //!
-//! A pause is in the record, so that it outlasts restarts and leaders. The leader of the moment ends it when its time is
+//! A pause is in the record, so that it survives restarts and changes of leader. The current leader ends it when its time is
 //! over. Before a pause ends every instance is asked once more: a master that was made by hand meanwhile is adopted when
-//! there is no doubt, and else reported as on any other day. Where another program acts on the group, a new master that
-//! lasts is adopted during the pause already, because clients ask here as well.
+//! there is no doubt, and otherwise reported as usual. Where another program acts on the group, a new master that lasts is
+//! adopted during the pause already, because clients ask here as well.
 
 use super::work::Work;
 use super::{Context, Group};
@@ -16,7 +16,7 @@ use crate::record::{GroupEntry, Status};
 use crate::time::Time;
 use crate::watch::Watch;
 
-/// Since when a group whose pause ends is asked what it became meanwhile.
+/// When the final probes began for a group whose pause is ending.
 #[derive(Debug, Default)]
 pub(super) struct Unpausing(Option<Time>);
 
@@ -88,8 +88,8 @@ impl Group {
         Some(why)
     }
 
-    /// To know its instances is part of watching a group: when it is acted on again, a master that restarted meanwhile must not
-    /// be a stranger.
+    /// Keeps learning about the instances, so that a master that restarted meanwhile is recognised when the group is
+    /// resumed.
     fn learn_meanwhile(&mut self, ctx: &Context<'_>, token: Token) {
         if !self.record.confirmed {
             self.register(ctx, token);
@@ -118,7 +118,7 @@ impl Group {
         if self.lead.work().is_proposing() {
             return Some(why);
         }
-        // Whatever was being prepared is not done, and what is changed by hand meanwhile is not what was changed before.
+        // Drop any prepared work. Manual changes during the pause count as new changes.
         self.lead.drifts.clear();
         self.turn_to(Work::Idle);
         self.conclusion.end_veto();
@@ -163,7 +163,7 @@ impl Group {
         true
     }
 
-    /// Asks everyone what they are by now, and then makes the group active, with the master that it has.
+    /// Reads the current role of all instances, and then activates the group with its current master.
     fn end_pause(&mut self, ctx: &Context<'_>, token: Token) {
         let since = *self.lead.unpausing.0.get_or_insert(ctx.now);
         if !self.everyone_was_asked(ctx.now, since) {

@@ -85,7 +85,7 @@ impl Group {
         }
     }
 
-    /// Why the diagnosis is what it is, in today's figures where it would be the same today.
+    /// The reason of the diagnosis, with current figures if the diagnosis still holds.
     pub(super) fn reason(&self, ctx: &Context<'_>) -> String {
         let picture = self.picture(ctx);
         let finding = diagnose(&picture);
@@ -181,7 +181,7 @@ impl Group {
         judge(&self.contest_now(now), addr).map(|_| ())
     }
 
-    /// Who could take over from the master, which is dead already or dies now.
+    /// The election for a successor to the master, which is already dead or is assumed to die now.
     fn contest_now(&self, now: Time) -> Contest<'_> {
         let dead_since = self.watches.get(&self.record.master).and_then(Watch::lost_since);
         Contest { dead_since: dead_since.unwrap_or(now), ..self.contest_at(now) }

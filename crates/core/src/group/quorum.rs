@@ -18,13 +18,13 @@ use crate::time::Time;
 use crate::view::{How, NodeView, State};
 use crate::watch::{Death, Watch};
 
-/// What the leader knows of the other nodes' sight of one group.
+/// The other nodes' views of one group, as known to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     heard: BTreeMap<NodeId, Heard>,
     /// Questions without an answer.
     asked: BTreeMap<NodeId, Asked>,
-    /// The master's trouble of which everyone was told: by the leader, so that they look; by a follower, as a hint.
+    /// The master failure that this node has announced: as leader to all nodes, so that they probe; as follower with a hint.
     told: Option<Suspicion>,
     /// The master's trouble for which this node told the leader that it is down.
     testified: Option<Time>,
@@ -37,7 +37,7 @@ struct Asked {
     last: Time,
 }
 
-/// What was told of a master in trouble.
+/// An announced suspicion about the master.
 #[derive(Clone, Copy, Debug)]
 struct Suspicion {
     /// When the trouble began.
@@ -60,13 +60,13 @@ struct Heard {
 }
 
 impl Heard {
-    /// What is shown of it beside its age.
+    /// The displayed part of the answer, without its age.
     fn shown(&self) -> Vec<(Addr, State, How)> {
         let sights = self.sights.values();
         sights.map(|sight| (sight.addr.clone(), sight.state, sight.how)).collect()
     }
 
-    /// When it is to be asked for again, so that its answer is there before this one is too old.
+    /// When to ask again, so that the next answer arrives before this one expires.
     fn stale_at(&self, policy: &Policy) -> Time {
         self.asked_at + policy.testimony_age_max / 2
     }
@@ -112,8 +112,8 @@ impl Peers {
         })
     }
 
-    /// Whether a node says since `sign` that this master is dead. What it said of the master before, or says of it while
-    /// it lags behind the record, is no word about this one.
+    /// Whether a node says since `sign` that this master is dead. Reports about the previous master do not count, including
+    /// those from a node whose record is behind.
     fn says_dead(
         &self,
         node: &NodeId,
@@ -131,7 +131,7 @@ impl Peers {
     }
 
     /// Whether a node that was asked at `since` or later sees each of these instances down, or without data; `None` when it
-    /// did not say, or does not know one of them. That it sees another one up counts before that.
+    /// did not say, or does not know one of them. Seeing another of them up takes precedence.
     pub(super) fn sees_lost(
         &self,
         node: &NodeId,
@@ -197,8 +197,8 @@ pub(super) struct Agreement {
 }
 
 impl Group {
-    /// What this node sees of the group, for the leader that asks. It looks again at once, so that the next question
-    /// finds something newer.
+    /// What this node sees of the group, for the leader that asks. It probes again at once, so that the next question finds
+    /// something newer.
     pub fn testify(&mut self, ctx: &Context<'_>) -> Testimony {
         let sights = self
             .watches
@@ -221,10 +221,11 @@ impl Group {
         let dead = self.sees_dead(ctx.now).map(|seen| seen.death);
         let is_asked_anew = self.master_is_asked_again();
         if let Some(told) = self.term.peers_mut().told.as_mut().filter(|_| is_asked_anew) {
-            // It will be known in a moment, and the node that asks wants to hear of it.
+            // The state will be known shortly, and the leader should then get a hint.
             told.down = false;
         }
-        // In a rush only this node's own word is fetched. A leader that has it and asks again cannot reach a replica.
+        // During a rush only the master is probed, for this node's vote. If the leader has that vote and asks again, it
+        // cannot reach a replica.
         let trouble = self.watches.get(&self.record.master).and_then(Watch::trouble_since);
         let testified = trouble.filter(|_| dead.is_some());
         let asks_again = testified.is_some() && self.term.peers().testified == testified;
@@ -278,7 +279,7 @@ impl Group {
         if ctx.leadership.token().is_none() {
             return;
         }
-        // In a rush there is no time to look at what is known.
+        // During a rush, skip probes whose result is already known.
         let master = self.watches.get(&self.record.master);
         let in_trouble = master.is_some_and(|watch| watch.trouble_since().is_some());
         if ctx.rushes
@@ -288,7 +289,7 @@ impl Group {
             return;
         }
         self.watches.ask(&self.record.master, ctx.now, ctx.now);
-        // A question that is on its way may have been answered before the follower saw it; in a rush that is found out then.
+        // A question in flight may have been answered before the follower saw it; during a rush, wait for that answer.
         if !ctx.rushes {
             self.term.peers_mut().asked.clear();
         }
@@ -462,7 +463,7 @@ impl Group {
         self.term.peers().facts(now, &self.policy, addr).map(|(node, _)| node)
     }
 
-    /// The membership changed: forgets what nodes said that are no voters any more.
+    /// Forgets the answers of nodes that are no longer voters after a membership change.
     pub(super) fn forget_strangers(&mut self, ctx: &Context<'_>) {
         self.term.peers_mut().heard.retain(|node, _| ctx.voters.contains(node));
         self.term.peers_mut().asked.retain(|node, _| ctx.voters.contains(node));

@@ -1,4 +1,4 @@
-//! What the nodes agree on about the group, and what this node knows of its open change beside that.
+//! The committed state of the group, and this node's local state for its open change.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ impl GroupRecord {
         Some(&self.saga.as_ref()?.target)
     }
 
-    /// The process of it that was decided for.
+    /// The run id of the target at the time of the decision.
     pub(super) fn target_process(&self) -> Option<&Arc<str>> {
         self.saga.as_ref()?.target_run_id.as_ref()
     }
@@ -86,7 +86,7 @@ impl GroupRecord {
         self.gave_up_at
     }
 
-    /// Takes a committed change. Returns the entry before it.
+    /// Applies a committed change. Returns the entry before it.
     pub(super) fn commit(
         &mut self,
         ctx: &Context<'_>,
@@ -109,7 +109,7 @@ impl GroupRecord {
         before
     }
 
-    /// Takes the entry as it stands, after changes that this node did not hear one by one. Returns the entry before them.
+    /// Replaces the entry after changes that this node did not receive individually. Returns the previous entry.
     pub(super) fn restore(
         &mut self,
         ctx: &Context<'_>,
@@ -122,14 +122,14 @@ impl GroupRecord {
         before
     }
 
-    /// Everybody was told of a committed change: how old it is matters only while it is open.
+    /// Forgets the start time after a committed change was announced. It is needed only while the change is open.
     pub(super) fn forget_beginning(&mut self) {
         if self.saga.is_none() {
             self.began = None;
         }
     }
 
-    /// Two nodes' clocks cannot be compared: what another leader began is as old as its last step.
+    /// Two nodes' clocks cannot be compared, so the age of a change that another leader began is taken from its last step.
     fn replace(
         &mut self,
         ctx: &Context<'_>,
@@ -184,8 +184,8 @@ impl GroupRecord {
         }
     }
 
-    /// Notes the steps that a commit is, on every node: should the leader die before its next proposal, the next one
-    /// knows them.
+    /// Records the steps that a commit represents, on every node. If the leader dies before its next proposal, the next
+    /// leader has them.
     fn note_commit(&mut self, ctx: &Context<'_>, before: &GroupEntry) {
         let Some(saga) = &self.entry.saga else { return };
         if before.saga.is_none() {

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use super::restart::Restarted;
 use crate::time::Time;
 
-/// The time of one recorded master.
+/// The state that is kept while one instance is the recorded master.
 #[derive(Debug)]
 pub(super) struct Reign {
     /// When this node learned who the recorded master is. What that server said before is from before its promotion.
     since: Time,
-    /// It runs as another process than the recorded one.
+    /// Set if the master's run id differs from the recorded one.
     restarted: Option<Restarted>,
-    /// The process of it that was found to have its data, or no instance has more.
+    /// The run id of the master process that was found to have its data, or at least as much as any other instance.
     whole_process: Option<Arc<str>>,
-    /// It came back empty. Until then instances that may have its data are awaited, even while the master is silent itself
-    /// for a while.
+    /// Set if the master came back empty. Until then instances that may have its data are awaited, even while the master is
+    /// silent itself for a while.
     patient_until: Option<Time>,
-    /// It names a replica that another group owns, perhaps not for long.
+    /// The master lists a replica that another group owns, perhaps not for long.
     names_stranger: bool,
 }
 
@@ -38,7 +38,7 @@ impl Reign {
         self.patient_until = None;
     }
 
-    /// The record was read as a whole: what was read of the master before may be of another one.
+    /// The whole record was restored, so earlier readings may be about a different master.
     pub(super) fn restore(&mut self, now: Time) {
         self.since = now;
     }
@@ -58,7 +58,7 @@ impl Reign {
         self.restarted == Some(Restarted::Emptied)
     }
 
-    /// Whether this process of it was found to have its data, or no instance has more.
+    /// Whether this process of the master was found to have its data, or no instance has more.
     pub(super) fn is_whole(&self, process: &Option<Arc<str>>) -> bool {
         self.whole_process == *process
     }
@@ -68,7 +68,7 @@ impl Reign {
         self.patient_until
     }
 
-    /// Takes what was concluded of its restart, and about which process. Returns whether that is news.
+    /// Stores the verdict on the master's restart and the process it applies to. Returns whether it changed.
     pub(super) fn judge(
         &mut self,
         restarted: Option<Restarted>,

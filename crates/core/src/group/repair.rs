@@ -30,11 +30,11 @@ use failing::waits_after_failure;
 pub(super) use settled::Settled;
 pub(super) use wrong::Wrong;
 
-/// A repair whose command is on its way, or ended unheard.
+/// A repair whose command is in flight, or has an unknown outcome.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Repairing {
     deadline: Time,
-    /// Since when the instance may be what it should be.
+    /// Since when the command may have taken effect.
     unknown_at: Option<Time>,
 }
 
@@ -43,7 +43,7 @@ impl Repairing {
         self.deadline
     }
 
-    /// Does not count that time.
+    /// Excludes the time during which this node was paused.
     pub(super) fn stood_still(&mut self, stalled: Duration) {
         self.deadline = self.deadline + stalled;
     }
@@ -54,11 +54,11 @@ enum Next {
     /// Something has to be answered first.
     Wait,
     Command(Command),
-    /// The instance is what it should be.
+    /// The instance has the intended role.
     Done,
 }
 
-/// So many instances that are left alone are named in one sentence.
+/// Maximum number of skipped instances that one message names.
 const REASONS_MAX: usize = 3;
 
 impl Group {
@@ -147,8 +147,8 @@ impl Group {
                 self.record.master
             ));
         }
-        // The master must have answered as one after the instance was seen; an older word may be from before a switch. And
-        // it must have been asked a moment ago: an answer that was long on its way says nothing of now.
+        // The master must have answered as one after the instance was seen; an older answer may be from before a switch. And
+        // it must have been asked a moment ago: a delayed answer does not show the current state.
         let seen_at = self.watches.get(&addr).map(Watch::standing_since)?;
         let seen_at = seen_at.max(ctx.now - self.policy.testimony_age_max);
         let seen_at = if drift { seen_at.max(self.ripe_since(&addr)) } else { seen_at };
@@ -175,7 +175,7 @@ impl Group {
         why: String,
         drift: bool,
     ) {
-        // To make the recorded master one again is a promotion like any other.
+        // Restoring the role of the recorded master is a promotion like any other.
         let epoch = self.record.epoch + u64::from(*addr == self.record.master);
         let watch = self.watches.get(addr);
         let second = self.members.second_master(addr).filter(|_| kind == Kind::Demotion);
@@ -216,7 +216,7 @@ impl Group {
         self.watches.serving(master).is_some() || self.reached_by(now, master).is_some()
     }
 
-    /// Goes on with an open repair, also one that another leader began.
+    /// Continues an open repair, including one that another leader began.
     pub(super) fn drive_repair(&mut self, ctx: &Context<'_>, token: Token) {
         let Some(target) = self.record.target().cloned() else { return };
         match self.next_of_repair(ctx, token, &target) {
@@ -260,20 +260,20 @@ impl Group {
         let decided_for = self.record.target_process();
         let found = self.process_read(target);
         if decided_for.is_some() && found.is_some() && found.as_ref() != decided_for {
-            // What was wrong with the process before may not be wrong with this one, which may belong to another group.
+            // The problem of the previous process may not apply to this process, which may belong to another group.
             return Err(format!("{target} was restarted or replaced since this was decided"));
         }
         if let Some(why) = self.not_ours_because(ctx, target) {
             return Err(why);
         }
-        // Another leader decided it, perhaps, and what it had seen may be over.
+        // Another leader may have decided the repair, based on facts that are now outdated.
         match *target == self.record.master {
             true => self.next_of_master(ctx),
             false => self.next_of_replica(ctx, token, target),
         }
     }
 
-    /// What is next when the recorded master is made one again.
+    /// The next step in restoring the role of the recorded master.
     fn next_of_master(&mut self, ctx: &Context<'_>) -> Result<Next, String> {
         if !self.everyone_was_asked(ctx.now, self.term.since()) {
             return Ok(Next::Wait);
@@ -282,7 +282,7 @@ impl Group {
             return Err(format!("{other} became a master meanwhile"));
         }
         let Some(facts) = self.read_master(ctx.now) else { return Ok(Next::Wait) };
-        // One that takes no writes is still to be made what it should be.
+        // A master that refuses writes still needs the repair.
         if facts.takes_writes() {
             return Ok(Next::Done);
         }
@@ -323,7 +323,7 @@ impl Group {
         let (master, since) = (&self.record.master, self.term.since());
         let facts = self.facts_of(now, master).filter(|_| self.master_serves(now));
         let read = facts.filter(|facts| facts.asked_at >= since).cloned();
-        // One that answers that it loads says so as often as it is asked.
+        // A loading server answers every probe with LOADING.
         let loads = |watch: &Watch| !watch.serves() && watch.last_reply() >= Some(since);
         if read.is_none()
             && let Some(watch) = self.watches.get_mut(master).filter(|watch| !loads(watch))
@@ -368,7 +368,8 @@ impl Group {
             }
             CommandResult::Refused(why) => Err(why),
             CommandResult::Unknown(_) => {
-                // A server that writes its file for longer than the command may take has done it: its role will tell.
+                // The command may have succeeded although writing the configuration file exceeded the timeout. The role will
+                // show that.
                 if let Work::Repairing(repairing) = self.lead.work_mut() {
                     repairing.deadline = ctx.now + self.policy.promote_timeout;
                     repairing.unknown_at = Some(ctx.now);
@@ -380,7 +381,7 @@ impl Group {
         self.end_repair(ctx, token, &target, end);
     }
 
-    /// Whether an instance was read since a moment, and is what it should be.
+    /// Whether an instance was read since `since` and has the intended role.
     fn is_repaired(&self, addr: &Addr, since: Time) -> bool {
         if *addr != self.record.master {
             return self.follows(addr, since) && !self.is_to_be_parted(addr);
@@ -389,7 +390,7 @@ impl Group {
         facts.is_some_and(|facts| facts.asked_at >= since && facts.takes_writes())
     }
 
-    /// Whether an instance was read since a moment and follows the recorded master.
+    /// Whether an instance was read since `since` and follows the recorded master.
     pub(super) fn follows(&self, addr: &Addr, since: Time) -> bool {
         let facts = self.watches.facts(addr);
         let of = facts
@@ -441,14 +442,14 @@ impl Group {
             history.bytes_possibly_lost = bytes;
         }
         if let Ok(followed) = &end {
-            // One that follows, and did not say that it was told to, may have restarted, with what it had.
+            // An instance that follows without having confirmed the command may have restarted with its old data.
             let told = followed.facts.is_some() || !self.owes_copy(target);
             let told = if told { std::slice::from_ref(target) } else { &[] };
             self.note_copies(ctx.now, &mut entry, told);
             self.members.forget_failure(target);
         } else {
             self.note_failure(ctx.now, target, kind.unwrap_or(Kind::Repair));
-            // A change by hand that still stands was not undone.
+            // A change by hand that is still in effect was not undone.
             entry.drifts_undone.pop_if(|at| *at >= history.started_at);
         }
         if let Err(why) = &end {
@@ -466,18 +467,18 @@ impl Group {
     }
 }
 
-/// An instance was made what it should be.
+/// The result of a successful repair.
 struct Repaired {
     /// What it reported right after; `None` when that was read later only.
     facts: Option<Box<Facts>>,
-    /// Its clients were cut off with it.
+    /// The command also disconnected its clients.
     cut: bool,
-    /// It wrote down what it is.
+    /// The instance persisted its role.
     wrote: bool,
 }
 
 impl Repaired {
-    /// The end of the command was not heard.
+    /// For a command whose result was not received.
     fn unheard() -> Self {
         Self { facts: None, cut: false, wrote: false }
     }

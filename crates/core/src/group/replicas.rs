@@ -1,8 +1,7 @@
-//! What becomes of the replicas: going away and coming back are in the history, and one that is gone for good can be
-//! forgotten.
+//! Records in the history when replicas go down and come back, and forgets replicas that are permanently gone.
 //!
-//! What was told last of a replica is in the record, so that no leader tells it twice. A replica that comes and goes is
-//! told of at most once a minute and direction.
+//! The last reported state of a replica is in the record, so that no leader reports it twice. A flapping replica is reported
+//! at most once a minute in each direction.
 
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ use crate::time::Time;
 use crate::view::State;
 use crate::watch::Watch;
 
-/// The shortest pause between two entries that say the same of one replica.
+/// The shortest pause between two entries of the same kind for one replica.
 const EVENT_PAUSE: Duration = Duration::from_secs(60);
 
 impl Group {
@@ -52,7 +51,7 @@ impl Group {
             }
         }
         let Some((addr, now_in, reason)) = news else {
-            // The answer with which one came back may be older than its return, and the next one is no news by itself.
+            // A replica's first answer may predate its return, and its next answer does not count as a change by itself.
             if self.record.instances.values().any(|known| known.trouble.is_some()) {
                 let at = ctx.now + self.policy.check_interval;
                 self.timing.wake_at(at);
@@ -69,7 +68,8 @@ impl Group {
         self.propose(token, what, entry, Some(history));
     }
 
-    /// What is wrong with a replica of the recorded master; `None` when it is none, or when that is not clear.
+    /// What is wrong with a replica of the recorded master; `None` when the instance is not such a replica, or when that is
+    /// not clear.
     fn trouble_of(&self, now: Time, addr: &Addr, watch: &Watch) -> Option<Option<Trouble>> {
         let facts = watch.facts()?;
         if !follows_recorded(&self.record, &self.watches, addr, facts) {
@@ -111,7 +111,7 @@ impl Group {
         }
     }
 
-    /// The entry without a replica that is gone for good, and what the history says of it.
+    /// The entry without a replica that is permanently gone, and the history entry for its removal.
     ///
     /// # Errors
     /// A sentence that says why it cannot be forgotten.

@@ -16,12 +16,12 @@ mod draft;
 
 use draft::Draft;
 
-/// What is wanted.
+/// The requested operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wish {
     /// To replace a healthy master, in this time.
     Switchover { timeout: Duration },
-    /// To replace one that is dead or, with `force`, may be.
+    /// To replace a dead master or, with `force`, a master that may be alive.
     Failover { force: bool },
 }
 
@@ -45,7 +45,7 @@ impl OpenRequest {
     }
 }
 
-/// A wish until it is answered.
+/// A request that has not been answered yet.
 #[derive(Debug)]
 struct Wanted {
     id: RequestId,
@@ -55,10 +55,9 @@ struct Wanted {
     by: Option<String>,
     dry_run: bool,
     asked: Time,
-    /// When it is to be looked at without a new event: when those that do not answer are waited for no longer, and when
-    /// it has waited for other work long enough.
+    /// The next timeout: the end of the wait for instances that do not answer, or of the wait for other work.
     look_at: Time,
-    /// What was decided for it, and is told with its end.
+    /// The decision for the request, which is reported in the answer.
     begun: Option<Begun>,
 }
 
@@ -70,19 +69,19 @@ struct Begun {
 }
 
 impl Group {
-    /// When a request that nothing was begun for is looked at again.
+    /// When a request that has not been started is checked again.
     pub(super) fn request_due(&self) -> Option<Time> {
         self.lead.request.undecided().map(|wanted| wanted.look_at)
     }
 
-    /// When something is to be done about a request without a new event.
+    /// The next timeout of a request.
     pub(super) fn request_timeout(&self) -> Option<Time> {
         let wanted = self.request_due();
         let is_idle = self.lead.work().is_idle() && self.lead.blocked().is_none();
         first([wanted, self.lead.switchover.wake().filter(|_| is_idle)])
     }
 
-    /// Takes a wish. Its answer comes as an action.
+    /// Accepts a request. Its answer comes as an action.
     pub(crate) fn want(
         &mut self,
         ctx: &Context<'_>,
@@ -149,7 +148,7 @@ impl Group {
         }
     }
 
-    /// Decides about the wish, as soon as everyone had time to answer. Returns whether nothing else is to be begun.
+    /// Decides on the request once all instances have had time to answer. Returns whether other work must wait.
     pub(super) fn consider_request(&mut self, ctx: &Context<'_>, token: Token) -> bool {
         let Some(wanted) = self.lead.request.undecided() else { return false };
         let asked = wanted.asked;
@@ -203,7 +202,7 @@ impl Group {
         if let Some(wanted) = &mut self.lead.request.0 {
             wanted.begun = Some(Begun { history_id, plan, warnings });
         }
-        // Whatever was being heard of the old master is over.
+        // Any pending evaluation of the old master no longer applies.
         self.brakes.end_hold();
         self.conclusion.end_veto();
         let what = format!("a change of master of {} that was asked for", self.name);
@@ -229,7 +228,7 @@ impl Group {
         self.reply(wanted.id, Answer::Replaced(Box::new(answer)));
     }
 
-    /// Tells how it ended, when what was committed ends it.
+    /// Answers the request if the commit completes it.
     pub(super) fn answer_request(&mut self, history: Option<&HistoryEntry>) {
         let Some(history) = history else { return };
         let Some(wanted) = self.lead.request.0.take_if(|wanted| {
@@ -256,7 +255,7 @@ impl Group {
         self.reply(wanted.id, Answer::Replaced(Box::new(answer)));
     }
 
-    /// What was decided for a request is not what was committed, and never will be: its revision is over.
+    /// Another change was committed instead of the decision for the request, whose revision is now outdated.
     pub(super) fn request_overtaken(&mut self) {
         let open = self.record.saga.as_ref().map(|saga| &saga.history.id);
         let begun = self.lead.request.0.as_ref().and_then(|wanted| wanted.begun.as_ref());
@@ -274,14 +273,14 @@ impl Group {
         }
     }
 
-    /// It is not known what becomes of a proposal.
+    /// The outcome of a proposal is unknown.
     pub(super) fn request_undecided(&mut self, why: &str) {
         if self.record.saga.is_none() && self.lead.request.is_decided() {
             self.answer_refused(unknown(why));
         }
     }
 
-    /// This node leads no more: the next leader goes on with the change, but cannot answer the client.
+    /// This node no longer leads: the next leader continues the change, but cannot answer the client.
     pub(super) fn request_deposed(&mut self) {
         match self.lead.request.0.as_ref().map(|wanted| wanted.begun.is_some()) {
             None => {}

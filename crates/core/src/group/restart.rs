@@ -24,14 +24,14 @@ mod missed;
 /// What is known of a recorded master that runs as another process than the recorded one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Restarted {
-    /// It and the others are being asked what they hold.
+    /// The master and the other instances are being asked how much data they have.
     Asking {
-        /// Who does not answer until then has nothing to say.
+        /// Instances that have not answered by then are ignored.
         until: Time,
     },
-    /// It came back with nothing, and who may have its data does not answer.
+    /// The master came back empty, and the instances that may have its data do not answer.
     Waiting {
-        /// For so long.
+        /// The end of the wait.
         until: Time,
         /// What is known, a sentence.
         why: String,
@@ -58,16 +58,16 @@ impl Restarted {
     }
 }
 
-/// A master that restarted with less than this part of the keys that one of its replicas holds lost its data: clients may
-/// have written a little by the time it is looked at, and a replica may still hold what its master let expire.
+/// A master that restarted with less than this fraction of the keys that one of its replicas holds lost its data: clients
+/// may have written a little by the time it is probed, and a replica may still hold what its master let expire.
 pub(super) const EMPTY_SHARE: u64 = 2;
-/// With less than this part of them it has nothing that would be missed, also beside data of an unknown history.
+/// With less than this fraction of the keys, the master's data is negligible, even compared with data of an unknown history.
 pub(super) const NOTHING_SHARE: u64 = 100;
 
 /// How old the number of a master's keys may be when the master is replaced for having too few.
 const COUNT_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// Who has to be asked for what it holds.
+/// The instances whose key count has to be read.
 type Ask = Vec<Addr>;
 
 impl Group {
@@ -90,7 +90,7 @@ impl Group {
         self.reign.restarted()?.in_words(&self.record.master)
     }
 
-    /// When what is concluded of a restart changes with time alone.
+    /// When the verdict on a restart changes without a new event.
     pub(super) fn restart_timeout(&self) -> Option<Time> {
         match self.reign.restarted() {
             Some(Restarted::Asking { until } | Restarted::Waiting { until, .. }) => Some(*until),
@@ -141,12 +141,13 @@ impl Group {
             if !self.has_a_say(ctx, addr) {
                 continue;
             }
-            // One that is in doubt since a moment still has what it said after the restart, unless it was loading then.
+            // For an instance that has only just become suspect, its report from after the restart still counts, unless it
+            // was loading then.
             let doubted = other.state() == State::Up && other.trouble_since().is_some();
             let doubted = doubted && other.loading_since().is_none();
             let says = |theirs: &&Facts| other.serves() || doubted && theirs.asked_at >= since;
             let Some(theirs) = other.facts().filter(says) else {
-                // What it held last is perhaps on its disk.
+                // The data that it last had may be on its disk.
                 lost_all |= misses(other.keys_since(Time::ZERO));
                 absent.push(addr.to_string());
                 continue;
@@ -159,25 +160,25 @@ impl Group {
                 ask.push(addr.clone());
                 continue;
             }
-            // One that never told may have read its data until now, and was not asked for long.
+            // An instance that never reported a key count may have been loading until now, and was asked only recently.
             let silent =
                 other.keys_asked().is_some_and(|at| now >= at + self.policy.corroboration_timeout);
             let tells = other.keys_since(Time::ZERO).is_some() || !silent;
             if theirs.asked_at < since || tells && count.is_none() {
-                // It is late, or says later how much it holds, and has perhaps all that is lost.
+                // Its answer or key count is still pending, and it may have all the lost data.
                 lost_all |= misses(other.keys_since(Time::ZERO));
                 ask.push(addr.clone());
                 absent.push(addr.to_string());
                 continue;
             }
-            // One that does not say how much it holds is known by its offset alone.
+            // An instance without a key count is judged by its offset alone.
             let counted = keys.zip(count);
             let less = counted.is_some_and(|(keys, other)| is_less(keys, other, EMPTY_SHARE));
             let nothing = counted.is_some_and(|(keys, other)| has_nothing_beside(keys, other));
             let began = watch.keys_first().zip(count);
             let began_with_nothing =
                 began.is_some_and(|(keys, other)| has_nothing_beside(keys, other));
-            // What one holds that was left behind long before says nothing of a master that has some data.
+            // The data of an instance that was left behind long ago is no evidence against a master that has some data.
             let known_older = self.is_one_history(facts, theirs) || !nothing;
             let less = less && !(known_older && self.is_old(now, since, theirs));
             if !self.is_ahead(facts, theirs) && !less {
@@ -190,7 +191,7 @@ impl Group {
                     let ask = if counted { Ask::new() } else { vec![master.clone()] };
                     return (Some(self.without_data(now, !ask.is_empty())), ask);
                 }
-                // Clients may have written a little since, which is less than what no other instance has.
+                // Clients may have written a little since, but that matters less than data that only this instance has.
                 Err(why) if nothing || began_with_nothing && less => {
                     held.get_or_insert(format!(
                         "{master} restarted with less data than {addr} has, which is not promoted because it {why}; a \
@@ -200,14 +201,14 @@ impl Group {
                 Err(_) => {}
             }
         }
-        // After a power cut it may be seen a moment before its replicas are.
+        // After a power cut the master may be seen a moment before its replicas are.
         if asking && !(ask.is_empty() && absent.is_empty()) {
             return (Some(Restarted::Asking { until }), ask);
         }
         if let Some(why) = held {
             return (Some(Restarted::Held(why)), ask);
         }
-        // What it took since it came back with nothing is not what is waited for, nor is it after another restart.
+        // Writes that the master accepted since it came back empty do not end the wait, and neither does another restart.
         let waited_for = self.reign.patient_until().filter(|until| now < *until);
         lost_all |= waited_for.is_some();
         let patient = waited_for.unwrap_or(since + self.policy.empty_wait);
@@ -260,7 +261,7 @@ impl Group {
         let master = self.record.master.clone();
         let counted = self.watches.get(&master).and_then(Watch::keys_counted_at);
         let old = counted.is_some_and(|at| now > at + self.policy.corroboration_timeout);
-        // One that never said is judged by other things.
+        // A master that never reported a key count is judged by other evidence.
         old && self.awaits_word(now, &master)
     }
 
@@ -274,7 +275,7 @@ impl Group {
         let until = match self.reign.restarted() {
             Some(Restarted::Emptied) => None,
             Some(Restarted::Asking { until }) if now < *until => Some(*until),
-            // One that leaves its questions unanswered is about to be in trouble: that is another death, with a patience of its own.
+            // A master that does not answer will soon count as failing. That is a separate failure with its own timeout.
             Some(Restarted::Asking { until }) => {
                 Some(now + pause).filter(|_| said_at < Some(*until - pause))
             }
@@ -299,7 +300,7 @@ impl Group {
         })
     }
 
-    /// An instance of the group of whose keys another one, which is to be the master, holds less than this part.
+    /// An instance of the group that has so many keys that the intended master has less than this fraction of them.
     pub(super) fn holder_of_more(&self, master: &Addr, share: u64) -> Option<(&Addr, u64)> {
         let held = self.watches.get(master).and_then(Watch::keys_now)?;
         self.watches.iter().filter(|(addr, _)| *addr != master).find_map(|(addr, watch)| {
@@ -310,8 +311,9 @@ impl Group {
     }
 
     /// Whether an instance that came back, or the master that it would follow, has not reported yet how much data it has,
-    /// which they do on a new connection. One that has not, or only before it was away, is asked and awaited for a moment.
-    /// So is a master that seems to be almost empty and was counted before the instance: clients may have filled it since.
+    /// which they do on a new connection. An instance that has not reported it, or only before it was away, is asked and
+    /// awaited for a moment. So is a master that seems to be almost empty and was counted before the instance: clients may
+    /// have filled it since.
     pub(super) fn awaits_count(&mut self, now: Time, addr: &Addr) -> bool {
         let tells =
             |addr: &Addr| self.watches.get(addr).is_some_and(|watch| watch.keys_now().is_some());
@@ -323,7 +325,7 @@ impl Group {
             (true, true) if self.keys_missed(addr).is_some() && self.is_counted_before(addr) => {
                 self.record.master.clone()
             }
-            // Where neither does, they may be servers that never do.
+            // If neither reports a key count, the servers may not support it.
             (true, true) | (false, false) => return false,
         };
         self.awaits_word(now, &silent)
@@ -337,7 +339,7 @@ impl Group {
             return false;
         }
         let since = watch.standing_since().max(watch.process_since());
-        // One that is asked and does not say is not asked as fast as it answers.
+        // Do not probe in a tight loop if the instance answers without a key count.
         let asked_at = watch.facts().map_or(Time::ZERO, |facts| facts.asked_at);
         let again_at = asked_at + self.policy.corroboration_timeout / 10;
         if now < again_at && asked_at >= since {
@@ -363,7 +365,8 @@ impl Group {
         })
     }
 
-    /// Whether the restarted master went on with the history that an instance is on. As a replica it is on it still.
+    /// Whether the restarted master continued the history of an instance. If it restarted as a replica, it is still on that
+    /// history.
     fn is_one_history(&self, master: &Facts, other: &Facts) -> bool {
         let newest = self.record.lineage.first();
         newest.is_some()
@@ -371,8 +374,8 @@ impl Group {
             && other.replication_id.as_ref() == newest
     }
 
-    /// Whether an instance has more of the group's histories than the restarted master went on with. A server reads the file
-    /// that it finds, which may be of a history that ended several masters ago.
+    /// Whether an instance is further along the group's histories than the point from which the restarted master continued.
+    /// A server reads the file that it finds, which may be of a history that ended several masters ago.
     fn is_ahead(&self, master: &Facts, other: &Facts) -> bool {
         let Some(origin) = went_on_with(master) else { return false };
         let lineage: Vec<&ReplicationId> = self.record.lineage.iter().collect();
@@ -400,13 +403,14 @@ impl Group {
         }
     }
 
-    /// Who could take over from a master whose data is gone.
+    /// The election for a successor to a master that lost its data.
     fn rescue(&self, now: Time) -> Contest<'_> {
         Contest { emptied: true, ..self.contest_at(now) }
     }
 }
 
-/// The history that the data of a restarted master are of, where its file named one. As a replica it is on it still.
+/// The history of the data that a restarted master loaded, if its file named one. If it restarted as a replica, it is still
+/// on that history.
 fn went_on_with(master: &Facts) -> Option<&ReplicationId> {
     match master.is_master() {
         true => master.second_replication_id.as_ref(),
@@ -414,24 +418,24 @@ fn went_on_with(master: &Facts) -> Option<&ReplicationId> {
     }
 }
 
-/// Whether an instance has taken over what the master has, and nothing else.
+/// Whether an instance holds only a copy of the master's data.
 pub(super) fn is_copy(master: &Facts, other: &Facts) -> bool {
     other.link_up()
         && master.replication_id.is_some()
         && other.replication_id == master.replication_id
 }
 
-/// Whether so many keys are nothing that would be missed beside those of another.
+/// Whether `keys` is negligible compared with `other`.
 pub(super) fn has_nothing_beside(keys: u64, other: u64) -> bool {
     is_less(keys, other, NOTHING_SHARE)
 }
 
-/// Whether so many keys are less than this part of another's.
+/// Whether `keys` is less than `other` divided by `share`.
 pub(super) fn is_less(keys: u64, other: u64, share: u64) -> bool {
     other > 0 && (keys == 0 || other / share > keys)
 }
 
-/// How many keys an instance holds as far as it said, for sentences.
+/// The reported key count of an instance, for messages.
 pub(super) fn keys_in_words(watch: &Watch) -> String {
     let holds = watch.facts().map_or(Flavor::Redis, |facts| facts.flavor).manners().holds;
     match watch.keys_now() {

@@ -1,8 +1,8 @@
-//! What people want of the promotion of single instances: rules, priorities, locations. Pure functions of the record and the
-//! configuration.
+//! Operator preferences for the promotion of individual instances: rules, priorities, locations. Pure functions of the
+//! record and the configuration.
 //!
-//! They refuse candidates, or order those that are equally advanced. None makes one win that is behind another: what the
-//! other is ahead would be lost.
+//! They refuse candidates, or order those that are equally advanced. They never prefer a candidate that is behind another,
+//! because the difference would be lost.
 
 use super::Group;
 use super::elect::Contest;
@@ -14,7 +14,7 @@ use crate::policy::{AcrossLocations, InstancePolicy, Policy};
 use crate::record::{GivenRule, GroupEntry, Rule};
 use crate::time::Time;
 
-/// What the configuration says of an instance, by whichever of its addresses.
+/// The configuration of an instance, under any of its addresses.
 fn configured<'a>(
     policy: &'a Policy,
     entry: &GroupEntry,
@@ -24,8 +24,7 @@ fn configured<'a>(
     std::iter::once(addr).chain(aliases).find_map(|addr| policy.instances.get(addr))
 }
 
-/// The rule on an instance, and whether it was set on request: then it counts before one of the configuration, until it
-/// expires.
+/// The rule on an instance, and whether it was set on request: then it overrides a configured rule until it expires.
 fn rule_with_origin(
     policy: &Policy,
     entry: &GroupEntry,
@@ -40,12 +39,12 @@ fn rule_with_origin(
     }
 }
 
-/// The rule on the promotion of an instance that counts now.
+/// The promotion rule that currently applies to an instance.
 pub(crate) fn rule_on(policy: &Policy, entry: &GroupEntry, now: Time, addr: &Addr) -> Option<Rule> {
     rule_with_origin(policy, entry, now, addr).map(|(rule, _)| rule)
 }
 
-/// Where an instance stands.
+/// The location of an instance.
 pub(crate) fn location_of<'a>(
     policy: &'a Policy,
     entry: &GroupEntry,
@@ -54,12 +53,12 @@ pub(crate) fn location_of<'a>(
     configured(policy, entry, addr).and_then(|set| set.location.as_deref())
 }
 
-/// The priority of an instance that counts: lower is better, 0 is never promoted.
+/// The effective priority of an instance: lower is better, 0 is never promoted.
 pub(crate) fn priority_of(policy: &Policy, entry: &GroupEntry, addr: &Addr, facts: &Facts) -> u32 {
     configured(policy, entry, addr).and_then(|set| set.priority).unwrap_or(facts.priority)
 }
 
-/// Both locations, when the instance stands elsewhere than the recorded master.
+/// Both locations, when the instance is in a different location than the recorded master.
 fn elsewhere<'a>(contest: &Contest<'a>, addr: &Addr) -> Option<(&'a str, &'a str)> {
     let here = location_of(contest.policy, contest.entry, &contest.entry.master)?;
     let there = location_of(contest.policy, contest.entry, addr)?;
@@ -91,7 +90,7 @@ pub(crate) fn judge_rules(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> 
     }
 }
 
-/// The place of an instance among those that are as advanced; lower is better, and counts before the priority.
+/// The rank of an instance among equally advanced ones. Lower is better, and it takes precedence over the priority.
 pub(crate) fn preference(contest: &Contest<'_>, addr: &Addr) -> (bool, u8) {
     let last = match contest.policy.across_locations {
         AcrossLocations::Last => elsewhere(contest, addr).is_some(),
@@ -108,7 +107,7 @@ pub(crate) fn preference(contest: &Contest<'_>, addr: &Addr) -> (bool, u8) {
 }
 
 impl Group {
-    /// The entry in which an instance has a rule, or none any more.
+    /// The entry with the rule of an instance set or removed.
     ///
     /// # Errors
     /// When the group has no such instance.

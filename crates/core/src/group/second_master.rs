@@ -12,16 +12,16 @@ use crate::time::{Time, millis};
 use crate::view::State;
 use crate::watch::Watch;
 
-/// The time in which one instance is a second master, as far as it went.
+/// The period, so far, during which an instance is a second master.
 #[derive(Clone, Debug)]
 pub(super) struct SecondMaster {
     run_id: Option<Arc<str>>,
-    /// The history that it writes. One that is read on another has begun to take over what it is to follow.
+    /// The history that it writes. If it reports another history, it has begun to replicate from its new master.
     history: Option<ReplicationId>,
     seen_at: Time,
     /// The latest moment before that at which it certainly served no client, or was last heard.
     earliest: Option<Time>,
-    /// Its offset from which what it takes is counted.
+    /// The offset from which its writes are counted.
     offset: u64,
     manners: Manners,
     /// Whether it counts the bytes that it accepts. A master that never had a replica counts its writes, or nothing.
@@ -29,7 +29,7 @@ pub(super) struct SecondMaster {
     begin: Begin,
     /// Since when it refuses writes, and is a master still.
     until: Option<Time>,
-    /// The recorded master was down meanwhile, so that clients may have gone on with this one.
+    /// The recorded master was down meanwhile, so that clients may have kept using this one.
     alone: bool,
 }
 
@@ -39,9 +39,9 @@ enum Begin {
     Started,
     /// The same process was silent for this node, and perhaps not for others.
     Silent,
-    /// It became a master under the eyes of this node.
+    /// It became a master while this node was watching.
     Standing,
-    /// It was one already when this node looked at it first, and may have taken writes before.
+    /// It was already a master at this node's first probe, and may have accepted writes before.
     Found,
 }
 
@@ -97,13 +97,12 @@ impl SecondMaster {
         }
     }
 
-    /// How many bytes it took until a moment at which it had this offset; `None` when it may have taken some that it did
-    /// not count.
+    /// How many bytes it accepted up to this offset; `None` if it may have accepted writes that it did not count.
     fn bytes(&self, offset: u64) -> Option<u64> {
         let taken = offset.checked_sub(self.offset).filter(|_| self.counts)?;
         match self.begin {
             Begin::Found => None,
-            // What it took before it was looked at is in the offset that it began with here.
+            // Writes from before the first probe are already included in the starting offset.
             Begin::Started if taken == 0 => None,
             Begin::Standing if taken == 0 && !self.manners.counts_alone => None,
             Begin::Started | Begin::Standing | Begin::Silent => Some(taken),
@@ -143,7 +142,7 @@ impl SecondMaster {
 }
 
 impl Group {
-    /// Notes who is a master beside the recorded one, from the first moment on.
+    /// Records each second master as soon as it is seen.
     pub(super) fn note_second_masters(&mut self) {
         for (addr, watch) in &self.watches {
             let Some(facts) = watch.facts().filter(|_| watch.serves()) else { continue };
@@ -177,8 +176,8 @@ impl Group {
         alone && !program_did && self.members.settled(addr).is_some()
     }
 
-    /// Ends the time in which an instance was a second master: how it went, and how many bytes were written to it.
-    /// `after` is what it reported with its demotion, before it took anything over; else its offset is another's.
+    /// Ends the time in which an instance was a second master: how it went, and how many bytes were written to it. `after`
+    /// is what it reported with its demotion, before it replicated anything; a later offset belongs to another server.
     pub(super) fn end_second_master(
         &mut self,
         now: Time,
@@ -199,7 +198,7 @@ impl Group {
     }
 }
 
-/// Whether the command that made an instance follow cut its clients off, so that they look again.
+/// Whether the command that made an instance follow disconnected its clients, so that they look up the master again.
 pub(super) fn clients_cut(result: &CommandResult) -> bool {
     match result {
         CommandResult::Done { facts, warnings } => {

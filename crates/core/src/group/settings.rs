@@ -1,4 +1,4 @@
-//! Settings of one group that were changed at run time. They are part of the record, and count before the configuration.
+//! Settings of one group that were changed at run time. They are part of the record, and override the configuration.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::record::{GivenSettings, GroupEntry};
 use crate::view::GroupView;
 
 impl Policy {
-    /// The same with what was set on request.
+    /// This policy with the run-time settings applied.
     pub fn with(&self, given: &GivenSettings) -> Self {
         let mut policy = self.clone();
         if let Some(quorum) = given.quorum {
@@ -19,7 +19,7 @@ impl Policy {
         }
         if let Some(ms) = given.max_down_time_ms {
             let time = Duration::from_millis(ms);
-            // These follow it in the configuration, too.
+            // These settings depend on `max_down_time`, as they do in the configuration.
             if policy.max_loading_time == policy.max_down_time {
                 policy.max_loading_time = time;
             }
@@ -36,12 +36,12 @@ impl Policy {
     }
 }
 
-/// The rules that count for one group.
+/// The rules that apply to one group.
 #[derive(Debug)]
 pub(super) struct Rules {
-    /// Those of the configuration.
+    /// The configured rules.
     configured: Arc<Policy>,
-    /// The same with what was set on request.
+    /// The configured rules with the run-time settings applied.
     in_force: Arc<Policy>,
 }
 
@@ -62,14 +62,14 @@ impl Rules {
         Self { configured, in_force }
     }
 
-    /// Takes over what the record says of the settings.
+    /// Applies the settings from the record.
     pub(super) fn follow(&mut self, entry: &GroupEntry) {
         *self = Self::new(Arc::clone(&self.configured), entry);
     }
 }
 
 impl Group {
-    /// Takes other rules of the configuration. What was set on request still counts before them.
+    /// Replaces the configured rules. Run-time settings still override them.
     pub(crate) fn configure(&mut self, ctx: &Context<'_>, policy: Arc<Policy>) {
         if self.policy.configured != policy {
             self.policy = Rules::new(policy, &self.record);
@@ -77,7 +77,7 @@ impl Group {
         }
     }
 
-    /// The entry with these settings, of `voters` in the cluster; `None` takes one back.
+    /// The entry with these settings, for a cluster with `voters` voters; `None` resets a setting.
     ///
     /// # Errors
     /// A sentence that names the setting, when the group could not be guarded with it.
@@ -100,7 +100,7 @@ impl Group {
 }
 
 impl Tunable {
-    /// What it is set to, in its unit, where these rules are in force for the group.
+    /// The value of the setting, in its unit, for a group under these rules.
     pub fn value(self, policy: &Policy, group: &GroupView) -> u64 {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
@@ -125,7 +125,7 @@ impl GivenSettings {
         }
     }
 
-    /// What one is set to on request.
+    /// The run-time value of a setting.
     pub fn get(&self, setting: Tunable) -> Option<u64> {
         let count = |count: Option<usize>| count.and_then(|count| u64::try_from(count).ok());
         match setting {

@@ -1,9 +1,9 @@
-//! Whose server answers at an address of the group. An address outlives its server: it may be given to another one, whose
-//! data would be gone a moment after it was told to follow this group's master.
+//! Checks whether the server at an address of the group belongs to the group. An address outlives its server: it may be
+//! given to another one, whose data would be gone a moment after it was told to follow this group's master.
 //!
-//! What a server holds says more than where it listens. It is of the group when it has the group's history, follows one of
-//! its instances, or comes back as what it was when it was last told something. Anything else that holds data is left to
-//! people.
+//! The data of a server is better evidence than its address. A server belongs to the group if it has the group's history,
+//! follows one of its instances, or comes back in the role it had at its last command. Any other server that holds data is
+//! left to the operator.
 
 use super::restart::{EMPTY_SHARE, is_less};
 use super::{Context, Group};
@@ -15,12 +15,12 @@ use crate::record::Known;
 use crate::time::Time;
 use crate::watch::Watch;
 
-/// An old master with fewer keys than this is not asked about them: they may be all that was written in a moment.
+/// An old master with fewer keys than this is not doubted because of them: they may all have been written in a moment.
 const DOUBTED_KEYS_MIN: u64 = 100;
 
 impl Known {
     /// Whether the next process at this address may come back as a master although it is a replica by now: it was the
-    /// recorded master, and could not write down that this is over.
+    /// recorded master, and could not persist its demotion.
     fn may_return_as_master(&self) -> bool {
         self.abandoned.is_some() || self.was_master && !self.role_written
     }
@@ -32,7 +32,7 @@ impl Group {
     pub(super) fn not_ours_because(&self, ctx: &Context<'_>, addr: &Addr) -> Option<String> {
         let watch = self.watches.get(addr).filter(|_| *addr != self.record.master)?;
         let (known, facts) = (self.record.instances.get(addr)?, watch.facts()?);
-        // This process followed the recorded master before. Whatever it is now, it was made that by hand.
+        // This process followed the recorded master before. Its current role was therefore set by hand.
         if self.members.settled(addr).is_some() || self.is_the_master_itself(addr) {
             return None;
         }
@@ -42,7 +42,7 @@ impl Group {
                  forget it in this group"
             ));
         }
-        // Where histories have no names there is nothing to know it by.
+        // Without replication ids the server cannot be identified.
         let has_name = facts.replication_id.is_some();
         if !has_name || !known.attached || watch.keys_now() == Some(0) {
             return None;
@@ -94,8 +94,8 @@ impl Group {
         }
     }
 
-    /// How many keys a master holds, and the most that this group can have left there, when that is much less. One that read
-    /// an append-only file has nothing else by which it could be known.
+    /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that
+    /// loaded an append-only file cannot be identified in any other way.
     pub(super) fn holds_more_than_ever(&self, addr: &Addr) -> Option<(u64, u64)> {
         let (watch, master) = (self.watches.get(addr)?, self.watches.get(&self.record.master)?);
         let most = master.keys_most().max(watch.keys_before(Time::ZERO).unwrap_or_default());
@@ -103,9 +103,8 @@ impl Group {
         is_less(most, keys, EMPTY_SHARE).then_some((keys, most))
     }
 
-    /// Whether it has to be waited for until an instance that is about to be changed, or the master that it would follow, has
-    /// said how much it holds. What seems to be more than this group ever had may only be what was written since the master
-    /// was counted.
+    /// Whether to wait for the key count of an instance that is about to be changed, or of the master that it would follow.
+    /// What seems to be more than this group ever had may only be what was written since the master was counted.
     pub(super) fn awaits_sizes(&mut self, now: Time, addr: &Addr) -> bool {
         if self.awaits_count(now, addr) {
             return true;
@@ -116,10 +115,10 @@ impl Group {
         let counted_at = self.watches.get(addr).and_then(Watch::keys_counted_at).unwrap_or(now);
         let Some(master) = self.watches.get_mut(&self.record.master) else { return false };
         if master.keys_counted_at().is_none() {
-            // It may never tell.
+            // The server may never report a key count.
             return false;
         }
-        // One that answers and does not say it is not asked as fast as it answers.
+        // Do not probe in a tight loop if the instance answers without a key count.
         let pause = self.policy.corroboration_timeout / 10;
         let again_at = master.last_reply().map_or(now, |at| at + pause);
         if master.serves() && again_at <= now {
@@ -157,7 +156,7 @@ impl Group {
         })
     }
 
-    /// Whether a master has the group's history, and took no write since it left that.
+    /// Whether a master has the group's history, and has accepted no write since it left that history.
     fn adds_nothing(&self, facts: &Facts) -> bool {
         let ours = |id: &Option<ReplicationId>| {
             id.as_ref().is_some_and(|id| self.record.lineage.contains(id))
@@ -191,7 +190,7 @@ impl Group {
     }
 }
 
-/// Whether a server that was told to follow has that in its configuration file, by what did not work beside the command.
+/// Whether a server that was told to follow has that in its configuration file, judging by the warnings of the command.
 pub(super) fn wrote_role(warnings: &[String]) -> bool {
     !warnings.iter().any(|warning| warning.starts_with("CONFIG REWRITE"))
 }

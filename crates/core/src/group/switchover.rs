@@ -42,7 +42,7 @@ impl Switchover {
         self.0.is_some()
     }
 
-    /// When something is to be done without a new event.
+    /// The next timeout of the switchover.
     pub(super) fn wake(&self) -> Option<Time> {
         self.0.as_ref().map(|switching| switching.wake)
     }
@@ -54,26 +54,26 @@ struct Switching {
     epoch: u64,
     /// Decided here, under this leadership, so that no other node sent anything.
     mine: bool,
-    /// Roles that were read before this say nothing.
+    /// Roles that were read before this time are ignored.
     since: Time,
     /// When the pause must be over.
     deadline: Time,
     /// Nothing is sent before this moment, after something did not work.
     retry_at: Time,
-    /// How many commands that give the old master its clients back came to nothing, in a row.
+    /// The number of consecutive failed commands to put the old master back into service.
     failures: u32,
     /// When to look again without a new event.
     wake: Time,
     /// Until when writes are paused, at most.
     paused_until: Option<Time>,
     unpaused: bool,
-    /// How far the old master was when it took no more writes.
+    /// The offset of the old master when it stopped accepting writes.
     offset: Option<u64>,
     equal: bool,
     /// Why it is undone.
     undo: Option<String>,
     demotion: Fate,
-    /// How far the old master was when it was a master no more.
+    /// The time and offset at which the old master was demoted.
     demoted: Option<(Time, u64)>,
     promotion: Fate,
     /// A promotion of the candidate may still happen.
@@ -82,10 +82,10 @@ struct Switching {
     restored: bool,
 }
 
-/// What is known of a command whose end was not heard.
+/// What is known of a command whose result was not received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// Nothing is open.
+    /// No outcome is pending.
     Known,
     /// It may have happened, or may happen; only a role that was read later tells.
     Unknown(Time),
@@ -108,7 +108,7 @@ pub(super) enum Order {
 
 impl Switching {
     fn new(now: Time, age: Duration, epoch: u64, mine: bool, saga: &Saga) -> Self {
-        // The record's times may be of another leader's clock: the span is what counts.
+        // The record's times may be from another leader's clock, so only their difference is used.
         let deadline = saga.deadline.unwrap_or(saga.history.started_at);
         let span = deadline.since(saga.history.started_at);
         Self {
@@ -142,7 +142,7 @@ pub(super) fn writable_until_ms(saga: &Saga) -> f64 {
 }
 
 impl Group {
-    /// Whether the roles are on their way from one server to the other, and a diagnosis would only be of that.
+    /// Whether the two servers are exchanging roles, so that a diagnosis would only describe the transition.
     pub(super) fn roles_move(&self) -> bool {
         self.record.saga.as_ref().is_some_and(|saga| match saga.phase {
             Phase::Demoting | Phase::Undoing => true,
@@ -171,7 +171,7 @@ impl Group {
         self.commands.forget(Owner::is_switchover);
     }
 
-    /// Goes on with an open switchover, also one that another leader began.
+    /// Continues an open switchover, including one that another leader began.
     pub(super) fn drive_switchover(&mut self, ctx: &Context<'_>, token: Token) {
         let Some(saga) = &self.record.saga else { return };
         let (phase, target, epoch) = (saga.phase, saga.target.clone(), self.record.epoch);
@@ -192,7 +192,7 @@ impl Group {
                 self.release(ctx, token, s);
                 self.drive_repointing(ctx, token);
             }
-            // Its end comes first.
+            // First wait for the result of the pending command.
             Phase::Decided | Phase::Demoting | Phase::Undoing if self.awaits_switchover() => {}
             Phase::Decided => self.drive_pause(ctx, token, s, &target),
             Phase::Demoting => self.drive_demotion(ctx, token, s, &target),
@@ -207,7 +207,7 @@ impl Group {
         self.lead.switchover.0 = Some(switching);
     }
 
-    /// Whether a command of the switchover is on its way.
+    /// Whether a command of the switchover is in flight.
     fn awaits_switchover(&self) -> bool {
         self.commands.sent_at(Owner::is_switchover).is_some()
     }
@@ -264,7 +264,7 @@ impl Group {
                 }
                 Some(_) if s.promotion == Fate::Known => {}
                 Some(_) => {
-                    // It was read after the command and is a replica still: sending again is safe, and needed.
+                    // The candidate was still a replica after the command, so resending is safe and necessary.
                     s.promotion = Fate::Known;
                     s.retry_at = ctx.now + self.policy.corroboration_interval * 10;
                     return;
@@ -302,8 +302,8 @@ impl Group {
         self.order(ctx, token, (&old, Order::Demote), command);
     }
 
-    /// Whether the old master surely takes no writes any more. Reads what became of a demotion of unknown end, and of
-    /// one that another leader may have sent.
+    /// Whether the old master has certainly stopped accepting writes. Reads its role after a demotion with an unknown
+    /// outcome, or one that another leader may have sent.
     fn is_demoted(
         &mut self,
         ctx: &Context<'_>,
@@ -339,7 +339,7 @@ impl Group {
                 true
             }
             None => {
-                // Until its role is known nothing is sent to anybody.
+                // No command is sent until the role of the old master is known.
                 s.demotion = Fate::Unknown(since);
                 let Some(Sighting { sign, .. }) = self.sees_dead(ctx.now) else { return false };
                 let agreement = self.agreement(ctx, token, sign);
@@ -347,7 +347,7 @@ impl Group {
                     s.retry_at = at;
                 }
                 if agreement.missing.is_none() {
-                    // Dead, whether it was demoted or not; the candidate has everything that it took while writes waited.
+                    // The old master is dead, demoted or not. The candidate caught up with it while writes were paused.
                     s.demoted = Some((ctx.now, s.offset.unwrap_or_default()));
                 }
                 s.demoted.is_some()
@@ -384,7 +384,7 @@ impl Group {
                 s.offset = Some(facts.offset);
             }
             (Order::Pause, CommandResult::Refused(why)) => {
-                // An earlier leader may have paused them all the same.
+                // An earlier leader may still have paused the writes.
                 s.unpaused = s.mine;
                 s.undo.get_or_insert(format!("the writes on {addr} could not be paused: {why}"));
             }
@@ -409,7 +409,7 @@ impl Group {
                 s.undo.get_or_insert(format!("{addr} could not be demoted: {why}"));
             }
             (Order::Promote, CommandResult::Done { warnings, .. }) => {
-                // Its role was read with the command, and is taken from there, unless this node stood still since.
+                // Use the role that was read with the command, unless this node was paused since.
                 let lately = ctx.now - self.policy.testimony_age_max;
                 s.promotion = Fate::Unknown(sent.at.max(lately));
                 s.may_promote = true;
@@ -453,7 +453,7 @@ impl Group {
         self.command(ctx.now, token, addr, command, Owner::Switchover(order));
     }
 
-    /// What an instance reported to a question that was asked at a moment or later; asks when there is nothing yet.
+    /// The facts of an instance from a probe sent at or after `since`. Starts a probe if there are none yet.
     fn read_since(&mut self, ctx: &Context<'_>, addr: &Addr, since: Time) -> Option<Facts> {
         let watch = self.watches.get_mut(addr)?;
         let facts = watch.facts().filter(|facts| facts.asked_at >= since).cloned();

@@ -16,12 +16,12 @@ impl Term {
         Self { since: now, peers: Peers::default() }
     }
 
-    /// Since when it is: what was read before is no ground for going on with what another leader began.
+    /// When the leadership began. Earlier readings must not be used to continue the work of another leader.
     pub(super) fn since(&self) -> Time {
         self.since
     }
 
-    /// What was read until now is no ground for anything.
+    /// Marks all readings so far as outdated.
     pub(super) fn distrust(&mut self, now: Time) {
         self.since = now;
     }

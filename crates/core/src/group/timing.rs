@@ -1,17 +1,17 @@
-//! When the group is looked at without anything new.
+//! When the group is evaluated without a new event.
 
 use crate::time::{Time, first};
 
-/// What decides when the group is looked at next.
+/// What decides when the group is evaluated next.
 #[derive(Debug)]
 pub(super) struct Timing {
     /// Whether its instances are asked yet: in a fleet that begins with many groups, each waits for its turn.
     is_asking: bool,
-    /// When what was decided last has to be decided again, whatever happens until then.
+    /// When the last decision must be re-evaluated, regardless of events.
     wake: Option<Time>,
-    /// When something happened last that was not merely said again.
+    /// The time of the last event that brought new information.
     news_at: Time,
-    /// When it was decided last what to do.
+    /// The time of the last decision.
     decided_at: Time,
 }
 
@@ -29,37 +29,37 @@ impl Timing {
         self.is_asking
     }
 
-    /// Something happened.
+    /// Records that new information arrived.
     pub(super) fn note_news(&mut self, now: Time) {
         self.news_at = now;
     }
 
-    /// When something happened last that was not merely said again.
+    /// The time of the last event that brought new information.
     pub(super) fn news_at(&self) -> Time {
         self.news_at
     }
 
-    /// It is about to be decided what to do.
+    /// Records that a decision is about to be made.
     pub(super) fn note_decision(&mut self, now: Time) {
         self.decided_at = now;
     }
 
-    /// When it was decided last what to do.
+    /// The time of the last decision.
     pub(super) fn decided_at(&self) -> Time {
         self.decided_at
     }
 
-    /// Nothing that was decided before has to be decided again.
+    /// Cancels the scheduled re-evaluation.
     pub(super) fn sleep(&mut self) {
         self.wake = None;
     }
 
-    /// Has what is decided now decided again at a moment.
+    /// Schedules a re-evaluation at `at`.
     pub(super) fn wake_at(&mut self, at: Time) {
         self.wake = first([self.wake, Some(at)]);
     }
 
-    /// When what was decided last has to be decided again.
+    /// The time of the scheduled re-evaluation.
     pub(super) fn wake(&self) -> Option<Time> {
         self.wake
     }

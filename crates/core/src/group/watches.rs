@@ -1,8 +1,8 @@
 //! The watches of a group's instances, by address.
 //!
-//! Sorted lists, used like a map: most groups have two or three instances, and there are thousands of groups. A node of a tree
-//! has room for eleven watches of half a kilobyte each, however few there are. The addresses stand beside each other, because
-//! nothing is done as often as looking for one, and what is far apart has to be fetched first.
+//! Sorted lists, used like a map: most groups have two or three instances, and there are thousands of groups. A node of a
+//! tree has room for eleven watches of half a kilobyte each, however few there are. The addresses are stored contiguously
+//! for cache locality, because lookup is the most frequent operation.
 
 use std::collections::BTreeMap;
 use std::iter::Zip;
@@ -14,7 +14,7 @@ use crate::instance::Facts;
 use crate::time::Time;
 use crate::watch::Watch;
 
-/// A replica that stands still for this long, while its master has more, gets nothing from that one.
+/// A replica whose offset does not advance for this long, while its master is ahead, receives no data from that master.
 const FED_WITHIN: Duration = Duration::from_secs(10);
 
 type Item = (Addr, Watch);
@@ -23,7 +23,7 @@ type Item = (Addr, Watch);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watches {
     addrs: Vec<Addr>,
-    /// Of each address, at the same place.
+    /// The watch of each address, at the same index.
     watches: Vec<Watch>,
     /// How far replicas were behind when they were read, where that matters.
     lags: BTreeMap<Addr, u64>,
@@ -33,9 +33,9 @@ pub(crate) struct Watches {
 
 #[derive(Clone, Copy, Debug)]
 struct Lack {
-    /// How far the replica was.
+    /// The offset of the replica.
     offset: u64,
-    /// When the master was asked that was farther.
+    /// The time of the probe that showed the master to be ahead.
     since: Time,
 }
 
@@ -57,7 +57,7 @@ impl Watches {
         self.get(addr)?.facts()
     }
 
-    /// An instance, if it replies now, and well.
+    /// The watch of an instance, if it currently replies and is healthy.
     pub(crate) fn serving(&self, addr: &Addr) -> Option<&Watch> {
         self.get(addr).filter(|watch| watch.serves())
     }
@@ -77,12 +77,12 @@ impl Watches {
         self.addrs.len()
     }
 
-    /// One that was there is replaced.
+    /// Inserts a watch, replacing any existing one.
     pub(crate) fn insert(&mut self, addr: Addr, watch: Watch) {
         match self.addrs.binary_search(&addr) {
             Ok(at) => self.watches[at] = watch,
             Err(at) => {
-                // Room for one more and no other: lists that grow by doubling are half empty.
+                // Reserve exactly one slot: lists that grow by doubling are half empty.
                 self.addrs.reserve_exact(1);
                 self.watches.reserve_exact(1);
                 self.addrs.insert(at, addr);
@@ -105,7 +105,7 @@ impl Watches {
         }
     }
 
-    /// Notes how far a replica is behind its master, right after it was read: that one is read at other moments, and goes on
+    /// Records the lag of a replica right after it was read, because the master is read at other times and advances
     /// meanwhile.
     pub(crate) fn note_lag(&mut self, master: &Addr, replica: &Addr) {
         let read = |addr| self.facts(addr);
@@ -118,13 +118,13 @@ impl Watches {
         }
     }
 
-    /// How far a replica was behind its master when it said this.
+    /// How far a replica was behind its master when it reported these facts.
     pub(crate) fn lag(&self, master: &Facts, replica: &Addr, facts: &Facts) -> u64 {
         let noted = self.lags.get(replica).filter(|_| facts.asked_at < master.asked_at);
         noted.copied().unwrap_or_else(|| master.offset.saturating_sub(facts.offset))
     }
 
-    /// Notes which replicas have a link, and less than the master has.
+    /// Records which replicas have a link and are behind the master.
     pub(crate) fn note_lacks(&mut self, master: &Addr) {
         let of = self.get(master).filter(|of| of.serves() && of.is_master());
         let Some(of) = of.and_then(Watch::facts) else { return self.lacks.clear() };
@@ -138,7 +138,7 @@ impl Watches {
         self.lacks = lacks.collect();
     }
 
-    /// Whether a replica with a link got nothing of what its master has for long.
+    /// Whether a replica with a link has received none of its master's new data for a long time.
     pub(crate) fn is_unfed(&self, replica: &Addr) -> bool {
         let asked_at = self.get(replica).and_then(Watch::facts).map(|facts| facts.asked_at);
         self.lacks.get(replica).is_some_and(|lack| asked_at >= Some(lack.since + FED_WITHIN))

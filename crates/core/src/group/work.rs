@@ -1,4 +1,4 @@
-//! The one thing that the leader has on its way for a group.
+//! The single operation that the leader has in progress for a group.
 //!
 //! It is not in the record. The next leader simply does it again, or finds in the record how far it came.
 
@@ -9,7 +9,7 @@ use super::failover::{Doubt, Promotion, Repointing, Vetting};
 use super::repair::Repairing;
 use crate::time::{Time, first};
 
-/// What is on its way.
+/// The operation in progress.
 #[derive(Debug, Default)]
 pub(super) enum Work {
     /// Nothing.
@@ -25,7 +25,7 @@ pub(super) enum Work {
     Promoting(Promotion),
     /// The other replicas are pointed at the new master.
     Repointing(Repointing),
-    /// One instance is made what it should be.
+    /// One instance is being repaired.
     Repairing(Repairing),
 }
 
@@ -56,7 +56,7 @@ impl Work {
         if let Self::Promoting(promotion) = self { Some(*promotion) } else { None }
     }
 
-    /// Puts off the next look at a master that is down for this node.
+    /// Postpones the next check of a master that is down for this node.
     pub(super) fn doubt_until(&mut self, at: Time) {
         if let Self::Doubting(doubt) = self {
             doubt.again_at = at;
@@ -76,7 +76,7 @@ impl Work {
 }
 
 impl Group {
-    /// This node stood still. Silence of that time proves nothing.
+    /// This node was paused. Silence during that time proves nothing.
     pub fn discard(&mut self, now: Time, stalled: Duration) {
         for watch in self.watches.values_mut() {
             watch.discard(stalled, now, &self.policy);
@@ -84,7 +84,7 @@ impl Group {
         self.lead.work_mut().stood_still(now, stalled);
     }
 
-    /// When something is to be done, other than for its instances.
+    /// The next timeout of the group, apart from those of its instances.
     pub(crate) fn work_timeout(&self) -> Option<Time> {
         let restart = self.restart_timeout();
         if let Some((until, _)) = self.lead.blocked() {

@@ -1,5 +1,5 @@
-//! Who has to copy everything because of what happened beside the program: a server took writes of its own, forgot its order, or its
-//! master has something else than it had.
+//! Finds instances that need a full copy because of external events: a server accepted its own writes, lost its order to
+//! copy, or its master's data was replaced.
 
 use super::is_to_copy;
 use crate::addr::Addr;
@@ -10,8 +10,8 @@ use crate::time::Time;
 use crate::watch::Watch;
 
 impl Group {
-    /// Notes who takes writes beside the recorded master, whether or not anybody leads who could put it right: restarted, it may
-    /// be a replica again that goes on from there.
+    /// Records an instance that accepts writes as a second master, even if there is no leader to repair it. After a restart
+    /// it may be a replica again and continue from its diverged data.
     pub(in crate::group) fn note_stray(&mut self, addr: &Addr) {
         if self.manners().finds_common || *addr == self.record.master {
             return;
@@ -24,12 +24,12 @@ impl Group {
         }
     }
 
-    /// One that restarted in the middle of its copy has forgotten the order, and may hold a part of it; one that took writes of its
-    /// own holds what its master never had.
+    /// An instance that restarted during its copy has lost the order and may hold a partial copy. An instance that accepted
+    /// its own writes has data that its master never had.
     pub(in crate::group) fn learn_copies(&mut self, now: Time, entry: &mut GroupEntry) {
         for (addr, known) in &mut entry.instances {
             let watch = self.watches.serving(addr);
-            // One that had its copy would look as if it was still parted when it refuses writes.
+            // An instance that completed its copy would appear to be still detached when it refuses writes.
             let shows = known.copy.is_some() || watch.is_some_and(|watch| !watch.is_master());
             if shows && self.copies.strays.contains(addr) && !is_to_copy(known.copy) {
                 known.copy = Some(FullCopy::Owed);
@@ -58,7 +58,7 @@ impl Group {
         let others = entry.instances.iter_mut().filter(|(addr, _)| *addr != candidate);
         for (addr, known) in others.filter(|(addr, _)| **addr != self.record.master) {
             let read = self.watches.facts(addr);
-            // The master goes on meanwhile. One that has as much as the elected one got nothing of that.
+            // The master keeps accepting writes. A replica with as much data as the elected one has received none of them.
             let is_fed = read.is_some_and(|theirs| {
                 let follows = self.record.followed_by(theirs) == Some(&self.record.master);
                 let since = theirs.asked_at > master.process_since();

@@ -20,13 +20,13 @@ use crate::watch::Watch;
 /// A second master that was told to refuse writes.
 #[derive(Debug)]
 pub(super) struct Stopped {
-    /// Before this it is not told again.
+    /// The command is not repeated before this time.
     until: Time,
     failures: u32,
 }
 
 impl Group {
-    /// Has everyone refuse writes who came back as a master beside the recorded one, whatever else is being done.
+    /// Stops writes on every instance that came back as a second master, regardless of other work in progress.
     pub(in crate::group) fn stop_second_masters(&mut self, ctx: &Context<'_>, token: Token) {
         let promotes = self.record.saga.as_ref().filter(|saga| saga.history.kind.promotes());
         let may = promotes.map_or(self.record.confirmed, |saga| saga.phase == Phase::Promoted);
@@ -69,7 +69,7 @@ impl Group {
             && watch.facts().is_some_and(Facts::takes_writes)
     }
 
-    /// Has one refuse writes, as soon as the recorded master has answered as one after this one was seen.
+    /// Stops writes on a second master, once the recorded master has confirmed its role after the second master was seen.
     pub(in crate::group) fn stop_writes(&mut self, ctx: &Context<'_>, token: Token, addr: &Addr) {
         let Some(seen_at) = self.watches.get(addr).map(Watch::standing_since) else { return };
         let seen_at = seen_at.max(ctx.now - self.policy.testimony_age_max);
@@ -97,7 +97,7 @@ impl Group {
         self.copies.stopped.insert(addr.clone(), Stopped { until, failures });
     }
 
-    /// A second master refuses writes, or does not.
+    /// Handles the result of the command that stops writes on a second master.
     pub(in crate::group) fn stop_ended(&mut self, now: Time, addr: &Addr, result: &CommandResult) {
         if let CommandResult::Done { .. } = result {
             self.copies.stopped.remove(addr);

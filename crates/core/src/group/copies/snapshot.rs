@@ -13,7 +13,7 @@ use crate::record::FullCopy;
 use crate::time::Time;
 use crate::watch::Watch;
 
-/// How long a master may take to write down everything that it has.
+/// How long a master may take to write a snapshot of all its data.
 pub(in crate::group) const MADE_WITHIN: Duration = Duration::from_secs(60 * 60);
 
 /// A copy that the recorded master was told to make.
@@ -36,7 +36,8 @@ enum Progress {
 }
 
 impl Group {
-    /// Why no replica can take a full copy of the recorded master's data now; `None` when one can. Has the copy made.
+    /// Why no replica can take a full copy of the recorded master's data now; `None` when one can. Requests the snapshot if
+    /// needed.
     pub(super) fn awaits_snapshot(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
         let master = self.record.master.clone();
         let watch = self.watches.serving(&master);
@@ -105,7 +106,7 @@ impl Group {
         self.copies.snapshot.as_ref().is_some_and(|made| matches!(made.state, Progress::Begun))
     }
 
-    /// The master made a copy, or did not.
+    /// Handles the result of a snapshot command.
     pub(in crate::group) fn snapshot_ended(&mut self, now: Time, result: &CommandResult) {
         let Some(snapshot) = self.copies.snapshot.as_mut() else { return };
         snapshot.state = match result {
@@ -121,7 +122,7 @@ impl Group {
 }
 
 impl Watch {
-    /// Since when it has the data that it has, and what came since.
+    /// When the current data set began: at the last restart or flush.
     fn data_since(&self) -> Time {
         self.process_since().max(self.flushed_at().unwrap_or(Time::ZERO))
     }

@@ -1,10 +1,10 @@
-//! What a master is by its own doing that lets no group live with it.
+//! Detects a master whose own configuration makes it unusable for a group.
 
 use crate::group::elect::{IN_CLUSTER_MODE, size};
 use crate::record::{GroupEntry, Kind, Saga};
 use crate::watch::Watch;
 
-/// Why a master that answers is none that a group can live with.
+/// Why a master that answers is unusable for a group.
 pub(super) fn misconfigured(entry: &GroupEntry, watch: &Watch) -> Option<String> {
     let master = &entry.master;
     let facts = watch.facts().filter(|facts| facts.is_master())?;

@@ -1,5 +1,5 @@
-//! What speaks against a successor that could be promoted. When the master is dead it refuses no candidate: a poor master
-//! is better than none. A planned change can wait until it is mended.
+//! Drawbacks of an eligible successor. They exclude no candidate when the master is dead, because a poor master is better
+//! than none. A planned change can wait until they are fixed.
 
 use super::Contest;
 use crate::addr::Addr;
@@ -10,7 +10,7 @@ use crate::mutation::Mutation;
 /// Why an instance would be a poor master.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Drawback {
-    /// It may use less memory than the data take.
+    /// Its memory limit is below the size of the data.
     TooSmall { needed: u64, memory: Memory },
     /// These instances run a version that cannot read a full copy of its data.
     Unreadable { by: Vec<Addr>, version: String },
@@ -34,13 +34,13 @@ impl Drawback {
     }
 }
 
-/// How poor a successor an instance is among those that are as advanced; 0 is as good as any. One that drops data comes after one
-/// that others cannot copy from.
+/// The penalty of an instance among equally advanced candidates; 0 is none. An instance that drops data ranks after one that
+/// others cannot copy from.
 pub(super) fn poorness(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (bool, usize) {
     (too_small(contest, facts).is_some(), cannot_read(contest, addr, facts).count())
 }
 
-/// All that speaks against an instance.
+/// All drawbacks of an instance.
 pub(crate) fn drawbacks(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Vec<Drawback> {
     let by: Vec<Addr> = cannot_read(contest, addr, facts).cloned().collect();
     let version = format!("{} {}", facts.flavor.title(), facts.version);
@@ -48,12 +48,13 @@ pub(crate) fn drawbacks(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Ve
     too_small(contest, facts).into_iter().chain(unreadable).collect()
 }
 
-/// Whether an instance may use less memory than the master may, and how much the master uses: `None` where either is not known.
+/// Whether an instance has a lower memory limit than the master, and how much the master uses: `None` where either is not
+/// known.
 pub(crate) fn less_memory(contest: &Contest<'_>, facts: &Facts) -> Option<(Memory, u64)> {
     let master = contest.watches.facts(&contest.entry.master)?.memory?;
     let memory = facts.memory?;
     let less = memory.max > 0 && (master.max == 0 || memory.max < master.max);
-    // What a replica drops by itself is missing in what it uses.
+    // The used memory of a replica does not include keys that it evicted itself.
     less.then(|| (memory, master.used.max(memory.used)))
 }
 
@@ -65,7 +66,7 @@ fn too_small(contest: &Contest<'_>, facts: &Facts) -> Option<Drawback> {
     memory.is_exceeded_by(needed).then_some(Drawback::TooSmall { needed, memory })
 }
 
-/// The other instances of the group that could not take over a full copy of what one has.
+/// The other instances of the group that could not load a full copy from this instance.
 fn cannot_read<'a>(
     contest: &Contest<'a>,
     addr: &Addr,
@@ -79,7 +80,7 @@ fn cannot_read<'a>(
     })
 }
 
-/// A number of bytes as people read it.
+/// A number of bytes in human-readable form.
 pub(crate) fn size(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     let mut size = bytes as f64 / 1024.0;

@@ -1,4 +1,4 @@
-//! The doubt before a failover: the master is down for this node, and everyone who may know better is heard.
+//! The check before a failover: this node sees the master down, and asks the other voters and the replicas to confirm it.
 
 use super::super::conclusion::Veto;
 use crate::group::corroborate::{Hearing, Verdict, hear};
@@ -16,7 +16,7 @@ pub(in crate::group) struct Doubt {
     pub(in crate::group) noticed_at: Time,
     /// When the replicas were asked; what they said before does not count.
     pub(in crate::group) asked_at: Time,
-    /// When to look again without anything new.
+    /// When to check again if no event arrives.
     pub(in crate::group) again_at: Time,
 }
 
@@ -100,7 +100,7 @@ impl Group {
         Some(because)
     }
 
-    /// Until when, and why, a master that is dead is not replaced yet.
+    /// Until when, and why, the replacement of a dead master is delayed.
     fn delay(&mut self, now: Time, seen: &Sighting, again_at: Time) -> Option<(Time, String)> {
         let delay = self.brakes.delay(now, &self.policy, seen.death, seen.sign);
         if delay.is_none() && seen.death == Death::Emptied && self.awaits_emptied(now) {
@@ -109,26 +109,27 @@ impl Group {
         delay
     }
 
-    /// Since when what replicas say about the master counts, when they were asked at a moment. Their answers grow old: after a
-    /// wait, for a veto or a candidate or a commit, everyone is asked again.
+    /// The time from which the replicas' reports about the master count, given when they were asked. Reports expire: after a
+    /// wait for a veto, a candidate or a commit, all replicas are asked again.
     fn heard_since(&self, now: Time, death: Death, asked_at: Time) -> Time {
         let timeout = self.policy.corroboration_timeout;
         let age_max = match death {
-            // Those who still have the data may be wiped by now. What takes long to arrive is no older for that.
+            // Replicas that still had the data may be wiped by now. The transit time of an answer does not count towards its
+            // age.
             Death::Emptied => (timeout / 4 + self.slowest_answer()).min(timeout * 2),
             Death::Refusing | Death::Hung | Death::Unreachable | Death::Loading => timeout * 2,
         };
         let master = self.watches.get(&self.record.master);
-        // A path that is whole again was perhaps cut for its replicas too, and they have by now what they missed.
+        // A network path that has recovered may have been down for the replicas too, and they may have caught up since.
         let missed = master.and_then(Watch::reached_at).is_some_and(|reached| reached > asked_at);
         let asked_at = if missed || now > asked_at + age_max { now } else { asked_at };
-        // What they said while the master was only silent is no word about its end. When a connection ends they are asked
-        // at once, a moment before its host is heard to refuse another.
+        // Reports from when the master was only silent do not confirm its crash. When a connection ends the replicas are
+        // asked at once, a moment before the host refuses the next connection.
         let refused = master.and_then(Watch::refused_since);
         refused.map_or(asked_at, |refused| asked_at.max(refused - timeout))
     }
 
-    /// Asks everyone but the master at a moment, unless they were asked since another one.
+    /// Probes all instances except the master at `at`, unless they were probed since `since`.
     pub(super) fn ask_replicas(&mut self, at: Time, since: Time) {
         for (addr, watch) in &mut self.watches {
             if *addr != self.record.master {

@@ -15,8 +15,8 @@ use crate::time::Time;
 use crate::watch::{Death, Watch};
 
 impl Group {
-    /// Whether the first promotion of a decision may be sent. It is decided that the master is dead, but what is decided
-    /// may be old: the commit took long, another leader decided it, or this node stood still. So it must be dead now.
+    /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
+    /// was slow, another leader made it, or this node was paused. So the master must still be dead now.
     pub(super) fn master_is_still_dead(&mut self, ctx: &Context<'_>, token: Token) -> bool {
         let saga = self.record.saga.as_ref();
         if saga.is_some_and(|saga| saga.forced) || self.policy.has(Mutation::DecisionsKeep) {
@@ -24,13 +24,13 @@ impl Group {
         }
         let manual = saga.is_some_and(|saga| saga.history.kind == Kind::ManualFailover);
         let Some(Sighting { death, sign, .. }) = self.sees_dead(ctx.now) else {
-            // Its next answer, or its silence, comes first.
+            // First wait for the master's next answer, or for its timeout.
             self.lead.work_mut().doubt_until(ctx.now + self.policy.check_interval);
             self.undo_when_master_answers(ctx, token);
             return false;
         };
         if manual {
-            // The person who asked for this failover vouches for the other voters.
+            // The operator's request replaces the votes of the other nodes.
             return true;
         }
         let agreement = self.agreement(ctx, token, sign);
@@ -56,7 +56,7 @@ impl Group {
         let are_busy = agreement.silent && death == Death::Refusing;
         let may_wait = are_busy && self.record.saga_age(ctx.now) < self.policy.failover_timeout;
         if ctx.now >= until && !may_wait {
-            // Where the others see it alive, it takes writes: who was the most advanced then may not be so later.
+            // If the other nodes see the master alive, it accepts writes, and the most advanced replica may change.
             self.undo(ctx, token, &missing);
             return false;
         }
@@ -73,7 +73,7 @@ impl Group {
         self.elect(ctx, sign, None, &saga.attempts).chosen.as_ref() == Some(&saga.target)
     }
 
-    /// In doubt its next answer, or its silence, decides.
+    /// Undoes the decision if the master answers. If its state is unclear, the next probe decides.
     fn undo_when_master_answers(&mut self, ctx: &Context<'_>, token: Token) {
         let master = &self.record.master;
         let watch = self.watches.serving(master);
@@ -104,7 +104,8 @@ impl Group {
         }
     }
 
-    /// Whether the candidate is another process than the elected one, and a replica: whatever that one was told is forgotten.
+    /// Whether the candidate has restarted since its election and is a replica. Commands to the old process then have no
+    /// effect.
     fn has_restarted(&self, now: Time, saga: &Saga) -> bool {
         let facts = self.facts_of(now, &saga.target);
         let is_other =

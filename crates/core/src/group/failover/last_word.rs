@@ -10,11 +10,11 @@ use crate::node::Token;
 use crate::time::Time;
 use crate::watch::{Death, Watch};
 
-/// What tells a question from one that went out when the master was found dead.
+/// The offset that distinguishes a later probe from one sent at the moment the master was found dead.
 const LATER: Duration = Duration::from_micros(1);
 
 impl Group {
-    /// How long the last answer of the instance beside the master took that is the slowest.
+    /// The longest response time among the last probes of all instances except the master.
     pub(super) fn slowest_answer(&self) -> Duration {
         let others = self.watches.iter().filter(|(addr, _)| **addr != self.record.master);
         let took = others.filter_map(|(_, watch)| {
@@ -44,8 +44,8 @@ impl Group {
         Some((again_at, "asking the other nodes whether the master is still down"))
     }
 
-    /// Whether a master that read its data when it answered last is asked again first: it may be done by now. One that does not
-    /// answer that is in trouble, which has a patience of its own.
+    /// Whether a master that last answered LOADING is probed again first, because it may have finished. If it does not
+    /// answer, that is a separate failure with its own timeout.
     fn awaits_loading(&mut self, now: Time) -> bool {
         let since = now - self.policy.corroboration_timeout;
         let Some(watch) = self.watches.get_mut(&self.record.master) else { return false };

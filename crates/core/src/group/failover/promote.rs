@@ -19,27 +19,27 @@ use crate::time::{Time, millis};
 use crate::view::State;
 use crate::watch::Watch;
 
-/// What this leader is sure of about the candidate that the record names.
+/// What this leader knows for certain about the candidate that the record names.
 #[derive(Debug, Default)]
 pub(in crate::group) struct Candidate {
-    /// The epoch in which it surely got no promotion so far: decided here, and every command was refused.
+    /// The epoch in which it has certainly not been promoted: this leader made the decision, and every command was refused.
     untold_in: Option<u64>,
     /// The epoch in which it was read as a replica, after its promotion was found half done.
     reread_in: Option<u64>,
 }
 
 impl Candidate {
-    /// The record names it: this leader decided that, and nothing was sent to it yet, or another leader did.
+    /// The record now names the candidate. Either this leader decided that and has sent nothing yet, or another leader did.
     pub(in crate::group) fn decided(&mut self, epoch: u64, here: bool) {
         self.untold_in = here.then_some(epoch);
     }
 
-    /// Whether it surely got no promotion so far.
+    /// Whether the candidate has certainly not received a promotion.
     pub(in crate::group) fn is_untold(&self, epoch: u64) -> bool {
         self.untold_in == Some(epoch)
     }
 
-    /// It may have got a promotion.
+    /// Records that the candidate may have received a promotion.
     pub(in crate::group) fn note_told(&mut self) {
         self.untold_in = None;
     }
@@ -48,14 +48,14 @@ impl Candidate {
 /// How far the promotion of a candidate is.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::group) enum Promotion {
-    /// It was found half done: the candidate is asked what it is.
+    /// The promotion was found half done, and the role of the candidate is being read.
     Found { since: Time },
     /// The candidate was told to become the master; since `unknown_at` it may be one.
     Told { since: Time, unknown_at: Option<Time> },
 }
 
 impl Promotion {
-    /// Does not count that time.
+    /// Excludes the time during which this node was paused.
     pub(in crate::group) fn stood_still(&mut self, now: Time, stalled: Duration) {
         let (Self::Found { since } | Self::Told { since, .. }) = self;
         *since = (*since + stalled).min(now);
@@ -63,7 +63,7 @@ impl Promotion {
 }
 
 impl Group {
-    /// Sends the promotion, reads what became of it, and sends it again while that is safe.
+    /// Sends the promotion, reads its outcome, and sends it again while that is safe.
     pub(super) fn drive_promotion(&mut self, ctx: &Context<'_>, token: Token) {
         let Some(target) = self.record.target().cloned() else { return };
         if !self.is_resumed(ctx, token, &target) {
@@ -87,7 +87,7 @@ impl Group {
                     return;
                 }
                 Some(_) if !self.promotion_is_sent() && !over => {
-                    // It was read after the command and is a replica still: sending again is safe, and needed.
+                    // The candidate was still a replica after the command, so resending is safe and necessary.
                     let promotion = Promotion::Told { since, unknown_at: Some(ctx.now) };
                     self.turn_to(Work::Promoting(promotion));
                     self.command_promote(ctx.now, token, &target);
@@ -123,8 +123,7 @@ impl Group {
         self.commands.sent_at(|owner| *owner == Owner::Promotion).is_some()
     }
 
-    /// Until when a candidate is waited for. The end of a command that is on its way is heard, or missed, within a moment, and
-    /// until then it may be done yet.
+    /// The deadline for a candidate. A command in flight completes or times out shortly, and may still succeed until then.
     pub(in crate::group) fn promotion_timeout(&self, promotion: &Promotion) -> Time {
         match promotion {
             Promotion::Told { since, .. } if self.promotion_is_sent() => {
@@ -136,8 +135,8 @@ impl Group {
         }
     }
 
-    /// A promotion that this leadership did not begin may have happened already, or may be about to: the candidate is
-    /// asked what it is before anything is sent. Returns whether that is settled.
+    /// A promotion that this leadership did not begin may have happened already, or may be about to: the role of the
+    /// candidate is read before anything is sent. Returns whether that is settled.
     fn is_resumed(&mut self, ctx: &Context<'_>, token: Token, target: &Addr) -> bool {
         let epoch = self.record.epoch;
         let candidate = &self.lead.candidate;
@@ -177,7 +176,7 @@ impl Group {
         false
     }
 
-    /// What the candidate reported to a question that was asked at a moment or later; asks when there is nothing yet.
+    /// The facts of the candidate from a probe sent at or after the given time. Starts a probe if there are none yet.
     pub(super) fn read_target(
         &mut self,
         ctx: &Context<'_>,
@@ -204,7 +203,7 @@ impl Group {
         self.command(now, token, target, promote, Owner::Promotion);
     }
 
-    /// By how much an instance is known whose process has no name.
+    /// The offset that identifies an instance without a run id.
     pub(in crate::group) fn offset_of_nameless(
         &self,
         run_id: &Option<Arc<str>>,
@@ -231,7 +230,7 @@ impl Group {
             CommandResult::Done { facts, warnings } => {
                 self.promotion_may_be_done(ctx.now);
                 self.warn(ctx.now, &target, &warnings);
-                // What it said before this node stood still proves nothing of now: it is read again.
+                // Facts from before this node was paused are outdated, so the candidate is read again.
                 let is_news = ctx.now.since(facts.asked_at) <= self.policy.testimony_age_max;
                 if facts.takes_writes() && is_news {
                     self.promoted(ctx, token, &target, &facts);
@@ -247,14 +246,14 @@ impl Group {
             }
             CommandResult::Unknown(_) => self.promotion_may_be_done(ctx.now),
             CommandResult::NotSent(why) => {
-                // The candidate has done nothing wrong: another one may lack what it has.
+                // The candidate is not at fault, so keep it: another candidate may have less data.
                 self.lead.candidate.reread_in = None;
                 self.put_off(ctx.now, &why);
                 self.turn_to(Work::Idle);
             }
             CommandResult::Refused(why) => {
-                // Nothing was changed by this one, but an earlier one of the same promotion may have happened:
-                // unknown, or done and not recorded, or sent by another leader.
+                // This command changed nothing, but an earlier command of the same promotion may have happened: unknown, or
+                // done and not recorded, or sent by another leader.
                 let changed = !self.lead.candidate.is_untold(self.record.epoch);
                 self.abandon(ctx, token, &target, changed, why);
             }
@@ -307,7 +306,7 @@ impl Group {
         saga.promoted_at = facts.second_offset;
         let mut entry = GroupEntry { saga: Some(saga), ..self.record.draft() };
         entry.succeed(target);
-        // A master that was dead from the first look on never said what it was.
+        // A master that was already dead at the first probe never reported its flavor.
         entry.flavor = Some(facts.flavor);
         self.note_owed_copies(&mut entry, facts);
         for id in [&facts.second_replication_id, &facts.replication_id].into_iter().flatten() {
@@ -322,7 +321,7 @@ impl Group {
         self.propose(token, what, entry, None);
     }
 
-    /// How far a candidate was when it was elected.
+    /// The offset of a candidate when it was elected.
     fn offset_elected(&self, target: &Addr) -> Option<u64> {
         let ranking = &self.record.saga.as_ref()?.history.ranking;
         ranking.iter().find(|ranked| ranked.addr == *target)?.offset
@@ -340,7 +339,7 @@ impl Group {
         let Some(mut saga) = self.record.saga.clone() else { return };
         let mut entry = self.record.draft();
         self.note_attempt(&mut entry, &mut saga, changed, why.clone());
-        // Where the master is not dead but a replica, nothing is older than this question.
+        // If the master is not dead but has become a replica, the time of this probe is the earliest reference.
         let asked = match self.lead.work().promotion() {
             Some(Promotion::Found { since }) => since,
             Some(Promotion::Told { .. }) | None => ctx.now,
@@ -353,11 +352,11 @@ impl Group {
             && !self.recorded_serves()
         {
             // Another replica may be able to take over, and was not asked since the master died, as far as this node knows:
-            // it leads only since a moment, or was paused. The candidate is asked once more meanwhile.
+            // this node has just become the leader, or was paused. The candidate is asked once more meanwhile.
             self.lead.candidate = Candidate::default();
             self.turn_to(Work::Promoting(Promotion::Found { since: ctx.now }));
             self.ask_replicas(ctx.now, ctx.now);
-            // One that refuses does so at once, and would again until the others answered.
+            // A candidate that refuses does so at once, and would keep refusing until the others have answered.
             let why = format!("{target} was not promoted ({why}); asking the other replicas");
             self.lead.block(ctx.now + self.policy.corroboration_timeout / 4, why);
             return;
@@ -380,7 +379,7 @@ impl Group {
         self.fail(ctx, token, entry, saga, &format!("{target}: {why}"));
     }
 
-    /// Writes down that the candidate was given up. Where it may have become a master it is demoted on sight.
+    /// Records that the candidate was abandoned. If it may have become a master, it is demoted as soon as it is seen.
     pub(super) fn note_attempt(
         &self,
         entry: &mut GroupEntry,
@@ -395,8 +394,8 @@ impl Group {
         saga.attempts.push(Attempt { addr, epoch, changed, reason });
     }
 
-    /// A recorded master that came back while its candidates failed is verified: no other instance is promoted, and one
-    /// that was promoted beside it is demoted.
+    /// A recorded master that came back while its candidates failed is verified: no other instance is promoted, and any that
+    /// was already promoted is demoted.
     fn recorded_serves(&self) -> bool {
         !self.reign.is_emptied()
             && self

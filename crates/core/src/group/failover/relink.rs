@@ -19,14 +19,14 @@ pub(in crate::group) const LINKED_WITHIN: Duration = Duration::from_millis(1200)
 /// A replica was told to reconnect to its master.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::group) struct Relink {
-    /// When the trouble of the master began for which it was told.
+    /// The start of the master failure for which the reconnect was ordered.
     sign: Time,
-    /// When it was known to have done so.
+    /// When the reconnect was confirmed.
     done_at: Option<Time>,
 }
 
 impl Relink {
-    /// When the word of the replica counts again, about a master whose trouble began at `sign`.
+    /// When the report of the replica counts again, about a master whose trouble began at `sign`.
     pub(in crate::group) fn settled_at(self, sign: Time) -> Option<Time> {
         self.done_at.filter(|_| self.sign == sign).map(|at| at + LINKED_WITHIN)
     }
@@ -42,7 +42,7 @@ impl Group {
         replicas: Vec<Addr>,
     ) {
         for addr in replicas {
-            // Through another node, of an older release perhaps, it is not asked.
+            // This command is never sent through another node, which may run an older release.
             let reaches = self.watches.get(&addr).is_some_and(|watch| watch.serves());
             let is_told = self.members.relink(&addr).is_some_and(|relink| relink.sign == sign);
             if reaches && !is_told {
@@ -52,14 +52,14 @@ impl Group {
         }
     }
 
-    /// A replica reconnected, or did not.
+    /// Handles the result of a reconnect command.
     pub(in crate::group) fn relink_ended(
         &mut self,
         now: Time,
         addr: &Addr,
         result: &CommandResult,
     ) {
-        // One that refuses, or may not have heard it, keeps the link that it has.
+        // A replica that refused or may not have received the command keeps its current link.
         let CommandResult::Done { .. } = result else { return };
         if let Some(relink) = self.members.relink_mut(addr) {
             relink.done_at = Some(now);

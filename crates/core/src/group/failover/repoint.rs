@@ -19,26 +19,26 @@ use crate::time::Time;
 use crate::view::{How, State};
 use crate::watch::Watch;
 
-/// The pause until a failover that is over is looked at again in a rush.
+/// The delay before a completed failover is checked again during a rush (many failures at once).
 const RUSH_REST: Duration = Duration::from_millis(250);
 
-/// The other replicas on their way to the new master.
+/// The progress of repointing the other replicas to the new master.
 #[derive(Debug)]
 pub(in crate::group) struct Repointing {
     since: Time,
     waiting: Vec<Addr>,
     active: BTreeMap<Addr, Active>,
-    /// Those that could not be repointed, and since when; they are repaired later.
+    /// Replicas that could not be repointed, and since when; they are repaired later.
     failed: BTreeMap<Addr, Time>,
-    /// Those that accepted the order, and whether they wrote it down.
+    /// Replicas that accepted the command, and whether they persisted it.
     told: BTreeMap<Addr, bool>,
     again_at: Time,
 }
 
-/// One replica on its way.
+/// One replica that is being repointed.
 #[derive(Debug)]
 struct Active {
-    /// The end of its command was heard.
+    /// The result of its command was received.
     is_heard: bool,
     since: Time,
     /// Why it is not known whether the command was executed.
@@ -59,7 +59,7 @@ fn link_pause(policy: &Policy, age: Duration) -> Duration {
 }
 
 impl Repointing {
-    /// Does not count that time.
+    /// Excludes the time during which this node was paused.
     pub(in crate::group) fn stood_still(&mut self, now: Time, stalled: Duration) {
         let times = self.active.values_mut().map(|active| &mut active.since);
         for since in times.chain([&mut self.since]) {
@@ -67,7 +67,7 @@ impl Repointing {
         }
     }
 
-    /// When something is to be done about it without a new event.
+    /// The next timeout of the repointing.
     pub(in crate::group) fn timeout(&self, policy: &Policy) -> Option<Time> {
         let overdue = self.active.values().map(|active| active.since + policy.link_timeout).min();
         let whole = self.since + policy.failover_timeout;
@@ -166,7 +166,7 @@ impl Group {
         let over = ctx.now >= work.since + self.policy.failover_timeout;
         if over || (work.waiting.is_empty() && work.active.is_empty()) {
             if ctx.rushes && !over {
-                // That it is over is recorded when the other groups have their masters.
+                // The end of the failover is recorded after the other groups have their new masters.
                 work.again_at = ctx.now + RUSH_REST;
                 return;
             }
@@ -188,7 +188,7 @@ impl Group {
             let overdue = ctx.now >= active.since + self.policy.promote_timeout;
             let began = watch.answers_since().max(watch.process_since());
             if began > active.since && facts.is_some_and(Facts::takes_writes) {
-                // Another process of it, which was told nothing, and takes writes.
+                // The instance has restarted: the new process received no command and accepts writes.
                 returned.push(addr.clone());
             } else if follows && facts.is_some_and(Facts::link_up) {
                 verified.push((addr.clone(), active.unknown.clone()));
@@ -250,7 +250,7 @@ impl Group {
         let is_master =
             |watch: &Watch| watch.serves() && watch.facts().is_some_and(Facts::takes_writes);
         let Work::Repointing(work) = self.lead.work() else { return };
-        // Where it can be made to refuse writes alone, that is done already.
+        // Servers that can be made read-only separately have already been stopped.
         if !self.manners().pause_ends {
             return;
         }
@@ -262,7 +262,7 @@ impl Group {
             .iter()
             .filter(|(addr, watch)| *addr != master && is_master(watch))
             .filter(|(addr, _)| !work.active.contains_key(*addr))
-            // One that came back since it failed is not the one that failed.
+            // An earlier failure does not count if the instance has come back since.
             .filter(|(addr, watch)| {
                 let back = watch.answers_since().max(watch.process_since());
                 work.failed.get(*addr).is_none_or(|failed_at| back > *failed_at)
@@ -279,7 +279,7 @@ impl Group {
         returned.retain(|addr| {
             !self.awaits_sizes(ctx.now, addr) && self.would_be_missed(addr).is_none()
         });
-        // An answer that was long on its way does not say that there is a master now.
+        // A delayed answer does not prove that there is a master now.
         let lately = ctx.now - self.policy.testimony_age_max;
         if !returned.is_empty()
             && let Some(watch) = self.watches.get_mut(&self.record.master)
@@ -333,7 +333,7 @@ impl Group {
                 }
                 self.record.note_step(ctx, "repointed", Some(&addr), None);
                 if cut && (demoted || self.switched_from().is_some_and(|old| *old == addr)) {
-                    // They were cut off by the same command.
+                    // Its clients were disconnected by the same command.
                     self.record.note_step(ctx, "clients_cut", Some(&addr), None);
                 }
                 let sentence =

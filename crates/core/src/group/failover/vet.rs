@@ -1,4 +1,4 @@
-//! Deciding for a candidate: the election, the hooks that may have something against it, and the proposal.
+//! Deciding for a candidate: the election, the hooks that may veto it, and the proposal.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub(in crate::group) struct Vetting {
 }
 
 impl Vetting {
-    /// When the hooks are waited for no longer.
+    /// The deadline for the hooks.
     pub(in crate::group) fn deadline(&self) -> Time {
         self.deadline
     }
@@ -81,7 +81,7 @@ impl Group {
             id,
             plan: Box::new(plan),
             made_from: self.record.revision(),
-            // The shell keeps the deadline; should it fail to, the failover must not wait for ever.
+            // The shell enforces the deadline. If it does not, the failover must not wait for ever.
             deadline: deadline + self.policy.command_timeout,
         }));
         None
@@ -186,7 +186,7 @@ impl Group {
         if let Work::Vetting(Vetting { id, deadline, .. }) = self.lead.work() {
             let overdue = Some(*id).filter(|_| ctx.now >= *deadline);
             if let Some(id) = overdue {
-                // Hooks that are late have no say.
+                // Hooks that time out are ignored.
                 self.vetting_ended(ctx, id, None);
             }
             return true;
@@ -217,7 +217,7 @@ impl Group {
         let serves = self.watches.serving(&saga.target).is_some()
             || self.reached_by(ctx.now, &saga.target).is_some();
         if !serves || self.eligible(ctx.now, &saga.target).is_err() {
-            // The candidate fell out meanwhile: another election finds the next one.
+            // The candidate is no longer eligible: another election finds the next one.
             self.vet_again_later(ctx.now);
             return;
         }
@@ -254,7 +254,7 @@ impl Group {
         }
     }
 
-    /// Hooks are not asked as fast as they can answer, whatever comes of it.
+    /// Delays the next attempt, so that hooks are not called in a tight loop whatever they answer.
     fn vet_again_later(&mut self, now: Time) {
         let why = "asking the hooks again, because the group changed meanwhile".to_owned();
         self.lead.block(now + self.policy.corroboration_timeout / 4, why);

@@ -1,5 +1,5 @@
-//! A group that is not guarded any more gives its servers back what was changed of their settings, and then leaves the
-//! record. Nothing else is done to it.
+//! When a group is removed, the original settings of its servers are restored, and then it leaves the record. No other
+//! action is taken on it.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::time::Time;
 use crate::view::State;
 
 impl Group {
-    /// The entry with which a request that the group is not guarded any more would be committed; `None`: it leaves at
-    /// once, since nothing is to be put back.
+    /// The entry to commit for a request to remove the group; `None`: it is removed at once, because no setting has to be
+    /// restored.
     pub(crate) fn leaving_entry(&self, now: Time) -> Option<GroupEntry> {
         let mut entry = self.record.draft();
         let mut changed = false;
@@ -27,12 +27,13 @@ impl Group {
         changed.then_some(entry)
     }
 
-    /// The entry with which it is guarded again, when it leaves.
+    /// The entry that cancels a pending removal of the group.
     pub(crate) fn staying_entry(&self) -> Option<GroupEntry> {
         self.record.leaving.map(|_| GroupEntry { leaving: None, ..self.record.draft() })
     }
 
-    /// Puts back what was changed, one command at a time, and removes the group. Returns whether it leaves.
+    /// Restores the changed settings, one command at a time, and removes the group. Returns whether the group is being
+    /// removed.
     pub(in crate::group) fn drive_leaving(&mut self, ctx: &Context<'_>, token: Token) -> bool {
         if self.record.leaving.is_none() {
             self.lead.fences.leaving_since = None;

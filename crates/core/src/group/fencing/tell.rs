@@ -1,4 +1,4 @@
-//! The commands of fencing, how they end, and what people are told.
+//! Fencing commands, their results, and the messages for operators.
 
 use std::time::Duration;
 
@@ -27,12 +27,12 @@ impl Group {
         self.command(ctx.now, token, addr, Command::Fence { set }, Owner::Fence(set));
     }
 
-    /// When the command that is on its way is waited for no longer.
+    /// The deadline of the command in flight.
     pub(in crate::group) fn fence_timeout(&self) -> Option<Time> {
         self.commands.sent_at(Owner::is_fence).map(|at| at + self.policy.command_timeout * 2)
     }
 
-    /// Whether a command is on its way. One that does not end has an unknown end.
+    /// Whether a command is in flight. A command that times out has an unknown outcome.
     pub(in crate::group) fn fence_is_on_its_way(&mut self, ctx: &Context<'_>) -> bool {
         let patience = self.policy.command_timeout * 2;
         if let Some(sent) = self.commands.take_overdue(ctx.now, patience, Owner::is_fence) {
@@ -41,7 +41,7 @@ impl Group {
         self.commands.sent_at(Owner::is_fence).is_some()
     }
 
-    /// An instance took its setting, or did not.
+    /// Handles the result of a fencing command.
     pub(in crate::group) fn fence_ended(
         &mut self,
         ctx: &Context<'_>,
@@ -65,7 +65,7 @@ impl Group {
         }
     }
 
-    /// It took the setting: record whether it keeps it.
+    /// The instance applied the setting. Records whether it persisted it.
     fn fence_is_set(
         &mut self,
         ctx: &Context<'_>,
@@ -131,7 +131,7 @@ impl Group {
         self.publish(ctx.now, What::Warned { addr: Some(addr.clone()) }, sentence);
     }
 
-    /// When one may be told again that was told in vain before, or not yet.
+    /// When a failed command may be retried, given any earlier failures.
     fn told_in_vain(&self, now: Time, before: Option<&(Time, u32)>) -> ((Time, u32), Duration) {
         let failures = before.map_or(1, |(_, failures)| failures + 1);
         let pause = self.policy.pause_after(failures);
@@ -154,7 +154,7 @@ impl Group {
         self.publish(now, What::Warned { addr: Some(addr.clone()) }, sentence);
     }
 
-    /// Tells, once under each leadership, which instances cannot be fenced at all.
+    /// Reports, once under each leadership, which instances cannot be fenced at all.
     pub(super) fn tell_unable(&mut self, now: Time) {
         for (addr, why) in self.unable_to_fence() {
             if self.lead.fences.unable.insert(addr.clone()) {
@@ -184,7 +184,7 @@ impl Group {
             .collect()
     }
 
-    /// What is not as people expect of a fenced group, to be put behind the reason of its diagnosis.
+    /// The fencing problems of the group, to be appended to the reason of its diagnosis.
     pub(in crate::group) fn fencing_in_words(&self) -> Option<String> {
         self.policy.fence()?;
         let unable = self.unable_to_fence();

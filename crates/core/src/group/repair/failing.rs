@@ -1,4 +1,4 @@
-//! Repairs that failed: the same is tried again after a while, which grows.
+//! Failed repairs are retried with a growing delay.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use crate::time::Time;
 /// The repairs of an instance that failed in a row.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::group) struct Failing {
-    /// What the last of them was.
+    /// The kind of the last failed repair.
     kind: Kind,
-    /// Before this the same is not tried again.
+    /// The same repair is not retried before this time.
     until: Time,
-    /// How many they are.
+    /// The number of consecutive failures.
     failures: u32,
 }
 
 impl Group {
-    /// Whether the same was tried with an instance, and failed a moment ago. That another thing failed says nothing: one
-    /// that could not be made to copy may be demoted all the same.
+    /// Whether the same kind of repair failed recently on an instance. Other kinds do not count: an instance whose full copy
+    /// failed can still be demoted.
     pub(super) fn is_failing(&self, now: Time, addr: &Addr, kind: Kind) -> bool {
         self.members.failing(addr).is_some_and(|last| last.kind == kind && now < last.until)
     }
@@ -43,7 +43,8 @@ impl Group {
         None
     }
 
-    /// A repair failed. Its pauses grow, but those of a second master stay short: what it takes meanwhile will be lost.
+    /// A repair failed. Its pauses grow, but those of a second master stay short: the writes that it accepts meanwhile will
+    /// be lost.
     pub(super) fn note_failure(&mut self, now: Time, addr: &Addr, kind: Kind) {
         let failures = 1 + self.members.failing(addr).map_or(0, |before| before.failures);
         let longest = match kind == Kind::Demotion {

@@ -1,4 +1,4 @@
-//! Who is where it belongs, as the process that it is.
+//! Tracks which processes were seen to follow the recorded master.
 
 use std::sync::Arc;
 
@@ -7,24 +7,25 @@ use crate::group::Group;
 use crate::group::identity::follows_recorded;
 use crate::time::Time;
 
-/// One that was seen to follow the recorded master.
+/// An instance that was seen to follow the recorded master.
 #[derive(Debug)]
 pub(in crate::group) struct Settled {
-    /// The name that it had for it.
+    /// The address that it used for the master.
     pub(super) of: Addr,
-    /// The process that it was.
+    /// Its run id at that time.
     run_id: Option<Arc<str>>,
     /// Since when it had answered.
     since: Time,
 }
 
 impl Group {
-    /// Notes who is where it belongs. The same process was told by hand when it follows another from there on, also while this node
-    /// did not hear of it; another one, or one that was never there, was left behind by a failover or is another server.
+    /// Records which instances follow the recorded master. If the same process later follows another server, it was changed
+    /// by hand, even if this node had no contact with it then. A new process, or an instance that never followed the master,
+    /// missed a failover or is a different server.
     pub(in crate::group) fn note_settled(&mut self) {
         for (addr, watch) in &self.watches {
             let another = |before: &Settled| {
-                // A process without a name may be another one whenever its connection ended.
+                // A server without a run id may have restarted whenever its connection ended.
                 let since = watch.answers_since();
                 watch.facts().is_some_and(|facts| {
                     let nameless = facts.run_id.is_none() && since > before.since;

@@ -62,7 +62,8 @@ impl Group {
                 Kind::Demotion,
                 format!("{addr} was made a master by hand, but {master} is the recorded master"),
             ),
-            // It may be another name of the master, unless it had one for it and was given this one, which leads nowhere.
+            // The address may be another name of the master, unless the replica used a different name before and has no link
+            // with this one.
             Role::Replica { master: of, .. }
                 if !facts.link_up()
                     && self.record.called(of).is_none()
@@ -165,7 +166,7 @@ impl Group {
         }
     }
 
-    /// Whether a replica had no link for so long that it will have none where it looks for its master.
+    /// Whether a replica has had no link for so long that its configured master address is not expected to work.
     fn is_without_link(&self, watch: &Watch, facts: &Facts) -> bool {
         let patience = self.policy.link_timeout;
         let master = self.watches.get(&self.record.master);
@@ -193,7 +194,7 @@ impl Group {
         self.record.instances.get(addr).is_some_and(|known| known.was_master)
     }
 
-    /// Whether a replica follows itself over others.
+    /// Whether a replica follows itself through other instances.
     fn leads_round(&self, addr: &Addr) -> bool {
         let mut at = addr;
         for _ in 0..self.watches.len() {
@@ -206,7 +207,7 @@ impl Group {
         false
     }
 
-    /// Whether it gets what the recorded master writes, from whomever.
+    /// Whether it receives the writes of the recorded master, directly or indirectly.
     pub(in crate::group) fn is_fed(&self, facts: &Facts) -> bool {
         facts.link_up()
             && facts.replication_id.is_some()

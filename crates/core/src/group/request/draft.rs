@@ -1,4 +1,4 @@
-//! What a change of master would be: who takes over, what may be lost, and why it cannot be. Nothing is changed here.
+//! Plans a change of master: the successor, the possible data loss, and any reason to refuse. Nothing is changed here.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ impl Group {
                 }
                 target
             }
-            // Behind by what was written since it was asked is no matter: it is waited for.
+            // Lag from writes since the last probe does not matter, because the switchover waits for the candidate.
             None => {
                 let first = election
                     .ranking
@@ -236,7 +236,7 @@ impl Group {
         Ok(target.clone())
     }
 
-    /// Whether it answers and belongs to the group. A person who insists on an instance needs no more.
+    /// Whether the instance answers and belongs to the group. That is enough if the operator forces this instance.
     pub(in crate::group) fn could_serve(&self, addr: &Addr) -> bool {
         self.watches.get(addr).is_some_and(|watch| watch.serves() && watch.facts().is_some())
             && self.record.is_attached(addr)

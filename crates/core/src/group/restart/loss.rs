@@ -1,4 +1,4 @@
-//! What the history says of a master that came back with less data than it had, when no instance has more.
+//! The history entry for a master that came back with less data than it had, when no instance has more.
 
 use super::{EMPTY_SHARE, Restarted, is_less, went_on_with};
 use crate::group::{Context, Diagnosis, Group};
@@ -7,16 +7,16 @@ use crate::record::{HistoryEntry, Kind, Outcome, Step};
 use crate::time::Time;
 use crate::watch::Watch;
 
-/// What a restarted master lacks of what it had.
+/// The data that a restarted master has lost.
 struct Loss {
     /// A sentence that begins with the master.
     what: String,
-    /// How many bytes of its history, where it is known how far it had been.
+    /// The lost bytes of its history, if its previous offset is known.
     bytes: Option<u64>,
 }
 
 impl Group {
-    /// The loss of a master that goes on although it lost data, for the history: only a backup can help.
+    /// The loss of a master that stays the master although it lost data, for the history: only a backup can help.
     pub(in crate::group) fn lost_for_good(&self, ctx: &Context<'_>) -> Option<HistoryEntry> {
         let master = &self.record.master;
         let watch = self
@@ -45,7 +45,7 @@ impl Group {
     fn loss_of(&self, watch: &Watch, facts: &Facts) -> Option<Loss> {
         let (master, holds) = (&self.record.master, self.manners().holds);
         let bytes = self.bytes_lost(watch, facts);
-        // Clients may have written since: what it began with counts.
+        // Clients may have written since, so use its first key count.
         let began = watch.keys_first().or_else(|| watch.keys_since(watch.process_since()));
         let held = watch.keys_before(Time::ZERO);
         if let (Some(began), Some(held)) = (began, held)
@@ -67,8 +67,8 @@ impl Group {
         Some(Loss { what: format!("{master} restarted with older data: {how_much}"), bytes })
     }
 
-    /// How far the process before was beyond the place at which the restarted one went on; `None` where that was not read, or is
-    /// of another history.
+    /// How far the previous process was ahead of the offset from which the restarted process continued; `None` if that was
+    /// not read, or belongs to another history.
     fn bytes_lost(&self, watch: &Watch, facts: &Facts) -> Option<u64> {
         let before = watch.ended_at()?;
         let origin = went_on_with(facts)?;

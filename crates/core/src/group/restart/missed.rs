@@ -1,4 +1,4 @@
-//! What would be gone if an instance were told to follow the recorded master, so that it is not told.
+//! Detects data that would be lost if an instance followed the recorded master. Such an instance is not repointed.
 
 use super::has_nothing_beside;
 use crate::addr::Addr;
@@ -8,20 +8,20 @@ use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::watch::Watch;
 
-/// Fewer keys than this are not held against the recorded master: they may be all that was written in a moment.
+/// Fewer keys than this are ignored: they may all have been written in a moment.
 const MISSED_KEYS_MIN: u64 = 100;
 
 /// Why an instance is not told to follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::group) enum Missed {
-    /// It holds so many keys, and next to nothing of them would be left.
+    /// It holds this many keys, and almost all of them would be lost.
     Keys(u64),
     /// It would delete everything for a full copy that it cannot read.
     Everything,
 }
 
 impl Group {
-    /// What would be missed if an instance followed the recorded master.
+    /// What would be lost if an instance followed the recorded master.
     pub(in crate::group) fn would_be_missed(&self, addr: &Addr) -> Option<Missed> {
         match self.cannot_copy(addr) {
             true => Some(Missed::Everything),
@@ -29,8 +29,8 @@ impl Group {
         }
     }
 
-    /// How many keys an instance holds, when next to nothing of them would be left if it followed the recorded master. One whose
-    /// process once held as many was emptied by its users, and what others have of that is old.
+    /// The key count of an instance, if almost all keys would be lost when it follows the recorded master. If the master's
+    /// current process once held as many keys, its users deleted them, and copies on other instances are outdated.
     pub(super) fn keys_missed(&self, addr: &Addr) -> Option<u64> {
         let master = self.watches.get(&self.record.master)?;
         let other = self.watches.get(addr)?;
@@ -40,8 +40,8 @@ impl Group {
         (missed && keys >= MISSED_KEYS_MIN).then_some(keys)
     }
 
-    /// Whether an instance needs a full copy of what the recorded master has, and runs a version that cannot read it. One that is in
-    /// step follows without.
+    /// Whether an instance needs a full copy of what the recorded master has, and runs a version that cannot read it. An
+    /// instance that is in sync needs no full copy.
     pub(in crate::group) fn cannot_copy(&self, addr: &Addr) -> bool {
         let facts = |addr: &Addr| self.watches.facts(addr);
         let master = facts(&self.record.master).filter(|facts| facts.is_master());
@@ -50,8 +50,8 @@ impl Group {
         })
     }
 
-    /// Whether an instance is a master beside the recorded one, and stays one because it cannot copy what that one has: its writes
-    /// have to be stopped in another way.
+    /// Whether an instance is a second master, and stays one because it cannot copy the data of the recorded master: its
+    /// writes have to be stopped in another way.
     pub(in crate::group) fn is_stranded(&self, addr: &Addr) -> bool {
         let watch = self.watches.serving(addr);
         let is_second = *addr != self.record.master

@@ -1,4 +1,4 @@
-//! The time in which nothing but a pause was sent: every doubt ends it.
+//! The phase in which only the pause was sent. Any doubt aborts the switchover.
 
 use super::{Order, Switching};
 use crate::action::Command;
@@ -14,14 +14,14 @@ use crate::watch::Watch;
 pub(super) enum Bridge {
     /// Not yet.
     Wait,
-    /// It takes no writes, where it can be told to, and the candidate has everything.
+    /// The old master's writes are paused, if it supports that, and the candidate has all data.
     Ready,
-    /// It must not be, for a reason.
+    /// The old master must not be demoted, for this reason.
     Doubt(String),
 }
 
 impl Group {
-    /// Pauses the writes, once under each leadership, and waits until the candidate has what the master took.
+    /// Pauses the writes, once under each leadership, and waits until the candidate has all writes of the master.
     pub(super) fn bridge(
         &mut self,
         ctx: &Context<'_>,
@@ -50,7 +50,7 @@ impl Group {
         // still grows.
         let candidate = self.watches.facts(target);
         let master = self.watches.facts(&old);
-        // One that has not heard yet that its master began another history may have any offset in the old one.
+        // A replica that has not learned yet that its master began another history may have any offset in the old one.
         let astray = candidate.zip(master).is_some_and(|(candidate, master)| {
             let (theirs, its) = (&candidate.replication_id, &master.replication_id);
             theirs.is_some() && its.is_some() && theirs != its

@@ -1,4 +1,4 @@
-//! After the demotion: the candidate takes over, or it surely does not.
+//! After the demotion: promotes the candidate, or establishes that it was not promoted.
 
 use super::{Fate, Order, Switching};
 use crate::action::Command;
@@ -54,7 +54,7 @@ impl Group {
         self.order(ctx, token, (target, Order::Promote), promote);
     }
 
-    /// The candidate is master: it is recorded, as soon as the old one is not.
+    /// Records the candidate as master, as soon as the old master is no longer a master.
     pub(super) fn take_over(
         &mut self,
         ctx: &Context<'_>,

@@ -1,4 +1,4 @@
-//! The way back: the old master is the master again, and accepts writes.
+//! Undoing a switchover: the old master is the master again, and accepts writes.
 
 use super::{Order, Outcome, Phase, Status, Switching};
 use crate::action::Command;
@@ -9,8 +9,8 @@ use crate::view::How;
 use crate::watch::Watch;
 
 impl Group {
-    /// Decides that the old master is made a master again. The candidate surely did not become one; where a promotion
-    /// may lie in its socket all the same, it is demoted on sight.
+    /// Decides that the old master is made a master again. The candidate has certainly not become one. If a promotion may
+    /// still be queued in its socket, it is demoted as soon as it is seen.
     pub(super) fn begin_undoing(
         &mut self,
         ctx: &Context<'_>,
@@ -40,7 +40,7 @@ impl Group {
         self.propose(token, what, entry, None);
     }
 
-    /// Makes the old master a master again, whatever it is: a demotion may still be on its way.
+    /// Makes the old master a master again, whatever its role: a demotion may still be in flight.
     pub(super) fn drive_undoing(&mut self, ctx: &Context<'_>, token: Token, s: &mut Switching) {
         let old = self.record.master.clone();
         if self.is_gone(&old) {
@@ -54,7 +54,7 @@ impl Group {
             }
             return;
         }
-        // One that loads its data takes no commands; its next answer says whether it still does.
+        // A loading server accepts no commands. Its next answer shows whether it is still loading.
         let loads = self.watches.get(&old).is_some_and(|watch| watch.how() == How::Loading);
         if ctx.now < s.retry_at || loads && ctx.now < s.deadline + self.policy.failover_timeout {
             return;
@@ -69,11 +69,12 @@ impl Group {
         self.order(ctx, token, (&old, Order::Restore), promote);
     }
 
-    /// Ends the pause, and asks no second time: it ends by itself, and the clients are told to look elsewhere anyway.
+    /// Ends the pause, without retries: the pause expires by itself, and clients are redirected anyway.
     pub(super) fn release(&mut self, ctx: &Context<'_>, token: Token, s: &mut Switching) {
         let Some(old) = self.switched_from().cloned() else { return };
         let facts = self.watches.facts(&old);
-        // Where a pause does not end by itself it keeps the old master from being a second one: it ends when that follows.
+        // A pause that does not expire keeps the old master from acting as a second master. It ends when the old master
+        // follows.
         let pauses = |facts: &Facts| facts.can_pause_writes && facts.flavor.manners().pause_ends;
         if !self.awaits_switchover() && !s.unpaused && facts.is_some_and(pauses) {
             s.unpaused = true;
@@ -81,7 +82,7 @@ impl Group {
         }
     }
 
-    /// Whether no write waits any more; ends the pause, again and again until it ended, or ended by itself where it does.
+    /// Whether writes are unblocked. Retries ending the pause until that succeeds or the pause expires.
     pub(super) fn is_released(
         &mut self,
         ctx: &Context<'_>,
@@ -124,7 +125,7 @@ impl Group {
         }
         history.new_master = None;
         history.bytes_possibly_lost = undone_as_decided.then_some(0);
-        // A dead master is replaced in the ordinary way. One that lives and is not a master needs a person.
+        // A dead master is replaced in the ordinary way. If it is alive but not a master, an operator has to act.
         if !undone_as_decided && !self.is_gone(&old) {
             entry.status = Status::Halted {
                 reason: format!(
