@@ -15,16 +15,15 @@ use crate::time::Time;
 /// Something to be done outside.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Action {
-    /// Ask an instance how it is. Ends as `Probed`. A newer probe of the same instance may overtake one that was not
-    /// sent yet.
+    /// Probe an instance. Ends as `Probed`. A newer probe of the same instance may overtake one that was not sent yet.
     Probe {
         /// Which instance, and in whose group: the group has the credentials.
         group: GroupName,
         /// Its address.
         addr: Addr,
-        /// To be named in the outcome.
+        /// Returned with the outcome.
         seq: ProbeSeq,
-        /// Ask on a new connection, beside the one that is there.
+        /// Probe on a new connection, in addition to the existing one.
         fresh: bool,
     },
     /// Close the connections to an instance. No event follows.
@@ -32,28 +31,28 @@ pub enum Action {
         /// Its address.
         addr: Addr,
     },
-    /// Make something agreed. Ends as `Committed` with this id, `NotCommitted` or `Unsettled`.
+    /// Propose changes. Ends as `Committed` with this id, `NotCommitted` or `Unsettled`.
     Propose {
-        /// To be named in the outcome.
+        /// Returned with the outcome.
         id: ProposalId,
         /// Under which leadership.
         token: Token,
-        /// What; all or nothing.
+        /// The changes, which are committed atomically.
         changes: Vec<Change>,
     },
     /// Change an instance. Ends as `Commanded`. The token is checked right before the write.
     Command {
         /// The group whose command it is.
         group: GroupName,
-        /// To be named in the result.
+        /// Returned with the result.
         id: CommandId,
         /// The instance.
         addr: Addr,
-        /// The process that it was decided for: any other one at the address is left as it is. `None` where that is not
-        /// known or has no name. A promotion names the elected process itself.
+        /// The run id of the target process. Any other process at the address is not changed. `None` if the run id is
+        /// unknown or the server has none. A promotion carries the run id of the elected process in the command itself.
         #[serde(default)]
         run_id: Option<Arc<str>>,
-        /// What.
+        /// The command.
         command: Box<Command>,
         /// Under which leadership.
         token: Token,
@@ -62,7 +61,7 @@ pub enum Action {
         /// The result is unknown when it has not come by then.
         deadline: Time,
     },
-    /// Ask another node what it sees of a group. Ends as `Testified`, or in nothing when it does not answer.
+    /// Ask another node what it sees of a group. Ends as `Testified`, or without an event if the node does not answer.
     AskPeer {
         /// Which node.
         node: NodeId,
@@ -82,7 +81,7 @@ pub enum Action {
     Vet {
         /// The group concerned.
         group: GroupName,
-        /// To be named in the outcome.
+        /// Returned with the outcome.
         id: CommandId,
         /// The master that would be replaced.
         old_master: Addr,
@@ -93,23 +92,23 @@ pub enum Action {
         /// When the handlers have to be done.
         deadline: Time,
     },
-    /// Tell the hooks of the leader what happened, as long as it leads. Ends as `Told`, or in nothing when it leads no
-    /// more: the next leader is asked the same. What is asked twice is told once.
+    /// Deliver an occurrence to the hooks while this node leads. Ends as `Told`, or without an event if the leadership ends;
+    /// the next leader then gets the same action. A repeated action is delivered only once.
     Tell {
         /// The group concerned.
         group: GroupName,
         /// Under which leadership.
         token: Token,
-        /// What.
+        /// The occurrence to deliver.
         occurrence: Box<Occurrence>,
     },
-    /// Tell everyone who listens. No event follows.
+    /// Send a notice to all subscribers. No event follows.
     Publish(Box<Notice>),
     /// Answer a request. No event follows.
     Answer {
-        /// Which.
+        /// The request.
         id: RequestId,
-        /// With what.
+        /// The answer.
         answer: Answer,
     },
 }
@@ -124,33 +123,33 @@ pub enum Command {
         /// Only if it still has this offset, where the flavor has no run ids: a process that restarted may be empty.
         #[serde(default)]
         at_least: Option<u64>,
-        /// What its writes depend on from then on; set before, in the same write.
+        /// The `min-replicas` setting for the new master. It is set before the promotion, in the same write.
         fence: Option<MinReplicas>,
     },
-    /// Become a replica of this master, drop the clients that believe otherwise, remember it.
+    /// Become a replica of this master, disconnect clients that assume the old role, and persist the role.
     Follow {
         /// The instance.
         master: Addr,
-        /// The process that is the master: one that turns out to be it under another address must not follow itself.
+        /// The run id of the master. If the target is the same process under another address, it must not follow itself.
         master_run_id: Option<Arc<str>>,
-        /// What becomes of its data.
+        /// Which of its data the instance keeps.
         #[serde(default)]
         keep: Keep,
     },
-    /// Follow no master and accept no writes: it forgets how it was told to follow, or stops being a second master.
+    /// Follow no master and accept no writes. This clears the options of its last order to follow, or stops a second master.
     Part,
     /// Make a new copy of all data for replicas that need a full one: the last copy may be old.
     Snapshot,
-    /// Hold back all writes for at most so long, or until it is told otherwise where pauses do not end, and say how far the
-    /// data is after that.
+    /// Pause all writes for at most this long (until `Unpause` on servers whose pauses do not expire), then report the
+    /// offset.
     Pause {
         /// In milliseconds.
         ms: u64,
     },
-    /// Let writes go on.
+    /// Resume writes.
     Unpause,
-    /// Take no writes from now on, as fast as it can be done: as a replica of this master, or as a master that refuses them
-    /// where a pause does not end.
+    /// Stop accepting writes as fast as possible: become a replica of this master or, on servers whose pauses do not expire,
+    /// a read-only master.
     Demote {
         /// The instance.
         master: Addr,
@@ -159,9 +158,9 @@ pub enum Command {
     },
     /// Reconnect to its master at once. It follows the same master as before.
     Relink,
-    /// Make its writes depend on its replicas like this, and remember it.
+    /// Apply and persist this `min-replicas` setting.
     Fence {
-        /// How.
+        /// The setting.
         set: MinReplicas,
     },
 }
@@ -170,11 +169,11 @@ pub enum Command {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Keep {
-    /// What it has in common with its new master. The two find that out.
+    /// The data it shares with its new master, as negotiated by the two servers.
     #[default]
     Common,
-    /// All of it, since the master began with the same: provided that it goes no further than this offset.
+    /// All data, because the master started from the same data, provided that its offset does not exceed this value.
     UpTo(u64),
-    /// Nothing: it takes over a full copy.
+    /// Nothing: it loads a full copy.
     Nothing,
 }

@@ -1,4 +1,4 @@
-//! Everything that can happen, a sentence per variant.
+//! All input events of the core.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -15,7 +15,7 @@ use crate::record::{Change, GivenRule, Outcome, Record};
 use crate::time::Time;
 use crate::view::{Death, How, State};
 
-/// Numbers the questions to one instance, so that a late answer is known as one.
+/// Numbers the probes of one instance, so that a late answer can be recognised.
 pub type ProbeSeq = u64;
 /// Numbers the commands of one group.
 pub type CommandId = u64;
@@ -38,17 +38,17 @@ pub enum Event {
     Probed {
         /// Which instance.
         addr: Addr,
-        /// The question that this answers.
+        /// The probe that this answers.
         seq: ProbeSeq,
         /// How it ended.
         outcome: Probed,
     },
-    /// A fresh connection to an instance was accepted; it has not said anything on it yet.
+    /// A fresh connection to an instance was accepted; the instance has not sent anything on it yet.
     Accepted {
         /// Which instance.
         addr: Addr,
     },
-    /// The connection to an instance ended without our doing.
+    /// The connection to an instance ended, and this node did not close it.
     Ended {
         /// Which instance.
         addr: Addr,
@@ -62,15 +62,16 @@ pub enum Event {
         /// How it ended.
         result: CommandResult,
     },
-    /// The broker says who acts.
+    /// The broker reports who leads.
     Leadership(Leadership),
-    /// The broker says who the voters of the committed membership are.
+    /// The broker reports the voters of the committed membership.
     Voters(Vec<NodeId>),
-    /// The broker says which voters are not there. One that elects by majority need not: it has no leader then.
+    /// The broker reports which voters are absent. A broker that elects by majority need not send this, because it has no
+    /// leader without a majority.
     Absent(Vec<NodeId>),
     /// Changes were committed, by this node or another.
     Committed {
-        /// The proposal of this node that they were, when they were one.
+        /// The id of the proposal, if this node made it.
         id: Option<ProposalId>,
         /// The changes, to be applied in this order.
         changes: Vec<Change>,
@@ -82,15 +83,15 @@ pub enum Event {
         /// Why, a sentence.
         why: String,
     },
-    /// It is not known what becomes of a proposal of this node: it may still be committed, also under another leader.
+    /// The outcome of a proposal of this node is unknown. It may still be committed, even under another leader.
     Unsettled {
         /// Which proposal.
         id: ProposalId,
         /// Why, a sentence.
         why: String,
     },
-    /// The record as it stands, in place of the one before: at the start, or when this node was too far behind to hear
-    /// every single change. What is in it happened earlier and is not told again.
+    /// The current record, which replaces the previous one. Sent at the start, or when this node was too far behind to
+    /// receive each change. The changes in it happened earlier and are not announced again.
     Restored(Record),
     /// Another node answered what it sees of a group.
     Testified {
@@ -105,7 +106,7 @@ pub enum Event {
         /// What it sees.
         testimony: Box<Testimony>,
     },
-    /// The rules of this node were replaced. What is under way goes on under the new ones.
+    /// The rules of this node were replaced. Operations in progress continue under the new ones.
     Configured(Box<Policies>),
     /// A follower suspects the master of a group; only its testimony will count.
     Hinted {
@@ -118,23 +119,23 @@ pub enum Event {
         group: GroupName,
         /// The question that this answers.
         id: CommandId,
-        /// The reason of the handler that said no.
+        /// The reason of the handler that vetoed.
         veto: Option<String>,
     },
-    /// A hook was told what happened, or was given up on.
+    /// Delivery of an occurrence to a hook succeeded or was abandoned.
     Told {
         /// The group concerned.
         group: GroupName,
         /// The number of the occurrence.
         number: u64,
-        /// Which hook; `None`: all that want to be told are done with it.
+        /// Which hook; `None`: delivery has ended for all subscribed hooks.
         hook: Option<String>,
     },
-    /// Somebody wants something.
+    /// A request from a client.
     Request {
-        /// To be named in the answer.
+        /// Returned with the answer.
         id: RequestId,
-        /// What.
+        /// The request.
         request: Request,
     },
 }
@@ -142,9 +143,9 @@ pub enum Event {
 /// What a node sees of a group right now, asked by the leader.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Testimony {
-    /// Whom this node takes for the recorded master. One that lags behind the record speaks of an older one.
+    /// The recorded master according to this node. A node whose record is behind names an older master.
     pub master: Addr,
-    /// How the recorded master is dead for it; `None` when it is not, or not yet.
+    /// How the recorded master has failed, as this node sees it; `None` if the node does not consider it dead (yet).
     pub dead: Option<Death>,
     /// Every instance as it sees it.
     pub sights: Vec<Sight>,
@@ -171,20 +172,20 @@ pub struct Sight {
 pub enum Probed {
     /// The server replied in its protocol.
     Replied {
-        /// What it thinks of itself.
+        /// The health that the server reports.
         health: Health,
-        /// What it reported, when it was willing to.
+        /// The facts that it reported, if any.
         facts: Option<Box<Facts>>,
         /// The socket address that was reached by name: another name of the instance.
         socket: Option<Arc<Addr>>,
     },
-    /// Its host says that no process listens.
+    /// The connection was refused: no process listens.
     Refused,
     /// The connection was accepted and ended before a valid reply.
     Ended,
-    /// What it said is not its protocol, or never ended.
+    /// The reply violated the protocol or never ended.
     Garbage(String),
-    /// It could not even be asked, for want of something on this node: that says nothing of the instance.
+    /// The probe was not sent because this node lacked a resource. This says nothing about the instance.
     NotAsked(String),
     /// The host cannot be reached.
     Unreachable(String),
@@ -192,10 +193,10 @@ pub enum Probed {
     Unresolved(String),
 }
 
-/// What a server that replies says of itself.
+/// The health that a server reports in its reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Health {
-    /// It serves (`PONG`; also `-MASTERDOWN`, which is a replica's honest word about its master).
+    /// It serves (`PONG`; also `-MASTERDOWN`, which only describes the replica's link to its master).
     Fine,
     /// It reads its data from disk (`-LOADING`).
     Loading,
@@ -203,7 +204,7 @@ pub enum Health {
     Misconfigured(String),
     /// It executes a script that does not end (`-BUSY`), or takes no more clients.
     Busy(String),
-    /// It does not know us or does not let us (`-NOAUTH`, `-WRONGPASS`, `-NOPERM`, protected mode).
+    /// It rejects our login or denies permission (`-NOAUTH`, `-WRONGPASS`, `-NOPERM`, protected mode).
     Auth(String),
 }
 
@@ -214,19 +215,19 @@ pub enum CommandResult {
     Done {
         /// Read after the command.
         facts: Box<Facts>,
-        /// What did not work beside it and matters to people, such as a refused `CONFIG REWRITE`.
+        /// Secondary failures that operators should know about, such as a refused `CONFIG REWRITE`.
         warnings: Vec<String>,
     },
-    /// It surely changed nothing: it could not be sent, or the server said no.
+    /// The command certainly changed nothing: it could not be sent, or the server refused it.
     Refused(String),
-    /// It was not sent, for a reason that says nothing of the instance: the leadership is over or its lease ran out, or
-    /// a node stood still until its time was over.
+    /// The command was not sent, for a reason unrelated to the instance: the leadership ended, its lease expired, or a node
+    /// was paused past the deadline.
     NotSent(String),
-    /// It may have happened, or may happen later.
+    /// The command may have been executed, or may be executed later.
     Unknown(String),
 }
 
-/// A group that somebody wants guarded.
+/// A group to be monitored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSpec {
     /// Its name; absent: the address.
@@ -245,7 +246,7 @@ pub enum Tunable {
     Quorum,
     /// How long a master may be silent until it counts as down, in ms.
     MaxDownTimeMs,
-    /// The bound of one failover, in ms.
+    /// The time limit of one failover, in ms.
     FailoverTimeoutMs,
     /// How many replicas are repointed at the same time.
     ParallelSyncs,
@@ -270,16 +271,16 @@ impl Tunable {
 /// What people and programs ask of the program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Guard these groups too; what is known already stays as it is.
+    /// Add these groups. Existing groups are not changed.
     Add(Vec<GroupSpec>),
-    /// The same, but some of them are left to another program from the start if they are new, as [`Request::LeaveToOthers`]
-    /// does.
+    /// Like `Add`, but some of them are left to another program from the start if they are new, as
+    /// [`Request::LeaveToOthers`] does.
     AddPaused {
         /// All groups.
         groups: Vec<GroupSpec>,
         /// Which are paused.
         paused: BTreeSet<GroupName>,
-        /// Why, in the words of whoever asks.
+        /// The reason given by the caller.
         reason: Option<String>,
     },
     /// Guard these and no others; groups that overlap with one of them are kept.
@@ -290,57 +291,57 @@ pub enum Request {
     Resume(GroupName),
     /// Do nothing to a group until it is resumed.
     Pause {
-        /// Which; `None`: all that there are. Halted ones stay halted.
+        /// The group; `None`: all groups. Halted groups stay halted.
         group: Option<GroupName>,
-        /// Why, in the words of whoever asks.
+        /// The reason given by the caller.
         reason: Option<String>,
         /// When the pause ends by itself.
         until: Option<Time>,
     },
-    /// Do nothing to a group until it is resumed, because another program acts on it. The master that that one makes is
-    /// named to whoever asks.
+    /// Do nothing to a group until it is resumed, because another program acts on it. Clients are told the master which that
+    /// program promotes.
     LeaveToOthers {
-        /// Which.
+        /// The group.
         group: GroupName,
-        /// Why, in the words of whoever asks.
+        /// The reason given by the caller.
         reason: Option<String>,
     },
     /// Act again on all halted and paused groups.
     ResumeAll,
-    /// Forget a replica that is gone for good.
+    /// Forget a replica that is permanently gone.
     Forget {
-        /// Of which group.
+        /// The group.
         group: GroupName,
-        /// Where it was.
+        /// The address of the replica.
         addr: Addr,
     },
     /// Set a rule on the promotion of an instance, or take it away.
     Rule {
-        /// Of which group.
+        /// The group.
         group: GroupName,
         /// Which instance.
         addr: Addr,
-        /// Absent: what the configuration says counts again.
+        /// `None` restores the configured rule.
         rule: Option<GivenRule>,
     },
     /// Change settings of a group until they are changed again.
     Tune {
-        /// Of which group.
+        /// The group.
         group: GroupName,
-        /// Which, and to what; absent: what the configuration says counts again.
+        /// The settings and their new values; `None` restores the configured value.
         changes: Vec<(Tunable, Option<u64>)>,
     },
     /// Replace a healthy master without losing anything. Answered when it has ended.
     Switchover {
         /// In which group.
         group: GroupName,
-        /// By whom; the best replica when nobody is named.
+        /// The replica to promote; `None`: the best one.
         to: Option<Addr>,
-        /// Until then the old master must have been demoted; else everything is undone.
+        /// The old master must be demoted within this time; otherwise the switchover is undone.
         timeout: Duration,
         /// Only say what would be done.
         dry_run: bool,
-        /// Who asks, for the history. Older releases do not know this.
+        /// The caller, for the history. Older releases do not know this.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         by: Option<String>,
     },
@@ -348,21 +349,21 @@ pub enum Request {
     Failover {
         /// In which group.
         group: GroupName,
-        /// By whom; the best replica when nobody is named.
+        /// The replica to promote; `None`: the best one.
         to: Option<Addr>,
-        /// Although the master is not down for this node, whatever may be lost.
+        /// Fail over even if this node does not see the master down, regardless of data loss.
         force: bool,
         /// Only say what would be done.
         dry_run: bool,
-        /// Who asks, for the history. Older releases do not know this.
+        /// The caller, for the history. Older releases do not know this.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         by: Option<String>,
     },
 }
 
-/// How long a switchover may take until its demotion, when nobody says otherwise.
+/// The default time limit for a switchover to reach its demotion.
 pub const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The shortest and the longest time that can be asked for: writes wait as long.
+/// The allowed range of that limit. Writes may be blocked for that long.
 pub const SWITCHOVER_TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_millis(500)..=Duration::from_secs(60);
 
@@ -399,11 +400,11 @@ pub struct Replacement {
 /// The answer to a request, given after it was committed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Answer {
-    /// It holds.
+    /// The request has taken effect.
     Done,
-    /// A change of master ended, as it says.
+    /// A change of master ended, with this result.
     Replaced(Box<Replacement>),
-    /// Nothing was changed, or that is not known; a sentence says why.
+    /// Nothing was changed, or the outcome is unknown; a sentence says why.
     Refused {
         /// What kind of refusal.
         code: RefusalCode,
@@ -413,7 +414,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// That it is not known whether it was done.
+    /// The answer for an unknown outcome.
     pub fn unknown(message: String) -> Self {
         Self::Refused { code: RefusalCode::UnknownOutcome, message }
     }
@@ -431,11 +432,11 @@ pub enum RefusalCode {
     UnknownInstance,
     /// The group is halted.
     Halted,
-    /// It contradicts what is so.
+    /// The request conflicts with the current state.
     Refused,
-    /// Too many are waiting, or something else is being done.
+    /// Too many requests are waiting, or another operation is in progress.
     Busy,
-    /// Nobody acts; nothing was done.
+    /// There is no leader; nothing was done.
     NoLeader,
     /// It was not committed; nothing was done.
     NoQuorum,

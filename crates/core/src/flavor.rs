@@ -1,4 +1,4 @@
-//! What kinds of servers there are, and how far decisions depend on the kind: the one place where they differ in core.
+//! The kinds of servers, and the differences that affect decisions. Core defines these differences only here.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,29 +15,30 @@ pub enum Flavor {
     Ledisdb,
 }
 
-/// What a kind of server does and says by itself, where a decision depends on it.
+/// The behaviour of a kind of server, as far as decisions depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Manners {
     /// A replica and its new master find out what they have in common (replication ids), and the rest is copied. Without
-    /// that a replica goes on from its own offset, whatever it holds: only whoever decides knows where a full copy is due.
+    /// that a replica continues from its own offset, whatever it holds, and this program must decide when a full copy is
+    /// needed.
     pub finds_common: bool,
     /// After a restart it has the role that it had last, where its configuration file can be written.
     pub keeps_role: bool,
-    /// Its process ends when it is told whom to follow, or to follow nobody, while it reads a full copy.
+    /// The process exits if it is told to change or stop replication while it loads a full copy.
     pub dies_copying: bool,
     /// A replica says when it last heard from its master. Without that an established link proves nothing.
     pub tells_last_io: bool,
-    /// A pause of writes ends by itself. Without that it is a fence, which stands until the server is told otherwise.
+    /// A pause of writes ends by itself. Without that it is a fence, which stays until it is lifted explicitly.
     pub pause_ends: bool,
-    /// A master counts what it takes also while nobody follows it.
+    /// A master's offset advances with writes even when it has no replicas.
     pub counts_alone: bool,
-    /// Clients can be cut off when their server becomes a replica.
+    /// Clients can be disconnected when their server becomes a replica.
     pub cuts_clients: bool,
     /// The largest port under which it can be followed, and announces itself.
     pub port_max: u16,
     /// What its offset counts.
     pub unit: &'static str,
-    /// What says how much it holds: its keys, or what it counts alone.
+    /// The unit for its amount of data: keys, or what its offset counts without replicas.
     pub holds: &'static str,
 }
 
@@ -101,7 +102,7 @@ impl Flavor {
         })
     }
 
-    /// What it does and says by itself.
+    /// The behaviour of this kind of server.
     pub const fn manners(self) -> Manners {
         match self {
             Self::Redis | Self::Valkey => REDIS,

@@ -1,6 +1,6 @@
 //! The facts that an instance reported of itself.
 //!
-//! Facts are words of the server, read at one moment; what this node makes of them and of their absence is `watch.rs`.
+//! Facts are what the server reported at one moment. `watch.rs` interprets them, and their absence.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub struct ReplicationId(pub Arc<str>);
 
 impl PartialEq for ReplicationId {
     fn eq(&self, other: &Self) -> bool {
-        // Most are compared with what they were copied from.
+        // Most ids are compared with their own clones.
         Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
     }
 }
@@ -39,11 +39,11 @@ pub struct Facts {
     pub replication_id: Option<ReplicationId>,
     /// The history it was on before its last promotion.
     pub second_replication_id: Option<ReplicationId>,
-    /// How far it was when it left the history before; `None` where it does not say. Where there are no names for histories:
-    /// when it was last told to be something else, as far as it was asked right before.
+    /// The offset at which it left the previous history; `None` if not reported. For servers without replication ids: the
+    /// offset right before its last commanded role change, if it was read then.
     #[serde(default)]
     pub second_offset: Option<u64>,
-    /// How far it is in that history, in bytes (LedisDB: log entries).
+    /// Its offset in that history, in bytes (LedisDB: log entries).
     pub offset: u64,
     /// Lower is preferred, 0 is never promoted.
     pub priority: u32,
@@ -58,47 +58,47 @@ pub struct Facts {
     /// say. It is asked on every new connection, and now and then.
     #[serde(default)]
     pub keys: Option<u64>,
-    /// How its writes depend on its replicas; `None` where it knows no such thing or does not let us read it.
+    /// Its `min-replicas` state; `None` if the server does not support it or denies access.
     #[serde(default)]
     pub fence: Option<Fence>,
-    /// A master that refuses every write until it is told otherwise; of a replica it says nothing.
+    /// A master that refuses every write until it is told otherwise; meaningless for a replica.
     #[serde(default)]
     pub read_only: bool,
     /// It has no log, because its data were copied and not written to since: a replica that follows it before its next
     /// write needs a full copy.
     #[serde(default)]
     pub log_is_empty: bool,
-    /// What it uses of its memory, and may use; `None` where it does not say.
+    /// Its memory use and limit; `None` if not reported.
     #[serde(default)]
     pub memory: Option<Memory>,
     /// It runs in cluster mode, in which a server refuses REPLICAOF.
     #[serde(default)]
     pub is_clustered: bool,
-    /// The place from which on it could go on feeding a replica without a full copy; `None` where it does not say.
+    /// The lowest offset from which it can serve a replica without a full copy; `None` if not reported.
     #[serde(default)]
     pub backlog_from: Option<u64>,
 }
 
-/// How much memory a server uses, and what it does when it needs more than it may.
+/// How much memory a server uses, and what it does when it reaches its limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Memory {
-    /// What it uses, in bytes, but for what does not count against the limit: buffers for replicas and for its own file.
+    /// Used memory in bytes, without the replication and AOF buffers, which do not count against the limit.
     pub used: u64,
-    /// How much that may be (`maxmemory`); 0 is no limit. A replica does not heed it, and does as soon as it is a master.
+    /// The limit (`maxmemory`); 0 is no limit. A replica ignores it until it becomes a master.
     pub max: u64,
     /// At the limit it drops keys; else it refuses writes.
     pub evicts: bool,
 }
 
 impl Memory {
-    /// The same in steps: what is used changes with every write, and matters when it has grown by a good part.
+    /// Rounds the used memory, which changes with every write but matters only when it has grown substantially.
     const fn roughly(self) -> Self {
-        // The first three digits of the number, as a computer writes it.
+        // Keep the three most significant bits.
         let small = (u64::BITS - self.used.leading_zeros()).saturating_sub(3);
         Self { used: self.used >> small << small, ..self }
     }
 
-    /// Whether so many bytes are more than it may use.
+    /// Whether this many bytes exceed the limit.
     pub const fn is_exceeded_by(self, used: u64) -> bool {
         self.max > 0 && used > self.max
     }
@@ -114,12 +114,12 @@ pub struct Fence {
 }
 
 /// The setting of a server by which it refuses writes while too few replicas acknowledge them. A replica has it too, and
-/// heeds it once it is a master.
+/// enforces it once it is a master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MinReplicas {
-    /// Fewer replicas than this are too few (`min-replicas-to-write`); 0 is no limit.
+    /// The minimum number of replicas (`min-replicas-to-write`); 0 is no limit.
     pub to_write: u32,
-    /// One that was not heard for longer does not count (`min-replicas-max-lag`); 0 is no limit.
+    /// A replica that is silent for longer than this does not count (`min-replicas-max-lag`); 0 is no limit.
     pub max_lag_secs: u32,
 }
 
@@ -138,7 +138,7 @@ pub enum Role {
         /// Replicas attached to it right now, as it names them.
         replicas: Vec<Addr>,
     },
-    /// It follows another.
+    /// It follows another server.
     Replica {
         /// The master that it was told to follow, by the name that it has for it.
         master: Addr,
@@ -160,7 +160,7 @@ pub enum Link {
         /// Whole seconds since it was lost; `None` when the replica never finished a sync since its start.
         since_secs: Option<u64>,
     },
-    /// A full copy is on its way: its data is old, partial or gone.
+    /// A full copy is in progress: its data is old, partial or gone.
     Syncing,
 }
 
@@ -199,8 +199,8 @@ impl Facts {
         self.is_master() && self.memory.is_some_and(full)
     }
 
-    /// Whether a master surely has to send it a full copy, since it has something that the master has not, or is further behind
-    /// than the master remembers.
+    /// Whether the instance certainly needs a full copy from this master: it has writes that the master lacks, or is behind
+    /// the start of the master's backlog.
     pub fn needs_full_copy(&self, master: &Self) -> bool {
         let Some(own) = &self.replication_id else { return false };
         let common = if Some(own) == master.replication_id.as_ref() {
@@ -217,32 +217,32 @@ impl Facts {
         matches!(self.role, Role::Replica { link: Link::Up { .. }, .. })
     }
 
-    /// Whether it is a replica that reads a full copy, or waits for the first one of its life, where such a one holds nothing.
-    /// Whatever it is told meanwhile ends its process.
+    /// Whether it is an empty replica that is loading a full copy or waiting for its first one, and whose process would exit
+    /// if it received a command now.
     pub fn reads_copy(&self) -> bool {
         let copies = matches!(self.role, Role::Replica { link: Link::Syncing, .. });
         copies && self.offset == 0 && self.flavor.manners().dies_copying
     }
 
-    /// Whether it is a replica that had a link since it was started, and has what came over that.
+    /// Whether it is a replica that had a link since it was started, and has the data received over that link.
     pub fn was_linked(&self) -> bool {
         let Role::Replica { link, .. } = &self.role else { return false };
         matches!(link, Link::Up { .. } | Link::Down { since_secs: Some(_) })
     }
 
-    /// Whether it has less than it had, where no run id tells another process from the one before.
+    /// Whether it has less data than before, for servers that have no run id to reveal a restart.
     pub fn lacks_writes_of(&self, before: &Self) -> bool {
         let nameless = self.run_id.is_none() && before.run_id.is_none();
         nameless && self.offset < before.offset
     }
 
-    /// How many writes it holds, where it counts each of them and a copy comes with the count.
+    /// The number of writes it holds, for servers that count every write and include the count in a full copy.
     pub fn writes_counted(&self) -> Option<u64> {
         let copying = matches!(self.role, Role::Replica { link: Link::Syncing, .. });
         Some(self.offset).filter(|_| self.flavor.manners().counts_alone && !copying)
     }
 
-    /// Whether the data are others than those before, and not those and more.
+    /// Whether the earlier data was replaced, and not merely extended.
     pub fn is_other_data(&self, before: &Self) -> bool {
         self.replication_id != before.replication_id
             && self.second_replication_id != before.replication_id

@@ -1,8 +1,7 @@
-//! What a node was told and what it did, as lines: an incident of a real node is gone through again in a test.
+//! A line-by-line journal of a node's inputs and actions, so that a real incident can be replayed in a test.
 //!
-//! The core has no clock and no randomness, so that a journal which begins where the node began says everything: handed
-//! to [`Replay`], it leads to the same actions, unless the core is another one by now. No password is ever in it, since
-//! the core is told none.
+//! The core has no clock and no randomness, so a journal that starts with the node is complete: [`Replay`] produces the same
+//! actions from it, unless the core has changed. A journal contains no passwords, because the core never receives any.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -25,23 +24,23 @@ pub const VERSION: u32 = 1;
 #[serde(rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "there is one line at a time")]
 pub enum Line<'a> {
-    /// A run of a node began. What follows is its own, until there is another one.
+    /// A run of a node began. The lines up to the next `Began` belong to this run.
     Began {
-        /// How the lines are written.
+        /// The format version.
         version: u32,
         /// Which node.
         me: Cow<'a, NodeId>,
         /// Under which rules.
         policies: Cow<'a, Policies>,
     },
-    /// An event was handed in.
+    /// An event was passed to the fleet.
     Happened {
         /// When.
         at: Time,
-        /// What.
+        /// The event.
         event: Cow<'a, Event>,
     },
-    /// Time was let pass.
+    /// Time advanced.
     Passed {
         /// Until when.
         at: Time,
@@ -57,14 +56,13 @@ pub enum Line<'a> {
     Did(Cow<'a, Action>),
 }
 
-/// Whoever takes the lines of a journal, in their order.
+/// Receives the lines of a journal, in order.
 pub trait Scribe {
     /// Takes the next line.
     fn write(&mut self, line: &Line<'_>);
 }
 
-/// A fleet of which everything that it is told and does is written down, when there is somebody who does. What only looks
-/// at it needs no line.
+/// A fleet whose inputs and actions are written to the scribe, if there is one. Read-only calls are not recorded.
 #[derive(Debug)]
 pub struct Recorded<S> {
     fleet: Fleet,
@@ -81,7 +79,7 @@ impl<S: Scribe> Recorded<S> {
         Self { fleet: Fleet::new(me, policies), scribe }
     }
 
-    /// Whoever writes.
+    /// The scribe, if there is one.
     pub fn scribe(&self) -> Option<&S> {
         self.scribe.as_ref()
     }
@@ -137,16 +135,16 @@ impl<S> Deref for Recorded<S> {
     }
 }
 
-/// What the core does now where it did something else when the journal was written.
+/// How the replay differs from the journal.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Departure {
     /// The lines were written by a release whose journals this one does not read.
     Version(u32),
     /// The first line is not the beginning of a run.
     NotBegun,
-    /// It does not do what it did, but this, or nothing.
+    /// The core produced this action, or none, instead of the recorded action.
     Otherwise(Option<Box<Action>>),
-    /// It does this besides, before the line.
+    /// The core produced this extra action before the line.
     Besides(Box<Action>),
 }
 
@@ -170,7 +168,7 @@ impl fmt::Display for Departure {
     }
 }
 
-/// Goes through a journal again with the core as it is now.
+/// Replays a journal with the current core.
 #[derive(Debug, Default)]
 pub struct Replay {
     fleet: Option<Fleet>,
@@ -190,13 +188,13 @@ impl Replay {
     /// Takes the next line.
     ///
     /// # Errors
-    /// The first departure from what was done; there is no use in going on after it.
+    /// The first difference from the recorded actions. The replay cannot usefully continue after it.
     pub fn take(&mut self, line: Line<'_>) -> Result<(), Departure> {
         if let Line::Began { version, me, policies } = line {
             if version != VERSION {
                 return Err(Departure::Version(version));
             }
-            // What the run before left undone, it did not do: it may have been killed.
+            // Discard pending actions of the previous run: it may have been killed.
             self.fleet = Some(Fleet::new(me.into_owned(), policies.into_owned()));
             return Ok(());
         }

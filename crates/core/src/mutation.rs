@@ -6,21 +6,21 @@
 pub enum Mutation {
     /// One voter less than a majority is enough.
     QuorumTooLow,
-    /// What a voter said once counts for ever.
+    /// Votes never expire.
     StaleVotes,
-    /// What a voter says of another master counts.
+    /// Votes about a different master count.
     VotesForAnother,
     /// The replicas are not asked whether their links are down.
     ReplicasUnheard,
     /// Silence counts after a tenth of the time that it has to last.
     Hasty,
-    /// The silence of a time in which this node itself stood still counts.
+    /// Silence counts even while this node was paused.
     StallsCount,
     /// The replica that is behind is taken.
     OffsetsTurned,
-    /// What replicas said before the master died counts as what they have.
+    /// Offsets that replicas reported before the master died count as current.
     OldAnswers,
-    /// Priority 0 is one like others.
+    /// Priority 0 is treated like any other priority.
     PriorityIgnored,
     /// How much memory a successor has does not matter.
     MemoryIgnored,
@@ -28,7 +28,7 @@ pub enum Mutation {
     UnfinishedSync,
     /// A replica of any history can be promoted.
     AnyHistory,
-    /// A candidate that restarted since its election is promoted all the same.
+    /// A candidate that restarted since its election is promoted anyway.
     AnyProcess,
     /// Whatever answers at an address of the group is taken for the group's server.
     AddressIsServer,
@@ -36,9 +36,9 @@ pub enum Mutation {
     DecisionsKeep,
     /// The next leader goes on as if the candidate had been promoted.
     ResumedBlindly,
-    /// A promotion whose end is unknown did not happen.
+    /// A promotion with an unknown outcome is treated as refused.
     UnknownIsRefused,
-    /// A promotion whose end is unknown did happen.
+    /// A promotion with an unknown outcome is treated as done.
     UnknownIsDone,
     /// The next candidate is promoted under the epoch of the one before.
     EpochKept,

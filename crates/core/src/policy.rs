@@ -21,16 +21,16 @@ pub enum OnFailedFailover {
     Retry,
 }
 
-/// Whether a replica may be promoted that stands elsewhere than the master did.
+/// Whether a replica in a different location than the master may be promoted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AcrossLocations {
-    /// Like any other.
+    /// It is treated like any other replica.
     #[default]
     Allow,
-    /// Not at all.
+    /// It is never promoted.
     Deny,
-    /// Behind those that are as advanced and stand where the master did.
+    /// It ranks after equally advanced replicas in the master's location.
     Last,
 }
 
@@ -38,7 +38,7 @@ pub enum AcrossLocations {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fencing {
-    /// It is not, until it is made a replica.
+    /// It accepts writes until it is made a replica.
     #[default]
     None,
     /// Every instance is set up to refuse writes while no replica acknowledges them.
@@ -55,13 +55,13 @@ impl Fencing {
     }
 }
 
-/// What the configuration says of one instance.
+/// The configuration of one instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct InstancePolicy {
-    /// Counts instead of the priority that the server reports.
+    /// Overrides the priority that the server reports.
     pub priority: Option<u32>,
-    /// Where it stands.
+    /// Its location.
     pub location: Option<String>,
     /// A rule on its promotion.
     pub rule: Option<Rule>,
@@ -71,7 +71,7 @@ pub struct InstancePolicy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Policy {
-    /// How often an instance is asked.
+    /// How often an instance is probed.
     pub check_interval: Duration,
     /// How long a master may be silent, from the first unanswered probe, until it counts as down.
     pub max_down_time: Duration,
@@ -83,36 +83,37 @@ pub struct Policy {
     pub parallel_syncs: usize,
     /// A candidate that is further behind the last known offset of the master is refused; zero: no limit.
     pub max_lag_bytes: u64,
-    /// The bound of one failover, and the wait until one that was vetoed, or failed after it had changed something, is tried
-    /// again. One that changed nothing is tried again earlier.
+    /// The time limit of one failover. Also the retry delay after a veto, or after a failed failover that changed something.
+    /// A failover that changed nothing is retried sooner.
     pub failover_timeout: Duration,
     /// What follows a failover that failed after it had changed something.
     pub on_failed_failover: OnFailedFailover,
     /// How long all before-failover handlers together may take.
     pub before_failover_timeout: Duration,
-    /// Whether a replica may be promoted that stands elsewhere than the master did, as far as both locations are known.
+    /// Whether a replica in a different location than the master may be promoted. Applies only if both locations are known.
     pub across_locations: AcrossLocations,
-    /// What is set of single instances, by one of their addresses.
+    /// Settings of individual instances, by one of their addresses.
     pub instances: BTreeMap<Addr, InstancePolicy>,
     /// How an old master is kept from taking writes.
     pub fencing: Fencing,
-    /// How long after a failover a master that is only silent is not replaced; one whose host refuses connections is.
+    /// How long after a failover a master that is only silent is not replaced. It does not apply to a master whose host
+    /// refuses connections.
     pub cooldown: Duration,
     /// How long a master that restarted may say LOADING until it counts as down, when a replica could take over.
     pub max_loading_time: Duration,
 
-    /// A replica whose link is up is asked this many times less often than others: its end is noticed at once whatever
-    /// the interval, and it is asked as soon as its master is suspected.
+    /// The probe interval of a replica whose link is up is longer by this factor. A crash is noticed at once whatever the
+    /// interval, and the replica is probed as soon as its master is suspected.
     pub settled_replica_intervals: u32,
     /// How long a promotion may stay unknown until its candidate is abandoned.
     pub promote_timeout: Duration,
-    /// How long one command may be on its way; shorter than any broker's lease.
+    /// How long one command may be in flight; shorter than any broker's lease.
     pub command_timeout: Duration,
-    /// How long no leader may be known until that is a diagnosis of every group: elections are part of an ordinary day.
+    /// How long the leader may be unknown before every group's diagnosis reports it. Elections are normal.
     pub election_grace: Duration,
-    /// What another node said it sees counts for this long, from the moment it was asked.
+    /// How long another node's testimony is valid, from the moment it was requested.
     pub testimony_age_max: Duration,
-    /// But a master is only replaced on votes that are younger than this: one that came back since must not be.
+    /// Maximum age of the votes on which a master is replaced, so that a master that has come back is not replaced.
     pub vote_age_max: Duration,
     /// How long another node is waited for before it is asked again.
     pub testimony_timeout: Duration,
@@ -125,34 +126,33 @@ pub struct Policy {
     pub corroboration_interval: Duration,
     /// A replica whose link was lost this much earlier than its master was is too old to be promoted.
     pub max_link_down: Duration,
-    /// How often an idle master makes itself heard by its replicas (`repl-ping-replica-period`), where it is not known.
+    /// How often an idle master pings its replicas (`repl-ping-replica-period`), where it is not known.
     pub ping_period: Duration,
-    /// Longest pause of the dense reconnects after a connection ended.
+    /// Longest pause between the rapid reconnects after a connection ended.
     pub reconnect_interval_max: Duration,
-    /// How long after a connection ended they stay dense.
+    /// How long the rapid reconnects continue after a connection ended.
     pub reconnect_dense: Duration,
-    /// Longest pause between two looks at an instance that is known to be dead.
+    /// Longest pause between two probes of an instance that is known to be dead.
     pub dead_interval: Duration,
-    /// A loop that was woken later than this was stalled: silence of that time proves nothing.
+    /// A loop that was woken later than this was stalled: silence during that time proves nothing.
     pub stall_limit: Duration,
     /// How long a repointed replica may take to establish its link before its repointing counts as failed.
     pub link_timeout: Duration,
-    /// How long a link must have stood after an order for a full copy until the copy counts as complete, where nothing else
-    /// tells: the link is said to be up also for the moment before the copy begins.
+    /// How long a link must be up after a full copy was ordered before the copy counts as complete, if there is no other
+    /// evidence. The link is also reported as up just before the copy begins.
     pub copied_after: Duration,
-    /// How long a replica that is to forget such an order follows no master: its master must have noticed that it left,
-    /// which takes LedisDB 1.6 s, or it would remove the new registration from its list.
+    /// How long a replica stays detached to clear such an order. Its master must have noticed that it left, which takes
+    /// LedisDB 1.6 s, or it would remove the new registration from its list.
     pub part_wait: Duration,
-    /// How long a role that was changed by hand stands until it is changed back.
+    /// How long a role that was changed by hand is left alone before it is changed back.
     pub drift_wait: Duration,
     /// The pause until a failed repair is tried again.
     pub repair_interval: Duration,
-    /// How long a master that restarted with no data at all is not followed for the sake of instances that do not answer
-    /// and may have it.
+    /// How long a master that restarted empty is not followed, while instances that may have its data do not answer.
     pub empty_wait: Duration,
     /// How long the settings of a removed group's servers may take to be put back.
     pub removal_timeout: Duration,
-    /// After three failovers within this time every dead master is waited for `max_down_time`.
+    /// After three failovers within this time, a dead master is always replaced only after `max_down_time`.
     pub flapping_window: Duration,
     /// A mistake that is made on purpose.
     #[cfg(feature = "mutations")]
@@ -207,51 +207,51 @@ impl Default for Policy {
     }
 }
 
-/// What one node can hold, as the program that runs it found out.
+/// The capacity of one node, as determined by the program that runs it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Room {
-    /// Most instances that it can be connected to at a time.
+    /// Maximum number of instances that it can be connected to at a time.
     pub instances_max: usize,
     /// What sets that bound and what can be done about it, in a sentence.
     pub why: String,
 }
 
-/// Most groups that one node guards.
+/// Maximum number of groups that one node guards.
 pub const GROUPS_MAX: usize = 20_000;
-/// Most groups that are looked at for the first time at once.
+/// Maximum number of groups whose first probes run at the same time.
 pub const FIRST_LOOKS_MAX: usize = 256;
-/// How long one of them that does not answer holds up the next.
+/// How long such a group delays the next one if it does not answer.
 pub const FIRST_LOOK_PATIENCE: Duration = Duration::from_secs(1);
-/// How many looks at instances that are down, or not back yet, one node takes in a second, all groups together: each is a
-/// connection that fails, and without a bound a site that goes dark would keep the node so busy that it misses the return.
+/// Maximum number of probes per second, across all groups, of instances that are down or not back yet. Each is a failed
+/// connection. Without a limit, the outage of a whole site would keep the node too busy to notice the recovery.
 pub const LOST_LOOKS_PER_SECOND_MAX: u32 = 2000;
-/// Most instances of one group.
+/// Maximum number of instances of one group.
 pub const INSTANCES_PER_GROUP_MAX: usize = 256;
-/// The fewest instances that a group counts for when room is needed for it: the replicas of a new one are not known yet, and
-/// without one it could not be helped.
+/// Minimum number of instances that a group reserves capacity for. The replicas of a new group are not known yet, and a
+/// failover needs at least one.
 pub const INSTANCES_PER_GROUP_MIN: usize = 2;
 /// Longest name of a group, in bytes.
 pub const GROUP_NAME_BYTES_MAX: usize = 128;
-/// Entries of history kept per group, beside events of replicas.
+/// Entries of history kept per group, not counting events of replicas.
 pub const HISTORY_PER_GROUP_MAX: usize = 32;
 /// Events of replicas kept per group in its history.
 pub const REPLICA_EVENTS_PER_GROUP_MAX: usize = 32;
-/// What is kept per group of what hooks are still to be told; the oldest goes first.
+/// Maximum number of undelivered hook events per group. The oldest is dropped first.
 pub const UNTOLD_PER_GROUP_MAX: usize = 64;
 /// Longest sentence that is kept for a hook, in characters.
 pub const HOOK_REASON_CHARS_MAX: usize = 1000;
 /// Histories (`master_replid`) of a group that are remembered.
 pub const LINEAGE_MAX: usize = 4;
-/// How many replicas have to acknowledge a fenced master's writes. One: the old master is fenced as soon as the last of
-/// its replicas was promoted or repointed, and a healthy one goes on taking writes until it has lost all of them. Each
-/// more would fence one repointing earlier, and block a healthy master one lost replica earlier.
+/// How many replicas have to acknowledge a fenced master's writes. With 1, the old master is fenced as soon as the last of
+/// its replicas was promoted or repointed, and a healthy one keeps accepting writes until it has lost all of them. Each
+/// additional replica would fence one repointing earlier, and block a healthy master one lost replica earlier.
 pub const FENCE_REPLICAS: u32 = 1;
 /// The shortest time after which a replica that is silent does not count. Replicas acknowledge once a second and servers
 /// count in whole seconds, so that with 1 an acknowledgement that is 0.2 s late stops the writes of a healthy master.
 pub const FENCE_LAG_SECS_MIN: u32 = 2;
 /// From the third failure in a row on each pause is twice as long, up to 2^6 times `repair_interval`.
 const PAUSE_DOUBLINGS_MAX: u32 = 6;
-/// So many instances in trouble at the same time are reconnected to as densely as one; with more, each less often.
+/// Up to this many failing instances are reconnected at the full rate. With more, each is retried less often.
 pub const DENSE_INSTANCES_MAX: usize = 16;
 /// Steps recorded of one failover.
 pub const STEPS_MAX: usize = 256;
@@ -330,8 +330,8 @@ impl Policy {
         }
     }
 
-    /// How long something that failed so often in a row is left alone. The first time it may have been a moment's
-    /// weakness, and a second master must not wait for long.
+    /// The retry delay after this many consecutive failures. The first failure may be transient, and a second master must be
+    /// handled quickly.
     pub fn pause_after(&self, failures: u32) -> Duration {
         match failures {
             0 | 1 => self.check_interval,

@@ -42,7 +42,7 @@ pub struct Change {
 /// Why a set of changes was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conflict {
-    /// The group whose revision was another.
+    /// The group whose revision did not match.
     pub group: GroupName,
     /// The revision that the change expected.
     pub expected: Revision,
@@ -62,8 +62,8 @@ pub struct GroupRecord {
 }
 
 impl GroupRecord {
-    /// Adds to the history, and drops the oldest of what is too much. Events of replicas have a bound of their own, so
-    /// that one that comes and goes pushes no failover out.
+    /// Adds an entry to the history and drops the oldest entries above the limit. Replica events have their own limit, so
+    /// that a flapping replica does not evict failovers.
     fn push(&mut self, history: Arc<HistoryEntry>) {
         let is_event = |entry: &HistoryEntry| entry.kind == Kind::ReplicaEvent;
         let (event, max) = match is_event(&history) {
@@ -85,7 +85,7 @@ impl GroupRecord {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Record {
     groups: BTreeMap<GroupName, GroupRecord>,
-    /// Revisions go on counting over removals, so that a group that was removed and added again is another one.
+    /// Revisions keep increasing across removals, so that a group that was added again is distinct from the removed one.
     removed: Revision,
 }
 

@@ -1,7 +1,7 @@
-//! What hooks are still to be told is part of the change that it tells of, so the next leader finds it in the record.
+//! Pending hook events are committed with the change that they describe, so the next leader finds them in the record.
 //!
-//! The node that proposes a change adds what it means; this is not worked out again when the change is applied. What was
-//! told is taken out by a later change. So when a leader ends between the two, the next one tells it once more.
+//! The node that proposes a change adds its events; they are not recomputed when the change is applied. A later change
+//! removes delivered events. If a leader stops between the two changes, the next leader delivers the events again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::record::{
 };
 use crate::time::Time;
 
-/// What the hooks of this leader are being told, by the numbers of the occurrences.
+/// The delivery state of this leader's hook events, by occurrence number.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Told {
-    /// The shell was asked to tell it.
+    /// Occurrences that were handed to the shell for delivery.
     handed_out: BTreeSet<u64>,
-    /// Hooks know it, and the record does not say so yet.
+    /// Deliveries that are not in the record yet.
     by_number: BTreeMap<u64, ToldOf>,
 }
 
@@ -30,12 +30,12 @@ enum ToldOf {
 }
 
 impl Told {
-    /// Whether the shell was not asked to tell it yet; from now on it was.
+    /// Marks an occurrence as handed to the shell. Returns `false` if it already was.
     pub(crate) fn hand_out(&mut self, number: u64) -> bool {
         self.handed_out.insert(number)
     }
 
-    /// One hook was told, or, with `None`, all that want to be.
+    /// Records delivery to one hook, or with `None` to all subscribed hooks.
     pub(crate) fn note(&mut self, number: u64, hook: Option<String>) {
         let of = self.by_number.entry(number).or_insert_with(|| ToldOf::Some(BTreeSet::new()));
         match (hook, of) {
@@ -45,7 +45,7 @@ impl Told {
         }
     }
 
-    /// Puts it into an entry that is about to be proposed.
+    /// Writes the deliveries into an entry that is about to be proposed.
     pub(crate) fn put_into(&self, entry: &mut GroupEntry) {
         entry.untold.retain_mut(|occurrence| match self.by_number.get(&occurrence.number) {
             None => true,
@@ -57,7 +57,7 @@ impl Told {
         });
     }
 
-    /// Forgets what the committed entry says by now.
+    /// Forgets the deliveries that the committed entry already includes.
     pub(crate) fn committed(&mut self, entry: &GroupEntry) {
         let first = entry.untold.first().map_or(u64::MAX, |occurrence| occurrence.number);
         self.handed_out = self.handed_out.split_off(&first);
@@ -76,7 +76,7 @@ impl Told {
     }
 }
 
-/// Adds to a change what it means to hooks, as far as any wants to know.
+/// Adds the hook events for a change, if any hook subscribes to them.
 pub(crate) fn note(
     change: &mut Change,
     before: Option<&GroupEntry>,
@@ -84,7 +84,7 @@ pub(crate) fn note(
     (now, me): (Time, &NodeId),
 ) {
     let Some(entry) = change.entry.as_mut().map(Arc::make_mut) else { return };
-    // A new group was not changed.
+    // Adding a group produces no event.
     let Some(before) = before.filter(|_| !wanted.is_empty()) else { return };
     let mut news = happened(before, entry, change.history.as_deref());
     news.retain(|news| wanted.contains(&news.event));
@@ -109,7 +109,7 @@ pub(crate) fn note(
     entry.untold.drain(..excess);
 }
 
-/// What a change means outside the program.
+/// A hook event that results from a change.
 struct News {
     event: HookEvent,
     history: Option<String>,
@@ -144,7 +144,7 @@ fn happened(before: &GroupEntry, entry: &GroupEntry, history: Option<&HistoryEnt
     news.extend(master_changed(before, entry, history));
     news.extend(history.and_then(|history| ended(entry, history)));
     news.extend(status_changed(before, entry));
-    // Without an entry of history nothing was seen of a replica: it became something else.
+    // Without a history entry, no replica went down or came back; only its role changed.
     let Some(history) = history.filter(|history| history.kind == Kind::ReplicaEvent) else {
         return news;
     };
@@ -160,7 +160,7 @@ fn happened(before: &GroupEntry, entry: &GroupEntry, history: Option<&HistoryEnt
     news
 }
 
-/// One that a registered address merely led to was never another before.
+/// The event for a change of master. Resolving a registered address to its master is not such a change.
 fn master_changed(
     before: &GroupEntry,
     entry: &GroupEntry,
@@ -190,7 +190,7 @@ fn ended(entry: &GroupEntry, history: &HistoryEntry) -> Option<News> {
         (Kind::Failover | Kind::ManualFailover, Outcome::Vetoed) => {
             Some(News::of(HookEvent::FailoverVetoed, history))
         }
-        // It is named as the old master.
+        // The history entry names the demoted instance as the old master.
         (Kind::Demotion, Outcome::Done) => {
             Some(of_instance(HookEvent::MasterReturned, history, &history.old_master, entry))
         }

@@ -15,8 +15,8 @@ mod occurrence;
 
 pub use occurrence::{HookEvent, Occurrence};
 
-/// Most of what could be said of a group or an instance never is. Without it a decision is a sixth shorter where it is written
-/// down, and the record two fifths.
+/// Most fields of a group or instance keep their default. Omitting them makes a stored decision a sixth shorter, and the
+/// record two fifths shorter.
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -24,23 +24,23 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// What is agreed about one group.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GroupEntry {
-    /// The master by record: what everyone who asks is told.
+    /// The recorded master, which is reported to all clients.
     pub master: Addr,
-    /// Whether it was ever seen as a master. Until then the address is only what somebody registered.
+    /// Whether it was ever seen as a master. Until then the address is only the registered one.
     pub confirmed: bool,
     /// Taken by each decision to promote, never reused.
     pub epoch: u64,
     /// What the servers turned out to be.
     pub flavor: Option<Flavor>,
-    /// Every known instance, the master included. None is forgotten unless somebody asks for it.
+    /// Every known instance, the master included. Instances are removed only on request.
     pub instances: BTreeMap<Addr, Known>,
     /// The histories of writes that the group's masters had, newest first.
     pub lineage: Vec<ReplicationId>,
-    /// The process that is the master. Another one behind its address has restarted, and may have lost its data.
+    /// The run id of the master. A different run id at its address means that it restarted and may have lost its data.
     #[serde(default, skip_serializing_if = "is_default")]
     pub master_run_id: Option<Arc<str>>,
-    /// Names that led to one of its servers and then to another: each means whoever is the master, and no server. Absent
-    /// where none is known.
+    /// Host names that moved from one server of the group to another. They denote the current master, not a specific server.
+    /// Absent if none is known.
     #[serde(default, skip_serializing_if = "is_default")]
     pub role_names: BTreeSet<Addr>,
     /// Settings that were changed on request.
@@ -55,14 +55,14 @@ pub struct GroupEntry {
     pub saga: Option<Saga>,
     /// Counts the entries of history.
     pub history_next: u64,
-    /// Set when somebody asked that the group is not guarded any more: since when. It is gone for everybody who asks, and
-    /// leaves the record when its servers have back what was changed of their settings.
+    /// When removal of the group was requested. The group is hidden from clients, and leaves the record once the original
+    /// settings of its servers are restored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub leaving: Option<Time>,
-    /// What happened and hooks are still to be told of, oldest first.
+    /// Occurrences that still have to be delivered to hooks, oldest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub untold: Vec<Occurrence>,
-    /// Counts what hooks were to be told.
+    /// The counter for occurrence numbers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub untold_next: u64,
 }
@@ -102,7 +102,7 @@ impl GroupEntry {
         }
     }
 
-    /// The masters go on with this history from now on.
+    /// Makes this replication id the newest in the lineage.
     pub fn begin_history(&mut self, id: &ReplicationId) {
         self.lineage.retain(|known| known != id);
         self.lineage.insert(0, id.clone());
@@ -128,75 +128,76 @@ pub struct Known {
     /// Other addresses that turned out to be the same server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub aliases: BTreeSet<Addr>,
-    /// What its replicas call it, where that is none of its addresses: it may mean another server anywhere else.
+    /// Names that its replicas use for it and that are not among its addresses. On other hosts they may denote another
+    /// server.
     #[serde(default, skip_serializing_if = "is_default")]
     pub names: BTreeSet<Addr>,
-    /// Whether it was ever seen to belong to the group, as its master or as a replica of it. One that never was is
-    /// not demoted into it.
+    /// Whether it was ever seen to belong to the group, as its master or as a replica of it. Otherwise it is never demoted
+    /// to a replica of the group.
     #[serde(default, skip_serializing_if = "is_default")]
     pub attached: bool,
-    /// Whether it was the recorded master once: whoever follows it still was left behind.
+    /// Whether it was the recorded master once. A replica that still follows it has missed a failover.
     #[serde(default, skip_serializing_if = "is_default")]
     pub was_master: bool,
-    /// Whether it wrote down that it is a replica when it was told so last, so that its next process is one. Absent where
-    /// that is not known.
+    /// Whether it persisted its role when it was last made a replica, so that it restarts as a replica. Absent if unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub role_written: bool,
-    /// Whether its owner named it as a replica of this group before it was ever asked.
+    /// Whether the operator listed it as a replica of this group before its first probe.
     #[serde(default, skip_serializing_if = "is_default")]
     pub listed: bool,
-    /// Set when a promotion of it was given up while it might still take effect: the epoch of that promotion. It is
-    /// demoted on sight until its role was read.
+    /// Set when a promotion of it was given up while it might still take effect: the epoch of that promotion. Until its role
+    /// has been read, it is demoted as soon as it is seen.
     #[serde(default, skip_serializing_if = "is_default")]
     pub abandoned: Option<u64>,
-    /// What the history said last of this replica: that it is in this trouble, or in none.
+    /// The problem of this replica that the history last recorded, if any.
     #[serde(default, skip_serializing_if = "is_default")]
     pub trouble: Option<Trouble>,
-    /// A rule on its promotion that was set on request. It counts before one of the configuration.
+    /// A rule on its promotion that was set on request. It overrides a configured rule.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rule: Option<GivenRule>,
-    /// What was changed of its settings so that it takes no writes without replicas.
+    /// The settings that were changed so that it refuses writes without replicas.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fenced: Option<Fenced>,
-    /// How far it is with a full copy, where servers do not find out by themselves that one is due.
+    /// The progress of its full copy, for servers that do not detect that they need one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub copy: Option<FullCopy>,
 }
 
-/// How far an instance is with a full copy of its master's data, which is an order of ours that it does not forget by itself.
+/// The progress of an instance's full copy of its master's data. The order for a full copy stays in force until it is
+/// cleared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FullCopy {
-    /// It may hold what the recorded master never had: when it follows, it has to take over everything.
+    /// The instance may have data that the recorded master never had, so it needs a full copy when it follows.
     Owed,
-    /// It was told to, and would do it again whenever its link is lost.
+    /// The full copy was ordered. The instance would repeat it whenever its link is lost.
     Told,
-    /// It has its copy, and follows nobody for a moment so that it forgets that.
+    /// The copy is complete. The instance is briefly detached from its master to clear the order.
     Parted,
 }
 
 /// What was changed of an instance's settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fenced {
-    /// What it was set to before, and is again when it is not fenced any more.
+    /// The previous value, which is restored when fencing ends.
     pub former: MinReplicas,
-    /// What it was decided to be set to.
+    /// The decided value.
     pub set: MinReplicas,
-    /// Whether that outlasts its restart.
+    /// Whether that value survives a restart.
     pub kept: Kept,
 }
 
-/// Whether a changed setting outlasts a restart.
+/// Whether a changed setting survives a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kept {
-    /// It was not heard yet.
+    /// The server has not answered yet.
     Unknown,
     /// The server wrote it into its configuration file.
     Written,
-    /// It could not.
+    /// The server could not write its configuration file.
     Lost {
-        /// What it said.
+        /// The error from the server.
         why: String,
     },
 }
@@ -233,13 +234,13 @@ impl Rule {
 /// A rule that was set on request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivenRule {
-    /// Which.
+    /// The rule.
     pub rule: Rule,
-    /// From when on it counts no more, by the leader's clock.
+    /// When the rule expires, by the leader's clock.
     pub expires_at: Option<Time>,
 }
 
-/// Settings of a group that were changed on request. They count before those of the configuration, where they are present.
+/// Settings of a group that were changed on request. If present, they override the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GivenSettings {
@@ -249,7 +250,7 @@ pub struct GivenSettings {
     /// How long a master may be silent until it counts as down.
     #[serde(skip_serializing_if = "is_default")]
     pub max_down_time_ms: Option<u64>,
-    /// The bound of one failover.
+    /// The time limit of one failover.
     #[serde(skip_serializing_if = "is_default")]
     pub failover_timeout_ms: Option<u64>,
     /// How many replicas are repointed at the same time.
@@ -270,7 +271,7 @@ pub enum Trouble {
 /// Whether the program may act on a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Status {
-    /// It may.
+    /// The program may act.
     Active,
     /// A failover failed after it had changed something; an operator has to resume the group.
     Halted {
@@ -279,7 +280,7 @@ pub enum Status {
         /// When.
         at: Time,
     },
-    /// An operator asked that nothing is done to it. It is watched all the same.
+    /// An operator paused all actions on the group. It is still monitored.
     Paused {
         /// Why, in the operator's words.
         reason: Option<String>,
@@ -301,30 +302,30 @@ pub enum Status {
 pub struct Saga {
     /// How far it is.
     pub phase: Phase,
-    /// Whom it is about: the candidate to be promoted, or the instance to be repaired.
+    /// The target: the candidate to be promoted, or the instance to be repaired.
     pub target: Addr,
-    /// The process that was elected. One that restarted since may have lost its data and is not promoted.
+    /// The process that was elected. An instance that has restarted since then may have lost its data and is not promoted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub target_run_id: Option<Arc<str>>,
     /// When a switchover must have got to its demotion.
     #[serde(default, skip_serializing_if = "is_default")]
     pub deadline: Option<Time>,
-    /// Somebody wants it although the master may live.
+    /// The failover was forced, although the master may be alive.
     #[serde(default, skip_serializing_if = "is_default")]
     pub forced: bool,
-    /// How far the new master was when it was promoted, where that decides what others may keep.
+    /// The offset of the new master at its promotion, if that determines which data other instances may keep.
     #[serde(default, skip_serializing_if = "is_default")]
     pub promoted_at: Option<u64>,
     /// Candidates of this failover that were given up, in order.
     pub attempts: Vec<Attempt>,
-    /// Its entry of history, growing.
+    /// Its history entry, which grows with each step.
     pub history: HistoryEntry,
 }
 
 /// One candidate that was given up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
-    /// Which.
+    /// The candidate.
     pub addr: Addr,
     /// Under which epoch.
     pub epoch: u64,

@@ -1,4 +1,4 @@
-//! What hooks are run on: the kinds, and one thing that happened and is still to be told to somebody.
+//! Hook events: their kinds, and an occurrence that still has to be delivered.
 
 use std::collections::BTreeSet;
 
@@ -96,30 +96,30 @@ impl HookEvent {
     }
 }
 
-/// Something that happened to a group, as it is told to hooks.
+/// Something that happened to a group, as it is delivered to hooks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Occurrence {
     /// Counts the occurrences of the group.
     pub number: u64,
-    /// What.
+    /// The kind of event.
     pub event: HookEvent,
     /// When it was proposed, by the clock of the node that did.
     pub at: Time,
-    /// That node.
+    /// The proposing node.
     pub leader: NodeId,
     /// The last epoch that the group had taken by then.
     pub epoch: u64,
     /// The entry of history that it belongs to.
     pub history_id: Option<String>,
-    /// The master before, where it is another or was to be.
+    /// The previous master, if the master changed or was about to change.
     pub old_master: Option<Addr>,
-    /// The master after, or the one that is to be.
+    /// The new or intended master.
     pub new_master: Option<Addr>,
     /// The instance concerned, where it is not the group as a whole.
     pub addr: Option<Addr>,
-    /// What and why, a sentence.
+    /// A sentence that says what happened and why.
     pub reason: String,
-    /// The hooks that were told, or were given up on, while others still are to be told.
+    /// The hooks for which delivery succeeded or was abandoned, while it is still pending for others.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub told: BTreeSet<String>,
 }
