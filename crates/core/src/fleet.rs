@@ -17,6 +17,7 @@ use crate::node::{GroupName, Leadership, NodeId};
 use crate::notice::{Notice, What};
 use crate::policy::Policy;
 use crate::record::{GroupEntry, Record, Revision};
+use crate::schedule::{Crowd, Rounds, StartQueue};
 use crate::time::{Time, first};
 use crate::view::GroupView;
 
@@ -24,19 +25,13 @@ mod commits;
 mod hooks;
 mod merge;
 mod owners;
-mod pace;
 mod policies;
 mod requests;
-mod rounds;
-mod rush;
 mod seat;
 
 pub(crate) use owners::Owners;
-use pace::Pace;
 pub use policies::Policies;
 use requests::Pending;
-use rounds::Rounds;
-use rush::Rush;
 use seat::Seat;
 
 /// All groups of one node.
@@ -61,7 +56,7 @@ pub struct Fleet {
     timers: BTreeSet<(Time, GroupName)>,
     /// Room for those whose timers are due, used again each time.
     due: Vec<GroupName>,
-    pace: Pace,
+    starts: StartQueue,
     pending: BTreeMap<u64, Pending>,
     merging: BTreeSet<GroupName>,
     next_proposal: u64,
@@ -69,9 +64,7 @@ pub struct Fleet {
     changed: BTreeSet<GroupName>,
     /// When something was handed in for the last time.
     awake: Time,
-    /// How many instances are in trouble, over all groups.
-    crowd: usize,
-    rush: Rush,
+    crowd: Crowd,
 }
 
 impl Fleet {
@@ -92,15 +85,14 @@ impl Fleet {
             rounds: Rounds::default(),
             timers: BTreeSet::new(),
             due: Vec::new(),
-            pace: Pace::default(),
+            starts: StartQueue::default(),
             pending: BTreeMap::new(),
             merging: BTreeSet::new(),
             next_proposal: 0,
             actions: VecDeque::new(),
             changed: BTreeSet::new(),
             awake: Time::ZERO,
-            crowd: 0,
-            rush: Rush::default(),
+            crowd: Crowd::default(),
         }
     }
 
@@ -185,7 +177,7 @@ impl Fleet {
             Event::Hinted { group } => self.with_group(now, &group, Group::hinted),
             Event::Request { id, request } => self.request(now, id, request),
         }
-        self.look_at_next(now);
+        self.start_groups(now);
     }
 
     /// Lets time pass. `poll` must be called until it returns `None` afterwards.
@@ -204,8 +196,10 @@ impl Fleet {
             self.with_group(now, &name, Group::handle_timeout);
         }
         self.due = due;
-        self.go_round(now);
-        self.look_at_next(now);
+        for silent in self.rounds.probe(now, self.crowd.rushes(now), &mut self.actions) {
+            self.with_group(now, &silent, Group::handle_timeout);
+        }
+        self.start_groups(now);
     }
 
     /// The next thing to be done outside; to be called until there is none, after every `handle` and `handle_timeout`.
@@ -228,7 +222,7 @@ impl Fleet {
     #[must_use = "without it nothing is ever probed"]
     pub fn poll_timeout(&self) -> Option<Time> {
         let timer = self.timers.first().map(|(at, _)| *at);
-        first([timer, self.rounds.timeout(), self.led_until, self.pace.timeout()])
+        first([timer, self.rounds.timeout(), self.led_until, self.starts.timeout()])
     }
 
     /// The groups of which more than ages changed since the last call, the removed ones included.
@@ -240,7 +234,7 @@ impl Fleet {
     /// that is done depends on it.
     pub fn catch_up(&mut self, name: &GroupName) {
         if let Some(seat) = self.groups.get_mut(name) {
-            self.rounds.tell(seat);
+            seat.catch_up(&self.rounds);
         }
     }
 
@@ -280,8 +274,8 @@ impl Fleet {
             voters: &self.voters,
             absent: &self.absent,
             owners: &self.owners,
-            crowd: self.crowd,
-            rushes: self.rush.is_on(now, self.crowd),
+            crowd: self.crowd.size(),
+            rushes: self.crowd.rushes(now),
             merging: &self.merging,
         }
     }
@@ -322,7 +316,7 @@ impl Fleet {
             groups,
             timers,
             rounds,
-            pace,
+            starts,
             owners,
             leadership,
             voters,
@@ -333,9 +327,9 @@ impl Fleet {
             merging,
             ..
         } = self;
-        let (led, crowd, rushes) = (*led, self.crowd, self.rush.is_on(now, self.crowd));
+        let (led, crowd, rushes) = (*led, self.crowd.size(), self.crowd.rushes(now));
         let Some(seat) = groups.get_mut(name) else { return };
-        rounds.leave(seat);
+        seat.leave(rounds);
         let group = &mut seat.group;
         group.exchange_actions(actions);
         let ctx =
@@ -344,14 +338,11 @@ impl Fleet {
         group.exchange_actions(actions);
         let in_trouble = group.in_trouble();
         let counted = std::mem::replace(&mut seat.in_trouble, in_trouble);
-        self.crowd = self.crowd + in_trouble - counted;
-        for _ in counted..in_trouble {
-            self.rush.note(now);
-        }
+        self.crowd.recount(now, counted, in_trouble);
         if group.take_changed() {
             self.changed.insert(name.clone());
         }
-        let at = rounds.enter(name, seat);
+        let at = seat.enter(name, rounds);
         let before = std::mem::replace(&mut seat.armed, at);
         let group = &seat.group;
         let is_confirmed = group.entry().confirmed;
@@ -365,8 +356,8 @@ impl Fleet {
                 timers.insert((at, name.clone()));
             }
         }
-        if pace.is_looking(name) && group.is_known() {
-            pace.forget(name);
+        if starts.is_starting(name) && group.is_known() {
+            starts.release(name);
         }
         if !is_confirmed {
             self.check_merge(name);
@@ -429,15 +420,23 @@ impl Fleet {
         let mut group = Group::new(now, name.clone(), policy, entry.clone(), revision);
         group.recall(now, &self.me, &entry, self.record.history(name));
         self.groups.insert(name.clone(), Box::new(Seat::new(group)));
-        self.look_in_turn(now, name);
+        self.starts.push(name.clone());
+        self.start_groups(now);
+    }
+
+    /// Begins to probe as many new groups as may start now.
+    fn start_groups(&mut self, now: Time) {
+        while let Some(name) = self.starts.pop(now) {
+            self.with_group(now, &name, Group::begin_asking);
+        }
     }
 
     fn drop_group(&mut self, name: &GroupName) -> bool {
         self.changed.insert(name.clone());
         self.merging.remove(name);
-        self.pace.forget(name);
+        self.starts.release(name);
         let Some(mut seat) = self.groups.remove(name) else { return false };
-        self.rounds.leave(&mut seat);
+        seat.leave(&mut self.rounds);
         let Seat { mut group, armed, in_trouble, .. } = *seat;
         group.exchange_actions(&mut self.actions);
         group.request_removed();
@@ -448,7 +447,7 @@ impl Fleet {
         if let Some(at) = armed {
             self.timers.remove(&(at, name.clone()));
         }
-        self.crowd -= in_trouble;
+        self.crowd.recount(self.awake, in_trouble, 0);
         true
     }
 
@@ -456,11 +455,8 @@ impl Fleet {
     /// afterwards.
     pub fn testify(&mut self, now: Time, name: &GroupName) -> Option<Testimony> {
         self.guard_stall(now);
-        self.with_group(now, name, |group, ctx| {
-            // The node that asks is in doubt about it now.
-            group.begin_asking();
-            group.handle_timeout(ctx);
-        });
+        // The node that asks is in doubt about it now.
+        self.with_group(now, name, Group::begin_asking);
         let mut testimony = None;
         self.with_group(now, name, |group, ctx| testimony = Some(group.testify(ctx)));
         testimony

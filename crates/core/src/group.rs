@@ -31,8 +31,9 @@ use crate::node::{GroupName, Leadership, NodeId, Token};
 use crate::notice::What;
 use crate::policy::Policy;
 use crate::record::{GroupEntry, Kind, Revision};
+use crate::schedule::rush_pause;
 use crate::time::{Time, first};
-use crate::watch::{Watch, rush_pause};
+use crate::watch::Watch;
 
 mod brakes;
 mod commands;

@@ -47,7 +47,7 @@
 //!
 //! Reading order: [`event`] and [`action`], then [`group`], whose first page leads through a failover function by function.
 //! [`fleet`] has many groups; [`watch`] turns probes into *up* and *down* for one instance; [`record`] is what nodes agree on;
-//! [`policy`] has every number.
+//! [`policy`] has every number; `schedule.rs` explains when instances are probed.
 
 pub mod action;
 pub mod addr;
@@ -65,6 +65,7 @@ pub mod policy;
 pub mod record;
 #[cfg(test)]
 mod sample;
+mod schedule;
 #[cfg(feature = "schema")]
 mod schema;
 mod text;

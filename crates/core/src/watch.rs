@@ -1,10 +1,8 @@
-//! What this node sees of one instance, and when it looks again.
+//! What this node sees of one instance.
 //!
-//! A watch turns the outcomes of probes and their absence into *up*, *down* or *unknown* (design: "Down, for one
-//! node"), and schedules the probes: regular ones on a grid so that the shell can send many at once, dense ones after a
-//! connection ended, and one on a fresh connection before silence counts. It decides nothing about groups.
+//! A watch turns the outcomes of probes, and their absence, into *up*, *down* or *unknown*. It decides nothing about groups.
+//! `schedule.rs` decides when the probes are sent.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,37 +10,27 @@ use crate::addr::Addr;
 use crate::event::{Health, ProbeSeq, Probed};
 use crate::instance::Facts;
 use crate::policy::Policy;
+use crate::schedule::{Schedule, reply_deadline};
 use crate::time::Time;
 pub use crate::view::Death;
 use crate::view::{How, State};
-use ask::WORDLESS_PAUSE;
 use comeback::Absence;
 pub use comeback::Comeback;
-pub(crate) use crowd::rush_pause;
 use home::Home;
 use keys::Keys;
 pub(crate) use pulse::Pulse;
 use trouble::{Loading, Outage, down_at};
 
-mod ask;
 mod comeback;
-mod crowd;
 mod home;
 mod keys;
 mod past;
+mod probes;
 mod pulse;
 mod trouble;
 
-/// Most unanswered probes of one instance that are remembered.
-const UNANSWERED_MAX: usize = 8;
 /// A host that goes without a word, so that no connection to it ends, is back after this time at the earliest.
 const GONE_MIN: Duration = Duration::from_secs(5);
-/// The first pause before a connection is opened again.
-const RECONNECT_MIN: Duration = Duration::from_millis(1);
-/// The same once its host refuses connections: no server starts sooner, and others need the processors to replace it.
-const RESTART_MIN: Duration = Duration::from_millis(8);
-/// The slots of the grid on which regular probes of all instances are spread.
-const GRID_SLOTS: u32 = 20;
 
 /// One node's sight of one instance.
 #[derive(Clone, Debug)]
@@ -78,23 +66,7 @@ pub struct Watch {
     answers_since: Time,
     /// When there was last a sign that its process may be another one, whatever name that has.
     doubted_at: Time,
-    unanswered: VecDeque<(ProbeSeq, Time)>,
-    /// A reply to this question or an earlier one was given before the connection ended, and says nothing of now.
-    stale: ProbeSeq,
-    /// The last question that went out on a fresh connection.
-    asked_fresh: ProbeSeq,
-    /// An answer to a question of this moment or later is awaited.
-    awaited: Option<Time>,
-    /// Until when this node is not to be asked for a connection to it: it has none to give.
-    spared_until: Time,
-    seq: ProbeSeq,
-    next_probe: Time,
-    next_fresh: bool,
-    reconnect: Duration,
-    /// The shortest pause between two looks at it while it is lost, one of many that are.
-    lost_pause: Duration,
-    /// Where on the grid its regular probes lie.
-    phase: Duration,
+    schedule: Schedule,
     /// Where it was reached last, when it is known by a name.
     pub(crate) socket: Option<Arc<Addr>>,
     home: Home,
@@ -103,12 +75,6 @@ pub struct Watch {
 impl Watch {
     /// Begins to look at an instance, at once.
     pub fn new(now: Time, addr: &Addr, policy: &Policy) -> Self {
-        // The phase only spreads the load; any even function of the address will do.
-        let mixed = addr
-            .host()
-            .bytes()
-            .chain(addr.port().to_be_bytes())
-            .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
         Self {
             facts: None,
             how: How::Silent,
@@ -130,17 +96,7 @@ impl Watch {
             history_since: now,
             answers_since: now,
             doubted_at: now,
-            unanswered: VecDeque::new(),
-            stale: 0,
-            asked_fresh: 0,
-            awaited: None,
-            spared_until: Time::ZERO,
-            seq: 0,
-            next_probe: now,
-            next_fresh: true,
-            reconnect: RECONNECT_MIN,
-            lost_pause: Duration::ZERO,
-            phase: policy.check_interval * ((mixed >> 8) % GRID_SLOTS) / GRID_SLOTS,
+            schedule: Schedule::new(now, addr, policy),
             socket: None,
             home: Home::default(),
         }
@@ -166,7 +122,7 @@ impl Watch {
         if self.is_asked_anew() { State::Unknown } else { self.state }
     }
 
-    /// The same for people: what was down before this node stood still is down until something else is known.
+    /// The same for people: what was down before this node was paused is down until something else is known.
     pub fn shown_state(&self) -> State {
         self.state
     }
@@ -272,18 +228,18 @@ impl Watch {
 
     /// Takes the outcome of a probe. Returns whether more than an age may have changed by it.
     pub fn probed(&mut self, now: Time, seq: ProbeSeq, outcome: Probed, policy: &Policy) -> bool {
-        let asked_at = self.take_unanswered(seq);
+        let asked_at = self.schedule.probe_ended(seq).unwrap_or(now);
         match outcome {
-            Probed::Replied { .. } if seq <= self.stale => false,
+            Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
             Probed::Replied { health, facts, socket } => {
                 if let Some(socket) = &socket {
                     self.home.answered(socket, self.last_reply);
                 }
-                self.replied(now, asked_at.unwrap_or(now), health, facts, policy)
+                self.replied(now, asked_at, health, facts, policy)
             }
             Probed::Refused => {
                 self.doubted_at = now;
-                let trouble = self.begin_trouble(asked_at.unwrap_or(now));
+                let trouble = self.begin_trouble(asked_at);
                 // Only its age: a dead instance refuses many times a second.
                 let known = trouble.refused.is_some() && !trouble.unproven && trouble.away;
                 trouble.refused.get_or_insert(now);
@@ -293,48 +249,39 @@ impl Watch {
                 let changed = !known || self.how != How::Refusing || self.detail.is_some();
                 self.how = How::Refusing;
                 self.detail = None;
-                self.absence.idle(asked_at.unwrap_or(now));
-                self.reconnect = self.reconnect.max(RESTART_MIN);
-                self.reconnect_later(now, policy);
+                self.absence.idle(asked_at);
+                self.schedule.refused(now, self.condition(), policy);
                 changed
             }
             Probed::Ended => {
                 self.doubted_at = now;
                 let before = self.signs();
-                let trouble = self.begin_trouble(asked_at.unwrap_or(now));
+                let trouble = self.begin_trouble(asked_at);
                 trouble.refused = None;
                 trouble.accepted = true;
                 trouble.tried_fresh = true;
                 self.how = How::Silent;
-                // A host accepts connections while it takes a dead process apart, and refuses them a moment later.
-                let is_first = self.reconnect == RECONNECT_MIN;
-                self.reconnect_later(now, policy);
-                if is_first {
-                    self.next_probe = now + self.in_turn(Duration::ZERO);
-                }
+                self.schedule.closed(now, self.condition(), policy);
                 before != self.signs()
             }
             Probed::Garbage(what) => {
                 let accepted = |trouble: &mut Outage| trouble.accepted = true;
-                self.reconnect_later(now, policy);
-                self.fail(asked_at.unwrap_or(now), How::Garbage, what, accepted)
+                self.schedule.back_off(now, self.condition(), policy);
+                self.fail(asked_at, How::Garbage, what, accepted)
             }
             Probed::NotAsked(why) => {
-                // This node itself was the reason, not the server.
-                self.unanswered.clear();
-                self.spared_until = now + WORDLESS_PAUSE;
+                self.schedule.not_sent(now, policy);
                 self.detail = Some(why);
-                self.next_probe = now + reply_deadline(policy);
                 true
             }
             Probed::Unreachable(why) => {
                 let unreached = |trouble: &mut Outage| trouble.unreached = true;
-                self.reconnect_later(now, policy);
-                self.fail(asked_at.unwrap_or(now), How::Silent, why, unreached)
+                self.schedule.back_off(now, self.condition(), policy);
+                self.fail(asked_at, How::Silent, why, unreached)
             }
             Probed::Unresolved(why) => {
-                self.reconnect_later(now, policy);
-                self.fail(asked_at.unwrap_or(now), How::Unresolved, why, |_| {})
+                self.schedule.back_off(now, self.condition(), policy);
+                self.fail(asked_at, How::Unresolved, why, |_| {})
             }
         }
     }
@@ -362,29 +309,23 @@ impl Watch {
 
     /// The connection ended without our doing: look again at once, on a fresh one.
     pub fn ended(&mut self, now: Time) {
-        self.unanswered.clear();
-        self.stale = self.seq;
         self.doubted_at = now;
         self.begin_trouble(now);
-        self.reconnect = RECONNECT_MIN;
-        self.next_probe = now;
-        self.next_fresh = true;
+        self.schedule.connection_ended(now);
     }
 
     /// Brings the state up to date. Returns whether it changed, or silence began.
     pub fn update(&mut self, now: Time, policy: &Policy) -> bool {
         let mut changed = false;
-        if let Some((_, asked_at)) = self.unanswered.front().copied()
+        if let Some(asked_at) = self.waits_since()
             && now >= asked_at + reply_deadline(policy)
-            && self.trouble.is_none_or(|trouble| !trouble.away)
         {
             changed = true;
             let trouble = self.begin_trouble(asked_at);
             trouble.away = true;
             self.how = How::Silent;
             self.detail = None;
-            self.next_probe = now;
-            self.next_fresh = true;
+            self.schedule.reconnect_now(now);
         }
         let state = match self.trouble {
             Some(trouble) if down_at(&trouble, policy).is_some_and(|at| now >= at) => {
@@ -412,35 +353,18 @@ impl Watch {
     /// The probe that is due, with whether it wants a fresh connection.
     #[must_use = "the probe was noted as sent"]
     pub fn due(&mut self, now: Time, policy: &Policy) -> Option<(ProbeSeq, bool)> {
-        if now < self.next_probe {
-            return None;
-        }
-        let fresh = std::mem::take(&mut self.next_fresh) || self.trouble.is_some();
-        self.seq += 1;
-        if self.unanswered.len() == UNANSWERED_MAX {
-            // The oldest stays: silence is counted from it.
-            self.unanswered.remove(1);
-        }
-        self.unanswered.push_back((self.seq, now));
-        self.asked_fresh = if fresh { self.seq } else { self.asked_fresh };
-        if fresh && let Some(trouble) = &mut self.trouble {
+        let probe = self.schedule.take_due(now, self.condition(), policy)?;
+        if let Some(trouble) = &mut self.trouble {
             trouble.tried_fresh = true;
         }
-        self.next_probe = if self.trouble.is_some() {
-            now + self.in_turn(reply_deadline(policy))
-        } else {
-            self.next_regular(now, policy)
-        };
-        Some((self.seq, fresh))
+        Some(probe)
     }
 
     /// When something is to be done next: a probe, or a verdict on silence.
     pub fn timeout(&self, policy: &Policy) -> Time {
-        let mut at = self.next_probe;
-        if let Some((_, asked_at)) = self.unanswered.front()
-            && self.trouble.is_none_or(|trouble| !trouble.away)
-        {
-            at = at.min(*asked_at + reply_deadline(policy));
+        let mut at = self.schedule.next_at();
+        if let Some(asked_at) = self.waits_since() {
+            at = at.min(asked_at + reply_deadline(policy));
         }
         if self.state() != State::Down
             && let Some(down) = self.trouble.and_then(|trouble| down_at(&trouble, policy))
@@ -468,18 +392,7 @@ impl Watch {
             }
         }
         self.last_reply = Some(now);
-        self.reconnect = RECONNECT_MIN;
-        if trouble.is_some() || self.next_probe <= now {
-            self.next_probe = self.next_regular(now, policy);
-        }
-        let given_up = self.unanswered.iter().any(|(seq, _)| *seq == self.asked_fresh);
-        if !self.unanswered.is_empty() && (trouble.is_some() || given_up) {
-            // They were asked during the silence that is over, or on a fresh connection that is given up when the old one
-            // answers: that they have no answer says nothing of now.
-            self.unanswered.clear();
-            self.next_probe = now;
-            self.next_fresh |= given_up && trouble.is_none();
-        }
+        self.schedule.replied(now, trouble.is_some(), self.condition(), policy);
         let (how, detail) = match health {
             Health::Fine => (How::Replied, None),
             Health::Loading => (How::Loading, None),
@@ -500,7 +413,7 @@ impl Watch {
         if loaded {
             // What it holds was not counted while it read a part of it.
             self.process_since = asked_at;
-            self.ask_fresh(now);
+            self.schedule.reconnect_now(now);
         }
         self.loading = match (how == How::Loading, self.loading) {
             (true, Some(loading)) => Some(loading),
@@ -558,35 +471,10 @@ impl Watch {
         changed || lost
     }
 
-    fn take_unanswered(&mut self, seq: ProbeSeq) -> Option<Time> {
-        let mut asked_at = None;
-        while let Some((front, at)) = self.unanswered.front().copied()
-            && front <= seq
-        {
-            asked_at = Some(at);
-            self.unanswered.pop_front();
-        }
-        asked_at
+    /// When the oldest unanswered probe was sent, unless the instance is already known to be away.
+    fn waits_since(&self) -> Option<Time> {
+        self.schedule.unanswered().next().filter(|_| !self.away())
     }
-
-    fn reconnect_later(&mut self, now: Time, policy: &Policy) {
-        let dense =
-            self.trouble.is_some_and(|trouble| now.since(trouble.since) < policy.reconnect_dense);
-        let wait = if dense { self.reconnect } else { policy.dead_interval.max(self.reconnect) };
-        let wait = self.in_turn(wait);
-        self.reconnect = (self.reconnect * 2).min(policy.reconnect_interval_max);
-        self.next_probe = now + wait;
-        self.next_fresh = true;
-    }
-
-    fn next_regular(&self, now: Time, policy: &Policy) -> Time {
-        self.grid(policy).next(now)
-    }
-}
-
-/// When a probe without a reply becomes silence that is looked into.
-fn reply_deadline(policy: &Policy) -> Duration {
-    policy.check_interval.min(policy.max_down_time / 2)
 }
 
 #[cfg(test)]

@@ -1,19 +1,4 @@
-//! When the instances of a group are asked, and which of their answers are worth a decision.
-//!
-//! Each instance has a [`Watch`], which says when it is to be asked next. That depends on what is going on:
-//!
-//! - **An ordinary day.** Every instance is asked once in `check_interval`, at its own place in that interval, so that the load
-//!   is even. A replica whose link is up is asked half as often: the end of a connection is noticed without a question.
-//! - **A calm group.** Nothing can follow from an answer that says what the last one said ([`Group::pulses`]). Such a group
-//!   leaves its instances to the rounds of the fleet (`fleet/rounds.rs`), which ask thousands of them in little memory. The first
-//!   answer that says something else brings them back.
-//! - **A question.** Whoever needs to know something calls [`Watch::ask`]. The answer to it leads to a decision, whatever it says.
-//! - **Doubt.** A connection ended, or a question has no answer: the instance is asked on a new connection, after 1, 2, 4 … 25 ms.
-//!   When it is the master, its replicas are asked at the same time ([`Group::ended`]).
-//! - **Many deaths at once.** To replace the masters among them takes all that a node has. Everything that can wait is asked less
-//!   often: instances that are down by the size of the crowd (`watch/crowd.rs`), healthy ones while more get into trouble
-//!   (`fleet/rush.rs`).
-//! - **A start with many groups.** Each waits for its turn (`fleet/pace.rs`).
+//! Sends the probes of a group, and decides which answers are worth a new decision. [`crate::schedule`] says when probes are due.
 
 use std::time::Duration;
 
@@ -31,8 +16,9 @@ const OLD_NEWS_PERIOD: Duration = Duration::from_secs(1);
 
 impl Group {
     /// The group's turn has come: from now on its instances are asked.
-    pub(crate) fn begin_asking(&mut self) {
+    pub(crate) fn begin_asking(&mut self, ctx: &Context<'_>) {
         self.timing.begin_asking();
+        self.handle_timeout(ctx);
     }
 
     /// Whether each instance answered at least once, or is known not to answer.

@@ -20,7 +20,7 @@ pub struct Comeback {
 pub(super) struct Absence {
     /// It certainly served no client at this moment, and did not serve since.
     idle_at: Option<Time>,
-    /// When this node had stood still for the last time.
+    /// When this node was paused for the last time.
     awake_since: Time,
     comeback: Option<Comeback>,
 }
@@ -40,7 +40,7 @@ impl Absence {
         self.idle_at
     }
 
-    /// This node stood still until now.
+    /// This node was paused until now.
     pub(super) fn awake(&mut self, now: Time) {
         self.awake_since = now;
     }

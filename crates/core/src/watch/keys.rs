@@ -57,21 +57,14 @@ impl Watch {
     /// later.
     pub fn ask_keys(&mut self, now: Time, since: Time) {
         self.keys.asked.get_or_insert(now);
-        let asked = self.unanswered.iter().any(|(_, asked_at)| *asked_at >= since);
-        if !asked && self.trouble.is_none() {
-            self.ask_fresh(now);
+        if !self.schedule.is_asked(since) && self.trouble.is_none() {
+            self.schedule.reconnect_now(now);
         }
     }
 
     /// Since when it is asked how many keys it holds, and does not tell.
     pub fn keys_asked(&self) -> Option<Time> {
         self.keys.asked
-    }
-
-    /// The next probe is due, and on a new connection.
-    pub(super) fn ask_fresh(&mut self, now: Time) {
-        self.next_probe = now;
-        self.next_fresh = true;
     }
 
     /// Counts, when facts are read; of another process, or of the one that there was.
@@ -111,7 +104,7 @@ impl Watch {
         }
         if other_data && self.keys.last.is_some_and(|(_, asked_at)| asked_at < facts.asked_at) {
             // What was counted is perhaps gone. It is told on a new connection.
-            self.ask_fresh(now);
+            self.schedule.reconnect_now(now);
         }
     }
 }

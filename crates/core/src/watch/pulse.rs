@@ -4,14 +4,13 @@
 //! kept here, in little memory, until something else happens. Then the watch continues from here.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::crowd::rush_pause;
-use super::{Watch, reply_deadline};
+use super::Watch;
 use crate::addr::Addr;
 use crate::event::{Health, ProbeSeq, Probed};
 use crate::instance::Facts;
 use crate::policy::Policy;
+use crate::schedule::Turn;
 use crate::time::Time;
 use crate::view::{How, State};
 
@@ -19,39 +18,12 @@ use crate::view::{How, State};
 #[derive(Clone, Debug)]
 #[repr(C)]
 pub(crate) struct Pulse {
-    /// When it is asked next.
-    next_probe: Time,
-    /// Since when a question has no answer.
-    asked: Option<Time>,
-    seq: ProbeSeq,
-    grid: Grid,
-    /// How long after a question its silence counts, in microseconds.
-    deadline_us: u64,
+    pub(crate) turn: Turn,
     last_reply: Time,
     heard_master: Option<Time>,
     /// Where it was reached, when it is known by a name.
     socket: Option<Arc<Addr>>,
     facts: Facts,
-}
-
-/// The moments of regular probes, in microseconds: how far they are apart, and where the first one is.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Grid {
-    interval_us: u64,
-    phase_us: u64,
-}
-
-impl Grid {
-    /// The next moment that is at least half an interval away.
-    pub(super) fn next(self, now: Time) -> Time {
-        let from = now.as_micros() + self.interval_us / 2;
-        let past = (from + self.interval_us - self.phase_us % self.interval_us) % self.interval_us;
-        Time::from_micros(from + self.interval_us - past)
-    }
-}
-
-fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 impl Watch {
@@ -61,11 +33,8 @@ impl Watch {
             && self.state == State::Up
             && self.how == How::Replied
             && self.loading.is_none()
-            && self.awaited.is_none()
             && self.lost_writes.is_none()
-            && self.keys_asked().is_none()
-            && !self.next_fresh
-            && self.unanswered.len() <= 1;
+            && self.keys_asked().is_none();
         let facts = self.facts.as_ref().filter(|_| is_well)?;
         if facts.run_id.is_none() || facts.writes_counted().is_some() {
             return None;
@@ -74,34 +43,17 @@ impl Watch {
             return None;
         }
         Some(Pulse {
-            next_probe: self.next_probe,
-            asked: self.unanswered.front().map(|(_, at)| *at),
-            seq: self.seq,
+            turn: self.schedule.turn(self.condition(), policy)?,
             last_reply: self.last_reply?,
             heard_master: self.heard_master,
-            grid: self.grid(policy),
-            deadline_us: micros(reply_deadline(policy)),
             socket: self.socket.clone(),
             facts: facts.clone(),
         })
     }
 
-    /// When its regular probes are sent.
-    pub(super) fn grid(&self, policy: &Policy) -> Grid {
-        let settled = self.facts.as_ref().is_some_and(Facts::link_up);
-        let intervals = if settled { policy.settled_replica_intervals } else { 1 };
-        Grid {
-            interval_us: micros(policy.check_interval * intervals.max(1)).max(1),
-            phase_us: micros(self.phase),
-        }
-    }
-
     /// Goes on from there.
     pub(crate) fn resume(&mut self, pulse: Pulse) {
-        self.next_probe = pulse.next_probe;
-        self.seq = pulse.seq;
-        self.unanswered.clear();
-        self.unanswered.extend(pulse.asked.map(|at| (pulse.seq, at)));
+        self.schedule.resume(&pulse.turn);
         self.last_reply = Some(pulse.last_reply);
         self.heard_master = pulse.heard_master;
         self.facts = Some(pulse.facts);
@@ -109,32 +61,8 @@ impl Watch {
 }
 
 impl Pulse {
-    /// When something is to be done for it: a question, or a verdict on silence.
-    pub(crate) fn timeout(&self) -> Time {
-        let overdue = self.asked.map(|at| at + Duration::from_micros(self.deadline_us));
-        overdue.map_or(self.next_probe, |at| at.min(self.next_probe))
-    }
-
-    /// Whether a question has no answer yet.
-    pub(crate) fn is_asked(&self) -> bool {
-        self.asked.is_some()
-    }
-
-    /// The next question, if it is due and the last one was answered.
-    pub(crate) fn ask(&mut self, now: Time) -> Option<ProbeSeq> {
-        if self.asked.is_some() || now < self.next_probe {
-            return None;
-        }
-        self.seq += 1;
-        self.asked = Some(now);
-        self.next_probe = self.grid.next(now);
-        Some(self.seq)
-    }
-
-    /// It answered a moment ago, which has to do in a rush.
-    pub(crate) fn put_off(&mut self) {
-        let pause = rush_pause(Duration::from_micros(self.grid.interval_us));
-        self.next_probe = self.next_probe.max(self.last_reply + pause);
+    pub(crate) fn last_reply(&self) -> Time {
+        self.last_reply
     }
 
     /// Takes an answer that says what the last one said. Any other one is given back.
@@ -144,7 +72,7 @@ impl Pulse {
         seq: ProbeSeq,
         mut outcome: Probed,
     ) -> Result<(), Probed> {
-        let answers = self.asked.is_some() && seq == self.seq;
+        let answers = self.turn.unanswered() == Some(seq);
         let says_the_same =
             if let Probed::Replied { health: Health::Fine, facts: Some(facts), socket } =
                 &mut outcome
@@ -164,11 +92,8 @@ impl Pulse {
             self.heard_master = self.heard_master.max(facts.news_of_master(Some(&self.facts)));
             self.facts = *facts;
         }
-        self.asked = None;
         self.last_reply = now;
-        if self.next_probe <= now {
-            self.next_probe = self.grid.next(now);
-        }
+        self.turn.replied(now);
         Ok(())
     }
 
@@ -179,18 +104,16 @@ impl Pulse {
             && facts.second_replication_id == self.facts.second_replication_id
             && facts.same_standing(&self.facts)
     }
-
-    /// Silence of a time in which this node stood still proves nothing.
-    pub(crate) fn discard(&mut self, stalled: Duration, now: Time) {
-        self.asked = self.asked.map(|at| (at + stalled).min(now));
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::instance::Link;
     use crate::sample::{addr, at, master, replica, reply};
+    use crate::schedule::reply_deadline;
 
     fn well(facts: Facts) -> Watch {
         let mut watch = Watch::new(at(0), &addr(1), &Policy::default());
@@ -212,9 +135,9 @@ mod tests {
             let mut rests = looks.clone();
             let mut pulse = rests.pulse(&policy).expect("it is well");
             for round in 1..=9 {
-                let now = pulse.timeout();
+                let now = pulse.turn.timeout();
                 assert_eq!(now, looks.timeout(&policy));
-                let seq = pulse.ask(now).expect("it is its turn");
+                let seq = pulse.turn.take_due(now).expect("it is its turn");
                 assert_eq!(looks.due(now, &policy), Some((seq, false)));
                 let mut resumed = rests.clone();
                 resumed.resume(pulse.clone());
@@ -238,7 +161,7 @@ mod tests {
         let [was_master, was_replica] = readings();
         let offered = |facts: &Facts, answer: Probed, seq: ProbeSeq| {
             let mut pulse = well(facts.clone()).pulse(&Policy::default()).expect("it is well");
-            let asked = pulse.ask(pulse.timeout()).expect("it is its turn");
+            let asked = pulse.turn.take_due(pulse.turn.timeout()).expect("it is its turn");
             pulse.take(at(60_000), asked + seq, answer)
         };
         let now = at(50_000);
@@ -267,9 +190,9 @@ mod tests {
     fn one_that_does_not_answer_is_overdue_and_not_asked_again() {
         let policy = Policy::default();
         let mut pulse = well(master(at(0))).pulse(&policy).expect("it is well");
-        let now = pulse.timeout();
-        assert!(pulse.ask(now).is_some());
-        assert!(pulse.timeout() <= now + policy.check_interval.max(reply_deadline(&policy)));
-        assert_eq!(pulse.ask(pulse.timeout()), None);
+        let now = pulse.turn.timeout();
+        assert!(pulse.turn.take_due(now).is_some());
+        assert!(pulse.turn.timeout() <= now + policy.check_interval.max(reply_deadline(&policy)));
+        assert_eq!(pulse.turn.take_due(pulse.turn.timeout()), None);
     }
 }

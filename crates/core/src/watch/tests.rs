@@ -2,6 +2,7 @@ use super::*;
 use crate::instance::Link;
 use crate::policy::DENSE_INSTANCES_MAX;
 use crate::sample::{addr, at, master, replica, reply};
+use crate::schedule::UNANSWERED_MAX;
 
 fn policy() -> Policy {
     Policy {
@@ -310,7 +311,7 @@ fn news_of_the_master_are_dated() {
 fn unanswered_probes_are_bounded() {
     let mut watch = heard();
     pass(&mut watch, 2, 5000);
-    assert!(watch.unanswered.len() <= UNANSWERED_MAX);
+    assert!(watch.schedule.unanswered().count() <= UNANSWERED_MAX);
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(super) struct Outage {
     pub(super) away: bool,
     /// Silence does not count before this moment.
     pub(super) not_before: Time,
-    /// This node stood still: a refusal does not count until there is another one.
+    /// This node was paused: a refusal does not count until there is another one.
     pub(super) unproven: bool,
 }
 
@@ -66,13 +66,11 @@ impl Watch {
         is_new || before != self.signs()
     }
 
-    /// Silence of a time in which this node itself stood still proves nothing, and what was known before it may be over:
+    /// Silence of a time in which this node itself was paused proves nothing, and what was known before it may be over:
     /// whatever is in trouble is looked at again, and is not down until that had time to be answered.
     pub fn discard(&mut self, stalled: Duration, now: Time, policy: &Policy) {
         self.absence.awake(now);
-        for (_, at) in &mut self.unanswered {
-            *at = (*at + stalled).min(now);
-        }
+        self.schedule.discard(now, stalled);
         if let Some(loading) = &mut self.loading {
             loading.since = (loading.since + stalled).min(now);
         }
@@ -91,11 +89,10 @@ impl Watch {
             trouble.refused = trouble.refused.map(|at| (at + stalled).min(now));
         }
         trouble.unproven = true;
-        self.next_probe = now;
-        self.next_fresh = true;
+        self.schedule.reconnect_now(now);
     }
 
-    /// Whether it was down before this node stood still, and was neither heard to refuse since nor had the time to answer: until
+    /// Whether it was down before this node was paused, and was neither heard to refuse since nor had the time to answer: until
     /// then nothing is to be concluded from it.
     pub fn is_asked_anew(&self) -> bool {
         self.state == State::Down && self.trouble.is_some_and(|trouble| trouble.unproven)

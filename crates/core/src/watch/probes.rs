@@ -1,0 +1,66 @@
+//! Gives the [schedule](crate::schedule) of an instance what it needs to know about that instance.
+
+use std::time::Duration;
+
+use super::Watch;
+use crate::instance::Facts;
+use crate::policy::Policy;
+use crate::schedule::Condition;
+use crate::time::Time;
+use crate::view::{How, State};
+
+impl Watch {
+    pub(super) fn condition(&self) -> Condition {
+        match self.trouble_since() {
+            None => Condition::Well { is_linked: self.facts().is_some_and(Facts::link_up) },
+            Some(since) if self.state == State::Up => Condition::InDoubt(since),
+            Some(since) => Condition::Lost(since),
+        }
+    }
+
+    /// Whether it was asked for the first time, and had no time to answer yet.
+    pub fn is_unheard(&self) -> bool {
+        self.last_reply.is_none() && self.trouble.is_none()
+    }
+
+    /// Whether it answers, but cannot be used: it refuses the login, is busy, or is loading its data.
+    pub fn says_nothing(&self) -> bool {
+        self.last_reply.is_some() && self.trouble.is_none() && !self.serves()
+    }
+
+    /// Asks for a probe by `at`, unless one that was sent at `since` or later is on its way.
+    pub fn ask(&mut self, at: Time, since: Time) {
+        let no_facts_at = self.last_reply.filter(|_| matches!(self.how, How::Busy | How::Auth));
+        self.schedule.ask(at, since, self.condition(), no_facts_at);
+    }
+
+    /// Whether the answer that [`Self::ask`] wanted has come. True once for each question.
+    pub fn take_awaited(&mut self) -> bool {
+        self.facts.as_ref().is_some_and(|facts| self.schedule.take_awaited(facts.asked_at))
+    }
+
+    /// Probes a restarted old master often while it loads its data, because it accepts writes as soon as it is done.
+    pub fn hurry_loading(&mut self, now: Time, policy: &Policy) {
+        if let Some(since) = self.loading_since().filter(|_| self.is_master()) {
+            self.schedule.hurry(now, since, policy);
+        }
+    }
+
+    /// Says how many instances are in trouble. The more they are, the less often a lost one is probed.
+    pub fn share_looks(&mut self, crowd: usize, policy: &Policy) {
+        self.schedule.share_probes(crowd, policy);
+    }
+
+    /// Delays the probe after a refusal when many instances are in trouble; by at least `rush` once this one is down.
+    pub fn make_room(&mut self, now: Time, crowd: usize, rush: Duration, policy: &Policy) {
+        let pause = if self.state == State::Down { rush } else { Duration::ZERO };
+        self.schedule.make_room(now, crowd, pause, policy);
+    }
+
+    /// Leaves a healthy instance alone for this time after its last reply, unless a decision waits for it.
+    pub fn put_off(&mut self, rush: Duration) {
+        if let Some(last_reply) = self.last_reply.filter(|_| self.trouble.is_none()) {
+            self.schedule.put_off(last_reply + rush);
+        }
+    }
+}
