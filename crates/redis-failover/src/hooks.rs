@@ -8,13 +8,14 @@
 //!
 //! `call` has the data of an event, `tell` sends it, `line` is the queue of one hook, and `views` is their state as it
 //! is shown. `script` runs scripts with the arguments in `sentinel`, `webhook` sends requests, `sights` has the events
-//! that a node sees itself, and `xcodis` and `codis` lead proxies to the new master.
+//! that a node sees itself, and `proxy` is the interface through which `xcodis` and `codis` get the new master.
 
 mod ask;
 mod call;
 mod codis;
 mod desk;
 mod line;
+mod proxy;
 mod script;
 mod sentinel;
 mod sights;
@@ -39,6 +40,7 @@ use crate::config::{Config, Scripts};
 pub use call::HookCall;
 use codis::Codis;
 pub(crate) use desk::{Desk, Surroundings};
+pub use proxy::{Proxy, ProxyError, ProxyFuture, ProxyUpdate};
 use script::{Script, ScriptKind};
 pub(crate) use sights::Sights;
 pub use views::HookView;
@@ -110,10 +112,8 @@ enum Target {
     Script(Script),
     /// A configured webhook.
     Webhook(Webhook),
-    /// The proxies of xcodis.
-    Xcodis(Box<Xcodis>),
-    /// The proxies of codis.
-    Codis(Box<Codis>),
+    /// A proxy of the host program, or a configured one.
+    Proxy { kind: &'static str, proxy: Box<dyn Proxy> },
 }
 
 /// All hooks, in the order in which they were registered.
@@ -157,6 +157,17 @@ impl Hooks {
     {
         let handler: Handler = Arc::new(move |call| Box::pin(handler(call)));
         self.add_handler(events.into_iter().collect(), Target::Handler(handler));
+    }
+
+    pub(crate) fn add_proxy(&mut self, proxy: impl Proxy) {
+        let events = proxy.events().into_iter().collect();
+        self.add_handler(events, Target::Proxy { kind: "handler", proxy: Box::new(proxy) });
+    }
+
+    fn add_configured_proxy(&mut self, kind: &'static str, proxy: impl Proxy) {
+        let events = proxy.events().into_iter().collect();
+        let target = Target::Proxy { kind, proxy: Box::new(proxy) };
+        self.all.push(Hook { name: kind.to_owned(), events, target });
     }
 
     fn add_handler(&mut self, events: BTreeSet<HookEvent>, target: Target) {
@@ -209,16 +220,11 @@ impl Hooks {
                 target: Target::Webhook(Webhook::new(webhook)?),
             });
         }
-        let changes = [HookEvent::AfterFailover, HookEvent::Switchover];
         if !config.xcodis.groups.is_none() {
-            let mut events = BTreeSet::from(changes);
-            events.extend([HookEvent::BeforeFailover, HookEvent::MasterReturned]);
-            let target = Target::Xcodis(Box::new(Xcodis::new(&config.xcodis)));
-            self.all.push(Hook { name: "xcodis".to_owned(), events, target });
+            self.add_configured_proxy("xcodis", Xcodis::new(&config.xcodis));
         }
         if let Some(codis) = Codis::new(&config.codis)? {
-            let target = Target::Codis(Box::new(codis));
-            self.all.push(Hook { name: "codis".to_owned(), events: changes.into(), target });
+            self.add_configured_proxy("codis", codis);
         }
         Ok(())
     }
@@ -235,8 +241,7 @@ impl Hook {
             Target::Before(_) | Target::Handler(_) => "handler",
             Target::Script(_) => "script",
             Target::Webhook(_) => "webhook",
-            Target::Xcodis(_) => "xcodis",
-            Target::Codis(_) => "codis",
+            Target::Proxy { kind, .. } => kind,
         }
     }
 
@@ -247,8 +252,7 @@ impl Hook {
                 Target::Before(_) | Target::Handler(_) => true,
                 Target::Script(script) => script.path(group).is_some(),
                 Target::Webhook(webhook) => webhook.is_of(group),
-                Target::Xcodis(xcodis) => group.is_some_and(|group| xcodis.groups.contains(group)),
-                Target::Codis(codis) => group.is_some_and(|group| codis.groups.contains(group)),
+                Target::Proxy { proxy, .. } => group.is_some_and(|group| proxy.serves(group)),
             }
     }
 
@@ -266,13 +270,7 @@ impl Hook {
             all.filter(|group| self.wants(HookEvent::AfterFailover, Some(&group.name))).collect()
         };
         let before = look();
-        let found = match &self.target {
-            Target::Xcodis(xcodis) => xcodis.objections(&before).await?,
-            Target::Codis(codis) => codis.objections(&before).await,
-            Target::Before(_) | Target::Handler(_) | Target::Script(_) | Target::Webhook(_) => {
-                return None;
-            }
-        };
+        let found = self.proxy()?.problems(&before).await?;
         let after = look();
         let masters = before.iter().map(|group| (&group.name, &group.master));
         let are_same = masters.eq(after.iter().map(|group| (&group.name, &group.master)));
@@ -281,19 +279,13 @@ impl Hook {
 
     /// Releases everything that it holds in other programs, within this time.
     async fn close(&self, limit: Duration) {
-        match &self.target {
-            Target::Xcodis(xcodis) => xcodis.close(limit).await,
-            Target::Before(_)
-            | Target::Handler(_)
-            | Target::Script(_)
-            | Target::Webhook(_)
-            | Target::Codis(_) => {}
+        if let Some(proxy) = self.proxy() {
+            let _ = tokio::time::timeout(limit, proxy.close()).await;
         }
     }
 
-    /// Whether clients keep writing to the old master until this hook has run.
-    fn leads_proxies(&self) -> bool {
-        matches!(&self.target, Target::Xcodis(_) | Target::Codis(_))
+    fn proxy(&self) -> Option<&dyn Proxy> {
+        if let Target::Proxy { proxy, .. } = &self.target { Some(proxy.as_ref()) } else { None }
     }
 
     fn is_script(&self) -> bool {

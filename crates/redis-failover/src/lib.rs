@@ -114,7 +114,10 @@ pub use failover_core::notice::{Notice, Weight, What};
 pub use failover_core::record::HookEvent;
 pub use failover_core::time::Time;
 pub use guard::{Builder, Guard, Refused, ReloadError, Reloaded, Reloader};
-pub use hooks::{FailoverPlan, HandlerError, HookCall, HookView, MasterChange, Verdict};
+pub use hooks::{
+    FailoverPlan, HandlerError, HookCall, HookView, MasterChange, Proxy, ProxyError, ProxyFuture,
+    ProxyUpdate, Verdict,
+};
 pub use start_error::StartError;
 
 /// The rules by which a group is guarded.

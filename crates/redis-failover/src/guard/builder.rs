@@ -130,6 +130,13 @@ impl Builder {
         self
     }
 
+    /// Registers a proxy that the leader points at each new master.
+    #[must_use]
+    pub fn proxy(mut self, proxy: impl crate::Proxy) -> Self {
+        self.hooks.add_proxy(proxy);
+        self
+    }
+
     /// Lets [`Guard::reloader`] and `POST /v1/reload` read the settings again, with `read`. `taken` is called with the
     /// new settings, so that the host can change its own part, such as the level of its log.
     #[must_use]

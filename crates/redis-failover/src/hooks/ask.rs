@@ -38,11 +38,9 @@ pub(super) async fn ask(
         .enumerate()
         .filter_map(|(index, hook)| match &hook.target {
             Target::Before(handler) => Some((index, Arc::clone(handler))),
-            Target::Handler(_)
-            | Target::Script(_)
-            | Target::Webhook(_)
-            | Target::Xcodis(_)
-            | Target::Codis(_) => None,
+            Target::Handler(_) | Target::Script(_) | Target::Webhook(_) | Target::Proxy { .. } => {
+                None
+            }
         })
         .collect();
     lanes.spawn(ask_handlers(handlers, plan.clone(), deadline, note.clone()));
@@ -54,18 +52,24 @@ pub(super) async fn ask(
         let call = HookCall::of_plan(&plan, at);
         lanes.spawn(async move {
             let (veto, error) = match &hook.target {
-                // Handlers are asked above. Codis is never asked.
-                Target::Before(_) | Target::Handler(_) | Target::Codis(_) => return None,
+                // Handlers are asked above.
+                Target::Before(_) | Target::Handler(_) => return None,
                 Target::Script(script) => ask_script(script, &plan, &call.json(), deadline).await,
                 Target::Webhook(webhook) => match webhook.ask(&call, deadline).await {
                     Ok(Said::Yes) => (None, None),
                     Ok(Said::No(reason)) => (Some(reason), None),
                     Err(why) => (None, Some(why)),
                 },
-                Target::Xcodis(xcodis) => match xcodis.ask(&plan, deadline).await {
-                    Ok(objection) => (objection, None),
-                    Err(why) => (None, Some(why)),
-                },
+Target::Proxy { proxy, .. } => {
+let asking = AssertUnwindSafe(async { proxy.before_failover(&plan).await });
+match timeout_at(deadline, asking.catch_unwind()).await {
+Ok(Ok(Ok(Verdict::Allow))) => (None, None),
+Ok(Ok(Ok(Verdict::Veto(reason)))) => (Some(reason), None),
+Ok(Ok(Err(error))) => (None, Some(printable(&error.to_string()))),
+Ok(Err(_)) => (None, Some("it panicked".to_owned())),
+Err(_) => (None, Some("it did not answer in time".to_owned())),
+}
+}
             };
             if let Some(why) = &error {
                 let name = &hook.name;

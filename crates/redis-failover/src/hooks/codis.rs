@@ -20,11 +20,10 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout_at};
 
-use super::line::Ran;
-use super::tell::Licence;
 use super::webhook::{Connector, chain, connector};
 use super::{MasterChange, printable};
 use crate::config::{CodisConfig, GroupSet};
+use crate::{GroupName, Proxy, ProxyError, ProxyFuture, ProxyUpdate};
 
 /// Enough for a thousand slots, a thousand groups and a hundred proxies with their statistics.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -39,7 +38,7 @@ pub(super) struct Codis {
     dashboard: Addr,
     /// A part of the path that the dashboard requires. It is made from the product's name, and never shown.
     xauth: String,
-    pub(super) groups: GroupSet,
+    groups: GroupSet,
     timeout: Duration,
     client: Client<Connector, Full<Bytes>>,
 }
@@ -94,6 +93,32 @@ enum Plan {
     Promote(i64, String),
 }
 
+impl Proxy for Codis {
+    fn update<'a>(
+        &'a self,
+        update: &'a ProxyUpdate<'a>,
+    ) -> ProxyFuture<'a, Result<(), ProxyError>> {
+        Box::pin(async move {
+            let Some(change) = update.call().master_change() else { return Ok(()) };
+            if update.group().is_some_and(|group| group.flavor == Some(Flavor::Ledisdb)) {
+                return Err(ProxyError::GiveUp(NOT_OF_LEDISDB.to_owned()));
+            }
+            self.promote(&change, update).await.map_err(ProxyError::Retry)
+        })
+    }
+
+    fn serves(&self, group: &GroupName) -> bool {
+        self.groups.contains(group)
+    }
+
+    fn problems<'a>(
+        &'a self,
+        groups: &'a [Arc<GroupView>],
+    ) -> ProxyFuture<'a, Option<Vec<String>>> {
+        Box::pin(async move { Some(self.objections(groups).await) })
+    }
+}
+
 impl Codis {
     /// `None` if it is not configured.
     ///
@@ -116,20 +141,8 @@ impl Codis {
         }))
     }
 
-    /// Tells the dashboard of a new master.
-    pub(super) async fn tell(&self, licence: &Licence<'_>) -> Ran {
-        let Some(change) = licence.call().master_change() else { return Ran::Done };
-        if licence.group().is_some_and(|group| group.flavor == Some(Flavor::Ledisdb)) {
-            return Ran::Failed { why: NOT_OF_LEDISDB.to_owned(), again: false };
-        }
-        match self.promote(&change, licence).await {
-            Ok(()) => Ran::Done,
-            Err(why) => Ran::Failed { why, again: true },
-        }
-    }
-
     /// The problems of these groups, a sentence each.
-    pub(super) async fn objections(&self, groups: &[Arc<GroupView>]) -> Vec<String> {
+    async fn objections(&self, groups: &[Arc<GroupView>]) -> Vec<String> {
         let stats = self.stats().await;
         let objection = |group: &Arc<GroupView>| {
             let (name, master) = (&group.name, &group.master);
@@ -165,13 +178,13 @@ impl Codis {
         })
     }
 
-    async fn promote(&self, change: &MasterChange, licence: &Licence<'_>) -> Result<(), String> {
+    async fn promote(&self, change: &MasterChange, update: &ProxyUpdate<'_>) -> Result<(), String> {
         let stats = self.stats().await?;
         let (id, addr) = match self.plan(&stats, change)? {
             Plan::Done => return Ok(()),
             Plan::Promote(id, addr) => (id, addr),
         };
-        licence.check()?;
+        update.check()?;
         self.request(Method::PUT, "group/promote", &format!("/{id}/{addr}")).await?;
         tracing::info!(
             group = %change.group,

@@ -371,7 +371,9 @@ impl Work {
         }
         self.look_ahead_at = Some(now + LOOK_AHEAD_INTERVAL);
         for (index, line) in self.lines.iter().enumerate() {
-            let Some(since) = line.quiet().filter(|_| line.hook.leads_proxies()) else { continue };
+            let Some(since) = line.quiet().filter(|_| line.hook.proxy().is_some()) else {
+                continue;
+            };
             let (hook, groups) = (Arc::clone(&line.hook), Arc::clone(&self.around.groups));
             self.ahead.spawn(async move { (index, since, hook.objections(&groups).await) });
         }

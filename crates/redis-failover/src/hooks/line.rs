@@ -134,9 +134,8 @@ impl Line {
         let is_script = self.hook.is_script();
         let room = match &self.hook.target {
             Target::Script(_) => room_for_script,
-            // All changes there need the same lock.
-            Target::Xcodis(_) => self.running == 0,
-            Target::Before(_) | Target::Handler(_) | Target::Webhook(_) | Target::Codis(_) => {
+            Target::Proxy { proxy, .. } if !proxy.is_concurrent() => self.running == 0,
+            Target::Before(_) | Target::Handler(_) | Target::Webhook(_) | Target::Proxy { .. } => {
                 self.running < RUNNING_MAX
             }
         };
@@ -193,7 +192,7 @@ impl Line {
                 (now.since(job.call.happened_at) + pause < KEPT_FOR).then_some(pause)
             }
             // These are repeated until they succeed or the master changes again.
-            Target::Xcodis(_) | Target::Codis(_) => {
+            Target::Proxy { .. } => {
                 Some((RETRY_FIRST * 2_u32.pow(job.tries.min(16))).min(LEADING_RETRY_LONGEST))
             }
         }

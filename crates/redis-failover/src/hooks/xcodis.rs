@@ -16,6 +16,7 @@ mod tree;
 
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -29,9 +30,11 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWrit
 use self::link::Link;
 use self::lock::{Held, Lock};
 use self::tree::{Action, Paths, Plan, Server, Target};
-use super::MasterChange;
-use super::tell::Licence;
 use crate::config::{GroupSet, XcodisConfig};
+use crate::view::GroupView;
+use crate::{
+    FailoverPlan, HandlerError, MasterChange, Proxy, ProxyError, ProxyFuture, ProxyUpdate, Verdict,
+};
 
 /// Maximum time for an answer of ZooKeeper.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -56,7 +59,7 @@ const PERSISTENT: CreateOptions<'static> = CreateMode::Persistent.with_acls(ACLS
 pub(super) struct Xcodis {
     product: String,
     paths: Paths,
-    pub(super) groups: GroupSet,
+    groups: GroupSet,
     lock_timeout: Duration,
     ack_timeout: Duration,
     link: Link,
@@ -69,6 +72,49 @@ struct Found {
     id: i64,
     /// By the names of their nodes, with the versions of the values.
     servers: BTreeMap<String, (Server, i32)>,
+}
+
+impl Proxy for Xcodis {
+    fn update<'a>(
+        &'a self,
+        update: &'a ProxyUpdate<'a>,
+    ) -> ProxyFuture<'a, Result<(), ProxyError>> {
+        Box::pin(async move { self.tell(update).await.map_err(ProxyError::Retry) })
+    }
+
+    fn events(&self) -> Vec<HookEvent> {
+        use HookEvent::{AfterFailover, BeforeFailover, MasterReturned, Switchover};
+        vec![BeforeFailover, AfterFailover, Switchover, MasterReturned]
+    }
+
+    fn serves(&self, group: &GroupName) -> bool {
+        self.groups.contains(group)
+    }
+
+    /// All changes need the same lock.
+    fn is_concurrent(&self) -> bool {
+        false
+    }
+
+    fn before_failover<'a>(
+        &'a self,
+        plan: &'a FailoverPlan,
+    ) -> ProxyFuture<'a, Result<Verdict, HandlerError>> {
+        Box::pin(async move {
+            Ok(self.objection(&plan.old_master).await?.map_or(Verdict::Allow, Verdict::Veto))
+        })
+    }
+
+    fn problems<'a>(
+        &'a self,
+        groups: &'a [Arc<GroupView>],
+    ) -> ProxyFuture<'a, Option<Vec<String>>> {
+        Box::pin(self.objections(groups))
+    }
+
+    fn close(&self) -> ProxyFuture<'_, ()> {
+        Box::pin(self.held.none())
+    }
 }
 
 impl Xcodis {
@@ -89,10 +135,10 @@ impl Xcodis {
     ///
     /// # Errors
     /// What is still missing, as a sentence.
-    pub(super) async fn tell(&self, licence: &Licence<'_>) -> Result<(), String> {
-        let call = licence.call();
+    async fn tell(&self, update: &ProxyUpdate<'_>) -> Result<(), String> {
+        let call = update.call();
         if let Some(change) = call.master_change() {
-            return self.switch(&change, licence).await;
+            return self.switch(&change, update).await;
         }
         match call.group.as_ref().zip(call.addr.as_ref()) {
             Some((group, addr)) if call.event == HookEvent::MasterReturned => {
@@ -102,19 +148,14 @@ impl Xcodis {
         }
     }
 
-    /// Waits until this node holds no lock, for at most this time.
-    pub(super) async fn close(&self, limit: Duration) {
-        self.held.none(limit).await;
-    }
-
-    async fn switch(&self, change: &MasterChange, licence: &Licence<'_>) -> Result<(), String> {
+    async fn switch(&self, change: &MasterChange, update: &ProxyUpdate<'_>) -> Result<(), String> {
         let client = self.link.client().await?;
         answer(client.sync(&self.paths.base)).await?;
         // An unknown server is reported without taking the lock.
         self.find(&client, change).await?;
         let why = format!("{} is the master of {}", change.new_master, change.group);
         let lock = Lock::take(&client, &self.paths, &self.held, (&why, self.lock_timeout)).await?;
-        let switched = self.switch_locked(&client, &lock, change, licence).await;
+        let switched = self.switch_locked(&client, &lock, change, update).await;
         lock.release().await;
         switched
     }
@@ -125,7 +166,7 @@ impl Xcodis {
         client: &Client,
         lock: &Lock,
         change: &MasterChange,
-        licence: &Licence<'_>,
+        update: &ProxyUpdate<'_>,
     ) -> Result<(), String> {
         let mut found = self.find(client, change).await?;
         let mut known = match found.plan(change) {
@@ -135,9 +176,9 @@ impl Xcodis {
         for _ in 0..ANNOUNCED_MAX {
             let action = match known.take() {
                 Some(action) => action,
-                None => self.announce(client, lock, &found, change, licence).await?,
+                None => self.announce(client, lock, &found, change, update).await?,
             };
-            self.acknowledged(client, &action, (self.ack_timeout, licence)).await?;
+            self.acknowledged(client, &action, (self.ack_timeout, update)).await?;
             found = self.read(client, found.id).await?;
             let online = self.online(client).await?;
             if online.iter().all(|proxy| action.receivers.contains(proxy)) {
@@ -156,7 +197,7 @@ impl Xcodis {
         lock: &Lock,
         found: &Found,
         change: &MasterChange,
-        licence: &Licence<'_>,
+        update: &ProxyUpdate<'_>,
     ) -> Result<tree::Sent, String> {
         let receivers = self.online(client).await?;
         let set = match found.plan(change) {
@@ -177,7 +218,7 @@ impl Xcodis {
                 product_name: self.product.clone(),
                 servers: after.into_values().cloned().collect(),
             },
-            ts: licence.now().since(Time::ZERO).as_secs().to_string(),
+            ts: update.now().since(Time::ZERO).as_secs().to_string(),
             receivers: receivers.clone(),
         };
         self.make(client, &self.paths.actions()).await?;
@@ -197,7 +238,7 @@ impl Xcodis {
         })();
         built.map_err(|error| format!("{} cannot be switched: {error}", self.paths.base))?;
         // Another leader would need the lock, which the transaction checks.
-        licence.check()?;
+        update.check()?;
         let results = match timeout(ANSWER_LIMIT, writer.commit()).await {
             Ok(results) => results.map_err(|error| {
                 format!("group {} could not be switched in {}: {error}", found.id, self.paths.base)

@@ -11,8 +11,8 @@ use redis_failover::config::{BrokerKind, Config, GroupConfig, WebhookConfig};
 use redis_failover::policy::Policy;
 use redis_failover::view::{GroupView, HistoryEntry, Outcome, State, StatusView};
 use redis_failover::{
-    Addr, FailoverPlan, GroupName, Guard, HookCall, HookEvent, MasterChange, Notice, RefusalCode,
-    StartError, Verdict, What,
+    Addr, FailoverPlan, GroupName, Guard, HookCall, HookEvent, MasterChange, Notice, Proxy,
+    ProxyError, ProxyFuture, ProxyUpdate, RefusalCode, StartError, Verdict, What,
 };
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::mpsc;
@@ -589,5 +589,55 @@ async fn nothing_global_is_touched() {
     #[cfg(feature = "https")]
     assert!(rustls::crypto::CryptoProvider::get_default().is_none());
     assert!(!tracing::dispatcher::has_been_set(), "no test of this file sets one either");
+    guard.stop().await;
+}
+
+/// Reports the master of each attempt, and cannot be pointed at one server.
+struct Picky {
+    refuses: Addr,
+    attempts: mpsc::UnboundedSender<Addr>,
+}
+
+impl Proxy for Picky {
+    fn update<'a>(
+        &'a self,
+        update: &'a ProxyUpdate<'a>,
+    ) -> ProxyFuture<'a, Result<(), ProxyError>> {
+        Box::pin(async move {
+            let master = update.call().new_master.clone().expect("a change of master");
+            update.check().map_err(ProxyError::Retry)?;
+            let _ = self.attempts.send(master.clone());
+            assert_ne!(master, self.refuses, "this proxy panics on purpose");
+            Ok(())
+        })
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_proxy_is_updated_again_after_a_panic_and_never_with_an_older_master() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (first, second) = (addr(&group.master.addr()), addr(&group.replicas[0].addr()));
+    let (attempts, mut attempted) = mpsc::unbounded_channel();
+    let proxy = Picky { refuses: second.clone(), attempts };
+    let guard =
+        Guard::builder(config(&[&group.master])).proxy(proxy).start().await.expect("it starts");
+    let switch_over = async || {
+        let name = wait_until_healthy(&guard, &group).name.clone();
+        wait_for(&guard, name.as_str(), |view| {
+            view.status == StatusView::Active && view.instances.iter().any(|one| one.eligible)
+        });
+        guard.switchover(&name, None, Duration::from_secs(5), false).await.expect("it is switched");
+    };
+    switch_over().await;
+    assert_eq!(received(&mut attempted).await, second);
+    assert_eq!(received(&mut attempted).await, second, "the next attempt");
+
+    switch_over().await;
+    while received(&mut attempted).await != first {}
+    let hook = wait_until("both events are done", PATIENCE, || {
+        guard.hooks().pop().filter(|hook| hook.delivered == 2)
+    });
+    assert_eq!((hook.queued, hook.failed, hook.last_error.as_deref()), (0, 0, Some("it panicked")));
+    assert!(attempted.is_empty(), "the older change was dropped");
     guard.stop().await;
 }

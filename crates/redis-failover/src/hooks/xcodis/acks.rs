@@ -7,9 +7,9 @@ use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep_until, timeout};
 use zookeeper_client::{Client, Error};
 
-use super::super::tell::Licence;
 use super::tree::{self, Sent};
 use super::{ANSWER_LIMIT, Xcodis, silent, value};
+use crate::ProxyUpdate;
 
 /// How often it is looked whether a proxy that is waited for is still there.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ impl Xcodis {
         &self,
         client: &Client,
         action: &Sent,
-        (limit, licence): (Duration, &Licence<'_>),
+        (limit, update): (Duration, &ProxyUpdate<'_>),
     ) -> Result<(), String> {
         let deadline = Instant::now() + limit;
         let mut look_at = Instant::now();
@@ -47,7 +47,7 @@ impl Xcodis {
                 missing = self.online_of(client, missing).await?;
                 look_at = deadline.min(Instant::now() + LOOK_INTERVAL);
                 if !missing.is_empty() && Instant::now() >= deadline {
-                    licence.check()?;
+                    update.check()?;
                     return Err(self.give_up(client, &missing, limit).await);
                 }
             }

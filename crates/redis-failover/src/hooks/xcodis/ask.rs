@@ -1,33 +1,22 @@
-//! What speaks against a failover: asked before each, and looked for by day, when somebody has the time to put it right.
+//! Finds out whether xcodis could follow a failover: before each one, and regularly, so that problems are solved in time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use failover_core::addr::Addr;
 use failover_core::view::GroupView;
-use tokio::time::{Instant, timeout_at};
 
-use super::super::FailoverPlan;
 use super::{Xcodis, answer, tree};
 
 /// Every server of a product: its group, and whether it is called the master of that.
 type Known = BTreeMap<Addr, (i64, bool)>;
 
 impl Xcodis {
-    /// Asks whether the old master stands in xcodis. A sentence says why not.
+    /// The reason for a veto, if xcodis does not know the old master.
     ///
     /// # Errors
     /// A sentence that says why that is not known.
-    pub(in super::super) async fn ask(
-        &self,
-        plan: &FailoverPlan,
-        deadline: Instant,
-    ) -> Result<Option<String>, String> {
-        let asked = timeout_at(deadline, self.objection(&plan.old_master)).await;
-        asked.map_err(|_| "ZooKeeper did not answer in time".to_owned())?
-    }
-
-    async fn objection(&self, master: &Addr) -> Result<Option<String>, String> {
+    pub(super) async fn objection(&self, master: &Addr) -> Result<Option<String>, String> {
         let client = self.link.client().await?;
         if self.group_of(&client, master).await?.is_some() {
             return Ok(None);
@@ -42,10 +31,7 @@ impl Xcodis {
     }
 
     /// What is wrong with these groups, a sentence each; `None` while ZooKeeper does not answer.
-    pub(in super::super) async fn objections(
-        &self,
-        groups: &[Arc<GroupView>],
-    ) -> Option<Vec<String>> {
+    pub(super) async fn objections(&self, groups: &[Arc<GroupView>]) -> Option<Vec<String>> {
         let (known, is_there) = self.known().await.ok()?;
         let objection = |group: &Arc<GroupView>| {
             let (name, master) = (&group.name, &group.master);
@@ -53,7 +39,7 @@ impl Xcodis {
                 let why = self.unknown(master, is_there);
                 return Some(format!("a failover of {name} would be vetoed: {why}"));
             };
-            // It changed while nobody looked after it, or without us.
+            // The master changed while this hook did not run, or without this program.
             (!is_master).then(|| {
                 format!(
                     "{master} is the master of {name}, but not of group {id} of xcodis: its proxies write elsewhere until \

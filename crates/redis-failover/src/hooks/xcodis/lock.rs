@@ -32,9 +32,9 @@ pub(super) struct Held(Arc<watch::Sender<usize>>);
 
 impl Held {
     /// Waits, at most so long, until there is none.
-    pub(super) async fn none(&self, limit: Duration) {
+    pub(super) async fn none(&self) {
         let mut count = self.0.subscribe();
-        let _ = timeout(limit, count.wait_for(|count| *count == 0)).await;
+        let _ = count.wait_for(|count| *count == 0).await;
     }
 }
 
