@@ -69,3 +69,10 @@ fn a_group_that_is_never_whole_again_is_found() {
 fn a_flood_of_probes_is_found() {
     assert_eq!(found(Wrong::RepeatProbes), ["bounded-work"]);
 }
+
+/// In this run a LedisDB replica loads a copy while its master drops its own data.
+#[test]
+fn a_modelled_replica_ends_the_copy_that_it_loads() {
+    let options = Options { faults_for: Duration::from_secs(600), ..Options::default() };
+    assert_eq!(run(1829, &options).violation, None);
+}

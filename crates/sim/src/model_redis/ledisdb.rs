@@ -357,6 +357,8 @@ impl Server {
                 self.link = LinkState::Down;
                 self.own.retry_at = now + RETRY;
             }
+            // A replica that loads a copy does not read its connection. It asks again afterwards.
+            Message::Ahead { .. } if self.is_reading() => {}
             Message::Ahead { link } => {
                 self.link = LinkState::Astray;
                 self.down_since.get_or_insert(now);

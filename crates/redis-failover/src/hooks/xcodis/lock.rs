@@ -31,7 +31,7 @@ const DESC_CHARS_MAX: usize = 100;
 pub(super) struct Held(Arc<watch::Sender<usize>>);
 
 impl Held {
-    /// Waits, at most so long, until there is none.
+    /// Waits until all are released.
     pub(super) async fn none(&self) {
         let mut count = self.0.subscribe();
         let _ = count.wait_for(|count| *count == 0).await;
