@@ -146,7 +146,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
                 tokio::select! {
                     opened = server::open(&place.server, &self.front.dial, &self.relay.session, self.is_moved) => match opened {
                         Ok(server) => {
-                            self.relay.go_on(server.stream, &server.messages);
+                            self.relay.go_on(server.stream, &server.messages)?;
                             self.place = Some(place);
                             return Ok(());
                         }

@@ -132,14 +132,24 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
     }
 
-    /// Goes on with another server.
-    pub(crate) fn go_on(&mut self, server: Stream, messages: &[u8]) {
+    /// Continues with another server, which has already sent these messages. The last one may be incomplete.
+    ///
+    /// # Errors
+    /// If they are not RESP.
+    pub(crate) fn go_on(&mut self, server: Stream, messages: &[u8]) -> Result<(), Lost> {
         self.server = Some(server);
-        self.back.extend_from_slice(messages);
         if self.session.tracks() {
-            // What was read from the last server is watched by nobody.
+            // The new server does not track the keys that were read from the last one.
             self.back.extend_from_slice(b">2\r\n$10\r\ninvalidate\r\n_\r\n");
         }
+        self.frame = Frame::Push;
+        let mut at = 0;
+        while let (taken @ 1.., _) = self.replies.take(&messages[at..]).map_err(|_| Lost)? {
+            at += taken;
+        }
+        self.back.extend_from_slice(&messages[..at]);
+        self.received = messages[at..].to_vec();
+        Ok(())
     }
 
     /// Leaves the server, and prepares what is not answered for the next one.
@@ -457,6 +467,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     fn say(&mut self, cx: &mut Context<'_>) -> Result<bool, Event> {
         let mut says = false;
         while self.refused.is_none()
+            && self.replies.is_between()
             && let Some(said) = self.requests.take_said()
         {
             let reply = said.reply(self.session.is_resp3());

@@ -195,10 +195,10 @@ impl Requests {
                     [b'*', digits @ ..] => {
                         self.next.arguments_left = number(digits).ok_or(Malformed)?;
                     }
-                    // Somebody typed it.
+                    // An inline request. Servers skip it too if it has no word.
                     line => {
-                        let word = line.split(|byte| *byte == b' ').find(|word| !word.is_empty());
-                        self.next.name = Some(named(word.unwrap_or_default()));
+                        let mut words = line.split(u8::is_ascii_whitespace);
+                        self.next.name = words.find(|word| !word.is_empty()).map(named);
                     }
                 }
             }

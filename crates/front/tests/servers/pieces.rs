@@ -1,0 +1,89 @@
+//! What happens between two pieces of one frame. The test plays the server, because a real one does not stop at a chosen byte.
+
+use failover_front::{Front, Route, Settings, Stream};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
+
+use crate::rig::PATIENCE;
+
+const SUBSCRIBE: &str = "*2\r\n$9\r\nSUBSCRIBE\r\n$1\r\na\r\n";
+const SUBSCRIBED: &str = "*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n";
+const MESSAGE: &str = "*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$5\r\nhello\r\n";
+const PING: &str = "*1\r\n$4\r\nPING\r\n";
+
+/// The client's or a server's end of a connection with the front.
+struct Peer(DuplexStream);
+
+impl Peer {
+    async fn send(&mut self, text: &str) {
+        self.0.write_all(text.as_bytes()).await.unwrap();
+        // The front runs on this thread, and gets the piece before the next one.
+        tokio::task::yield_now().await;
+    }
+
+    async fn expect(&mut self, text: &str) {
+        let mut got = vec![0; text.len()];
+        timeout(PATIENCE, self.0.read_exact(&mut got)).await.expect(text).expect(text);
+        assert_eq!(String::from_utf8_lossy(&got), text);
+    }
+}
+
+/// A client that has sent a request and got this reply, its server, and the servers after that one.
+async fn after(request: &str, reply: &str) -> (Peer, Peer, mpsc::UnboundedReceiver<Peer>) {
+    let (opened, mut servers) = mpsc::unbounded_channel();
+    let (_, route) = watch::channel(Route::to_master("master:1"));
+    let front = Front::new(Settings::default(), route).dial_with(move |_| {
+        let (near, far) = duplex(1024);
+        let _ = opened.send(Peer(far));
+        async { Ok(Stream::Right(Box::new(near))) }
+    });
+    let (near, far) = duplex(1024);
+    tokio::spawn(front.carry(near));
+    let mut client = Peer(far);
+    client.send(request).await;
+    let mut server = servers.recv().await.unwrap();
+    server.expect(request).await;
+    server.send(reply).await;
+    client.expect(reply).await;
+    (client, server, servers)
+}
+
+#[tokio::test]
+async fn a_message_may_begin_while_the_subscription_is_renewed() {
+    for cut in 0..MESSAGE.len() {
+        let (mut client, server, mut servers) = after(SUBSCRIBE, SUBSCRIBED).await;
+        drop(server);
+        let mut next = servers.recv().await.unwrap();
+        next.expect(&[PING, SUBSCRIBE].concat()).await;
+        next.send(&["+PONG\r\n", SUBSCRIBED, &MESSAGE[..cut]].concat()).await;
+        next.send(&MESSAGE[cut..]).await;
+        client.expect(MESSAGE).await;
+        next.send(MESSAGE).await;
+        client.expect(MESSAGE).await;
+    }
+}
+
+#[tokio::test]
+async fn an_error_of_the_front_waits_for_the_end_of_a_message() {
+    let (mut client, mut server, _) = after(SUBSCRIBE, SUBSCRIBED).await;
+    let (begin, end) = MESSAGE.split_at(MESSAGE.len() - 4);
+    server.send(begin).await;
+    client.expect(begin).await;
+    client.send("SYNC\r\n").await;
+    server.send(end).await;
+    client.expect(&[end, "-ERR "].concat()).await;
+}
+
+#[tokio::test]
+async fn a_line_of_spaces_is_no_request() {
+    let (mut client, server, mut servers) = after(" \t\r\nINCR a\r\n", ":1\r\n").await;
+    drop(server);
+    client.send("GET a\r\n").await;
+    let mut next = servers.recv().await.unwrap();
+    next.expect(PING).await;
+    next.send("+PONG\r\n").await;
+    next.expect("GET a\r\n").await;
+    next.send("$1\r\n1\r\n").await;
+    client.expect("$1\r\n1\r\n").await;
+}
