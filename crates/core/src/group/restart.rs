@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use super::elect::{Contest, judge};
 use super::identity::same_process;
-use super::lineage::{extent_in, history_age};
 use super::{Context, Group};
 use crate::addr::Addr;
-use crate::instance::{Facts, Flavor, Link, ReplicationId, Role};
+use crate::instance::{Facts, Flavor, Link, Role};
 use crate::mutation::Mutation;
 use crate::time::Time;
 use crate::view::State;
 use crate::watch::Watch;
 
+mod dump;
 mod loss;
 mod missed;
 
@@ -181,7 +181,7 @@ impl Group {
             // The data of an instance that was left behind long ago is no evidence against a master that has some data.
             let known_older = self.is_one_history(facts, theirs) || !nothing;
             let less = less && !(known_older && self.is_old(now, since, theirs));
-            if !self.is_ahead(facts, theirs) && !less {
+            if !self.is_ahead(watch, other) && !less {
                 continue;
             }
             match judge(&self.rescue(now), addr) {
@@ -365,30 +365,6 @@ impl Group {
         })
     }
 
-    /// Whether the restarted master continued the history of an instance. If it restarted as a replica, it is still on that
-    /// history.
-    fn is_one_history(&self, master: &Facts, other: &Facts) -> bool {
-        let newest = self.record.lineage.first();
-        newest.is_some()
-            && went_on_with(master) == newest
-            && other.replication_id.as_ref() == newest
-    }
-
-    /// Whether an instance is further along the group's histories than the point from which the restarted master continued.
-    /// A server reads the file that it finds, which may be of a history that ended several masters ago.
-    fn is_ahead(&self, master: &Facts, other: &Facts) -> bool {
-        let Some(origin) = went_on_with(master) else { return false };
-        let lineage: Vec<&ReplicationId> = self.record.lineage.iter().collect();
-        // A history that continues another one counts on from its end, whether or not that end was ever read.
-        let ids = [&other.replication_id, &other.second_replication_id];
-        if ids.into_iter().flatten().any(|id| id == origin) {
-            return extent_in(&lineage, other) > master.offset;
-        }
-        let began = lineage.iter().position(|id| *id == origin);
-        began.is_some_and(|began| history_age(&lineage, other) < began)
-            && other.replication_id.is_some()
-    }
-
     /// Whether a replica had no link long before its master restarted, or does not say since when.
     fn is_old(&self, now: Time, restarted_at: Time, facts: &Facts) -> bool {
         match &facts.role {
@@ -406,15 +382,6 @@ impl Group {
     /// The election for a successor to a master that lost its data.
     fn rescue(&self, now: Time) -> Contest<'_> {
         Contest { emptied: true, ..self.contest_at(now) }
-    }
-}
-
-/// The history of the data that a restarted master loaded, if its file named one. If it restarted as a replica, it is still
-/// on that history.
-fn went_on_with(master: &Facts) -> Option<&ReplicationId> {
-    match master.is_master() {
-        true => master.second_replication_id.as_ref(),
-        false => master.replication_id.as_ref(),
     }
 }
 

@@ -73,7 +73,7 @@ impl Watch {
             // A process that ended before it was counted says nothing of what there was.
             let before = self.keys.last.map(|(keys, _)| (keys, now)).or(self.keys.before);
             self.keys = Keys { before, ..Keys::default() };
-            self.past.ended(self.facts.as_ref());
+            self.past.ended(self.facts.as_ref(), facts);
         }
         let other_data = self.facts.as_ref().is_some_and(|before| facts.is_other_data(before));
         if other_data {

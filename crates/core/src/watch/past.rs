@@ -29,6 +29,7 @@ pub(crate) struct Place {
     pub(crate) second: Option<ReplicationId>,
     /// Counted in both.
     pub(crate) offset: u64,
+    pub(crate) read_at: Time,
 }
 
 /// What is remembered of what an instance was.
@@ -38,18 +39,22 @@ pub(super) struct Past {
     copied: Option<Copied>,
     /// How far the process before this one was.
     ended_at: Option<Box<Place>>,
+    /// Whether the present process was a master when it was first read.
+    began_as_master: bool,
     /// When the same process was first read with less than it had: its users emptied it.
     flushed_at: Option<Time>,
 }
 
 impl Past {
-    /// Another process is there than the one that said this last.
-    pub(super) fn ended(&mut self, last: Option<&Facts>) {
+    /// The process that reported `last` has ended, and the next one reports `first`.
+    pub(super) fn ended(&mut self, last: Option<&Facts>, first: &Facts) {
+        self.began_as_master = first.is_master();
         self.ended_at = last.map(|facts| {
             Box::new(Place {
                 history: facts.replication_id.clone(),
                 second: facts.second_replication_id.clone(),
                 offset: facts.offset,
+                read_at: facts.asked_at,
             })
         });
     }
@@ -59,6 +64,11 @@ impl Watch {
     /// How far the process before this one was when it was read last.
     pub(crate) fn ended_at(&self) -> Option<&Place> {
         self.past.ended_at.as_deref()
+    }
+
+    /// Whether its process was a master when it was first read.
+    pub(crate) fn began_as_master(&self) -> bool {
+        self.past.began_as_master
     }
 
     /// Whether it came back from wherever it was in the role that it has now.

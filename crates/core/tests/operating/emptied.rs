@@ -196,6 +196,36 @@ fn a_master_that_went_back_to_a_history_that_the_program_never_saw_is_replaced_t
 }
 
 #[test]
+fn a_master_that_went_back_to_a_history_that_no_server_remembers_is_replaced() {
+    // Its offset can be the higher one, because a master that loads an append-only file counts from zero again.
+    for offset in [60, 5_000] {
+        let mut desk = restarted(9, |desk| {
+            let master = desk.server(1);
+            (master.second, master.offset) = (Some("five masters ago".to_owned()), offset);
+        });
+        desk.pass(20);
+        assert_eq!(desk.master(), 2, "restarted at offset {offset}");
+    }
+}
+
+#[test]
+fn an_unknown_history_is_judged_by_its_offset_if_the_replicas_lost_their_links_long_ago() {
+    for (offset, master) in [(60, 2), (5_000, 1)] {
+        let mut desk = patient();
+        for port in [2, 3] {
+            desk.server(port).broken = true;
+        }
+        desk.pass(120_000);
+        let server = desk.server(1);
+        (server.life, server.history) = (1, "restarted".to_owned());
+        (server.second, server.offset) = (Some("never seen".to_owned()), offset);
+        desk.handle(Event::Ended { addr: addr(1) });
+        desk.pass(20);
+        assert_eq!(desk.master(), master, "restarted at offset {offset}");
+    }
+}
+
+#[test]
 fn nobody_is_promoted_for_data_that_everybody_lost_and_the_history_says_so() {
     let mut desk = restarted(0, |desk| {
         for port in [2, 3] {
@@ -216,6 +246,8 @@ fn what_a_master_lost_is_in_the_history_also_when_it_has_something() {
     let cases = [
         (4, None, Some("4 keys, after 10 keys at the last count"), None),
         (10, Some(("h0", 60)), Some("older data: it lacks the last 40 bytes"), Some(40)),
+        (9, Some(("forgotten", 60)), Some("older data: the number of writes"), None),
+        (9, Some(("forgotten", 5_000)), Some("older data: the number of writes"), None),
         (10, Some(("h0", 100)), None, None),
         (10, None, None, None),
     ];

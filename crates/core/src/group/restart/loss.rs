@@ -1,6 +1,7 @@
 //! The history entry for a master that came back with less data than it had, when no instance has more.
 
-use super::{EMPTY_SHARE, Restarted, is_less, went_on_with};
+use super::dump::went_on_with;
+use super::{EMPTY_SHARE, Restarted, is_less};
 use crate::group::{Context, Diagnosis, Group};
 use crate::instance::Facts;
 use crate::record::{HistoryEntry, Kind, Outcome, Step};
@@ -57,7 +58,12 @@ impl Group {
             return Some(Loss { what, bytes });
         }
         let newest = self.record.lineage.first()?;
-        let origin = went_on_with(facts).filter(|id| self.record.lineage.contains(id))?;
+        let origin = went_on_with(facts)?;
+        if !self.record.lineage.contains(origin) {
+            watch
+                .ended_at()
+                .filter(|end| self.unknown_dump_is_older(watch, end.offset, Some(end.read_at)))?;
+        }
         let how_much = match bytes {
             Some(0) => return None,
             Some(bytes) => format!("it lacks the last {bytes} bytes that it had"),
