@@ -6,7 +6,7 @@ use crate::common::netns::Host;
 use crate::common::{
     Cluster, Daemon, Group, Network, Options, Server, Writer, now, scenario, together, wait_until,
 };
-use crate::scenario::{Bench, RECOVERY_LIMIT, SETTLE, ms, progress};
+use crate::scenario::{Bench, RECOVERY_LIMIT, ms, progress, settle};
 use crate::table::{Row, Target};
 
 const ON: [&str; 3] = ["-check_interval=100", "-max_down_time=1", "-fencing=min-replicas"];
@@ -98,8 +98,7 @@ fn restart(bench: &Bench, settings: &[&str], run: usize) -> (f64, f64) {
         wait_until_fenced(&group);
     }
     let mut writer = Writer::start(&group);
-    let phase = Duration::from_millis(u64::try_from(run * 37 % 100).expect("below 100"));
-    std::thread::sleep(SETTLE + phase);
+    settle(run);
     let killed_at = group.master.kill9();
     let gap = writer.wait_for_gap(killed_at, &name, RECOVERY_LIMIT);
     if on {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::common::child::Owned;
 use crate::common::scenario::failovers;
 use crate::common::{Cluster, Group, Server, ServerKind, Told, Writer};
-use crate::scenario::{Bench, RECOVERY_LIMIT, SETTLE, progress};
+use crate::scenario::{Bench, RECOVERY_LIMIT, progress, settle};
 use crate::sentinel::Sentinels;
 
 pub(crate) const NODES: usize = 3;
@@ -132,9 +132,7 @@ impl Stage {
         groups[0].wait_in_step();
         let writer = Writer::start(&groups[0]);
         let told = (0..NODES).map(|node| monitor.told(Told::PERIOD, node, &groups)).collect();
-        // The fault falls on another moment of the rhythm of probes and heartbeats in each run.
-        let phase = Duration::from_millis(u64::try_from(run * 37 % 100).expect("below 100"));
-        std::thread::sleep(SETTLE + phase);
+        settle(run);
         Self { who, monitor, groups, writer, told }
     }
 

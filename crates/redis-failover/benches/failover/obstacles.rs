@@ -7,7 +7,7 @@ use crate::common::scenario::failovers;
 use crate::common::slow::{Mute, SlowNames};
 use crate::common::{Cluster, Group, Writer};
 use crate::monitor::plan;
-use crate::scenario::{Bench, RECOVERY_LIMIT, SETTLE, count, ms, progress};
+use crate::scenario::{Bench, RECOVERY_LIMIT, count, ms, progress, settle};
 use crate::table::{Row, Target};
 
 const RUNS: usize = 10;
@@ -89,8 +89,7 @@ fn gap(bench: &Bench, obstacle: Obstacle, run: usize) -> Option<f64> {
     }
     group.wait_in_step();
     let mut writer = Writer::start(&group);
-    let phase = Duration::from_millis(u64::try_from(run * 37 % 100).expect("below 100"));
-    std::thread::sleep(SETTLE + phase);
+    settle(run);
     let killed_at = group.master.kill9();
     let gap = writer.wait_for_gap(killed_at, &name, RECOVERY_LIMIT);
     writer.stop();

@@ -62,9 +62,7 @@ impl Stage {
         group.wait_in_step();
         let writer = Writer::start(&group);
         let told = Told::start(daemon.http());
-        // The fault falls on another moment of the program's rhythm in each run.
-        let phase = Duration::from_millis(u64::try_from(run * 37 % 100).expect("below 100"));
-        std::thread::sleep(SETTLE + phase);
+        settle(run);
         Self { group, daemon, writer, told }
     }
 }
@@ -152,4 +150,10 @@ pub(crate) fn count(number: usize) -> f64 {
 
 pub(crate) fn progress(what: &str, run: usize, value: f64) {
     eprintln!("{what}, run {}: {value:.1}", run + 1);
+}
+
+/// Waits until the start is over, and a little longer in each run, so that faults fall on different moments between two probes.
+pub(crate) fn settle(run: usize) {
+    let phase = Duration::from_millis(u64::try_from(run * 37 % 100).expect("below 100"));
+    std::thread::sleep(SETTLE + phase);
 }

@@ -1,12 +1,10 @@
 //! What encryption costs a failover: servers that speak TLS, beside the same without it.
 
-use std::time::Duration;
-
 use crate::common::certificates::{Authority, text};
 use crate::common::encrypted::Encrypted;
 use crate::common::{Group, Writer};
 use crate::monitor::plan;
-use crate::scenario::{Bench, RECOVERY_LIMIT, SETTLE, ms, progress};
+use crate::scenario::{Bench, RECOVERY_LIMIT, ms, progress, settle};
 use crate::table::{Row, Target};
 
 /// Three nodes. The runs with and without TLS take turns, so that a busy moment of the machine meets both.
@@ -46,9 +44,7 @@ fn gap(bench: &Bench, run: usize, group: &mut Group, addrs: &[String], files: &[
     cluster.leader_of_all();
     group.wait_in_step();
     let mut writer = Writer::start(group);
-    // The fault falls on another moment of the rhythm of probes in each run.
-    let phase = Duration::from_millis(u64::try_from(run * 37 % 100).expect("below 100"));
-    std::thread::sleep(SETTLE + phase);
+    settle(run);
     let old = group.master.addr();
     let fault_at = group.master.kill9();
     let gap = writer.wait_for_gap(fault_at, &old, RECOVERY_LIMIT);
