@@ -24,6 +24,7 @@ use crate::requests::{Entry, Lost, Reply, Requests};
 use crate::room::Share;
 use crate::route::Role;
 use crate::session::Session;
+use judge::Frame;
 
 /// What is read from a server at once.
 const REPLIES_BYTES: usize = 64 << 10;
@@ -49,20 +50,6 @@ pub(crate) enum Event {
     ServerEnded,
     /// Another server may be the right one now, or this one refuses requests.
     Changed,
-}
-
-/// What a frame of the server is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Frame {
-    /// It answers the next request like this.
-    Answer { reply: Reply, is_error: bool },
-    /// One of several confirmations that answer a request.
-    Confirmation { is_last: bool },
-    /// It answers nothing.
-    #[default]
-    Push,
-    /// It answers a request that is asked again elsewhere.
-    Refused,
 }
 
 /// A client and its server.

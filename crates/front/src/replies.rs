@@ -1,8 +1,6 @@
 //! Where the replies of a server begin and end, and what those mean that the front has to know.
 
-use memchr::memchr;
-
-use crate::words::{line, number};
+use crate::words::{line, line_end, number};
 
 /// What a server sends is no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +41,7 @@ impl Replies {
                 return Ok((at, true));
             }
             let rest = &bytes[at..];
-            let Some(end) = memchr(b'\n', rest) else {
+            let Some(end) = line_end(rest) else {
                 if begins && at == 0 {
                     // Nothing of it was taken: it begins again with the next bytes.
                     self.values_left = 0;

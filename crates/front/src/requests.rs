@@ -8,11 +8,10 @@ mod leave;
 use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
-use memchr::memchr;
 
 use crate::command::{Kind, Named, kind_of, named};
 use crate::fate::{Said, Standing, said_instead};
-use crate::words::{number, request, words};
+use crate::words::{line_end, number, request, words};
 
 /// The longest line that is no string, such as a request that somebody typed.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -166,7 +165,7 @@ impl Requests {
                 continue;
             }
             let rest = &self.bytes[at..];
-            let Some(end) = memchr(b'\n', rest) else {
+            let Some(end) = line_end(rest) else {
                 if rest.len() > LINE_BYTES_MAX {
                     return Err(Malformed);
                 }

@@ -30,9 +30,17 @@ pub(crate) fn words(request: &[u8]) -> Option<Vec<&[u8]>> {
 
 /// A line without its end, and what follows it.
 pub(crate) fn line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let end = memchr(b'\n', bytes)?;
+    let end = line_end(bytes)?;
     let line = &bytes[..end];
     Some((line.strip_suffix(b"\r").unwrap_or(line), &bytes[end + 1..]))
+}
+
+/// The position of the first line feed.
+#[inline]
+pub(crate) fn line_end(bytes: &[u8]) -> Option<usize> {
+    // Nearly all lines are headers of a few bytes, which end before a vectorised search has begun.
+    let is_end = |byte: &u8| *byte == b'\n';
+    bytes.iter().take(8).position(is_end).or_else(|| memchr(b'\n', bytes))
 }
 
 /// A length or a count.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::view::{GroupView, State, StatusView};
+use futures_util::FutureExt as _;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -225,11 +226,12 @@ async fn accept(
     }
 }
 
-async fn carry(front: Front, arrival: Arrival, _counted: (Arc<()>, Arc<()>)) {
-    // Without the boxes each client would keep room for an encrypted one.
-    match Box::pin(arrival.begin(WITHOUT_TLS)).await {
-        Ok(Either::Left(client)) => front.carry(client).await,
-        Ok(Either::Right(client)) => Box::pin(front.carry(client)).await,
+async fn carry(front: Front, arrival: Arrival, counted: (Arc<()>, Arc<()>)) {
+    let uncount = move |()| drop(counted);
+    // A new task has no room for the handshake, which an idle client would otherwise keep.
+    match arrival.begin(WITHOUT_TLS).await {
+        Ok(Either::Left(client)) => drop(tokio::spawn(front.carry(client).map(uncount))),
+        Ok(Either::Right(client)) => drop(tokio::spawn(front.carry(client).map(uncount))),
         Err(_) => {}
     }
 }

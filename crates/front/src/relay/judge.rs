@@ -3,11 +3,25 @@
 use memchr::{memchr, memmem};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Event, Frame, Relay};
+use super::{Event, Relay};
 use crate::command::Kind;
 use crate::replies::{Refusal, Replies, Told, has_refusal, refusal, told};
 use crate::requests::Reply;
 use crate::words::words;
+
+/// What a frame of the server is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Frame {
+    /// It answers the next request like this.
+    Answer { reply: Reply, is_error: bool },
+    /// One of several confirmations that answer a request.
+    Confirmation { is_last: bool },
+    /// It answers nothing.
+    #[default]
+    Push,
+    /// It answers a request that is asked again elsewhere.
+    Refused,
+}
 
 impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// What the frame is that begins here; `None` while too little of it is there.
