@@ -86,7 +86,7 @@ pub use diagnosis::Diagnosis;
 use lead::Lead;
 use member::Members;
 use output::Output;
-use record::GroupRecord;
+use record::RecordedGroup;
 use reign::Reign;
 pub(crate) use request::Wish;
 use settings::Rules;
@@ -136,7 +136,7 @@ pub struct Group {
     /// The rules that count: those of the configuration, with what was changed on request.
     policy: Rules,
     /// What the nodes agree on.
-    record: GroupRecord,
+    record: RecordedGroup,
     /// What this node sees of each instance.
     watches: Watches,
     /// What it remembers of each.
@@ -178,7 +178,7 @@ impl Group {
         Self {
             name,
             policy: Rules::new(policy, &entry),
-            record: GroupRecord::new(now, entry, revision),
+            record: RecordedGroup::new(now, entry, revision),
             watches,
             members: Members::default(),
             copies: Copies::default(),

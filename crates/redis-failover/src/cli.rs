@@ -55,10 +55,11 @@ pub use migrate::Migrate;
 type Environment<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 /// A command for the parser, and the function that reads its arguments.
-type Entry = (fn() -> Command, fn(&ArgMatches, Environment<'_>) -> Result<Parsed, ConfigError>);
+type Subcommand =
+    (fn() -> Command, fn(&ArgMatches, Environment<'_>) -> Result<Parsed, ConfigError>);
 
 /// All commands, in the order of the help. Each has a file of its own.
-const COMMANDS: &[Entry] = &[
+const COMMANDS: &[Subcommand] = &[
     (status::command, status::read),
     (top::command, top::read),
     (history::command, history::read),

@@ -68,7 +68,7 @@ pub(crate) struct Driver {
 }
 
 /// A message that is sent after the groups that it concerns are published.
-enum Word {
+enum DeferredMessage {
     Occurrence(GroupName, Token, Box<Occurrence>),
     Notice(Notice),
     Answer(RequestId, Answer),
@@ -85,7 +85,7 @@ struct Round {
     hints: BTreeMap<NodeId, Vec<GroupName>>,
     next_request: RequestId,
     refreshed: Option<GroupName>,
-    words: Vec<Word>,
+    words: Vec<DeferredMessage>,
     /// Probes that are sent after urgent events are handled.
     later: VecDeque<(GroupName, Addr, ProbeSeq)>,
 }
@@ -195,11 +195,11 @@ impl Driver {
         self.publish_changed();
         for word in round.words.drain(..) {
             match word {
-                Word::Occurrence(group, token, occurrence) => {
+                DeferredMessage::Occurrence(group, token, occurrence) => {
                     self.hooks.tell(group, token, occurrence);
                 }
-                Word::Notice(notice) => self.tell(notice),
-                Word::Answer(id, answer) => {
+                DeferredMessage::Notice(notice) => self.tell(notice),
+                DeferredMessage::Answer(id, answer) => {
                     if let Some(waiting) = round.waiting.remove(&id) {
                         let _ = waiting.send(answer);
                     }
@@ -391,10 +391,12 @@ impl Driver {
                     self.vet(round, id, plan, deadline);
                 }
                 Action::Tell { group, token, occurrence } => {
-                    round.words.push(Word::Occurrence(group, token, occurrence));
+                    round.words.push(DeferredMessage::Occurrence(group, token, occurrence));
                 }
-                Action::Publish(notice) => round.words.push(Word::Notice(*notice)),
-                Action::Answer { id, answer } => round.words.push(Word::Answer(id, answer)),
+                Action::Publish(notice) => round.words.push(DeferredMessage::Notice(*notice)),
+                Action::Answer { id, answer } => {
+                    round.words.push(DeferredMessage::Answer(id, answer))
+                }
             }
         }
     }

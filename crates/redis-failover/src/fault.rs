@@ -32,7 +32,7 @@ const POINTS: [&str; 13] = [
 ];
 
 #[derive(Debug)]
-struct Fault {
+struct InjectedFault {
     point: &'static str,
     kind: Kind,
     fired: AtomicBool,
@@ -46,7 +46,7 @@ enum Kind {
     Sleep(Duration),
 }
 
-static FAULTS: OnceLock<Vec<Fault>> = OnceLock::new();
+static FAULTS: OnceLock<Vec<InjectedFault>> = OnceLock::new();
 
 /// Reads the variable. Returns a warning if faults are switched on.
 ///
@@ -65,11 +65,11 @@ pub fn arm() -> Result<Option<String>, String> {
     Ok(Some(warning))
 }
 
-fn parse(text: &str) -> Result<Vec<Fault>, String> {
+fn parse(text: &str) -> Result<Vec<InjectedFault>, String> {
     text.split(',').filter(|part| !part.is_empty()).map(parse_one).collect()
 }
 
-fn parse_one(part: &str) -> Result<Fault, String> {
+fn parse_one(part: &str) -> Result<InjectedFault, String> {
     let (name, kind) =
         part.split_once('=').ok_or_else(|| format!("{VARIABLE}: \"{part}\" is not POINT=FAULT"))?;
     let point = POINTS.into_iter().find(|point| *point == name).ok_or_else(|| {
@@ -87,7 +87,7 @@ fn parse_one(part: &str) -> Result<Fault, String> {
             return Err(format!("{VARIABLE}: \"{kind}\" is not exit, stop, fail or sleep:MS"));
         }
     };
-    Ok(Fault { point, kind, fired: AtomicBool::new(false) })
+    Ok(InjectedFault { point, kind, fired: AtomicBool::new(false) })
 }
 
 /// Fires the fault of this point, unless it has fired already.

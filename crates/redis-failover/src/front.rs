@@ -24,7 +24,7 @@ use crate::listen::{Arrival, Listener, WITHOUT_TLS};
 use crate::open_files::front_clients_max;
 use crate::redis::Logins;
 use crate::tls::Certificates;
-use dial::Dialer;
+use dial::ServerDialer;
 
 pub use failover_front::{Front, Role, Route, Settings};
 
@@ -35,16 +35,16 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A group, as far as it decides where clients are led. The fields are those of the HTTP API.
 #[derive(Clone, Debug, Deserialize)]
-pub(crate) struct Seen {
+pub(crate) struct RoutedGroup {
     master: Arc<str>,
-    status: Status,
-    instances: Vec<Instance>,
+    status: ChangeStatus,
+    instances: Vec<RoutedInstance>,
 }
 
 /// Whether another master is on its way, or its replicas are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Status {
+enum ChangeStatus {
     FailingOver,
     SwitchingOver,
     #[serde(other)]
@@ -52,7 +52,7 @@ enum Status {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-struct Instance {
+struct RoutedInstance {
     addr: Arc<str>,
     role: Cow<'static, str>,
     state: State,
@@ -60,9 +60,9 @@ struct Instance {
     lag_bytes: Option<u64>,
 }
 
-impl From<&GroupView> for Seen {
+impl From<&GroupView> for RoutedGroup {
     fn from(group: &GroupView) -> Self {
-        let instances = group.instances.iter().map(|instance| Instance {
+        let instances = group.instances.iter().map(|instance| RoutedInstance {
             addr: instance.addr.to_string().into(),
             role: instance.role.into(),
             state: instance.state,
@@ -72,16 +72,18 @@ impl From<&GroupView> for Seen {
         Self {
             master: group.master.to_string().into(),
             status: match group.status {
-                StatusView::FailingOver => Status::FailingOver,
-                StatusView::SwitchingOver => Status::SwitchingOver,
-                StatusView::Active | StatusView::Paused | StatusView::Halted => Status::Settled,
+                StatusView::FailingOver => ChangeStatus::FailingOver,
+                StatusView::SwitchingOver => ChangeStatus::SwitchingOver,
+                StatusView::Active | StatusView::Paused | StatusView::Halted => {
+                    ChangeStatus::Settled
+                }
             },
             instances: instances.collect(),
         }
     }
 }
 
-impl Instance {
+impl RoutedInstance {
     /// Whether it answers as a replica and has a link to its master.
     fn is_replica(&self) -> bool {
         self.role == "replica" && self.state == State::Up && self.link.as_deref() == Some("up")
@@ -109,9 +111,9 @@ impl Guide {
     }
 
     /// Leads clients where the group is now.
-    pub(crate) fn lead(&mut self, group: Seen) {
-        let Seen { master, status, instances } = group;
-        let is_replaced = status != Status::Settled;
+    pub(crate) fn lead(&mut self, group: RoutedGroup) {
+        let RoutedGroup { master, status, instances } = group;
+        let is_replaced = status != ChangeStatus::Settled;
         if !is_replaced {
             self.settled = Some(Arc::clone(&master));
         }
@@ -140,7 +142,7 @@ impl Guide {
     pub(crate) async fn follow(mut self, mut feed: Feed, group: String) {
         while self.is_needed() {
             if let Some(view) = feed.group(&group) {
-                self.lead(Seen::from(&*view));
+                self.lead(RoutedGroup::from(&*view));
             }
             if let Ok(None) = timeout(LOOK_INTERVAL, feed.next()).await {
                 return;
@@ -155,7 +157,7 @@ pub(crate) fn to_group(
     route: watch::Receiver<Route>,
     logins: &Logins,
 ) -> Front {
-    let dialer = Arc::new(Dialer::new(&config.group, logins.clone()));
+    let dialer = Arc::new(ServerDialer::new(&config.group, logins.clone()));
     Front::new(config.settings.clone(), route).dial_with(move |addr| {
         let dialer = Arc::clone(&dialer);
         async move { dialer.open(addr).await }
@@ -240,8 +242,8 @@ async fn carry(front: Front, arrival: Arrival, counted: (Arc<()>, Arc<()>)) {
 mod tests {
     use super::*;
 
-    fn seen(master: &str, is_replaced: bool) -> Seen {
-        let replica = |(addr, lag_bytes): (&str, _)| Instance {
+    fn seen(master: &str, is_replaced: bool) -> RoutedGroup {
+        let replica = |(addr, lag_bytes): (&str, _)| RoutedInstance {
             addr: addr.into(),
             role: "replica".into(),
             state: State::Up,
@@ -249,9 +251,9 @@ mod tests {
             lag_bytes,
         };
         let replicas = [("r:1", Some(5)), ("r:2", Some(50)), ("r:3", None)];
-        Seen {
+        RoutedGroup {
             master: master.into(),
-            status: if is_replaced { Status::SwitchingOver } else { Status::Settled },
+            status: if is_replaced { ChangeStatus::SwitchingOver } else { ChangeStatus::Settled },
             instances: replicas.map(replica).into(),
         }
     }

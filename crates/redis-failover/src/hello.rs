@@ -117,9 +117,9 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
 
 async fn tell(group: Arc<GroupView>, master: Addr, login: Login) {
     let name: &GroupName = &group.name;
-    let mut heard = Heard::default();
+    let mut heard = Announcements::default();
     let telling = timeout(TOLD_WITHIN, tell_all(&group, &master, &login, &mut heard)).await;
-    let Heard { told, stale, .. } = heard;
+    let Announcements { told, stale, .. } = heard;
     match telling {
         _ if told.is_empty() => {}
         _ if stale.is_empty() => {
@@ -136,7 +136,7 @@ async fn tell(group: Arc<GroupView>, master: Addr, login: Login) {
 
 /// The announcements of Sentinels, by id.
 #[derive(Default)]
-struct Heard {
+struct Announcements {
     agreeing: BTreeSet<String>,
     /// Sentinels that have announced another master, and those that still do.
     told: BTreeSet<String>,
@@ -149,7 +149,7 @@ async fn tell_all(
     group: &GroupView,
     master: &Addr,
     login: &Login,
-    heard: &mut Heard,
+    heard: &mut Announcements,
 ) -> Result<(), Unanswered> {
     let open = || Client::open(master, login.user.as_deref(), login.password.as_ref());
     let mut client = open().await?;

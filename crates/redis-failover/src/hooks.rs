@@ -39,7 +39,7 @@ use failover_core::view::GroupView;
 use crate::config::{Config, Scripts};
 pub use call::HookCall;
 use codis::Codis;
-pub(crate) use desk::{Desk, Surroundings};
+pub(crate) use desk::{Desk, HookContext};
 pub use proxy::{Proxy, ProxyError, ProxyFuture, ProxyUpdate};
 use script::{Script, ScriptKind};
 pub(crate) use sights::Sights;

@@ -46,7 +46,7 @@ pub(crate) struct Member {
 }
 
 /// What a member needs from the rest of the program.
-pub(crate) struct Surroundings {
+pub(crate) struct MemberContext {
     pub(crate) clock: Clock,
     pub(crate) resolver: Resolver,
     pub(crate) events: Events,
@@ -72,10 +72,10 @@ impl Member {
     /// If its address is in use, or its store cannot be opened.
     pub(crate) async fn of_several(
         config: &Config,
-        around: &Surroundings,
+        around: &MemberContext,
         http: Option<HttpAddr>,
     ) -> Result<(Self, Vec<JoinHandle<()>>), StartError> {
-        let place = Place::take(config, http.as_ref().map(|http| &http.addr)).await?;
+        let place = NodeIdentity::take(config, http.as_ref().map(|http| &http.addr)).await?;
         let sentinel = around.sentinel_port.and_then(|port| sentinel(config, &place.addr, port));
         let (clock, resolver) = (around.clock, around.resolver.clone());
         let secret = Secret::default();
@@ -128,7 +128,7 @@ impl Member {
 }
 
 /// The name and the address of a node.
-struct Place {
+struct NodeIdentity {
     node: NodeId,
     addr: Addr,
     listener: TcpListener,
@@ -136,7 +136,7 @@ struct Place {
     run: u64,
 }
 
-impl Place {
+impl NodeIdentity {
     /// Listens on the configured address, or else on a free port of the host that HTTP uses. Other nodes find that port
     /// through the store. The name is an address that stays the same after each start.
     async fn take(config: &Config, http: Option<&Addr>) -> Result<Self, StartError> {
@@ -191,7 +191,7 @@ fn host_name() -> String {
 fn external(
     config: &Config,
     place: Where,
-    here: &Place,
+    here: &NodeIdentity,
     http: Option<HttpAddr>,
     clock: Clock,
 ) -> (Broker, mpsc::Receiver<Event>) {

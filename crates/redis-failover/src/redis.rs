@@ -33,6 +33,6 @@ pub(crate) use info::{ServerInfo, fields};
 pub(crate) use instances::{Instances, Logins, LoginsByGroup};
 pub(crate) use interview::{Interview, Mute};
 pub(crate) use login::Login;
-pub(crate) use probe::{Order, OrderedBy, Surroundings};
+pub(crate) use probe::{Order, OrderedBy, ProbeContext};
 pub(crate) use resp::Frame;
 pub(crate) use turns::Turns;

@@ -22,12 +22,12 @@ const SOCKETS_MAX: usize = 4;
 /// Resolves names and keeps the answers.
 #[derive(Clone, Debug)]
 pub(crate) struct Resolver {
-    known: Arc<Mutex<BTreeMap<Addr, Known>>>,
+    known: Arc<Mutex<BTreeMap<Addr, CachedName>>>,
     permits: Arc<Semaphore>,
 }
 
 #[derive(Clone, Debug)]
-struct Known {
+struct CachedName {
     /// In the order in which they are tried.
     sockets: Vec<SocketAddr>,
     /// A connection to them failed. The name is resolved again; without an answer they are still used.
@@ -42,12 +42,12 @@ impl Resolver {
     /// The addresses of a server, at least one, in the order in which they should be tried.
     pub(crate) async fn resolve(&self, addr: &Addr) -> Result<Vec<SocketAddr>, String> {
         let known = self.lock().get(addr).cloned();
-        if let Some(Known { sockets, doubted: false }) = known {
+        if let Some(CachedName { sockets, doubted: false }) = known {
             return Ok(sockets);
         }
         match (self.look_up(addr).await, known) {
             (Ok(sockets), _) => {
-                let known = Known { sockets: sockets.clone(), doubted: false };
+                let known = CachedName { sockets: sockets.clone(), doubted: false };
                 self.lock().insert(addr.clone(), known);
                 Ok(sockets)
             }
@@ -100,11 +100,11 @@ impl Resolver {
     /// Sets an answer for a test.
     #[cfg(test)]
     pub(crate) fn pretend(&self, addr: &Addr, socket: SocketAddr) {
-        let known = Known { sockets: vec![socket], doubted: false };
+        let known = CachedName { sockets: vec![socket], doubted: false };
         self.lock().insert(addr.clone(), known);
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<Addr, Known>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<Addr, CachedName>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -64,7 +64,7 @@ use crate::resolve::Resolver;
 use crate::thread_priority;
 use crate::tls::Certificates;
 use clients::Clients;
-use events::Event;
+use events::ChannelEvent;
 use lists::Lists;
 pub(crate) use login::Logins as ClientLogins;
 use removals::Removals;
@@ -90,7 +90,7 @@ pub(crate) struct Context {
     hooks: hooks::HookViews,
     removals: Removals,
     clients: Arc<Clients>,
-    events: broadcast::Sender<Arc<Event>>,
+    events: broadcast::Sender<Arc<ChannelEvent>>,
     lists: Lists,
     started: Time,
     is_informed: AtomicBool,
@@ -103,13 +103,13 @@ pub(crate) struct Context {
 /// The listeners for Sentinel clients. A Sentinel may still use the address; that must not stop the node.
 #[derive(Debug)]
 pub(crate) struct Endpoint {
-    first: Place,
-    more: Vec<Place>,
+    first: ListenPlace,
+    more: Vec<ListenPlace>,
 }
 
 /// One address to listen on.
 #[derive(Debug)]
-struct Place {
+struct ListenPlace {
     addr: ListenAddr,
     listener: Option<Listener>,
     certificates: Option<Certificates>,
@@ -122,10 +122,10 @@ impl Endpoint {
         more: &[ListenAddr],
         certificates: Option<&Certificates>,
     ) -> Self {
-        let first = Place::open(addr, certificates).await;
+        let first = ListenPlace::open(addr, certificates).await;
         let mut others = Vec::new();
         for addr in more {
-            others.push(Place::open(addr, certificates).await);
+            others.push(ListenPlace::open(addr, certificates).await);
         }
         Self { first, more: others }
     }
@@ -138,7 +138,7 @@ impl Endpoint {
     }
 }
 
-impl Place {
+impl ListenPlace {
     async fn open(addr: &ListenAddr, certificates: Option<&Certificates>) -> Self {
         let listener = match Listener::open(addr, certificates).await {
             Ok(listener) => Some(listener),
@@ -289,13 +289,13 @@ fn hold_connections(endpoint: Endpoint, context: Arc<Context>, mut stopped: watc
 }
 
 async fn accept_all(endpoint: Endpoint, context: Arc<Context>) {
-    let places: Vec<Place> = std::iter::once(endpoint.first).chain(endpoint.more).collect();
+    let places: Vec<ListenPlace> = std::iter::once(endpoint.first).chain(endpoint.more).collect();
     let connections_max = context.connections_max / places.len();
     let accepting = places.into_iter().map(|place| accept(place, &context, connections_max));
     futures_util::future::join_all(accepting).await;
 }
 
-async fn accept(place: Place, context: &Arc<Context>, connections_max: usize) {
+async fn accept(place: ListenPlace, context: &Arc<Context>, connections_max: usize) {
     let listener = place.listener().await;
     if let Ok(addr) = listener.local_addr() {
         context.port.store(addr.port(), Ordering::Relaxed);

@@ -19,12 +19,12 @@ const STATUS_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// The connection to systemd. Does nothing if systemd did not start the program.
 #[derive(Clone, Debug)]
 pub struct Systemd {
-    thread: Option<Sender<Change>>,
+    thread: Option<Sender<ServiceChange>>,
 }
 
 /// A change that the program reports itself.
 #[derive(Debug)]
-enum Change {
+enum ServiceChange {
     Reloading,
     Reloaded,
     Stopping,
@@ -43,7 +43,7 @@ impl Systemd {
         let published = guard.published();
         let started = thread::Builder::new()
             .name("systemd".to_owned())
-            .spawn(move || Listener { is_deaf: false }.follow(&published, &changes));
+            .spawn(move || NotifySocket { is_deaf: false }.follow(&published, &changes));
         if let Err(error) = &started {
             tracing::error!("systemd is not told that the program runs: {error}");
         }
@@ -52,20 +52,20 @@ impl Systemd {
 
     /// Reports that the settings are being read again.
     pub fn reloading(&self) {
-        self.say(Change::Reloading);
+        self.say(ServiceChange::Reloading);
     }
 
     /// Reports that this has ended, with or without success.
     pub fn reloaded(&self) {
-        self.say(Change::Reloaded);
+        self.say(ServiceChange::Reloaded);
     }
 
     /// Reports that the program is stopping.
     pub fn stopping(&self) {
-        self.say(Change::Stopping);
+        self.say(ServiceChange::Stopping);
     }
 
-    fn say(&self, change: Change) {
+    fn say(&self, change: ServiceChange) {
         if let Some(thread) = &self.thread {
             let _ = thread.send(change);
         }
@@ -73,26 +73,26 @@ impl Systemd {
 }
 
 /// The socket of systemd.
-struct Listener {
+struct NotifySocket {
     /// Whether the last message failed, which was logged.
     is_deaf: bool,
 }
 
-impl Listener {
+impl NotifySocket {
     /// Runs until the program drops its end of the channel.
-    fn follow(mut self, published: &Arc<Published>, changes: &Receiver<Change>) {
+    fn follow(mut self, published: &Arc<Published>, changes: &Receiver<ServiceChange>) {
         let watchdog = sd_notify::watchdog_enabled();
         let pause = watchdog.map_or(STATUS_INTERVAL_MAX, |limit| limit / 4);
         self.tell(&[NotifyState::Ready, NotifyState::Status(&status(published))]);
         loop {
             match changes.recv_timeout(pause.min(STATUS_INTERVAL_MAX)) {
-                Ok(Change::Reloading) => {
+                Ok(ServiceChange::Reloading) => {
                     // systemd compares the times of the request and the answer.
                     let now = NotifyState::monotonic_usec_now().ok();
                     self.tell(&[&[NotifyState::Reloading], now.as_slice()].concat());
                 }
-                Ok(Change::Reloaded) => self.tell(&[NotifyState::Ready]),
-                Ok(Change::Stopping) => self.tell(&[NotifyState::Stopping]),
+                Ok(ServiceChange::Reloaded) => self.tell(&[NotifyState::Ready]),
+                Ok(ServiceChange::Stopping) => self.tell(&[NotifyState::Stopping]),
                 Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) => {
                     if watchdog.is_some_and(|limit| published.standing_still() < limit / 2) {

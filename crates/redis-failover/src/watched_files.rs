@@ -73,9 +73,9 @@ pub(crate) trait Source: Send + Sync + 'static {
 }
 
 /// Something that was made from files, and is made again when they change. A clone is the same one.
-pub(crate) struct Kept<S: Source>(Arc<Shared<S>>);
+pub(crate) struct Kept<S: Source>(Arc<SharedFiles<S>>);
 
-struct Shared<S: Source> {
+struct SharedFiles<S: Source> {
     source: S,
     last: Mutex<Last<S::Made>>,
 }
@@ -119,7 +119,7 @@ impl<S: Source> Kept<S> {
     fn with(source: S, made: S::Made, digest: [u8; 32], problem: Option<String>) -> Self {
         let made = Arc::new(made);
         let last = Last { made, digest, looked_at: Instant::now(), is_looking: false, problem };
-        Self(Arc::new(Shared { source, last: Mutex::new(last) }))
+        Self(Arc::new(SharedFiles { source, last: Mutex::new(last) }))
     }
 
     pub(crate) fn source(&self) -> &S {

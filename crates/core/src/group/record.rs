@@ -13,7 +13,7 @@ use crate::time::{Time, millis};
 
 /// The committed entry of the group. Only a commit replaces it.
 #[derive(Debug)]
-pub(super) struct GroupRecord {
+pub(super) struct RecordedGroup {
     entry: Arc<GroupEntry>,
     revision: Revision,
     /// When the open change began, by this node's clock. The record has the clock of the leader that began it.
@@ -24,7 +24,7 @@ pub(super) struct GroupRecord {
     gave_up_at: Time,
 }
 
-impl Deref for GroupRecord {
+impl Deref for RecordedGroup {
     type Target = GroupEntry;
 
     fn deref(&self) -> &GroupEntry {
@@ -32,7 +32,7 @@ impl Deref for GroupRecord {
     }
 }
 
-impl GroupRecord {
+impl RecordedGroup {
     pub(super) fn new(now: Time, entry: Arc<GroupEntry>, revision: Revision) -> Self {
         Self { entry, revision, began: None, steps: Vec::new(), gave_up_at: now }
     }

@@ -33,8 +33,8 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
 use self::standing::Standing;
-use self::store::Session;
-use self::write::Proposal;
+use self::store::StoreSession;
+use self::write::PendingProposal;
 use super::Ended;
 use crate::clock::Clock;
 use crate::http_addr::HttpAddr;
@@ -112,16 +112,16 @@ pub(crate) struct Settings {
 
 /// This node as a member of a cluster that uses a store. A clone is the same node.
 #[derive(Clone)]
-pub(crate) struct ExternalBroker(Arc<Inner>);
+pub(crate) struct ExternalBroker(Arc<ExternalInner>);
 
-struct Inner {
+struct ExternalInner {
     settings: Settings,
     clock: Clock,
     told: mpsc::Sender<Event>,
-    proposals: mpsc::Sender<Proposal>,
+    proposals: mpsc::Sender<PendingProposal>,
     standing: Mutex<Standing>,
     /// The current session, if there is one.
-    session: Mutex<Option<Arc<Session>>>,
+    session: Mutex<Option<Arc<StoreSession>>>,
     /// Why there is no session, or what is wrong with it: a sentence.
     problem: Mutex<Option<String>>,
     /// The last change of the store that was sent to the core.
@@ -149,7 +149,7 @@ impl ExternalBroker {
     pub(crate) fn start(settings: Settings, clock: Clock) -> (Self, mpsc::Receiver<Event>) {
         let (told, events) = mpsc::channel(EVENTS_MAX);
         let (proposals, proposed) = mpsc::channel(PROPOSALS_MAX);
-        let this = Self(Arc::new(Inner {
+        let this = Self(Arc::new(ExternalInner {
             settings,
             clock,
             told,
@@ -186,11 +186,11 @@ impl ExternalBroker {
         if let Err(why) = write::may_act(acting, token) {
             return Some(Event::NotCommitted { id, why });
         }
-        match self.0.proposals.try_send(Proposal { id, token, changes }) {
+        match self.0.proposals.try_send(PendingProposal { id, token, changes }) {
             Ok(()) => None,
             Err(
-                mpsc::error::TrySendError::Full(Proposal { id, .. })
-                | mpsc::error::TrySendError::Closed(Proposal { id, .. }),
+                mpsc::error::TrySendError::Full(PendingProposal { id, .. })
+                | mpsc::error::TrySendError::Closed(PendingProposal { id, .. }),
             ) => {
                 let why = format!("{PROPOSALS_MAX} decisions are already waiting for agreement");
                 Some(Event::NotCommitted { id, why })
@@ -280,7 +280,7 @@ impl ExternalBroker {
         inherited.ok().and_then(|inherited| inherited.clone()).unwrap_or_default()
     }
 
-    fn session(&self) -> Option<Arc<Session>> {
+    fn session(&self) -> Option<Arc<StoreSession>> {
         lock(&self.0.session).clone()
     }
 

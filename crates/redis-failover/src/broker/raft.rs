@@ -100,9 +100,9 @@ impl Settings {
 
 /// This node as a current or joining member of a cluster. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct RaftBroker(Arc<Inner>);
+pub(crate) struct RaftBroker(Arc<RaftInner>);
 
-struct Inner {
+struct RaftInner {
     settings: Settings,
     config: Arc<Config>,
     peers: Peers,
@@ -115,7 +115,7 @@ struct Inner {
     /// `None` after the broker was stopped.
     open: Mutex<Option<(Store, StoreThread)>>,
     /// Set once Raft is running.
-    running: watch::Sender<Option<Running>>,
+    running: watch::Sender<Option<RunningRaft>>,
     ended: watch::Sender<Option<Ended>>,
     invites: mpsc::Sender<Invited>,
     /// Held while the members are changed.
@@ -125,7 +125,7 @@ struct Inner {
 
 /// This node's Raft.
 #[derive(Clone)]
-struct Running {
+struct RunningRaft {
     raft: Raft,
     network: Network,
     applied: Applied,
@@ -160,7 +160,7 @@ impl RaftBroker {
         }
         let (told, events) = mpsc::channel(EVENTS_MAX);
         let (invites, invited) = mpsc::channel(INVITES_MAX);
-        let this = Self(Arc::new(Inner {
+        let this = Self(Arc::new(RaftInner {
             lease: Lease::new(Duration::from_millis(settings.election_max_ms)),
             settings,
             config,
@@ -191,7 +191,7 @@ impl RaftBroker {
 
     /// Starts Raft with the member id and cluster from the store.
     async fn begin(&self) -> Result<(), String> {
-        let Inner { settings, told, lease, contacts, clock, peers, .. } = &*self.0;
+        let RaftInner { settings, told, lease, contacts, clock, peers, .. } = &*self.0;
         let meta = self.meta();
         let cluster = meta.cluster.ok_or("this node has no cluster")?;
         let mut store = self.store().ok_or("the node is stopping")?;
@@ -229,7 +229,7 @@ impl RaftBroker {
         };
         tokio::spawn(watcher.run());
         let proposer = Proposer::start(raft.clone(), ours, acting, told.clone());
-        let running = Running { raft: raft.clone(), network, applied, proposer };
+        let running = RunningRaft { raft: raft.clone(), network, applied, proposer };
         self.0.running.send_replace(Some(running.clone()));
 
         let own = Founder { addr: settings.addr.clone(), nonce: meta.nonce };
@@ -376,7 +376,7 @@ impl RaftBroker {
         }
     }
 
-    fn running(&self) -> Option<Running> {
+    fn running(&self) -> Option<RunningRaft> {
         self.0.running.borrow().clone()
     }
 

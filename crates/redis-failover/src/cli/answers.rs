@@ -9,7 +9,7 @@ use crate::http_addr::HttpAddr;
 
 /// The metadata in every answer to a read request.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Read<T> {
+pub(super) struct ReadMetadata<T> {
     /// The node that answers.
     pub(super) node: String,
     /// The leader.
@@ -24,17 +24,17 @@ pub(super) struct Read<T> {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Groups {
-    pub(super) groups: Vec<Group>,
+pub(super) struct ShownGroups {
+    pub(super) groups: Vec<ShownGroup>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct OneGroup<G = Group> {
+pub(super) struct OneGroup<G = ShownGroup> {
     pub(super) group: G,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-pub(super) struct Group {
+pub(super) struct ShownGroup {
     pub(super) name: String,
     pub(super) flavor: Option<String>,
     pub(super) master: String,
@@ -42,7 +42,7 @@ pub(super) struct Group {
     pub(super) status_reason: Option<String>,
     pub(super) diagnosis: Diagnosis,
     pub(super) quorum: u64,
-    pub(super) instances: Vec<Instance>,
+    pub(super) instances: Vec<ShownInstance>,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -55,7 +55,7 @@ pub(super) struct Diagnosis {
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-pub(super) struct Instance {
+pub(super) struct ShownInstance {
     pub(super) addr: String,
     pub(super) role: String,
     pub(super) state: String,
@@ -71,12 +71,12 @@ pub(super) struct Instance {
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Cluster {
-    pub(super) members: Vec<Member>,
+pub(super) struct ShownCluster {
+    pub(super) members: Vec<ShownMember>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Member {
+pub(super) struct ShownMember {
     pub(super) id: String,
     pub(super) http: Option<HttpAddr>,
     pub(super) role: String,
@@ -84,10 +84,10 @@ pub(super) struct Member {
     pub(super) reachable: bool,
 }
 
-impl Cluster {
+impl ShownCluster {
     /// Reads the list of nodes and switches to the leader, because only the leader knows why no action is taken.
-    pub(super) async fn find_leader(nodes: &Nodes) -> Result<Read<Self>, Failure> {
-        let cluster: Read<Self> = nodes.get("/v1/cluster").await?.read()?;
+    pub(super) async fn find_leader(nodes: &Nodes) -> Result<ReadMetadata<Self>, Failure> {
+        let cluster: ReadMetadata<Self> = nodes.get("/v1/cluster").await?.read()?;
         if let Some(http) = cluster.content.leader_http() {
             nodes.put_first(http);
         }

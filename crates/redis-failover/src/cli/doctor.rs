@@ -12,8 +12,8 @@ use futures_util::StreamExt as _;
 use hyper::Method;
 use serde::Deserialize;
 
-use super::login::Login;
-use super::nodes::{self, Answer, Nodes, segment};
+use super::login::NodeLogin;
+use super::nodes::{self, NodeAnswer, Nodes, segment};
 use super::output::{self, Output, clean};
 use super::{Environment, Parsed};
 use crate::config::{ConfigError, Origin};
@@ -57,7 +57,7 @@ pub(super) fn read(
 ) -> Result<Parsed, ConfigError> {
     let nodes = match matches.get_one::<String>(ADDR) {
         Some(given) => {
-            let login = Login::read(matches, environment)?;
+            let login = NodeLogin::read(matches, environment)?;
             Nodes::parse(given, &Origin::Flag { name: ADDR }, login)?
         }
         None => Nodes::read(matches, environment)?,
@@ -87,14 +87,14 @@ pub enum Found {
 
 /// A group as the node lists it.
 #[derive(Deserialize)]
-struct Group {
+struct ListedGroup {
     name: String,
 }
 
 #[derive(Deserialize)]
-struct Groups {
+struct ListedGroups {
     node: String,
-    groups: Vec<Group>,
+    groups: Vec<ListedGroup>,
 }
 
 /// The node's report on one group. Other fields are ignored.
@@ -103,13 +103,13 @@ struct Report {
     node: String,
     group: String,
     master: String,
-    findings: Vec<Finding>,
+    findings: Vec<ShownFinding>,
 }
 
 #[derive(Deserialize)]
-struct Finding {
+struct ShownFinding {
     code: String,
-    severity: Severity,
+    severity: ShownSeverity,
     addr: Option<String>,
     message: String,
     fix: String,
@@ -117,7 +117,7 @@ struct Finding {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Severity {
+enum ShownSeverity {
     Error,
     Warning,
     /// Also any severity that a later version adds.
@@ -136,7 +136,8 @@ impl Doctor {
             None => {
                 let answer =
                     self.nodes.get("/v1/groups").await.map_err(|failure| failure.message)?;
-                let Groups { node, groups } = answer.read().map_err(|failure| failure.message)?;
+                let ListedGroups { node, groups } =
+                    answer.read().map_err(|failure| failure.message)?;
                 if groups.is_empty() && !self.json {
                     say(&format!("the node {node} guards no group"));
                 }
@@ -156,7 +157,8 @@ impl Doctor {
                         say(&format!("{gap}{}", in_words(&report)));
                     }
                     gap = "\n";
-                    if report.findings.iter().any(|finding| finding.severity < Severity::Info) {
+                    if report.findings.iter().any(|finding| finding.severity < ShownSeverity::Info)
+                    {
                         found = Found::Something;
                     }
                 }
@@ -170,7 +172,7 @@ impl Doctor {
         }
     }
 
-    async fn report(&self, group: &str) -> Result<(Report, Answer), String> {
+    async fn report(&self, group: &str) -> Result<(Report, NodeAnswer), String> {
         let path = format!("/v1/groups/{}/doctor", segment(group));
         let answer = self.nodes.ask(&Method::GET, &path, None, ANSWER_TIMEOUT).await;
         answer.and_then(|answer| Ok((answer.read()?, answer))).map_err(|failure| failure.message)
@@ -188,9 +190,9 @@ fn in_words(report: &Report) -> String {
         }
     };
     let counts: Vec<String> = [
-        count(Severity::Error, "error"),
-        count(Severity::Warning, "warning"),
-        count(Severity::Info, "note"),
+        count(ShownSeverity::Error, "error"),
+        count(ShownSeverity::Warning, "warning"),
+        count(ShownSeverity::Info, "note"),
     ]
     .into_iter()
     .flatten()
@@ -199,7 +201,7 @@ fn in_words(report: &Report) -> String {
     let Report { node, group, master, findings } = report;
     let mut text = clean(&format!("{group} (master {master}, as {node} sees it): {summary}"));
     text.push('\n');
-    let mut places: BTreeMap<Option<&str>, Vec<&Finding>> = BTreeMap::new();
+    let mut places: BTreeMap<Option<&str>, Vec<&ShownFinding>> = BTreeMap::new();
     for finding in findings {
         places.entry(finding.addr.as_deref()).or_default().push(finding);
     }
@@ -212,9 +214,9 @@ fn in_words(report: &Report) -> String {
         let _ = writeln!(text, "  {}", clean(place.unwrap_or("the group as a whole")));
         for finding in findings {
             let severity = match finding.severity {
-                Severity::Error => "error",
-                Severity::Warning => "warning",
-                Severity::Info => "note",
+                ShownSeverity::Error => "error",
+                ShownSeverity::Warning => "warning",
+                ShownSeverity::Info => "note",
             };
             let [code, message, fix] =
                 [&finding.code, &finding.message, &finding.fix].map(|text| clean(text));
@@ -230,7 +232,7 @@ mod tests {
 
     #[test]
     fn the_worst_instance_is_told_first() {
-        let finding = |severity, addr: Option<&str>, message: &str| Finding {
+        let finding = |severity, addr: Option<&str>, message: &str| ShownFinding {
             code: "a_code".to_owned(),
             severity,
             addr: addr.map(str::to_owned),
@@ -242,10 +244,10 @@ mod tests {
             group: "g".to_owned(),
             master: "a:1".to_owned(),
             findings: vec![
-                finding(Severity::Info, None, "a note"),
-                finding(Severity::Warning, Some("a:1"), "a warning"),
-                finding(Severity::Warning, Some("b:1"), "another"),
-                finding(Severity::Error, Some("b:1"), "an error"),
+                finding(ShownSeverity::Info, None, "a note"),
+                finding(ShownSeverity::Warning, Some("a:1"), "a warning"),
+                finding(ShownSeverity::Warning, Some("b:1"), "another"),
+                finding(ShownSeverity::Error, Some("b:1"), "an error"),
             ],
         };
         assert_eq!(

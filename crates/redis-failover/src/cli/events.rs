@@ -19,7 +19,7 @@ const EVENT_BYTES_MAX: usize = 64 << 20;
 const END: &[u8] = b"\n\n";
 
 /// Listens to one node.
-pub(super) struct Events {
+pub(super) struct EventSource {
     /// The address of that node.
     pub(super) node: HttpAddr,
     body: Incoming,
@@ -31,14 +31,14 @@ pub(super) struct Events {
 
 /// One server-sent event.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Event {
+pub(super) struct ServerSentEvent {
     /// `snapshot`, `change`, or a kind that a later version adds.
     pub(super) kind: String,
     /// JSON.
     pub(super) data: String,
 }
 
-impl Events {
+impl EventSource {
     /// Opens the stream on the first node that accepts another subscriber.
     ///
     /// # Errors
@@ -64,7 +64,7 @@ impl Events {
     ///
     /// # Errors
     /// A sentence, if the stream has ended.
-    pub(super) async fn next(&mut self) -> Result<Event, String> {
+    pub(super) async fn next(&mut self) -> Result<ServerSentEvent, String> {
         loop {
             if let Some(event) = self.take() {
                 return Ok(event);
@@ -87,7 +87,7 @@ impl Events {
     }
 
     /// Takes the first complete event from the buffer.
-    fn take(&mut self) -> Option<Event> {
+    fn take(&mut self) -> Option<ServerSentEvent> {
         loop {
             let Some(at) = memmem::find(&self.pending[self.searched..], END) else {
                 self.searched = self.pending.len().saturating_sub(END.len() - 1);
@@ -105,14 +105,14 @@ impl Events {
 }
 
 /// Parses an event from its lines; `None` for a keepalive.
-fn parse(lines: &str) -> Option<Event> {
+fn parse(lines: &str) -> Option<ServerSentEvent> {
     let field = |name: &str| {
         lines
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
             .map(str::to_owned)
     };
-    Some(Event { kind: field("event")?, data: field("data")? })
+    Some(ServerSentEvent { kind: field("event")?, data: field("data")? })
 }
 
 #[cfg(test)]

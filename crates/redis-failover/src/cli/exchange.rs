@@ -13,7 +13,7 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::login::Login;
+use super::login::NodeLogin;
 use crate::http_addr::HttpAddr;
 
 /// Maximum time to connect.
@@ -24,7 +24,7 @@ const REST_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// Why there is no answer.
-pub(super) enum Silence {
+pub(super) enum NoAnswer {
     /// The node did not receive the request.
     NotSent(String),
     /// The node may have received the request, and may still carry it out.
@@ -33,42 +33,42 @@ pub(super) enum Silence {
 
 /// Waits for the answer to a change. After Ctrl-C the change may continue, and the user is told so.
 pub(super) async fn uninterrupted<T>(
-    answer: impl Future<Output = Result<T, Silence>>,
-) -> Result<T, Silence> {
+    answer: impl Future<Output = Result<T, NoAnswer>>,
+) -> Result<T, NoAnswer> {
     tokio::select! {
         answer = answer => answer,
         _ = tokio::signal::ctrl_c() => {
-            Err(Silence::Unknown("it was not waited for any longer".to_owned()))
+            Err(NoAnswer::Unknown("it was not waited for any longer".to_owned()))
         }
     }
 }
 
 /// Sends a request to a node, and returns the whole answer.
 pub(super) async fn exchange(
-    node: (&HttpAddr, &Login),
+    node: (&HttpAddr, &NodeLogin),
     method: &Method,
     path: &str,
     body: Option<&Value>,
     limit: Duration,
-) -> Result<(StatusCode, Bytes), Silence> {
+) -> Result<(StatusCode, Bytes), NoAnswer> {
     let response = send(node, method, path, body, limit).await?;
     let status = response.status();
     let rest = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
     match timeout(REST_TIMEOUT, rest).await {
         Ok(Ok(body)) => Ok((status, body.to_bytes())),
-        Ok(Err(error)) => Err(Silence::Unknown(format!("its answer broke off ({error})"))),
-        Err(_) => Err(Silence::Unknown("its answer did not end".to_owned())),
+        Ok(Err(error)) => Err(NoAnswer::Unknown(format!("its answer broke off ({error})"))),
+        Err(_) => Err(NoAnswer::Unknown("its answer did not end".to_owned())),
     }
 }
 
 /// Sends a request on a connection of its own, and returns when the answer begins.
 pub(super) async fn send(
-    (node, login): (&HttpAddr, &Login),
+    (node, login): (&HttpAddr, &NodeLogin),
     method: &Method,
     path: &str,
     body: Option<&Value>,
     limit: Duration,
-) -> Result<Response<Incoming>, Silence> {
+) -> Result<Response<Incoming>, NoAnswer> {
     let connect = async {
         let addr = (node.addr.host(), node.addr.port());
         let stream = TcpStream::connect(addr).await.map_err(|error| {
@@ -78,13 +78,13 @@ pub(super) async fn send(
         login.begin(node, stream).await
     };
     let stream = match timeout(CONNECT_TIMEOUT, connect).await {
-        Ok(stream) => stream.map_err(Silence::NotSent)?,
+        Ok(stream) => stream.map_err(NoAnswer::NotSent)?,
         Err(_) => {
             let seconds = CONNECT_TIMEOUT.as_secs();
-            return Err(Silence::NotSent(format!("no connection within {seconds} s")));
+            return Err(NoAnswer::NotSent(format!("no connection within {seconds} s")));
         }
     };
-    let not_sent = |error: hyper::Error| Silence::NotSent(error.to_string());
+    let not_sent = |error: hyper::Error| NoAnswer::NotSent(error.to_string());
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(not_sent)?;
     // It ends after the answer, or when nobody waits for it any more.
     tokio::spawn(connection);
@@ -102,19 +102,19 @@ pub(super) async fn send(
     let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
     let request = request
         .body(Full::new(body))
-        .map_err(|error| Silence::NotSent(format!("the request cannot be written: {error}")))?;
+        .map_err(|error| NoAnswer::NotSent(format!("the request cannot be written: {error}")))?;
     match timeout(limit, sender.send_request(request)).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) if error.is_parse() => {
-            Err(Silence::NotSent("it does not answer in HTTP".to_owned()))
+            Err(NoAnswer::NotSent("it does not answer in HTTP".to_owned()))
         }
         // Redis does this to clients that speak HTTP.
         Ok(Err(error)) => Err(match login.refusal(node, &error) {
-            Some(why) => Silence::NotSent(why),
-            None => {
-                Silence::Unknown("it closed the connection, and does not answer in HTTP".to_owned())
-            }
+            Some(why) => NoAnswer::NotSent(why),
+            None => NoAnswer::Unknown(
+                "it closed the connection, and does not answer in HTTP".to_owned(),
+            ),
         }),
-        Err(_) => Err(Silence::Unknown(format!("it did not answer within {} s", limit.as_secs()))),
+        Err(_) => Err(NoAnswer::Unknown(format!("it did not answer within {} s", limit.as_secs()))),
     }
 }

@@ -5,7 +5,7 @@ use hyper::Method;
 
 use super::consent::Plan;
 use super::nodes::segment;
-use super::operate::{self, Change, Operator};
+use super::operate::{self, ChangeRequest, Operator};
 use super::output::{Output, clean};
 use super::{Environment, Exit, Job, Parsed};
 use crate::config::ConfigError;
@@ -28,7 +28,7 @@ pub(super) fn read(
     let instance = operate::instance(matches);
     Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
         let path = format!("/v1/groups/{}/replicas/{}", segment(&group), segment(&instance));
-        let change = Change { method: Method::DELETE, path, body: None };
+        let change = ChangeRequest { method: Method::DELETE, path, body: None };
         let step =
             format!("{instance} is not watched any more; it comes back when it follows the master");
         let title = format!("forget {instance} of {group}");

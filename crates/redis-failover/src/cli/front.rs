@@ -11,12 +11,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::answers::{OneGroup, Read};
-use super::events::Events;
+use super::answers::{OneGroup, ReadMetadata};
+use super::events::EventSource;
 use super::nodes::{self, Nodes, segment};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::{ConfigError, Draft, FrontConfig, Given, Origin, Setting, Value};
-use crate::front::{Guide, Seen, serve, to_group};
+use crate::front::{Guide, RoutedGroup, serve, to_group};
 use crate::redis::{Login, Logins, LoginsByGroup};
 
 const LISTEN: &str = "listen";
@@ -134,7 +134,7 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
 /// Tracks the servers of the group through the nodes. Never returns.
 async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
     let path = format!("/v1/groups/{}", segment(group));
-    let mut events: Option<Events> = None;
+    let mut events: Option<EventSource> = None;
     let mut trouble = None;
     loop {
         let mut is_told = false;
@@ -152,7 +152,7 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
             }
         };
         let node = answer.as_ref().ok().map(|answer| answer.node.clone());
-        match answer.and_then(|answer| answer.read::<Read<OneGroup<Seen>>>()) {
+        match answer.and_then(|answer| answer.read::<ReadMetadata<OneGroup<RoutedGroup>>>()) {
             Ok(answer) => {
                 if !is_told {
                     guide.lead(answer.content.group);
@@ -169,7 +169,7 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
         }
         if node.is_some() && events.as_ref().map(|events| &events.node) != node.as_ref() {
             // The node that answered is the first that is asked.
-            events = Events::of_group(nodes, group).await.ok();
+            events = EventSource::of_group(nodes, group).await.ok();
         }
         let mut look_at = pin!(sleep(LOOK_INTERVAL));
         loop {
@@ -186,14 +186,14 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
 }
 
 /// Waits for the next change of the group; `None` when the stream ends. Waits for ever if there is no stream.
-async fn next(events: &mut Option<Events>) -> Option<Seen> {
+async fn next(events: &mut Option<EventSource>) -> Option<RoutedGroup> {
     let Some(listened) = events else { return std::future::pending().await };
     loop {
         let Ok(event) = listened.next().await else {
             *events = None;
             return None;
         };
-        let told = serde_json::from_str::<Told>(&event.data).ok();
+        let told = serde_json::from_str::<GroupEvent>(&event.data).ok();
         if let Some(group) = told.and_then(|mut told| told.group.or_else(|| told.groups.pop())) {
             return Some(group);
         }
@@ -202,8 +202,8 @@ async fn next(events: &mut Option<Events>) -> Option<Seen> {
 
 /// An event of one group: the first has a list, the others what changed.
 #[derive(Deserialize)]
-struct Told {
-    group: Option<Seen>,
+struct GroupEvent {
+    group: Option<RoutedGroup>,
     #[serde(default)]
-    groups: Vec<Seen>,
+    groups: Vec<RoutedGroup>,
 }

@@ -7,7 +7,7 @@ use failover_core::time::Time;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::answers::{Read, moment};
+use super::answers::{ReadMetadata, moment};
 use super::nodes::{self, Nodes};
 use super::output::{self, Output, Tone, age, bytes, moment_in_words};
 use super::table::{Row, Table, Text, wrapped};
@@ -57,7 +57,7 @@ pub(super) fn read(
             output.say(&answer.text());
             return Ok(Exit::Done);
         }
-        let Read { content, .. } = answer.read::<Read<History>>()?;
+        let ReadMetadata { content, .. } = answer.read::<ReadMetadata<ShownHistory>>()?;
         if content.history.is_empty() {
             output.say("Nothing was done yet.");
         } else {
@@ -84,13 +84,13 @@ async fn one(nodes: &Nodes, group: &str, id: &str, output: &Output) -> Result<Ex
         history: Vec<&'a RawValue>,
     }
     let answer = nodes.get(&path(Some(group), ALL)).await?;
-    let unreadable = |_| answer.read::<Read<History>>().err();
+    let unreadable = |_| answer.read::<ReadMetadata<ShownHistory>>().err();
     let entries: Raw<'_> = match serde_json::from_slice(&answer.body).map_err(unreadable) {
         Ok(entries) => entries,
         Err(failure) => return Err(failure.expect("it cannot be read")),
     };
     for raw in entries.history {
-        let Ok(entry) = serde_json::from_str::<Entry>(raw.get()) else { continue };
+        let Ok(entry) = serde_json::from_str::<ShownEntry>(raw.get()) else { continue };
         if entry.id == id || entry.number() == id {
             let shown = if output.json { raw.get().to_owned() } else { entry.in_full(output) };
             output.say(&shown);
@@ -106,12 +106,12 @@ async fn one(nodes: &Nodes, group: &str, id: &str, output: &Output) -> Result<Ex
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct History {
-    history: Vec<Entry>,
+pub(super) struct ShownHistory {
+    history: Vec<ShownEntry>,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Entry {
+pub(super) struct ShownEntry {
     id: String,
     group: String,
     kind: String,
@@ -125,12 +125,12 @@ pub(super) struct Entry {
     leader: String,
     write_gap_ms: Option<f64>,
     bytes_possibly_lost: Option<u64>,
-    steps: Vec<Step>,
-    ranking: Vec<Candidate>,
+    steps: Vec<ShownStep>,
+    ranking: Vec<ShownCandidate>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Step {
+struct ShownStep {
     name: String,
     addr: Option<String>,
     at_ms: f64,
@@ -138,7 +138,7 @@ struct Step {
 }
 
 #[derive(Debug, Deserialize)]
-struct Candidate {
+struct ShownCandidate {
     addr: String,
     rank: Option<u32>,
     priority: Option<u32>,
@@ -146,14 +146,14 @@ struct Candidate {
     refused: Option<String>,
 }
 
-impl History {
+impl ShownHistory {
     /// The newest change of the master.
-    pub(super) fn last_change(&self) -> Option<&Entry> {
+    pub(super) fn last_change(&self) -> Option<&ShownEntry> {
         self.history.iter().find(|entry| entry.is_change())
     }
 }
 
-impl Entry {
+impl ShownEntry {
     /// Whether this entry may have changed the master of the group.
     fn is_change(&self) -> bool {
         matches!(self.kind.as_str(), "failover" | "manual_failover" | "switchover" | "adoption")
@@ -210,7 +210,7 @@ impl Entry {
         let led = format!("{}, led by {leader}", moment_in_words(self.started_at));
         lines.extend(wrapped(&Text::new(led, Tone::Quiet), 0, output));
         lines.push(String::new());
-        let step = |step: &Step| Row {
+        let step = |step: &ShownStep| Row {
             cells: vec![
                 format!("{:>9.1} ms", step.at_ms).into(),
                 step.name.as_str().into(),
@@ -225,7 +225,7 @@ impl Entry {
         lines.extend(steps.lines(output));
         if !self.ranking.is_empty() {
             let number = |number: Option<String>| number.unwrap_or_else(|| "unknown".to_owned());
-            let candidate = |candidate: &Candidate| Row {
+            let candidate = |candidate: &ShownCandidate| Row {
                 cells: vec![
                     match candidate.rank {
                         Some(rank) => rank.to_string().into(),
@@ -247,8 +247,8 @@ impl Entry {
     }
 }
 
-fn table(entries: &[Entry], with_group: bool) -> Table {
-    let row = |entry: &Entry| {
+fn table(entries: &[ShownEntry], with_group: bool) -> Table {
+    let row = |entry: &ShownEntry| {
         let mut cells = vec![moment_in_words(entry.started_at).into()];
         cells.extend(with_group.then(|| entry.group.as_str().into()));
         cells.extend([entry.number().into(), entry.kind().into(), entry.outcome()]);

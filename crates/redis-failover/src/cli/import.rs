@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::nodes::{self, Nodes, segment};
-use super::ours::Group;
+use super::ours::OurGroup;
 use super::output::{self, Output, clean};
-use super::sentinels::{self, Access, Monitored};
+use super::sentinels::{self, Monitored, SentinelAccess};
 use super::{Environment, Exit, Failure, Job, Parsed, consent};
 use crate::config::ConfigError;
 
@@ -56,7 +56,7 @@ pub(super) fn command() -> Command {
 
 /// What is imported, and to where.
 struct Import {
-    access: Access,
+    access: SentinelAccess,
     nodes: Nodes,
     groups: BTreeSet<String>,
     prints: bool,
@@ -66,7 +66,7 @@ struct Import {
 }
 
 /// A group as the Sentinels know it.
-struct Found {
+struct ImportedGroup {
     monitored: Monitored,
     replicas: BTreeSet<Addr>,
 }
@@ -76,7 +76,7 @@ pub(super) fn read(
     environment: Environment<'_>,
 ) -> Result<Parsed, ConfigError> {
     let import = Import {
-        access: Access::read(matches, environment)?,
+        access: SentinelAccess::read(matches, environment)?,
         nodes: Nodes::read(matches, environment)?,
         groups: matches.get_many(GROUPS).into_iter().flatten().cloned().collect(),
         prints: matches.get_flag(PRINT),
@@ -124,9 +124,9 @@ impl Import {
     }
 
     /// Asks each given Sentinel. They must agree on every master.
-    async fn find(&self) -> Result<Vec<Found>, Failure> {
+    async fn find(&self) -> Result<Vec<ImportedGroup>, Failure> {
         let not_asked = |why: String| Failure::new(Exit::NotAsked, why);
-        let mut found: BTreeMap<String, Found> = BTreeMap::new();
+        let mut found: BTreeMap<String, ImportedGroup> = BTreeMap::new();
         for addr in &self.access.from {
             let mut sentinel = self.access.open(addr).await.map_err(not_asked)?;
             for monitored in sentinel.monitored().await.map_err(not_asked)? {
@@ -149,7 +149,7 @@ impl Import {
                     Some(known) => known.replicas.extend(replicas),
                     None => {
                         let replicas = replicas.into_iter().collect();
-                        found.insert(name, Found { monitored, replicas });
+                        found.insert(name, ImportedGroup { monitored, replicas });
                     }
                 }
             }
@@ -165,7 +165,7 @@ impl Import {
     }
 
     /// Returns whether a failover of the group would work, as far as the node can see it now.
-    async fn register(&self, found: &Found) -> Result<bool, Failure> {
+    async fn register(&self, found: &ImportedGroup) -> Result<bool, Failure> {
         let Monitored { name, master, .. } = &found.monitored;
         let path = format!("/v1/groups/{}", segment(name));
         let replicas: Vec<String> = found.replicas.iter().map(Addr::to_string).collect();
@@ -200,10 +200,10 @@ impl Import {
     }
 
     /// Returns the group once the node has seen its master, or in its current state after a timeout.
-    async fn look(&self, name: &str) -> Result<Group, Failure> {
+    async fn look(&self, name: &str) -> Result<OurGroup, Failure> {
         let until = Instant::now() + SEEN_WITHIN;
         loop {
-            let group = Group::get(&self.nodes, name).await?;
+            let group = OurGroup::get(&self.nodes, name).await?;
             if group.problems().is_empty() || Instant::now() > until {
                 return Ok(group);
             }
@@ -211,14 +211,14 @@ impl Import {
         }
     }
 
-    fn as_config(&self, found: &[Found]) -> String {
+    fn as_config(&self, found: &[ImportedGroup]) -> String {
         let mut text = "\
 # Groups of Redis Sentinel. Sentinels do not tell the passwords of the servers: set redis_password_file
 # here or in a group, if the servers have one. A quorum needs as many nodes.
 "
         .to_owned();
         let quoted = |text: &str| Value::from(text).to_string();
-        for Found { monitored, replicas } in found {
+        for ImportedGroup { monitored, replicas } in found {
             let replicas: Vec<String> =
                 replicas.iter().map(|addr| quoted(&addr.to_string())).collect();
             let _ = writeln!(

@@ -25,14 +25,14 @@ const KEY_FILE: (&str, &str) = ("key-file", "REDIS_FAILOVER_KEY_FILE");
 const HEADING: &str = "Nodes with a login or TLS";
 
 /// A connection to a node, encrypted or not.
-pub(super) type Stream = Either<TcpStream, Opened>;
+pub(super) type NodeStream = Either<TcpStream, Opened>;
 
 /// The login from the flags and the environment. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Login(Rc<Given>);
+pub(super) struct NodeLogin(Rc<GivenLogin>);
 
 #[derive(Debug, Default)]
-struct Given {
+struct GivenLogin {
     token: Option<SecretString>,
     tls: TlsConfig,
     /// Made for the first node that speaks TLS: others need no authorities.
@@ -60,7 +60,7 @@ pub(super) fn args() -> [Arg; 4] {
     ]
 }
 
-impl Login {
+impl NodeLogin {
     /// From the flags, else from the environment. Files that are named must be usable.
     pub(super) fn read(
         matches: &ArgMatches,
@@ -81,7 +81,7 @@ impl Login {
         let is_given = tls != TlsConfig::default();
         let token = file(TOKEN_FILE).map(|path| first_token(&path)).transpose();
         let token = token.map_err(ConfigError::Invalid)?;
-        let this = Self(Rc::new(Given { token, tls, outgoing: OnceCell::new() }));
+        let this = Self(Rc::new(GivenLogin { token, tls, outgoing: OnceCell::new() }));
         if is_given {
             this.outgoing().map_err(ConfigError::Invalid)?;
         }
@@ -97,7 +97,11 @@ impl Login {
     }
 
     /// Does the TLS handshake if the node uses TLS. The error is a sentence.
-    pub(super) async fn begin(&self, node: &HttpAddr, stream: TcpStream) -> Result<Stream, String> {
+    pub(super) async fn begin(
+        &self,
+        node: &HttpAddr,
+        stream: TcpStream,
+    ) -> Result<NodeStream, String> {
         if !node.is_tls {
             return Ok(Either::Left(stream));
         }
@@ -110,7 +114,7 @@ impl Login {
     }
 
     fn outgoing(&self) -> Result<&Outgoing, String> {
-        let Given { tls, outgoing, .. } = &*self.0;
+        let GivenLogin { tls, outgoing, .. } = &*self.0;
         let made = outgoing.get_or_init(|| Outgoing::to_nodes(tls).map_err(|fault| fault.message));
         made.as_ref().map_err(String::clone)
     }

@@ -6,10 +6,10 @@ use clap::{Arg, ArgMatches, Command};
 use hyper::Method;
 use serde_json::{Map, json};
 
-use super::answers::{Cluster, Member};
+use super::answers::{ShownCluster, ShownMember};
 use super::consent::{Consent, Plan};
-use super::nodes::{self, Answer, Nodes, segment};
-use super::operate::{self, Change, Operator};
+use super::nodes::{self, NodeAnswer, Nodes, segment};
+use super::operate::{self, ChangeRequest, Operator};
 use super::output::{self, Output, Tone, age};
 use super::table::{Row, Table, Text};
 use super::{Environment, Exit, Failure, Job, Parsed};
@@ -56,7 +56,7 @@ pub(super) fn read(
             Some((is_removal, matches)) => change(nodes, is_removal, &matches, output).await?,
             None => nodes.get("/v1/cluster").await?,
         };
-        let Cluster { members } = answer.read()?;
+        let ShownCluster { members } = answer.read()?;
         output.answer(&answer, || table(&members).lines(output).join("\n"));
         Ok(Exit::Done)
     })))
@@ -67,18 +67,18 @@ async fn change(
     is_removal: bool,
     matches: &ArgMatches,
     output: &Output,
-) -> Result<Answer, Failure> {
+) -> Result<NodeAnswer, Failure> {
     let addr = matches.get_one::<String>(ADDR).map_or("", String::as_str);
     let (change, title, step) = if is_removal {
         let path = format!("/v1/cluster/members/{}", segment(addr));
-        let change = Change { method: Method::DELETE, path, body: None };
+        let change = ChangeRequest { method: Method::DELETE, path, body: None };
         (change, format!("remove {addr}"), format!("{addr} has no vote any more"))
     } else {
         let replaces = matches.get_one::<String>(REPLACES);
         let mut body = Map::from_iter([("addr".to_owned(), json!(addr))]);
         body.extend(replaces.map(|old| ("replaces".to_owned(), json!(old))));
         let path = "/v1/cluster/members".to_owned();
-        let change = Change { method: Method::POST, path, body: Some(body.into()) };
+        let change = ChangeRequest { method: Method::POST, path, body: Some(body.into()) };
         let step = match replaces {
             Some(old) => format!("{addr} takes the place of {old}"),
             None => format!("{addr} gets a vote when it has everything that is agreed"),
@@ -90,10 +90,10 @@ async fn change(
     operator.change(&change, &plan, output).await
 }
 
-fn table(members: &[Member]) -> Table {
-    let mut members: Vec<&Member> = members.iter().collect();
+fn table(members: &[ShownMember]) -> Table {
+    let mut members: Vec<&ShownMember> = members.iter().collect();
     members.sort_by_key(|member| (member.reachable, member.role != "leader", &member.id));
-    let row = |member: &Member| {
+    let row = |member: &ShownMember| {
         let heard = member.last_contact_ms.map(|ms| age(Duration::from_millis(ms)));
         let state = match (member.reachable, heard) {
             (true, _) => Text::new("answers", Tone::Good),
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn whoever_is_silent_comes_first() {
-        let member = |id: &str, role: &str, reachable| Member {
+        let member = |id: &str, role: &str, reachable| ShownMember {
             id: id.to_owned(),
             http: "10.0.0.1:11000".parse().ok(),
             role: role.to_owned(),

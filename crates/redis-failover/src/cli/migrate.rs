@@ -50,7 +50,7 @@ pub(super) fn read(
 ) -> Result<Parsed, ConfigError> {
     let place = |name: &'static str| {
         let url = matches.get_one::<String>(name).map_or("", String::as_str);
-        Place::read(url, &environment).map_err(|why| Origin::Flag { name }.error(why))
+        BrokerUrl::read(url, &environment).map_err(|why| Origin::Flag { name }.error(why))
     };
     Ok(Parsed::Migrate(Box::new(Migrate { from: place(FROM)?, to: place(TO)? })))
 }
@@ -58,17 +58,17 @@ pub(super) fn read(
 /// The source and destination of the copy.
 #[derive(Clone, Debug)]
 pub struct Migrate {
-    from: Place,
-    to: Place,
+    from: BrokerUrl,
+    to: BrokerUrl,
 }
 
 #[derive(Clone, Debug)]
-enum Place {
+enum BrokerUrl {
     External { place: Where, base: String },
     Raft { dir: PathBuf, addr: Addr },
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for BrokerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::External { place, base } => write!(f, "{base} in {}", place.name()),
@@ -136,7 +136,7 @@ fn may_be_copied(record: &Record) -> Result<(), String> {
     Ok(())
 }
 
-impl Place {
+impl BrokerUrl {
     fn read(url: &str, environment: &impl Fn(&str) -> Option<OsString>) -> Result<Self, String> {
         let wrong = || {
             format!(
@@ -266,8 +266,8 @@ mod tests {
 
     use super::*;
 
-    fn place(url: &str) -> Result<Place, String> {
-        Place::read(url, &|_: &str| None)
+    fn place(url: &str) -> Result<BrokerUrl, String> {
+        BrokerUrl::read(url, &|_: &str| None)
     }
 
     #[test]

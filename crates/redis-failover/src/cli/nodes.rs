@@ -17,8 +17,8 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use super::exchange::{Silence, exchange, send, uninterrupted};
-use super::login::{self, Login};
+use super::exchange::{NoAnswer, exchange, send, uninterrupted};
+use super::login::{self, NodeLogin};
 use super::output::clean;
 use super::{Environment, Exit, Failure};
 use crate::config::{ConfigError, Origin};
@@ -42,12 +42,12 @@ const ASKED_MAX: usize = 16;
 pub(super) struct Nodes {
     /// In the order in which they are tried.
     addrs: RefCell<Vec<HttpAddr>>,
-    login: Login,
+    login: NodeLogin,
 }
 
 /// The answer of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Answer {
+pub(super) struct NodeAnswer {
     /// Which node.
     pub(super) node: HttpAddr,
     /// The content of the answer.
@@ -60,12 +60,12 @@ enum No {
     Final(Failure),
     /// It did nothing, because it is not the leader. It may name the leader.
     NotHere(Failure, Option<HttpAddr>),
-    Silent(Silence),
+    Silent(NoAnswer),
 }
 
 /// An error in the format of the API.
 #[derive(Deserialize)]
-struct Problem {
+struct ErrorBody {
     error: ProblemText,
 }
 
@@ -102,7 +102,7 @@ impl Nodes {
         matches: &ArgMatches,
         environment: Environment<'_>,
     ) -> Result<Self, ConfigError> {
-        let login = Login::read(matches, environment)?;
+        let login = NodeLogin::read(matches, environment)?;
         if let Some(given) = matches.get_one::<String>(NODES) {
             return Self::parse(given, &Origin::Flag { name: NODES }, login);
         }
@@ -116,7 +116,11 @@ impl Nodes {
     }
 
     /// From a list of URLs.
-    pub(super) fn parse(given: &str, origin: &Origin, login: Login) -> Result<Self, ConfigError> {
+    pub(super) fn parse(
+        given: &str,
+        origin: &Origin,
+        login: NodeLogin,
+    ) -> Result<Self, ConfigError> {
         let urls = given.split(',').map(str::trim).filter(|url| !url.is_empty());
         let addrs: Result<Vec<HttpAddr>, String> = urls.map(node_at).collect();
         match addrs {
@@ -132,7 +136,7 @@ impl Nodes {
     ///
     /// # Errors
     /// If no node answers, or one refuses.
-    pub(super) async fn get(&self, path: &str) -> Result<Answer, Failure> {
+    pub(super) async fn get(&self, path: &str) -> Result<NodeAnswer, Failure> {
         self.ask(&Method::GET, path, None, READ_TIMEOUT).await
     }
 
@@ -146,7 +150,7 @@ impl Nodes {
         path: &str,
         body: Option<&Value>,
         limit: Duration,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<NodeAnswer, Failure> {
         let may_change =
             *method != Method::GET && body.is_none_or(|body| body["dry_run"] != Value::Bool(true));
         let mut next = VecDeque::from(self.addrs.borrow().clone());
@@ -173,7 +177,7 @@ impl Nodes {
                     leader.into_iter().for_each(|leader| next.push_front(leader));
                     undecided = undecided.or(Some(failure));
                 }
-                Err(No::Silent(Silence::Unknown(why))) if may_change => {
+                Err(No::Silent(NoAnswer::Unknown(why))) if may_change => {
                     return Err(Failure::new(
                         Exit::Unknown,
                         format!(
@@ -182,7 +186,7 @@ impl Nodes {
                         ),
                     ));
                 }
-                Err(No::Silent(Silence::NotSent(why) | Silence::Unknown(why))) => {
+                Err(No::Silent(NoAnswer::NotSent(why) | NoAnswer::Unknown(why))) => {
                     silent.push((node, why));
                 }
             }
@@ -209,7 +213,7 @@ impl Nodes {
                 Ok(response) => {
                     silent.push((node, format!("it answers with {}", response.status())));
                 }
-                Err(Silence::NotSent(why) | Silence::Unknown(why)) => silent.push((node, why)),
+                Err(NoAnswer::NotSent(why) | NoAnswer::Unknown(why)) => silent.push((node, why)),
             }
         }
         Err(Failure::new(Exit::NotAsked, nobody_answers(&silent)))
@@ -223,7 +227,7 @@ impl Nodes {
     }
 }
 
-impl Answer {
+impl NodeAnswer {
     fn knows_leader(&self) -> bool {
         serde_json::from_slice(&self.body).map_or(true, |Leader { leader }| leader.is_some())
     }
@@ -249,14 +253,14 @@ impl Answer {
 }
 
 /// The meaning of an answer, or of a missing one.
-fn judge(node: &HttpAddr, heard: Result<(StatusCode, Bytes), Silence>) -> Result<Answer, No> {
+fn judge(node: &HttpAddr, heard: Result<(StatusCode, Bytes), NoAnswer>) -> Result<NodeAnswer, No> {
     let (status, body) = heard.map_err(No::Silent)?;
     if status.is_success() {
-        return Ok(Answer { node: node.clone(), body });
+        return Ok(NodeAnswer { node: node.clone(), body });
     }
-    let Ok(Problem { error }) = serde_json::from_slice(&body) else {
+    let Ok(ErrorBody { error }) = serde_json::from_slice(&body) else {
         // A proxy in between may have forwarded the request.
-        return Err(No::Silent(Silence::Unknown(format!(
+        return Err(No::Silent(NoAnswer::Unknown(format!(
             "it answers with status {status}, as no redis-failover does"
         ))));
     };
@@ -351,7 +355,7 @@ mod tests {
     #[test]
     fn several_nodes_are_separated_by_commas_and_the_one_that_answered_comes_first() {
         let origin = Origin::Flag { name: NODES };
-        let parse = |given| Nodes::parse(given, &origin, Login::default());
+        let parse = |given| Nodes::parse(given, &origin, NodeLogin::default());
         let nodes = parse("http://a:1, b:2,,c:3").expect("three nodes");
         let order = || nodes.addrs.borrow().iter().map(HttpAddr::to_string).collect::<Vec<_>>();
         assert_eq!(order(), ["a:1", "b:2", "c:3"]);

@@ -8,9 +8,9 @@ use hyper::Method;
 use jiff::SignedDuration;
 use serde_json::Value;
 
-use super::answers::{Cluster, Group, Groups, OneGroup, Read};
+use super::answers::{OneGroup, ReadMetadata, ShownCluster, ShownGroup, ShownGroups};
 use super::consent::{self, Consent, Plan};
-use super::nodes::{self, Answer, Nodes, segment};
+use super::nodes::{self, NodeAnswer, Nodes, segment};
 use super::output::{self, Output};
 use super::{Environment, Failure};
 use crate::config::{ConfigError, Origin};
@@ -35,7 +35,7 @@ pub(super) struct Operator {
 
 /// A request that changes something.
 #[derive(Clone, Debug)]
-pub(super) struct Change {
+pub(super) struct ChangeRequest {
     pub(super) method: Method,
     pub(super) path: String,
     pub(super) body: Option<Value>,
@@ -43,7 +43,7 @@ pub(super) struct Change {
 
 /// When a pause or rule expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum Expiry {
     Never,
     At(Time),
     After(Duration),
@@ -75,7 +75,7 @@ pub(super) fn instance(matches: &ArgMatches) -> String {
 }
 
 /// The groups in words.
-pub(super) fn which(groups: &[Group]) -> String {
+pub(super) fn which(groups: &[ShownGroup]) -> String {
     match groups {
         [group] => group.name.clone(),
         groups => format!("all {} groups", groups.len()),
@@ -92,28 +92,34 @@ impl Operator {
     }
 
     /// The named group, or all.
-    pub(super) async fn groups(&self, named: Option<&str>) -> Result<Vec<Group>, Failure> {
+    pub(super) async fn groups(&self, named: Option<&str>) -> Result<Vec<ShownGroup>, Failure> {
         let Some(named) = named else {
-            return Ok(self.nodes.get("/v1/groups").await?.read::<Read<Groups>>()?.content.groups);
+            return Ok(self
+                .nodes
+                .get("/v1/groups")
+                .await?
+                .read::<ReadMetadata<ShownGroups>>()?
+                .content
+                .groups);
         };
         let answer = self.nodes.get(&format!("/v1/groups/{}", segment(named))).await?;
-        Ok(vec![answer.read::<Read<OneGroup>>()?.content.group])
+        Ok(vec![answer.read::<ReadMetadata<OneGroup>>()?.content.group])
     }
 
     /// Sends the change after the user has confirmed it.
     pub(super) async fn change(
         &self,
-        change: &Change,
+        change: &ChangeRequest,
         plan: &Plan,
         output: &Output,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<NodeAnswer, Failure> {
         self.consent.ask(plan, output)?;
-        let Change { method, path, body } = change;
+        let ChangeRequest { method, path, body } = change;
         self.nodes.ask(method, path, body.as_ref(), CHANGE_TIMEOUT).await
     }
 }
 
-impl End {
+impl Expiry {
     /// The flags that set the expiry.
     pub(super) fn args(command: Command) -> Command {
         command
@@ -155,7 +161,7 @@ impl End {
         match self {
             Self::Never => Ok(None),
             Self::At(at) => Ok(Some(at)),
-            Self::After(after) => Ok(Some(Cluster::find_leader(nodes).await?.as_of + after)),
+            Self::After(after) => Ok(Some(ShownCluster::find_leader(nodes).await?.as_of + after)),
         }
     }
 }
@@ -164,20 +170,20 @@ impl End {
 mod tests {
     use super::*;
 
-    fn end(args: &[&str]) -> Result<End, String> {
-        let command = End::args(Command::new("pause"));
+    fn end(args: &[&str]) -> Result<Expiry, String> {
+        let command = Expiry::args(Command::new("pause"));
         let args = std::iter::once(&"pause").chain(args);
         let matches = command.try_get_matches_from(args).map_err(|error| error.to_string())?;
-        End::read(&matches).map_err(|error| error.to_string())
+        Expiry::read(&matches).map_err(|error| error.to_string())
     }
 
     #[test]
     fn an_end_is_a_time_or_a_moment() {
-        assert_eq!(end(&[]), Ok(End::Never));
-        assert_eq!(end(&["--for", "30m"]), Ok(End::After(Duration::from_secs(1800))));
-        assert_eq!(end(&["--for", "1h 30m"]), Ok(End::After(Duration::from_secs(5400))));
+        assert_eq!(end(&[]), Ok(Expiry::Never));
+        assert_eq!(end(&["--for", "30m"]), Ok(Expiry::After(Duration::from_secs(1800))));
+        assert_eq!(end(&["--for", "1h 30m"]), Ok(Expiry::After(Duration::from_secs(5400))));
         let at = Time::from_millis(1_500);
-        assert_eq!(end(&["--until", "1970-01-01T00:00:01.5Z"]), Ok(End::At(at)));
+        assert_eq!(end(&["--until", "1970-01-01T00:00:01.5Z"]), Ok(Expiry::At(at)));
         for wrong in ["2", "soon", "0s", "-5m"] {
             let error = end(&[&format!("--for={wrong}")]).expect_err(wrong);
             assert!(error.contains("write a time as 30m or 2h"), "{error}");

@@ -7,23 +7,23 @@ use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::nodes::{Answer, Nodes, segment};
+use super::nodes::{NodeAnswer, Nodes, segment};
 use super::{Exit, Failure};
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A group as a node reports it. Other fields are ignored.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Group {
+pub(super) struct OurGroup {
     pub(super) name: String,
     pub(super) master: Addr,
     pub(super) status: String,
-    pub(super) instances: Vec<Instance>,
+    pub(super) instances: Vec<OurInstance>,
 }
 
 /// One server of a group.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Instance {
+pub(super) struct OurInstance {
     pub(super) addr: Addr,
     role: String,
     state: String,
@@ -32,12 +32,12 @@ pub(super) struct Instance {
 
 #[derive(Deserialize)]
 struct One {
-    group: Group,
+    group: OurGroup,
 }
 
-impl Group {
+impl OurGroup {
     /// One group as a node shows it.
-    pub(super) async fn answer(nodes: &Nodes, name: &str) -> Result<Answer, Failure> {
+    pub(super) async fn answer(nodes: &Nodes, name: &str) -> Result<NodeAnswer, Failure> {
         nodes.get(&format!("/v1/groups/{}", segment(name))).await
     }
 
@@ -77,14 +77,14 @@ impl Group {
     /// Why the nodes could not act on the group now, a sentence each.
     pub(super) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        for Instance { addr, how, .. } in &self.instances {
+        for OurInstance { addr, how, .. } in &self.instances {
             if how == "auth" {
                 problems.push(format!(
                     "{addr} refuses the login of the node: set redis_password_file (and redis_user) on all nodes"
                 ));
             }
         }
-        let is_up = |instance: &&Instance| instance.state == "up";
+        let is_up = |instance: &&OurInstance| instance.state == "up";
         let master = self.instances.iter().find(|instance| instance.addr == self.master);
         if problems.is_empty() && master.filter(is_up).is_none_or(|one| one.role != "master") {
             problems.push(format!("the node does not see {} as a master that is up", self.master));

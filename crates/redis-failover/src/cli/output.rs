@@ -12,7 +12,7 @@ use clap::{Arg, ArgMatches};
 use failover_core::time::Time;
 
 use super::Environment;
-use super::nodes::Answer;
+use super::nodes::NodeAnswer;
 
 const FORMAT: &str = "format";
 /// Clears the terminal and moves the cursor to the first line.
@@ -88,12 +88,12 @@ impl Output {
     }
 
     /// Prints the answer of a node as it is.
-    pub(super) fn say_json(&self, answer: &Answer) {
+    pub(super) fn say_json(&self, answer: &NodeAnswer) {
         self.say(&answer.text());
     }
 
     /// Prints the answer of a node, as readable text or as raw JSON.
-    pub(super) fn answer(&self, answer: &Answer, in_words: impl FnOnce() -> String) {
+    pub(super) fn answer(&self, answer: &NodeAnswer, in_words: impl FnOnce() -> String) {
         if self.json {
             self.say_json(answer);
         } else {

@@ -2,7 +2,7 @@
 
 use failover_core::time::Time;
 
-use super::answers::{Cluster, Group, Read};
+use super::answers::{ReadMetadata, ShownCluster, ShownGroup};
 use super::output::{Tone, age};
 use super::table::{Row, Text};
 
@@ -11,7 +11,7 @@ const STALE_MS_MAX: u64 = 3_000;
 
 /// The state of a group, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Health {
+pub(super) enum GroupHealth {
     /// Applications cannot write.
     NoWrites,
     /// A dead master is being replaced.
@@ -28,7 +28,7 @@ pub(super) enum Health {
     Fine,
 }
 
-impl Health {
+impl GroupHealth {
     const ALL: [Self; 7] = [
         Self::NoWrites,
         Self::FailingOver,
@@ -39,7 +39,7 @@ impl Health {
         Self::Fine,
     ];
 
-    pub(super) fn of(group: &Group) -> Self {
+    pub(super) fn of(group: &ShownGroup) -> Self {
         let diagnosis = group.diagnosis.name.as_str();
         let master = group.instances.iter().find(|instance| instance.addr == group.master);
         let takes_writes = master.is_some_and(|master| {
@@ -88,8 +88,8 @@ impl Health {
 }
 
 /// One line about the nodes, and one for each of their problems.
-pub(super) fn title(cluster: &Read<Cluster>) -> Vec<Text> {
-    let Read { node, leader, stale_ms, content, .. } = cluster;
+pub(super) fn title(cluster: &ReadMetadata<ShownCluster>) -> Vec<Text> {
+    let ReadMetadata { node, leader, stale_ms, content, .. } = cluster;
     let voters: Vec<_> = content.members.iter().filter(|member| member.role != "learner").collect();
     let reachable = voters.iter().filter(|member| member.reachable).count();
     let needed = voters.len() / 2 + 1;
@@ -122,10 +122,10 @@ pub(super) fn title(cluster: &Read<Cluster>) -> Vec<Text> {
 }
 
 /// The number of groups in each state, in one line.
-pub(super) fn summary<'a>(groups: impl Iterator<Item = &'a Group>) -> Text {
-    let healths: Vec<Health> = groups.map(Health::of).collect();
+pub(super) fn summary<'a>(groups: impl Iterator<Item = &'a ShownGroup>) -> Text {
+    let healths: Vec<GroupHealth> = groups.map(GroupHealth::of).collect();
     let counts =
-        Health::ALL.map(|health| (health, healths.iter().filter(|h| **h == health).count()));
+        GroupHealth::ALL.map(|health| (health, healths.iter().filter(|h| **h == health).count()));
     let some: Vec<_> = counts.into_iter().filter(|(_, count)| *count > 0).collect();
     let tone = some.first().map_or(Tone::Plain, |(worst, _)| worst.tone());
     let all = match healths.len() {
@@ -140,7 +140,7 @@ pub(super) fn summary<'a>(groups: impl Iterator<Item = &'a Group>) -> Text {
 pub(super) const HEADING: [&str; 5] = ["STATE", "FOR", "GROUP", "MASTER", "REPLICAS"];
 
 /// A line for a group, with its problems below.
-pub(super) fn row(group: &Group, now: Time) -> Row {
+pub(super) fn row(group: &ShownGroup, now: Time) -> Row {
     let replicas = group.instances.iter().filter(|instance| instance.addr != group.master);
     let ready = replicas.clone().filter(|replica| replica.eligible).count();
     let replicas = match replicas.count() {
@@ -149,7 +149,7 @@ pub(super) fn row(group: &Group, now: Time) -> Row {
     };
     Row {
         cells: vec![
-            Health::of(group).text(),
+            GroupHealth::of(group).text(),
             since(group, now).into(),
             group.name.as_str().into(),
             group.master.as_str().into(),
@@ -160,22 +160,22 @@ pub(super) fn row(group: &Group, now: Time) -> Row {
 }
 
 /// How long a group has been in its state, if that is known.
-pub(super) fn since(group: &Group, now: Time) -> String {
-    if let Health::Paused | Health::Halted = Health::of(group) {
+pub(super) fn since(group: &ShownGroup, now: Time) -> String {
+    if let GroupHealth::Paused | GroupHealth::Halted = GroupHealth::of(group) {
         return String::new();
     }
     age(now.since(group.diagnosis.since_at))
 }
 
 /// The problems of a group, and why nothing is done about them.
-pub(super) fn problems(group: &Group) -> Vec<Text> {
+pub(super) fn problems(group: &ShownGroup) -> Vec<Text> {
     let mut problems = Vec::new();
     if let "paused" | "halted" = group.status.as_str() {
         let why = group.status_reason.as_deref().unwrap_or("the reason is not known");
         problems.push(Text::from(format!("{}: {why}", group.status)));
     }
     let diagnosis = &group.diagnosis;
-    if diagnosis.name != "Healthy" || Health::of(group) == Health::Warning {
+    if diagnosis.name != "Healthy" || GroupHealth::of(group) == GroupHealth::Warning {
         problems.push(Text::from(format!("{}: {}", diagnosis.name, diagnosis.reason)));
     }
     // The reasons of a pause and a halt are already shown above.

@@ -6,9 +6,9 @@ use serde_json::{Map, json};
 
 use super::consent::Plan;
 use super::nodes::segment;
-use super::operate::{self, Change, End, Operator};
+use super::operate::{self, ChangeRequest, Expiry, Operator};
 use super::output::{Output, clean, moment_in_words};
-use super::overview::Health;
+use super::overview::GroupHealth;
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::ConfigError;
 
@@ -19,7 +19,7 @@ pub(super) fn command() -> Command {
         .about("Has nothing done to a group, or to all, while you work on servers or network")
         .arg(operate::group_arg())
         .arg(Arg::new(REASON).long(REASON).value_name("TEXT").help("shown with the group"));
-    operate::args(End::args(command))
+    operate::args(Expiry::args(command))
 }
 
 pub(super) fn read(
@@ -30,7 +30,7 @@ pub(super) fn read(
     let output = Output::read(matches, environment);
     let group = operate::group(matches);
     let reason = matches.get_one::<String>(REASON).cloned();
-    let end = End::read(matches)?;
+    let end = Expiry::read(matches)?;
     Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
         pause(&operator, group.as_deref(), reason, end, output).await
     })))
@@ -40,7 +40,7 @@ async fn pause(
     operator: &Operator,
     named: Option<&str>,
     reason: Option<String>,
-    end: End,
+    end: Expiry,
     output: &Output,
 ) -> Result<Exit, Failure> {
     let groups = operator.groups(named).await?;
@@ -58,12 +58,12 @@ async fn pause(
         None => "until it is resumed".to_owned(),
     };
     let steps = vec![format!("no server is changed {until}, also if a master dies")];
-    let unwell = groups.iter().filter(|group| Health::of(group) < Health::Paused);
+    let unwell = groups.iter().filter(|group| GroupHealth::of(group) < GroupHealth::Paused);
     let warnings: Vec<String> = unwell
         .take(operate::NAMED_MAX)
         .map(|group| format!("{} has a problem now: {}", group.name, group.diagnosis.reason))
         .collect();
-    let change = Change { method: Method::POST, path, body: Some(body.into()) };
+    let change = ChangeRequest { method: Method::POST, path, body: Some(body.into()) };
     let plan = Plan { title: format!("pause {which}"), steps, warnings };
     let answer = operator.change(&change, &plan, output).await?;
     output.answer(&answer, || clean(&format!("Paused {which} {until}.")));

@@ -3,10 +3,10 @@
 use clap::{ArgMatches, Command};
 use hyper::Method;
 
-use super::answers::Group;
+use super::answers::ShownGroup;
 use super::consent::Plan;
 use super::nodes::segment;
-use super::operate::{self, Change, Operator};
+use super::operate::{self, ChangeRequest, Operator};
 use super::output::{Output, clean};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::ConfigError;
@@ -41,16 +41,16 @@ async fn resume(
         Some(group) => format!("/v1/groups/{}/resume", segment(group)),
         None => "/v1/resume".to_owned(),
     };
-    let rests = |group: &&Group| matches!(group.status.as_str(), "paused" | "halted");
-    let why = |group: &Group| {
-        let Group { name, status, status_reason, .. } = group;
+    let rests = |group: &&ShownGroup| matches!(group.status.as_str(), "paused" | "halted");
+    let why = |group: &ShownGroup| {
+        let ShownGroup { name, status, status_reason, .. } = group;
         let why = status_reason.as_deref().unwrap_or("the reason is not known");
         format!("{name} is {status}: {why}")
     };
     let mut steps: Vec<String> =
         groups.iter().filter(rests).take(operate::NAMED_MAX).map(why).collect();
     steps.push("a dead master is replaced again, at once if it is dead now".to_owned());
-    let change = Change { method: Method::POST, path, body: None };
+    let change = ChangeRequest { method: Method::POST, path, body: None };
     let plan = Plan { title: format!("resume {which}"), steps, warnings: Vec::new() };
     let answer = operator.change(&change, &plan, output).await?;
     output.answer(&answer, || clean(&format!("Resumed {which}.")));

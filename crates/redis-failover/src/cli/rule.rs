@@ -7,7 +7,7 @@ use serde_json::{Map, json};
 
 use super::consent::Plan;
 use super::nodes::segment;
-use super::operate::{self, Change, End, Operator};
+use super::operate::{self, ChangeRequest, Expiry, Operator};
 use super::output::{Output, clean, moment_in_words};
 use super::{Environment, Exit, Job, Parsed};
 use crate::config::ConfigError;
@@ -27,7 +27,7 @@ pub(super) fn command() -> Command {
                 .value_parser(PossibleValuesParser::new(["never", "prefer", "prefer_not", NONE]))
                 .help("none removes the rule"),
         );
-    operate::args(End::args(command))
+    operate::args(Expiry::args(command))
 }
 
 pub(super) fn read(
@@ -39,7 +39,7 @@ pub(super) fn read(
     let group = operate::group(matches).unwrap_or_default();
     let instance = operate::instance(matches);
     let rule = matches.get_one::<String>(RULE).cloned().unwrap_or_default();
-    let end = End::read(matches)?;
+    let end = Expiry::read(matches)?;
     Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
         let path = format!("/v1/groups/{}/rules/{}", segment(&group), segment(&instance));
         let until = end.moment(&operator.nodes).await?;
@@ -54,8 +54,8 @@ pub(super) fn read(
             _ => format!("{instance} is promoted after replicas that have as much{until}"),
         };
         let change = match rule.as_str() {
-            NONE => Change { method: Method::DELETE, path, body: None },
-            _ => Change { method: Method::PUT, path, body: Some(body.into()) },
+            NONE => ChangeRequest { method: Method::DELETE, path, body: None },
+            _ => ChangeRequest { method: Method::PUT, path, body: Some(body.into()) },
         };
         let title = format!("rule for {instance} in {group}");
         let plan = Plan { title, steps: vec![effect.clone()], warnings: Vec::new() };

@@ -24,7 +24,7 @@ const DISARMED: u64 = 1_000_000;
 
 /// The Sentinels to ask, and the login for them.
 #[derive(Clone, Debug)]
-pub(super) struct Access {
+pub(super) struct SentinelAccess {
     pub(super) from: Vec<Addr>,
     user: Option<String>,
     password: Option<SecretString>,
@@ -63,7 +63,7 @@ pub(super) fn args() -> [Arg; 3] {
     ]
 }
 
-impl Access {
+impl SentinelAccess {
     /// From the flags of a command and the environment.
     pub(super) fn read(
         matches: &ArgMatches,

@@ -7,11 +7,13 @@ use failover_core::time::Time;
 use hyper::Method;
 use serde_json::json;
 
-use super::answers::{Cluster, Group, Groups, Instance, OneGroup, Read};
-use super::history::{self, History};
+use super::answers::{
+    OneGroup, ReadMetadata, ShownCluster, ShownGroup, ShownGroups, ShownInstance,
+};
+use super::history::{self, ShownHistory};
 use super::nodes::{self, Nodes, segment};
 use super::output::{self, Output, Tone, age, bytes};
-use super::overview::{self, Health};
+use super::overview::{self, GroupHealth};
 use super::replace::Replacement;
 use super::table::{Row, Table, Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
@@ -68,7 +70,7 @@ pub(super) fn read(
 }
 
 async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<String, Failure> {
-    let cluster = Cluster::find_leader(nodes).await?;
+    let cluster = ShownCluster::find_leader(nodes).await?;
     let path = match group {
         Some(group) => format!("/v1/groups/{}", segment(group)),
         None => "/v1/groups".to_owned(),
@@ -80,8 +82,9 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
     let mut lines = Vec::new();
     let mut say = |text: &Text| lines.extend(wrapped(text, 0, output));
     if group.is_none() {
-        let Read { node, leader, as_of, stale_ms, content } = answer.read::<Read<Groups>>()?;
-        let cluster = Read { node, leader, as_of, stale_ms, content: cluster.content };
+        let ReadMetadata { node, leader, as_of, stale_ms, content } =
+            answer.read::<ReadMetadata<ShownGroups>>()?;
+        let cluster = ReadMetadata { node, leader, as_of, stale_ms, content: cluster.content };
         overview::title(&cluster).iter().for_each(&mut say);
         if content.groups.is_empty() {
             say(&format!(
@@ -97,12 +100,13 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
         lines.extend(all(content.groups, as_of).lines(output));
         return Ok(lines.join("\n"));
     }
-    let Read { node, leader, as_of, stale_ms, content } = answer.read::<Read<OneGroup>>()?;
-    let cluster = Read { node, leader, as_of, stale_ms, content: cluster.content };
+    let ReadMetadata { node, leader, as_of, stale_ms, content } =
+        answer.read::<ReadMetadata<OneGroup>>()?;
+    let cluster = ReadMetadata { node, leader, as_of, stale_ms, content: cluster.content };
     let group = content.group;
     let next = next_master(nodes, &group.name).await;
     let history = nodes.get(&history::path(Some(&group.name), history::RECENT)).await?;
-    let history: Read<History> = history.read()?;
+    let history: ReadMetadata<ShownHistory> = history.read()?;
     overview::title(&cluster).iter().for_each(&mut say);
     let next = next.as_ref().map(|next| next.new_master.as_str());
     lines.extend(about(&group, next, as_of, output));
@@ -121,15 +125,15 @@ async fn next_master(nodes: &Nodes, group: &str) -> Option<Replacement> {
 }
 
 /// A row for each group, the worst first.
-fn all(mut groups: Vec<Group>, now: Time) -> Table {
-    groups.sort_by_cached_key(|group| (Health::of(group), group.name.clone()));
+fn all(mut groups: Vec<ShownGroup>, now: Time) -> Table {
+    groups.sort_by_cached_key(|group| (GroupHealth::of(group), group.name.clone()));
     let rows = groups.iter().map(|group| overview::row(group, now)).collect();
     Table { heading: overview::HEADING.to_vec(), rows, notes_below: 1 }
 }
 
 /// One group: what is wrong, and its instances.
-fn about(group: &Group, next: Option<&str>, now: Time, output: &Output) -> Vec<String> {
-    let health = Health::of(group);
+fn about(group: &ShownGroup, next: Option<&str>, now: Time, output: &Output) -> Vec<String> {
+    let health = GroupHealth::of(group);
     let fares = match overview::since(group, now) {
         since if since.is_empty() => health.name().to_owned(),
         since => format!("{} for {since}", health.name()),
@@ -147,7 +151,7 @@ fn about(group: &Group, next: Option<&str>, now: Time, output: &Output) -> Vec<S
     let locations = group.instances.iter().any(|instance| instance.location.is_some());
     heading.extend(rules.then_some("RULE"));
     heading.extend(locations.then_some("LOCATION"));
-    let row = |instance: &Instance| {
+    let row = |instance: &ShownInstance| {
         let mut row = instance_row(group, instance, next, now);
         let more = [(rules, &instance.rule), (locations, &instance.location)];
         let more = more.into_iter().filter(|(is_shown, _)| *is_shown);
@@ -159,7 +163,12 @@ fn about(group: &Group, next: Option<&str>, now: Time, output: &Output) -> Vec<S
     lines
 }
 
-fn instance_row(group: &Group, instance: &Instance, next: Option<&str>, now: Time) -> Row {
+fn instance_row(
+    group: &ShownGroup,
+    instance: &ShownInstance,
+    next: Option<&str>,
+    now: Time,
+) -> Row {
     let is_master = instance.addr == group.master;
     let state = match instance.state.as_str() {
         "up" if instance.how == "replied" => Text::new("up", Tone::Good),
@@ -216,7 +225,7 @@ mod tests {
         })
     }
 
-    fn group(name: &str, diagnosis: &str, instances: &[Value]) -> Group {
+    fn group(name: &str, diagnosis: &str, instances: &[Value]) -> ShownGroup {
         let reason = format!("this is why it is {diagnosis}");
         let idle = (diagnosis != "Healthy").then_some("a second node has to agree");
         serde_json::from_value(json!({

@@ -19,9 +19,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
 use super::nodes::{self, Nodes};
-use super::ours::{Group, refused};
+use super::ours::{OurGroup, refused};
 use super::output::{self, Output, clean};
-use super::sentinels::{self, Access, Monitored, Sentinel};
+use super::sentinels::{self, Monitored, Sentinel, SentinelAccess};
 use super::{Environment, Exit, Failure, Job, Parsed, consent};
 use crate::config::ConfigError;
 use crate::hello::Hello;
@@ -64,7 +64,7 @@ pub(super) fn command() -> Command {
 }
 
 struct Takeover {
-    access: Access,
+    access: SentinelAccess,
     nodes: Nodes,
     group: String,
     gone: Vec<Addr>,
@@ -86,7 +86,7 @@ pub(super) fn read(
     environment: Environment<'_>,
 ) -> Result<Parsed, ConfigError> {
     let takeover = Takeover {
-        access: Access::read(matches, environment)?,
+        access: SentinelAccess::read(matches, environment)?,
         nodes: Nodes::read(matches, environment)?,
         group: matches.get_one::<String>(GROUP).cloned().unwrap_or_default(),
         gone: sentinels::addrs(matches, GONE)?,
@@ -101,7 +101,7 @@ impl Takeover {
         let done =
             if self.matches.get_flag(BACK) { self.back().await? } else { self.forth().await? };
         match self.output.json {
-            true => self.output.say_json(&Group::answer(&self.nodes, &self.group).await?),
+            true => self.output.say_json(&OurGroup::answer(&self.nodes, &self.group).await?),
             false => drop(self.output.say(&clean(&done))),
         }
         Ok(Exit::Done)
@@ -109,7 +109,7 @@ impl Takeover {
 
     /// From the Sentinels to the nodes. Returns the message.
     async fn forth(&self) -> Result<String, Failure> {
-        let group = Group::get(&self.nodes, &self.group).await?;
+        let group = OurGroup::get(&self.nodes, &self.group).await?;
         self.check_memory().await?;
         let posts = self.posts(&group).await.map_err(untouched)?;
         let armed = posts.iter().filter(|post| post.monitored.is_armed()).count();
@@ -177,7 +177,7 @@ impl Takeover {
 
     /// From the nodes to the Sentinels. Returns the message.
     async fn back(&self) -> Result<String, Failure> {
-        let group = Group::get(&self.nodes, &self.group).await?;
+        let group = OurGroup::get(&self.nodes, &self.group).await?;
         let posts = self.posts(&group).await.map_err(untouched)?;
         let is_armed = |post: &Post| post.monitored.is_armed();
         if posts.iter().all(is_armed) && group.is_paused() {
@@ -228,7 +228,7 @@ impl Takeover {
     }
 
     /// The group on every Sentinel that monitors it. It may have another name there.
-    async fn posts(&self, group: &Group) -> Result<Vec<Post>, String> {
+    async fn posts(&self, group: &OurGroup) -> Result<Vec<Post>, String> {
         let sentinels = self.access.open_all(&self.gone).await.map_err(|silent| {
             format!(
                 "{}. It may still act. If it was stopped for good, name it with --gone",
@@ -257,7 +257,7 @@ impl Takeover {
         let until = Instant::now() + SETTLED_WITHIN;
         loop {
             let group =
-                Group::get(&self.nodes, &self.group).await.map_err(|failure| failure.message)?;
+                OurGroup::get(&self.nodes, &self.group).await.map_err(|failure| failure.message)?;
             if !group.is_paused() {
                 return Err(format!("somebody resumed the group {} meanwhile", group.name));
             }
@@ -289,7 +289,7 @@ impl Takeover {
 
     /// Restores the quorums of the Sentinels, unless the nodes were told to act in the meantime.
     async fn rearm(&self, changed: &[Changed], why: &str) -> Failure {
-        let group = Group::get(&self.nodes, &self.group).await;
+        let group = OurGroup::get(&self.nodes, &self.group).await;
         if group.is_ok_and(|group| !group.is_paused()) {
             return refused(format!("{why}. The nodes act, so the Sentinels were not told to"));
         }
@@ -313,10 +313,10 @@ impl Takeover {
     }
 
     /// Pauses the group as soon as the present operation has ended.
-    async fn pause(&self, group: &Group) -> Result<(), Failure> {
+    async fn pause(&self, group: &OurGroup) -> Result<(), Failure> {
         let until = Instant::now() + SETTLED_WITHIN;
         loop {
-            let now = Group::get(&self.nodes, &group.name).await?;
+            let now = OurGroup::get(&self.nodes, &group.name).await?;
             if now.is_paused() {
                 return Ok(());
             }
@@ -340,7 +340,7 @@ impl Takeover {
         let until = Instant::now() + SETTLED_WITHIN;
         let posts = loop {
             let group =
-                Group::get(&self.nodes, &self.group).await.map_err(|failure| failure.message)?;
+                OurGroup::get(&self.nodes, &self.group).await.map_err(|failure| failure.message)?;
             let mut posts = self.posts(&group).await?;
             let Some(why) = undecided(&group, &posts) else { break posts };
             if Instant::now() > until {
@@ -358,7 +358,7 @@ impl Takeover {
     }
 
     /// Stops the Sentinels again, waits for the end of their operations, and only then lets the nodes act.
-    async fn resume_after(&self, group: &Group, why: &str) -> Failure {
+    async fn resume_after(&self, group: &OurGroup, why: &str) -> Failure {
         if let Err(doubt) = self.disarm(&mut Vec::new()).await {
             return refused(format!(
                 "{why}. Some Sentinels may act, so the nodes do not ({doubt}). Run the command again, in either direction"
@@ -377,7 +377,7 @@ impl Takeover {
 }
 
 /// Why the master is not certain, if it is not: it is being replaced, or the Sentinels disagree.
-fn undecided(group: &Group, posts: &[Post]) -> Option<String> {
+fn undecided(group: &OurGroup, posts: &[Post]) -> Option<String> {
     posts.iter().find_map(|Post { sentinel, monitored }| {
         let addr = &sentinel.addr;
         if monitored.is_failing_over() {
@@ -391,7 +391,7 @@ fn undecided(group: &Group, posts: &[Post]) -> Option<String> {
 }
 
 /// Why the change cannot begin now, if it cannot: an operation is in progress.
-fn trouble(group: &Group, posts: &[Post]) -> Option<String> {
+fn trouble(group: &OurGroup, posts: &[Post]) -> Option<String> {
     let down = |post: &&Post| post.monitored.is_down();
     let down = posts.iter().find(down).map(|post| &post.sentinel.addr);
     let down = down.map(|addr| format!("the Sentinel {addr} sees the master down"));

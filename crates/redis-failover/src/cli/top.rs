@@ -12,8 +12,8 @@ use futures_util::stream::{Stream, StreamExt as _, unfold};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 
-use super::answers::{Cluster, Read};
-use super::events::{Event, Events};
+use super::answers::{ReadMetadata, ShownCluster};
+use super::events::{EventSource, ServerSentEvent};
 use super::nodes::{self, Nodes};
 use super::output::{self, Output};
 use super::screen::Screen;
@@ -44,7 +44,7 @@ pub(super) fn read(
     let output = Output::read(matches, environment);
     Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
         // Errors at the start are printed before the terminal switches to full-screen mode.
-        let cluster = Cluster::find_leader(&nodes).await?;
+        let cluster = ShownCluster::find_leader(&nodes).await?;
         if output.json {
             return print(&nodes, output).await;
         }
@@ -64,7 +64,7 @@ pub(super) fn read(
 
 /// Prints events until the node stops or the output is closed.
 async fn print(nodes: &Nodes, output: &Output) -> Result<Exit, Failure> {
-    let mut events = Events::open(nodes).await?;
+    let mut events = EventSource::open(nodes).await?;
     loop {
         let event = events.next().await.map_err(|why| Failure::new(Exit::NotAsked, why))?;
         if !output.say(&event.data) {
@@ -73,7 +73,11 @@ async fn print(nodes: &Nodes, output: &Output) -> Result<Exit, Failure> {
     }
 }
 
-async fn show(nodes: &Nodes, cluster: Read<Cluster>, mut output: Output) -> io::Result<()> {
+async fn show(
+    nodes: &Nodes,
+    cluster: ReadMetadata<ShownCluster>,
+    mut output: Output,
+) -> io::Result<()> {
     let mut picture = Picture::new(cluster);
     let mut news = pin!(news(nodes));
     let mut hangup = signal(SignalKind::hangup())?;
@@ -113,47 +117,49 @@ fn is_farewell(input: &Input) -> bool {
 }
 
 /// An update for the screen.
-enum News {
+enum ScreenUpdate {
     /// The current nodes.
-    Cluster(Read<Cluster>),
+    Cluster(ReadMetadata<ShownCluster>),
     /// Something that happened to a group, or all groups.
-    Event(Event),
+    Event(ServerSentEvent),
     /// No node sends events; contains the reason.
     Lost(String),
 }
 
 /// Listens to the node that leads, or to another one while it cannot be reached, for ever.
-fn news(nodes: &Nodes) -> impl Stream<Item = News> {
-    let begin = (None::<Events>, Instant::now() + CLUSTER_INTERVAL);
+fn news(nodes: &Nodes) -> impl Stream<Item = ScreenUpdate> {
+    let begin = (None::<EventSource>, Instant::now() + CLUSTER_INTERVAL);
     unfold(begin, async move |(events, asked_again_at)| {
         let Some(mut events) = events else {
-            return Some(match Events::open(nodes).await {
+            return Some(match EventSource::open(nodes).await {
                 Ok(mut events) => match events.next().await {
-                    Ok(event) => (News::Event(event), (Some(events), asked_again_at)),
-                    Err(why) => (News::Lost(why), (None, Instant::now())),
+                    Ok(event) => (ScreenUpdate::Event(event), (Some(events), asked_again_at)),
+                    Err(why) => (ScreenUpdate::Lost(why), (None, Instant::now())),
                 },
                 Err(failure) => {
                     sleep(RETRY_INTERVAL).await;
-                    (News::Lost(failure.message), (None, Instant::now()))
+                    (ScreenUpdate::Lost(failure.message), (None, Instant::now()))
                 }
             });
         };
         match timeout_at(asked_again_at, events.next()).await {
-            Ok(Ok(event)) => return Some((News::Event(event), (Some(events), asked_again_at))),
+            Ok(Ok(event)) => {
+                return Some((ScreenUpdate::Event(event), (Some(events), asked_again_at)));
+            }
             // Another node may lead now.
-            Ok(Err(why)) => return Some((News::Lost(why), (None, Instant::now()))),
+            Ok(Err(why)) => return Some((ScreenUpdate::Lost(why), (None, Instant::now()))),
             Err(_) => {}
         }
-        let cluster = Cluster::find_leader(nodes).await;
+        let cluster = ShownCluster::find_leader(nodes).await;
         let again_at = Instant::now() + CLUSTER_INTERVAL;
         Some(match cluster {
             // Only the leader knows why nothing is done.
             Ok(cluster) => {
                 let leader = cluster.content.leader_http();
                 let stays = leader.is_none_or(|leader| *leader == events.node);
-                (News::Cluster(cluster), (stays.then_some(events), again_at))
+                (ScreenUpdate::Cluster(cluster), (stays.then_some(events), again_at))
             }
-            Err(failure) => (News::Lost(failure.message), (Some(events), again_at)),
+            Err(failure) => (ScreenUpdate::Lost(failure.message), (Some(events), again_at)),
         })
     })
 }

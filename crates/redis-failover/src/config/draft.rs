@@ -67,7 +67,7 @@ pub(crate) struct GivenFile {
 
 /// The login for servers, before the password file is read.
 #[derive(Clone, Default)]
-pub(crate) struct Login {
+pub(crate) struct DraftLogin {
     pub(crate) user: Option<String>,
     pub(crate) password: Password,
     pub(crate) speaks_tls: Option<SpeaksTls>,
@@ -92,7 +92,7 @@ pub(crate) enum Password {
 
 /// Values that are checked after all sources are read.
 #[derive(Default)]
-pub(crate) struct Late {
+pub(crate) struct DeferredValues {
     pub(crate) node_addr: Option<Addr>,
     pub(crate) secret: Password,
     pub(crate) zk_password: Password,
@@ -106,8 +106,8 @@ pub(crate) struct Late {
 #[derive(Default)]
 pub(crate) struct Draft {
     config: Config,
-    login: Login,
-    late: Late,
+    login: DraftLogin,
+    late: DeferredValues,
     origins: BTreeMap<&'static str, Origin>,
     groups: Vec<GivenGroup>,
     webhooks: Vec<GivenWebhook>,
@@ -250,7 +250,7 @@ impl GivenGroup {
     fn build(
         mut self,
         whole: &Config,
-        login: &Login,
+        login: &DraftLogin,
         outer: &BTreeMap<&'static str, Origin>,
     ) -> Result<(GroupConfig, BTreeMap<&'static str, Origin>, Origin), ConfigError> {
         refuse_two_passwords(&self.given)?;
@@ -295,7 +295,7 @@ impl GivenGroup {
     }
 }
 
-impl Login {
+impl DraftLogin {
     fn read(
         &self,
         outer: &BTreeMap<&'static str, Origin>,
@@ -312,7 +312,7 @@ impl Login {
     }
 }
 
-impl Login {
+impl DraftLogin {
     /// Files for TLS turn TLS on, unless `redis_tls` is given.
     fn tls(&self) -> Option<TlsConfig> {
         let is_given = self.tls != TlsConfig::default();
@@ -323,7 +323,7 @@ impl Login {
     }
 }
 
-impl Late {
+impl DeferredValues {
     /// The settings of TLS to ZooKeeper. Files for TLS turn it on, unless `zk_tls` is given.
     fn zk_tls(&self, origin: Option<&Origin>) -> Result<Option<TlsConfig>, ConfigError> {
         let has_files = self.zk_tls != TlsConfig::default();

@@ -44,7 +44,7 @@ pub(crate) fn read(path: &Path) -> Result<GivenFile, ConfigError> {
 
 /// Reads the text of a configuration file. `path` is used only in messages.
 pub(crate) fn parse(path: &Path, text: &str) -> Result<GivenFile, ConfigError> {
-    let reader = Reader {
+    let reader = TomlReader {
         path: path.into(),
         text,
         line_starts: std::iter::once(0)
@@ -62,21 +62,21 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<GivenFile, ConfigError> {
     reader.document(table.into_inner())
 }
 
-struct Reader<'a> {
+struct TomlReader<'a> {
     path: Arc<Path>,
     text: &'a str,
     line_starts: Vec<usize>,
 }
 
 /// A key and its value, with their positions.
-struct Entry<'a> {
+struct KeyAndValue<'a> {
     key: String,
     key_at: Origin,
     value: DeValue<'a>,
     value_at: Origin,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> TomlReader<'a> {
     fn origin(&self, byte: usize) -> Origin {
         let line = self.line_starts.partition_point(|start| *start <= byte);
         let before = self.text.get(self.line_starts[line - 1]..byte);
@@ -96,12 +96,12 @@ impl<'a> Reader<'a> {
     }
 
     /// In the order of the file, so that the first of several mistakes is reported.
-    fn entries(&self, table: DeTable<'a>) -> Vec<Entry<'a>> {
+    fn entries(&self, table: DeTable<'a>) -> Vec<KeyAndValue<'a>> {
         let mut entries: Vec<_> = table.into_iter().collect();
         entries.sort_by_key(|(key, _)| key.span().start);
         entries
             .into_iter()
-            .map(|(key, value)| Entry {
+            .map(|(key, value)| KeyAndValue {
                 key_at: self.origin(key.span().start),
                 value_at: self.origin(value.span().start),
                 key: key.into_inner().into_owned(),
@@ -150,7 +150,7 @@ impl<'a> Reader<'a> {
         Ok(file)
     }
 
-    fn given(&self, table: &str, entry: Entry<'a>) -> Result<Given, ConfigError> {
+    fn given(&self, table: &str, entry: KeyAndValue<'a>) -> Result<Given, ConfigError> {
         let Some(setting) = Setting::in_file(table, &entry.key) else {
             return Err(unknown(table, &entry));
         };
@@ -329,7 +329,7 @@ impl<'a> Reader<'a> {
 }
 
 /// The error for an unknown key. If a similar setting exists, it names that.
-fn unknown(table: &str, entry: &Entry<'_>) -> ConfigError {
+fn unknown(table: &str, entry: &KeyAndValue<'_>) -> ConfigError {
     let key = &entry.key;
     let hint = match Setting::of_key(key) {
         Some(_) if table == "[group]" => {

@@ -3,7 +3,7 @@
 
 use failover_core::policy::{AcrossLocations, Fencing, OnFailedFailover, Policy};
 
-use super::draft::{Late, Login, SpeaksTls};
+use super::draft::{DeferredValues, DraftLogin, SpeaksTls};
 use super::value::{Fault, Value, store};
 use super::{BrokerKind, Config, GroupSet, LogFormat, LogLevel, Scripts};
 
@@ -30,11 +30,11 @@ pub(crate) enum Set {
     /// A rule, of all groups or of one.
     Policy(fn(&mut Policy, &Value) -> Result<(), Fault>),
     /// How to log in, to all groups or to one.
-    Login(fn(&mut Login, &Value) -> Result<(), Fault>),
+    Login(fn(&mut DraftLogin, &Value) -> Result<(), Fault>),
     /// A script, of all groups or of one.
     Scripts(fn(&mut Scripts, &Value) -> Result<(), Fault>),
     /// A setting of the whole node that is resolved after all sources are read.
-    Late(fn(&mut Late, &Value) -> Result<(), Fault>),
+    Late(fn(&mut DeferredValues, &Value) -> Result<(), Fault>),
 }
 
 /// All settings in the order of the help, under its headings.

@@ -32,7 +32,7 @@ pub(crate) struct Rounds {
 }
 
 /// The last examination of a group.
-struct Seen {
+struct LastExamination {
     master: Addr,
     instances: usize,
     due_at: Time,
@@ -45,7 +45,7 @@ impl Rounds {
 
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        let mut seen: BTreeMap<GroupName, Seen> = BTreeMap::new();
+        let mut seen: BTreeMap<GroupName, LastExamination> = BTreeMap::new();
         loop {
             tokio::time::sleep(PAUSE).await;
             if let Some(group) = next(&mut seen, &self.published.groups(), self.published.now()) {
@@ -71,7 +71,7 @@ impl Rounds {
 
 /// The next group to examine, if one is due.
 fn next(
-    seen: &mut BTreeMap<GroupName, Seen>,
+    seen: &mut BTreeMap<GroupName, LastExamination>,
     groups: &[Arc<GroupView>],
     now: Time,
 ) -> Option<Arc<GroupView>> {
@@ -87,7 +87,7 @@ fn next(
             Some(_) | None => {
                 let due_at = now + SETTLE;
                 let (master, instances) = (group.master.clone(), group.instances.len());
-                seen.insert(group.name.clone(), Seen { master, instances, due_at });
+                seen.insert(group.name.clone(), LastExamination { master, instances, due_at });
                 due_at
             }
         };

@@ -29,7 +29,7 @@ const ANSWER_BYTES_MAX: usize = 1024;
 
 /// Opens connections to the servers of one group.
 #[derive(Debug)]
-pub(super) struct Dialer {
+pub(super) struct ServerDialer {
     group: String,
     logins: Logins,
     /// A server has answered without TLS, so that none is asked for that any more.
@@ -39,7 +39,7 @@ pub(super) struct Dialer {
 }
 
 /// Why there is no connection.
-enum Failed {
+enum DialError {
     /// The server is not there, or went.
     Gone,
     /// It is there, and does not answer. The sentence is for the log.
@@ -48,13 +48,13 @@ enum Failed {
     Refused(String),
 }
 
-impl From<io::Error> for Failed {
+impl From<io::Error> for DialError {
     fn from(_: io::Error) -> Self {
         Self::Gone
     }
 }
 
-impl Dialer {
+impl ServerDialer {
     pub(super) fn new(group: &str, logins: Logins) -> Self {
         let (is_plain, problems) = (AtomicBool::default(), Mutex::default());
         Self { group: group.to_owned(), logins, is_plain, problems }
@@ -66,15 +66,15 @@ impl Dialer {
                 self.note(&addr, None);
                 return Ok(stream);
             }
-            Err(Failed::Gone) => return Err(NotOpened::NotNow),
-            Err(Failed::Silent(problem)) => (NotOpened::NotNow, problem),
-            Err(Failed::Refused(problem)) => (NotOpened::NoTls, problem),
+            Err(DialError::Gone) => return Err(NotOpened::NotNow),
+            Err(DialError::Silent(problem)) => (NotOpened::NotNow, problem),
+            Err(DialError::Refused(problem)) => (NotOpened::NoTls, problem),
         };
         self.note(&addr, Some(problem));
         Err(why)
     }
 
-    async fn connect(&self, addr: &str) -> Result<Stream, Failed> {
+    async fn connect(&self, addr: &str) -> Result<Stream, DialError> {
         // The group may be registered later, and have certificates of its own then.
         let tls = GroupName::new(&self.group).ok().and_then(|group| self.logins.tls_of(&group));
         match tls {
@@ -88,7 +88,7 @@ impl Dialer {
                     // One that dies ends a single connection.
                     if !answers_without_tls(addr).await? && !answers_without_tls(addr).await? {
                         let why = "it ends connections without TLS: set redis_tls to on, and redis_ca_file";
-                        return Err(Failed::Refused(why.to_owned()));
+                        return Err(DialError::Refused(why.to_owned()));
                     }
                     self.is_plain.store(true, Ordering::Relaxed);
                 }
@@ -126,13 +126,15 @@ async fn answers_without_tls(addr: &str) -> io::Result<bool> {
     Ok(timeout(ANSWER_TIMEOUT, ask(&mut stream)).await?.is_ok())
 }
 
-async fn encrypted(tls: &Tls, addr: &str) -> Result<Stream, Failed> {
-    let host = addr.parse::<Addr>().map_err(|_| Failed::Gone)?.host().to_owned();
+async fn encrypted(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
+    let host = addr.parse::<Addr>().map_err(|_| DialError::Gone)?.host().to_owned();
     let (name, tls) = (tls.name_of(&host), tls.outgoing());
     let failed = |error: io::Error| match tls.explain(name, &error) {
-        Some(why) => Failed::Refused(why),
-        None if error.kind() == io::ErrorKind::InvalidInput => Failed::Refused(error.to_string()),
-        None => Failed::Gone,
+        Some(why) => DialError::Refused(why),
+        None if error.kind() == io::ErrorKind::InvalidInput => {
+            DialError::Refused(error.to_string())
+        }
+        None => DialError::Gone,
     };
     let agreeing = async {
         // One that misses a certificate ends every connection after it is encrypted, and one that dies a single one.
@@ -140,15 +142,15 @@ async fn encrypted(tls: &Tls, addr: &str) -> Result<Stream, Failed> {
             let mut stream = tls.connect(name, connect(addr).await?).await.map_err(failed)?;
             match ask(&mut stream).await.map_err(failed) {
                 Ok(()) => return Ok(stream),
-                Err(Failed::Gone) => {}
+                Err(DialError::Gone) => {}
                 Err(failed) => return Err(failed),
             }
         }
-        Err(tls.why_ended().map_or(Failed::Gone, Failed::Refused))
+        Err(tls.why_ended().map_or(DialError::Gone, DialError::Refused))
     };
     match timeout(TLS_TIMEOUT, agreeing).await {
         Ok(agreed) => agreed.map(|stream| Either::Right(stream as Box<dyn Connection>)),
-        Err(_) => Err(Failed::Silent(format!(
+        Err(_) => Err(DialError::Silent(format!(
             "it accepts connections, and does not agree on TLS within {} s: it hangs, or it does not speak TLS at this port",
             TLS_TIMEOUT.as_secs()
         ))),

@@ -29,10 +29,10 @@ use crate::http;
 use crate::http_addr::HttpAddr;
 use crate::journal::Journal;
 use crate::listen::Listener;
-use crate::member::{self, Member, Surroundings};
+use crate::member::{self, Member, MemberContext};
 use crate::notice_log::NoticeLog;
 use crate::published::Published;
-use crate::redis::{Instances, Logins, Surroundings as Reached, Turns};
+use crate::redis::{Instances, Logins, ProbeContext, Turns};
 use crate::requests::Requests;
 use crate::resolve::Resolver;
 use crate::sentinel::{self, ClientLogins, Endpoint};
@@ -193,7 +193,7 @@ impl Builder {
         let (events, lanes) = Events::lanes();
         let (requests, requests_end) = Requests::channel();
         let stop = Arc::new(watch::Sender::new(false));
-        let around = Surroundings {
+        let around = MemberContext {
             clock: Clock::start(),
             resolver: Resolver::new(),
             events,
@@ -212,14 +212,14 @@ impl Builder {
             }
         };
         let Member { node, broker, heard, inbound, node_calls, cluster } = member;
-        let Surroundings { clock, resolver, events, requests, stop, .. } = around;
+        let MemberContext { clock, resolver, events, requests, stop, .. } = around;
         let published = Published::new(node.clone(), broker.clone(), clock);
         let published = Arc::new(published.with_fronts(!config.fronts.is_empty()));
         let (mut policies, logins) = (policies(&config)?, Logins::new(logins(&config)?));
         policies.told = hooks.wanted();
         let (desk, work) = Desk::open(
             hooks,
-            hooks::Surroundings {
+            hooks::HookContext {
                 node: node.clone(),
                 clock,
                 broker: broker.clone(),
@@ -243,7 +243,7 @@ impl Builder {
             Some(wanted) => first.push(Event::Request { id: FIRST_REQUEST, request: wanted }),
         }
         let journal = Journal::wanted(&config.journal).map_err(StartError::Store)?;
-        let around = Reached {
+        let around = ProbeContext {
             clock,
             events: events.clone(),
             broker: broker.clone(),

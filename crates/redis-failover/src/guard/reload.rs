@@ -26,15 +26,15 @@ use crate::start_error::StartError;
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reads all sources of the settings again.
-type Read = Arc<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
+type ReadSettings = Arc<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
 /// Called with the settings that are valid from now on.
-type Taken = Arc<dyn Fn(&Config) + Send + Sync>;
+type OnReloaded = Arc<dyn Fn(&Config) + Send + Sync>;
 
 /// How a host reads its settings again, and what it changes itself.
 #[derive(Clone)]
 pub(super) struct Source {
-    pub(super) read: Read,
-    pub(super) taken: Taken,
+    pub(super) read: ReadSettings,
+    pub(super) taken: OnReloaded,
 }
 
 impl fmt::Debug for Source {
@@ -71,9 +71,9 @@ pub enum ReloadError {
 
 /// Reads the settings again on request. A clone is the same reloader.
 #[derive(Clone, Debug)]
-pub struct Reloader(Arc<Inner>);
+pub struct Reloader(Arc<ReloaderInner>);
 
-struct Inner {
+struct ReloaderInner {
     source: Option<Source>,
     /// The present settings. Locked during a reload, so that there is only one at a time.
     config: Mutex<Config>,
@@ -84,7 +84,7 @@ struct Inner {
     published: Arc<Published>,
 }
 
-impl fmt::Debug for Inner {
+impl fmt::Debug for ReloaderInner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Inner").field("source", &self.source).finish_non_exhaustive()
     }
@@ -99,7 +99,15 @@ impl Reloader {
         published: Arc<Published>,
     ) -> Self {
         let config = Mutex::new(config);
-        Self(Arc::new(Inner { source, config, policies, logins, events, requests, published }))
+        Self(Arc::new(ReloaderInner {
+            source,
+            config,
+            policies,
+            logins,
+            events,
+            requests,
+            published,
+        }))
     }
 
     /// Reads the settings again, and applies those that can change while the program runs: new groups, the rules and
@@ -134,7 +142,7 @@ impl Reloader {
     }
 }
 
-impl Inner {
+impl ReloaderInner {
     async fn reload(&self) -> Result<Reloaded, ReloadError> {
         let source = self.source.clone().ok_or(ReloadError::NotPossible)?;
         let mut in_force = self.config.lock().await;

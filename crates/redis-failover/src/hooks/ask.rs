@@ -13,8 +13,8 @@ use futures_util::FutureExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::script::{End, Script};
-use super::webhook::Said;
+use super::script::{Script, ScriptEnd};
+use super::webhook::WebhookVerdict;
 use super::{Before, FailoverPlan, Hook, HookCall, Target, Verdict, printable, sentinel};
 
 /// The result for one hook.
@@ -56,8 +56,8 @@ pub(super) async fn ask(
                 Target::Before(_) | Target::Handler(_) => return None,
                 Target::Script(script) => ask_script(script, &plan, &call.json(), deadline).await,
                 Target::Webhook(webhook) => match webhook.ask(&call, deadline).await {
-                    Ok(Said::Yes) => (None, None),
-                    Ok(Said::No(reason)) => (Some(reason), None),
+                    Ok(WebhookVerdict::Yes) => (None, None),
+                    Ok(WebhookVerdict::No(reason)) => (Some(reason), None),
                     Err(why) => (None, Some(why)),
                 },
 Target::Proxy { proxy, .. } => {
@@ -129,12 +129,12 @@ async fn ask_script(
     let Some(path) = script.path(Some(&plan.group)) else { return (None, None) };
     let deadline = deadline.min(Instant::now() + script.limits.timeout);
     match script.run(path, &sentinel::before(plan), event, deadline).await {
-        End::Exited { code: 0, .. } => (None, None),
-        End::Exited { code, stderr } if stderr.is_empty() => {
+        ScriptEnd::Exited { code: 0, .. } => (None, None),
+        ScriptEnd::Exited { code, stderr } if stderr.is_empty() => {
             (Some(format!("{} exited with {code} and said nothing", path.display())), None)
         }
-        End::Exited { stderr, .. } => (Some(stderr), None),
-        End::Killed { why } => (None, Some(why)),
-        End::NotStarted(error) => (None, Some(format!("it cannot be started: {error}"))),
+        ScriptEnd::Exited { stderr, .. } => (Some(stderr), None),
+        ScriptEnd::Killed { why } => (None, Some(why)),
+        ScriptEnd::NotStarted(error) => (None, Some(format!("it cannot be started: {error}"))),
     }
 }

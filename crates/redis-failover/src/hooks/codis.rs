@@ -46,26 +46,26 @@ pub(super) struct Codis {
 /// The used part of the dashboard's state.
 #[derive(Deserialize)]
 struct Stats {
-    group: Groups,
+    group: CodisGroups,
 }
 
 #[derive(Deserialize)]
-struct Groups {
-    models: Option<Vec<Group>>,
+struct CodisGroups {
+    models: Option<Vec<CodisGroup>>,
 }
 
 #[derive(Deserialize)]
-struct Group {
+struct CodisGroup {
     id: i64,
     /// The master first.
     #[serde(default)]
-    servers: Vec<Server>,
+    servers: Vec<CodisServer>,
     #[serde(default)]
     promoting: Promoting,
 }
 
 #[derive(Deserialize)]
-struct Server {
+struct CodisServer {
     #[serde(rename = "server")]
     addr: String,
 }
@@ -80,14 +80,14 @@ struct Promoting {
 
 /// The reason of a refusal.
 #[derive(Deserialize)]
-struct Refusal {
+struct CodisRefusal {
     #[serde(rename = "Cause")]
     cause: String,
 }
 
 /// What has to be done in the dashboard.
 #[derive(Debug, PartialEq, Eq)]
-enum Plan {
+enum CodisPlan {
     Done,
     /// Promote this server of this group.
     Promote(i64, String),
@@ -181,8 +181,8 @@ impl Codis {
     async fn promote(&self, change: &MasterChange, update: &ProxyUpdate<'_>) -> Result<(), String> {
         let stats = self.stats().await?;
         let (id, addr) = match self.plan(&stats, change)? {
-            Plan::Done => return Ok(()),
-            Plan::Promote(id, addr) => (id, addr),
+            CodisPlan::Done => return Ok(()),
+            CodisPlan::Promote(id, addr) => (id, addr),
         };
         update.check()?;
         self.request(Method::PUT, "group/promote", &format!("/{id}/{addr}")).await?;
@@ -194,7 +194,7 @@ impl Codis {
         Ok(())
     }
 
-    fn plan(&self, stats: &Stats, change: &MasterChange) -> Result<Plan, String> {
+    fn plan(&self, stats: &Stats, change: &MasterChange) -> Result<CodisPlan, String> {
         let (old, new) = (&change.old_master, &change.new_master);
         let dashboard = &self.dashboard;
         let Some(group) = stats.with(new) else {
@@ -216,7 +216,7 @@ impl Codis {
         let index = group.position(new).unwrap_or_default();
         let promoting = &group.promoting;
         if promoting.state.is_empty() && index == 0 {
-            return Ok(Plan::Done);
+            return Ok(CodisPlan::Done);
         }
         if !promoting.state.is_empty() && promoting.index != index {
             return Err(format!(
@@ -224,7 +224,7 @@ impl Codis {
                 group.id
             ));
         }
-        Ok(Plan::Promote(group.id, group.servers[index].addr.clone()))
+        Ok(CodisPlan::Promote(group.id, group.servers[index].addr.clone()))
     }
 
     fn unknown(&self, old: &Addr, new: &Addr) -> String {
@@ -270,7 +270,7 @@ impl Codis {
         if head.status == StatusCode::OK {
             return Ok(body);
         }
-        let cause = match serde_json::from_slice::<Refusal>(&body) {
+        let cause = match serde_json::from_slice::<CodisRefusal>(&body) {
             Ok(refusal) if head.status.as_u16() == REFUSED => {
                 // The reason may repeat the request.
                 printable(&refusal.cause.replace(&self.xauth, "…"))
@@ -283,15 +283,16 @@ impl Codis {
 
 impl Stats {
     /// The group that has a server.
-    fn with(&self, addr: &Addr) -> Option<&Group> {
+    fn with(&self, addr: &Addr) -> Option<&CodisGroup> {
         let mut groups = self.group.models.iter().flatten();
         groups.find(|group| group.position(addr).is_some())
     }
 }
 
-impl Group {
+impl CodisGroup {
     fn position(&self, addr: &Addr) -> Option<usize> {
-        let is = |server: &Server| server.addr.parse::<Addr>().is_ok_and(|known| known == *addr);
+        let is =
+            |server: &CodisServer| server.addr.parse::<Addr>().is_ok_and(|known| known == *addr);
         self.servers.iter().position(is)
     }
 }
@@ -312,7 +313,7 @@ mod tests {
         assert_eq!(xauth("codis-demo"), "95b62887719520f17e312eaa76d28f2b");
     }
 
-    fn planned(groups: &str) -> Result<Plan, String> {
+    fn planned(groups: &str) -> Result<CodisPlan, String> {
         let config = CodisConfig {
             dashboard: Some("127.0.0.1:18080".parse().expect("an address")),
             product: "codis-demo".to_owned(),
@@ -345,9 +346,9 @@ mod tests {
                 r#"[{{"id":3,"servers":[{servers}],"promoting":{promoting},"out_of_sync":false}}]"#
             ))
         };
-        let promote = Ok(Plan::Promote(3, "127.0.0.1:7102".to_owned()));
+        let promote = Ok(CodisPlan::Promote(3, "127.0.0.1:7102".to_owned()));
         assert_eq!(group("7101 7102", "{}"), promote);
-        assert_eq!(group("7102 7101", "{}"), Ok(Plan::Done));
+        assert_eq!(group("7102 7101", "{}"), Ok(CodisPlan::Done));
         // One that was begun is finished, also when the servers were put in their order already.
         assert_eq!(group("7101 7102", r#"{"index":1,"state":"preparing"}"#), promote);
         assert_eq!(group("7102 7101", r#"{"state":"finished"}"#), promote);

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::ask::{self, Asked};
-use super::line::{Job, Line, Next, Ran};
+use super::line::{Delivery, FollowUp, HookQueue, Ran};
 use super::views::HookViews;
 use super::{FailoverPlan, Hook, HookCall, Hooks, tell};
 use crate::broker::Broker;
@@ -42,7 +42,7 @@ const PARTLY_TOLD_AFTER: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub(crate) struct Desk {
     hooks: Arc<Vec<Arc<Hook>>>,
-    messages: mpsc::Sender<Message>,
+    messages: mpsc::Sender<DeskMessage>,
     views: HookViews,
     node: NodeId,
     clock: Clock,
@@ -50,7 +50,7 @@ pub(crate) struct Desk {
 
 /// What the task needs from the rest of the program.
 #[derive(Clone)]
-pub(crate) struct Surroundings {
+pub(crate) struct HookContext {
     pub(crate) node: NodeId,
     pub(crate) clock: Clock,
     pub(crate) broker: Broker,
@@ -60,7 +60,7 @@ pub(crate) struct Surroundings {
     pub(crate) stop: watch::Receiver<bool>,
 }
 
-enum Message {
+enum DeskMessage {
     Leads(Option<Token>),
     Tell { group: GroupName, token: Token, occurrence: Box<Occurrence> },
     Seen { call: Box<HookCall>, token: Option<Token> },
@@ -71,10 +71,11 @@ enum Message {
 
 impl Desk {
     /// Creates the task. The caller has to spawn the returned future.
-    pub(crate) fn open(hooks: Hooks, around: Surroundings) -> (Self, impl Future<Output = ()>) {
+    pub(crate) fn open(hooks: Hooks, around: HookContext) -> (Self, impl Future<Output = ()>) {
         let hooks: Vec<Arc<Hook>> = hooks.all.into_iter().map(Arc::new).collect();
-        let lines: Vec<Line> = hooks.iter().map(|hook| Line::new(Arc::clone(hook))).collect();
-        let views = HookViews::new(lines.iter().map(Line::view));
+        let lines: Vec<HookQueue> =
+            hooks.iter().map(|hook| HookQueue::new(Arc::clone(hook))).collect();
+        let views = HookViews::new(lines.iter().map(HookQueue::view));
         let (messages, inbox) = mpsc::channel(MESSAGES_MAX);
         let desk = Self {
             hooks: Arc::new(hooks),
@@ -110,25 +111,25 @@ impl Desk {
 
     /// Sets the token under which this node leads; `None` if it does not lead.
     pub(crate) fn leads(&self, token: Option<Token>) {
-        self.send(Message::Leads(token));
+        self.send(DeskMessage::Leads(token));
     }
 
     /// Sends an event from the record.
     pub(crate) fn tell(&self, group: GroupName, token: Token, occurrence: Box<Occurrence>) {
-        self.send(Message::Tell { group, token, occurrence });
+        self.send(DeskMessage::Tell { group, token, occurrence });
     }
 
     /// Sends an event that this node sees, as the leader with this token or for itself.
     pub(crate) fn seen(&self, call: HookCall, token: Option<Token>) {
         if self.hooks.iter().any(|hook| hook.wants(call.event, call.group.as_ref())) {
-            self.send(Message::Seen { call: Box::new(call), token });
+            self.send(DeskMessage::Seen { call: Box::new(call), token });
         }
     }
 
     /// Sends a change that another leader made, to those hooks that run on every node.
     pub(crate) fn observed(&self, call: HookCall) {
         if self.hooks.iter().any(|hook| hook.observes()) {
-            self.send(Message::Observed(Box::new(call)));
+            self.send(DeskMessage::Observed(Box::new(call)));
         }
     }
 
@@ -141,14 +142,14 @@ impl Desk {
     /// Asks the hooks before a failover. Returns the reason of a veto.
     pub(crate) async fn ask(&self, plan: &FailoverPlan, deadline: Instant) -> Option<String> {
         let desk = self.clone();
-        let note = move |asked| desk.send(Message::Asked(asked));
+        let note = move |asked| desk.send(DeskMessage::Asked(asked));
         ask::ask(&self.hooks, plan, (self.now(), deadline), note).await
     }
 
     /// Waits until every event was sent once, for at most this time. The next leader repeats those that failed.
     pub(crate) async fn finish(&self, limit: Duration) {
         let (done, finished) = oneshot::channel();
-        self.send(Message::Finish(done));
+        self.send(DeskMessage::Finish(done));
         if timeout(limit, finished).await.is_err() {
             tracing::warn!(
                 "hooks are still running after {} s and are stopped: the next leader may run them again",
@@ -157,7 +158,7 @@ impl Desk {
         }
     }
 
-    fn send(&self, message: Message) {
+    fn send(&self, message: DeskMessage) {
         if let Err(TrySendError::Full(_)) = self.messages.try_send(message) {
             tracing::error!(
                 "an event was not sent to the hooks, because {MESSAGES_MAX} messages are waiting; the next leader sends the \
@@ -174,25 +175,25 @@ struct Outstanding {
     lines: BTreeSet<usize>,
 }
 
-type Key = (GroupName, u64);
+type EventKey = (GroupName, u64);
 
 struct Work {
-    lines: Vec<Line>,
+    lines: Vec<HookQueue>,
     views: HookViews,
     leads: Option<Token>,
-    outstanding: BTreeMap<Key, Outstanding>,
+    outstanding: BTreeMap<EventKey, Outstanding>,
     /// Events that only some hooks have received: when to store that in the record, and the names of these hooks.
-    partly: BTreeMap<Key, (Instant, BTreeSet<String>)>,
-    running: JoinSet<(usize, Job, Ran)>,
+    partly: BTreeMap<EventKey, (Instant, BTreeSet<String>)>,
+    running: JoinSet<(usize, Delivery, Ran)>,
     /// Running searches for problems, and the time of the next ones.
     ahead: JoinSet<(usize, u64, Option<Vec<String>>)>,
     look_ahead_at: Option<Instant>,
     finishing: Option<oneshot::Sender<()>>,
-    around: Surroundings,
+    around: HookContext,
 }
 
 impl Work {
-    async fn run(mut self, mut inbox: mpsc::Receiver<Message>) {
+    async fn run(mut self, mut inbox: mpsc::Receiver<DeskMessage>) {
         let mut stop = self.around.stop.clone();
         loop {
             self.begin();
@@ -230,10 +231,10 @@ impl Work {
         }
     }
 
-    async fn take(&mut self, message: Message) {
+    async fn take(&mut self, message: DeskMessage) {
         match message {
-            Message::Leads(token) if token == self.leads => {}
-            Message::Leads(token) => {
+            DeskMessage::Leads(token) if token == self.leads => {}
+            DeskMessage::Leads(token) => {
                 self.leads = token;
                 self.look_ahead_at = token.map(|_| Instant::now() + LOOK_AHEAD_FIRST);
                 self.outstanding.clear();
@@ -242,18 +243,18 @@ impl Work {
                     line.keep(token);
                 }
             }
-            Message::Tell { group, token, occurrence } => {
+            DeskMessage::Tell { group, token, occurrence } => {
                 self.tell(group, token, &occurrence).await;
             }
-            Message::Seen { call, token } => self.add_seen(*call, token, false),
-            Message::Observed(call) => self.add_seen(*call, None, true),
-            Message::Asked(Asked { index, error }) => {
+            DeskMessage::Seen { call, token } => self.add_seen(*call, token, false),
+            DeskMessage::Observed(call) => self.add_seen(*call, None, true),
+            DeskMessage::Asked(Asked { index, error }) => {
                 let now = self.around.clock.now();
                 if let Some(line) = self.lines.get_mut(index) {
                     line.asked(error, now);
                 }
             }
-            Message::Finish(done) => self.finishing = Some(done),
+            DeskMessage::Finish(done) => self.finishing = Some(done),
         }
     }
 
@@ -264,13 +265,13 @@ impl Work {
             let line = &mut self.lines[index];
             if !observer || line.hook.observes() {
                 let call = Arc::clone(&call);
-                let _ = line.push(Job { call, token, number: None, observer, tries: 0 });
+                let _ = line.push(Delivery { call, token, number: None, observer, tries: 0 });
             }
         }
     }
 
     fn wanting(&self, call: &HookCall) -> Vec<usize> {
-        let wants = |line: &Line| line.hook.wants(call.event, call.group.as_ref());
+        let wants = |line: &HookQueue| line.hook.wants(call.event, call.group.as_ref());
         (0..self.lines.len()).filter(|index| wants(&self.lines[*index])).collect()
     }
 
@@ -287,7 +288,7 @@ impl Work {
         for index in &wanting {
             let number = Some(occurrence.number);
             let call = Arc::clone(&call);
-            let job = Job { call, token: Some(token), number, observer: false, tries: 0 };
+            let job = Delivery { call, token: Some(token), number, observer: false, tries: 0 };
             if let Some(gone) = self.lines[*index].push(job) {
                 self.knows(*index, &gone).await;
             }
@@ -298,7 +299,7 @@ impl Work {
     }
 
     /// A hook has received an event, or was given up.
-    async fn knows(&mut self, index: usize, job: &Job) {
+    async fn knows(&mut self, index: usize, job: &Delivery) {
         let Some((group, number)) = job.call.group.clone().zip(job.number) else { return };
         let key = (group, number);
         let Some(of) = self.outstanding.get_mut(&key) else { return };
@@ -314,7 +315,7 @@ impl Work {
         partly.1.insert(self.lines[index].hook.name.clone());
     }
 
-    async fn all_know(&mut self, key: Key) {
+    async fn all_know(&mut self, key: EventKey) {
         self.outstanding.remove(&key);
         self.partly.remove(&key);
         let (group, number) = key;
@@ -324,7 +325,7 @@ impl Work {
     /// Stores in the record which hooks have received an event, while others still wait for another attempt.
     async fn note_partly(&mut self) {
         let now = Instant::now();
-        let due: Vec<Key> = self
+        let due: Vec<EventKey> = self
             .partly
             .iter()
             .filter(|(_, (at, _))| *at <= now || self.finishing.is_some())
@@ -338,7 +339,7 @@ impl Work {
             }
         }
         if self.finishing.is_some()
-            && self.lines.iter().all(Line::at_rest)
+            && self.lines.iter().all(HookQueue::at_rest)
             && let Some(done) = self.finishing.take()
         {
             let _ = done.send(());
@@ -347,8 +348,8 @@ impl Work {
 
     fn begin(&mut self) {
         let now = Instant::now();
-        let is_script = |line: &&Line| line.hook.is_script();
-        let mut scripts: usize = self.lines.iter().filter(is_script).map(Line::running).sum();
+        let is_script = |line: &&HookQueue| line.hook.is_script();
+        let mut scripts: usize = self.lines.iter().filter(is_script).map(HookQueue::running).sum();
         for (index, line) in self.lines.iter_mut().enumerate() {
             while let Some(job) = line.begin(now, scripts < SCRIPTS_RUNNING_MAX) {
                 scripts += usize::from(line.hook.is_script());
@@ -379,7 +380,7 @@ impl Work {
         }
     }
 
-    async fn ended(&mut self, index: usize, mut job: Job, ran: Ran) {
+    async fn ended(&mut self, index: usize, mut job: Delivery, ran: Ran) {
         let (now, tried) = (self.around.clock.now(), ran != Ran::NotNow);
         let hook = Arc::clone(&self.lines[index].hook);
         let why = match &ran {
@@ -387,13 +388,13 @@ impl Work {
             Ran::Done | Ran::NotNow => String::new(),
         };
         match self.lines[index].ended(&job, ran, now) {
-            Next::Told => self.knows(index, &job).await,
-            Next::GivenUp(why) => {
+            FollowUp::Told => self.knows(index, &job).await,
+            FollowUp::GivenUp(why) => {
                 log_failure(&hook, &job, &format!("{why}; there is no other attempt"));
                 self.knows(index, &job).await;
             }
-            Next::Again(_) if job.token.is_some() && job.token != self.leads => {}
-            Next::Again(pause) => {
+            FollowUp::Again(_) if job.token.is_some() && job.token != self.leads => {}
+            FollowUp::Again(pause) => {
                 if tried {
                     let again = format!("{why}; next attempt in {} s", pause.as_secs_f64());
                     log_failure(&hook, &job, &again);
@@ -405,7 +406,7 @@ impl Work {
     }
 
     fn due(&self) -> Option<Instant> {
-        let later = self.lines.iter().filter_map(Line::due);
+        let later = self.lines.iter().filter_map(HookQueue::due);
         let ahead = self.look_ahead_at.filter(|_| self.ahead.is_empty());
         later.chain(self.partly.values().map(|(at, _)| *at)).chain(ahead).min()
     }
@@ -419,7 +420,7 @@ impl Work {
     }
 }
 
-fn log_failure(hook: &Hook, job: &Job, what: &str) {
+fn log_failure(hook: &Hook, job: &Delivery, what: &str) {
     let (name, event) = (&hook.name, job.call.event.name());
     match &job.call.group {
         Some(group) => tracing::warn!(%group, "the hook {name} did not receive {event}: {what}"),

@@ -30,7 +30,7 @@ const KEPT_FOR: Duration = Duration::from_secs(86_400);
 
 /// One event for one hook.
 #[derive(Clone, Debug)]
-pub(super) struct Job {
+pub(super) struct Delivery {
     pub(super) call: Arc<HookCall>,
     /// The token of the leadership that it needs; `None` for an event of the node itself.
     pub(super) token: Option<Token>,
@@ -60,7 +60,7 @@ pub(super) enum Ran {
 
 /// What follows from the result.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum FollowUp {
     /// The hook has received the event.
     Told,
     /// The event is given up, for this reason.
@@ -69,10 +69,10 @@ pub(super) enum Next {
     Again(Duration),
 }
 
-pub(super) struct Line {
+pub(super) struct HookQueue {
     pub(super) hook: Arc<Hook>,
-    ready: VecDeque<Job>,
-    later: BTreeMap<(Instant, u64), Job>,
+    ready: VecDeque<Delivery>,
+    later: BTreeMap<(Instant, u64), Delivery>,
     /// The groups of running calls. Each group has only one at a time, so that first attempts are in order.
     busy: BTreeSet<Option<GroupName>>,
     running: usize,
@@ -87,7 +87,7 @@ pub(super) struct Line {
     pub(super) changed: bool,
 }
 
-impl Line {
+impl HookQueue {
     pub(super) fn new(hook: Arc<Hook>) -> Self {
         Self {
             hook,
@@ -108,7 +108,7 @@ impl Line {
 
     /// Adds an event. If the queue is full, returns the event that was dropped for it.
     #[must_use]
-    pub(super) fn push(&mut self, job: Job) -> Option<Job> {
+    pub(super) fn push(&mut self, job: Delivery) -> Option<Delivery> {
         self.changed = true;
         self.pushes += 1;
         let max = if self.hook.is_script() { SCRIPTS_WAITING_MAX } else { WAITING_MAX };
@@ -126,7 +126,7 @@ impl Line {
     }
 
     /// The next event that can be sent now. `room_for_script`: another script may be started.
-    pub(super) fn begin(&mut self, now: Instant, room_for_script: bool) -> Option<Job> {
+    pub(super) fn begin(&mut self, now: Instant, room_for_script: bool) -> Option<Delivery> {
         while let Some(entry) = self.later.first_entry().filter(|entry| entry.key().0 <= now) {
             self.ready.push_back(entry.remove());
         }
@@ -142,7 +142,7 @@ impl Line {
         if !room {
             return None;
         }
-        let free = |job: &Job| is_script || !self.busy.contains(&job.call.group);
+        let free = |job: &Delivery| is_script || !self.busy.contains(&job.call.group);
         let index = self.ready.iter().position(free)?;
         let job = self.ready.remove(index)?;
         self.busy.insert(job.call.group.clone());
@@ -156,16 +156,16 @@ impl Line {
     }
 
     /// Handles the result of an attempt.
-    pub(super) fn ended(&mut self, job: &Job, ran: Ran, now: Time) -> Next {
+    pub(super) fn ended(&mut self, job: &Delivery, ran: Ran, now: Time) -> FollowUp {
         self.running -= 1;
         self.busy.remove(&job.call.group);
         self.changed = true;
         match ran {
-            Ran::NotNow => Next::Again(RETRY_FIRST / 10),
+            Ran::NotNow => FollowUp::Again(RETRY_FIRST / 10),
             Ran::Done => {
                 self.delivered += 1;
                 self.last_at = Some(now);
-                Next::Told
+                FollowUp::Told
             }
             Ran::Failed { why, again } => {
                 self.last_error = Some(why.clone());
@@ -173,15 +173,15 @@ impl Line {
                 let again = if again { self.again(job, now) } else { None };
                 let Some(pause) = again else {
                     self.failed += 1;
-                    return Next::GivenUp(why);
+                    return FollowUp::GivenUp(why);
                 };
-                Next::Again(pause)
+                FollowUp::Again(pause)
             }
         }
     }
 
     /// The pause before the next attempt; `None` if there is none.
-    fn again(&self, job: &Job, now: Time) -> Option<Duration> {
+    fn again(&self, job: &Delivery, now: Time) -> Option<Duration> {
         match &self.hook.target {
             Target::Before(_) => None,
             Target::Script(script) => (job.tries + 1 < SCRIPT_TRIES_MAX)
@@ -198,7 +198,7 @@ impl Line {
         }
     }
 
-    pub(super) fn put_off(&mut self, job: Job, at: Instant) {
+    pub(super) fn put_off(&mut self, job: Delivery, at: Instant) {
         self.pauses += 1;
         self.later.insert((at, self.pauses), job);
     }
@@ -250,7 +250,7 @@ impl Line {
 
     /// Drops waiting events that need another leadership than this one.
     pub(super) fn keep(&mut self, token: Option<Token>) {
-        let fits = |job: &Job| job.token.is_none() || job.token == token;
+        let fits = |job: &Delivery| job.token.is_none() || job.token == token;
         self.ready.retain(fits);
         self.later.retain(|_, job| fits(job));
         self.changed = true;

@@ -9,8 +9,8 @@ use failover_core::record::HookEvent;
 use failover_core::time::Time;
 use failover_core::view::GroupView;
 
-use super::desk::Surroundings;
-use super::line::Job;
+use super::desk::HookContext;
+use super::line::Delivery;
 use super::{FailoverPlan, HandlerError, HookCall, Verdict};
 
 /// The result of a method of [`Proxy`]: `Box::pin(async move { … })`.
@@ -98,8 +98,8 @@ pub enum ProxyError {
 
 /// An event for a [`Proxy`], with the means to check that it still applies.
 pub struct ProxyUpdate<'a> {
-    pub(super) job: &'a Job,
-    pub(super) around: &'a Surroundings,
+    pub(super) job: &'a Delivery,
+    pub(super) around: &'a HookContext,
 }
 
 impl ProxyUpdate<'_> {

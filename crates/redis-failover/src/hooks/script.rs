@@ -55,7 +55,7 @@ pub(super) struct Script {
 
 /// How a script ended.
 #[derive(Debug)]
-pub(super) enum End {
+pub(super) enum ScriptEnd {
     Exited {
         code: i32,
         stderr: String,
@@ -82,21 +82,23 @@ impl Script {
         args: &[String],
         event: &str,
         deadline: Instant,
-    ) -> End {
+    ) -> ScriptEnd {
         let child = self.command(path, args, event).spawn();
         let mut running = match child {
-            Ok(child) => Running::new(child),
-            Err(error) => return End::NotStarted(error),
+            Ok(child) => RunningScript::new(child),
+            Err(error) => return ScriptEnd::NotStarted(error),
         };
         match timeout_at(deadline, running.end()).await {
             Ok(Ok(status)) => {
                 let stderr = running.said().await;
                 ended(status, stderr)
             }
-            Ok(Err(error)) => End::Killed { why: format!("it cannot be waited for: {error}") },
+            Ok(Err(error)) => {
+                ScriptEnd::Killed { why: format!("it cannot be waited for: {error}") }
+            }
             Err(_) => {
                 running.kill().await;
-                End::Killed { why: "it took too long and was killed".to_owned() }
+                ScriptEnd::Killed { why: "it took too long and was killed".to_owned() }
             }
         }
     }
@@ -119,17 +121,19 @@ impl Script {
     }
 }
 
-fn ended(status: ExitStatus, stderr: String) -> End {
+fn ended(status: ExitStatus, stderr: String) -> ScriptEnd {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {
-        (Some(code), _) => End::Exited { code, stderr },
-        (None, Some(signal)) => End::Killed { why: format!("it was killed by signal {signal}") },
-        (None, None) => End::Killed { why: "it ended in an unknown way".to_owned() },
+        (Some(code), _) => ScriptEnd::Exited { code, stderr },
+        (None, Some(signal)) => {
+            ScriptEnd::Killed { why: format!("it was killed by signal {signal}") }
+        }
+        (None, None) => ScriptEnd::Killed { why: "it ended in an unknown way".to_owned() },
     }
 }
 
 /// A running script. If this is dropped, the script is killed with its process group.
-struct Running {
+struct RunningScript {
     child: Child,
     /// Its process group, until the script has ended. After that the number may belong to others.
     group: Option<Pid>,
@@ -137,7 +141,7 @@ struct Running {
     said: Vec<u8>,
 }
 
-impl Running {
+impl RunningScript {
     fn new(mut child: Child) -> Self {
         let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         let stderr = child.stderr.take();
@@ -180,7 +184,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningScript {
     fn drop(&mut self) {
         self.kill_group();
     }
@@ -210,7 +214,7 @@ mod tests {
         Script { kind, default: None, by_group: BTreeMap::new(), limits }
     }
 
-    async fn run(body: &str, limits: ScriptLimits) -> (End, Duration) {
+    async fn run(body: &str, limits: ScriptLimits) -> (ScriptEnd, Duration) {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("script");
         write_script(&path, &format!("#!/bin/sh\n{body}\n"));
@@ -220,11 +224,11 @@ mod tests {
         (end, begun.elapsed())
     }
 
-    fn exited(end: End) -> (i32, String) {
+    fn exited(end: ScriptEnd) -> (i32, String) {
         match end {
-            End::Exited { code, stderr } => (code, stderr),
-            End::Killed { why } => panic!("killed: {why}"),
-            End::NotStarted(error) => panic!("not started: {error}"),
+            ScriptEnd::Exited { code, stderr } => (code, stderr),
+            ScriptEnd::Killed { why } => panic!("killed: {why}"),
+            ScriptEnd::NotStarted(error) => panic!("not started: {error}"),
         }
     }
 
@@ -261,7 +265,7 @@ mod tests {
         let limits =
             ScriptLimits { timeout: Duration::from_millis(500), ..ScriptLimits::default() };
         let (end, took) = run(&body, limits).await;
-        assert!(matches!(&end, End::Killed { why } if why.contains("too long")), "{end:?}");
+        assert!(matches!(&end, ScriptEnd::Killed { why } if why.contains("too long")), "{end:?}");
         assert!(took < Duration::from_secs(5), "{took:?}");
         let pid = std::fs::read_to_string(pid_file).expect("it was started");
         let stat = format!("/proc/{}/stat", pid.trim());
@@ -296,6 +300,6 @@ mod tests {
         let path = Path::new("/nonexistent/script");
         let deadline = Instant::now() + Duration::from_secs(5);
         let end = script(ScriptLimits::default()).run(path, &[], "{}", deadline).await;
-        assert!(matches!(end, End::NotStarted(_)), "{end:?}");
+        assert!(matches!(end, ScriptEnd::NotStarted(_)), "{end:?}");
     }
 }

@@ -17,13 +17,13 @@ use super::{Desk, HookCall};
 /// What was reported to the hooks of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Sights {
-    standing: Standing,
+    standing: LeaderContact,
     /// The masters that are down, while this node leads.
     down: BTreeMap<GroupName, Addr>,
 }
 
 #[derive(Debug, Default)]
-enum Standing {
+enum LeaderContact {
     /// This node has not heard from a leader since its start, so none was lost.
     #[default]
     NeverLed,
@@ -99,12 +99,12 @@ impl Sights {
         let led = fleet.led() && !fleet.lacks_voters();
         let known = *fleet.leadership() != Leadership::None;
         let (event, reason) = match (&self.standing, led) {
-            (Standing::NeverLed, true) if known => {
-                self.standing = Standing::Led;
+            (LeaderContact::NeverLed, true) if known => {
+                self.standing = LeaderContact::Led;
                 return;
             }
-            (Standing::Led, false) => {
-                self.standing = Standing::Lost;
+            (LeaderContact::Led, false) => {
+                self.standing = LeaderContact::Lost;
                 let reason = if fleet.led() {
                     "most nodes are not running: a dead master is not replaced until they are"
                 } else {
@@ -112,15 +112,15 @@ impl Sights {
                 };
                 (HookEvent::QuorumLost, reason.to_owned())
             }
-            (Standing::Lost, true) if known => {
-                self.standing = Standing::Led;
+            (LeaderContact::Lost, true) if known => {
+                self.standing = LeaderContact::Led;
                 let leader = match fleet.leadership() {
                     Leadership::Follower { leader } => leader,
                     Leadership::Leader(_) | Leadership::None => fleet.me(),
                 };
                 (HookEvent::QuorumBack, format!("{leader} leads"))
             }
-            (Standing::NeverLed | Standing::Led | Standing::Lost, _) => return,
+            (LeaderContact::NeverLed | LeaderContact::Led | LeaderContact::Lost, _) => return,
         };
         desk.seen(HookCall::seen(event, desk.now(), None, reason), None);
     }

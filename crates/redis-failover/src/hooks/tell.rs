@@ -6,17 +6,17 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::{Instant, timeout};
 
-use super::desk::Surroundings;
-use super::line::{Job, Ran};
+use super::desk::HookContext;
+use super::line::{Delivery, Ran};
 use super::proxy::{ProxyError, ProxyUpdate, UPDATE_TIMEOUT};
-use super::script::{End, Script, ScriptKind};
+use super::script::{Script, ScriptEnd, ScriptKind};
 use super::{Hook, HookCall, Target, printable, sentinel};
 
 /// A handler that takes longer is stopped and called again.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Tells one hook.
-pub(super) async fn run(hook: &Hook, job: &Job, around: &Surroundings) -> Ran {
+pub(super) async fn run(hook: &Hook, job: &Delivery, around: &HookContext) -> Ran {
     match &hook.target {
         // This kind is only asked before a failover.
         Target::Before(_) => Ran::Done,
@@ -58,7 +58,7 @@ async fn run_handler(
 }
 
 /// Runs a script. As in Sentinel, it is run again only after exit status 1 or if it was killed.
-async fn run_script(script: &Script, job: &Job) -> Ran {
+async fn run_script(script: &Script, job: &Delivery) -> Ran {
     let Some(path) = script.path(job.call.group.as_ref()) else { return Ran::Done };
     let args = match script.kind {
         ScriptKind::Notification => {
@@ -72,14 +72,14 @@ async fn run_script(script: &Script, job: &Job) -> Ran {
     let Some(args) = args else { return Ran::Done };
     let deadline = Instant::now() + script.limits.timeout;
     match script.run(path, &args, &job.call.json(), deadline).await {
-        End::Exited { code: 0, .. } => Ran::Done,
-        End::Exited { code, stderr } => {
+        ScriptEnd::Exited { code: 0, .. } => Ran::Done,
+        ScriptEnd::Exited { code, stderr } => {
             let said = if stderr.is_empty() { String::new() } else { format!(": {stderr}") };
             let why = format!("{} exited with {code}{said}", path.display());
             Ran::Failed { why, again: code == 1 }
         }
-        End::Killed { why } => Ran::Failed { why, again: true },
-        End::NotStarted(error) => {
+        ScriptEnd::Killed { why } => Ran::Failed { why, again: true },
+        ScriptEnd::NotStarted(error) => {
             let why = format!("{} cannot be started: {error}", path.display());
             Ran::Failed { why, again: false }
         }

@@ -10,7 +10,7 @@ use failover_core::time::Time;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::line::{Job, Line, Next, Ran};
+use super::line::{Delivery, FollowUp, HookQueue, Ran};
 use super::script::{Script, ScriptKind};
 use super::*;
 use crate::broker::Broker;
@@ -34,9 +34,9 @@ fn call(group: &str, number: u64) -> HookCall {
     HookCall::seen(HookEvent::Halted, at, Some(&group), "because".to_owned())
 }
 
-fn job(group: &str, number: u64) -> Job {
+fn job(group: &str, number: u64) -> Delivery {
     let call = Arc::new(call(group, number));
-    Job { call, token: Some(Token(1)), number: Some(number), observer: false, tries: 0 }
+    Delivery { call, token: Some(Token(1)), number: Some(number), observer: false, tries: 0 }
 }
 
 fn script(path: &Path) -> Hook {
@@ -60,7 +60,7 @@ fn failed() -> Ran {
 
 #[test]
 fn a_handler_is_told_of_one_group_in_order_and_of_others_meanwhile() {
-    let mut line = Line::new(Arc::new(handler()));
+    let mut line = HookQueue::new(Arc::new(handler()));
     for (group, number) in [("a", 1), ("a", 2), ("b", 3)] {
         assert!(line.push(job(group, number)).is_none());
     }
@@ -68,45 +68,45 @@ fn a_handler_is_told_of_one_group_in_order_and_of_others_meanwhile() {
     let first = first.expect("there is room");
     assert_eq!((first.number, other.expect("another group").number), (Some(1), Some(3)));
     assert!(line.begin(Instant::now(), true).is_none(), "the group is busy");
-    assert_eq!(line.ended(&first, Ran::Done, Time::ZERO), Next::Told);
+    assert_eq!(line.ended(&first, Ran::Done, Time::ZERO), FollowUp::Told);
     assert_eq!(line.begin(Instant::now(), true).expect("now").number, Some(2));
 }
 
 #[test]
 fn pauses_grow_and_end() {
-    let mut line = Line::new(Arc::new(script(Path::new("/bin/true"))));
+    let mut line = HookQueue::new(Arc::new(script(Path::new("/bin/true"))));
     let mut pauses = Vec::new();
     for tries in 0..10 {
         assert!(line.push(job("a", 1)).is_none());
         let mut job = line.begin(Instant::now(), true).expect("there is room");
         job.tries = tries;
         match line.ended(&job, failed(), Time::ZERO) {
-            Next::Again(pause) => pauses.push(pause.as_secs()),
-            end @ (Next::Told | Next::GivenUp(_)) => {
-                assert_eq!((tries, end), (9, Next::GivenUp("no".to_owned())));
+            FollowUp::Again(pause) => pauses.push(pause.as_secs()),
+            end @ (FollowUp::Told | FollowUp::GivenUp(_)) => {
+                assert_eq!((tries, end), (9, FollowUp::GivenUp("no".to_owned())));
             }
         }
     }
     assert_eq!(pauses, [30, 60, 120, 240, 480, 960, 1920, 3840, 7680], "as Sentinel's");
 
-    let mut line = Line::new(Arc::new(handler()));
+    let mut line = HookQueue::new(Arc::new(handler()));
     let mut end = |tries: u32, hours: u64| {
         assert!(line.push(job("a", 1)).is_none());
         let mut job = line.begin(Instant::now(), true).expect("there is room");
         job.tries = tries;
         line.ended(&job, failed(), Time::ZERO + Duration::from_secs(hours * 3600))
     };
-    assert_eq!(end(0, 0), Next::Again(Duration::from_secs(1)));
-    assert_eq!(end(3, 0), Next::Again(Duration::from_secs(8)));
-    assert_eq!(end(100, 23), Next::Again(Duration::from_secs(300)));
-    assert_eq!(end(100, 24), Next::GivenUp("no".to_owned()), "a day is enough");
+    assert_eq!(end(0, 0), FollowUp::Again(Duration::from_secs(1)));
+    assert_eq!(end(3, 0), FollowUp::Again(Duration::from_secs(8)));
+    assert_eq!(end(100, 23), FollowUp::Again(Duration::from_secs(300)));
+    assert_eq!(end(100, 24), FollowUp::GivenUp("no".to_owned()), "a day is enough");
 }
 
 #[test]
 fn what_needs_another_leadership_is_dropped() {
-    let mut line = Line::new(Arc::new(handler()));
+    let mut line = HookQueue::new(Arc::new(handler()));
     assert!(line.push(job("a", 1)).is_none());
-    let of_node = Job { token: None, ..job("b", 2) };
+    let of_node = Delivery { token: None, ..job("b", 2) };
     assert!(line.push(of_node).is_none());
     line.put_off(job("c", 3), Instant::now());
     line.keep(Some(Token(2)));
@@ -132,7 +132,7 @@ async fn sixteen_scripts_run_at_once_and_256_wait() {
     let (events, _lanes) = Events::lanes();
     let (stop, stopped) = watch::channel(false);
     let groups = crate::published::Published::new(node.clone(), broker.clone(), clock).into();
-    let around = Surroundings { node, clock, broker, events, groups, stop: stopped };
+    let around = HookContext { node, clock, broker, events, groups, stop: stopped };
     let (desk, work) = Desk::open(hooks, around);
     let work = tokio::spawn(work);
     for number in 0..300 {

@@ -51,7 +51,7 @@ pub(super) struct Webhook {
 }
 
 /// The answer to the question before a failover.
-pub(super) enum Said {
+pub(super) enum WebhookVerdict {
     Yes,
     No(String),
 }
@@ -100,14 +100,18 @@ impl Webhook {
     ///
     /// # Errors
     /// Why there is no answer, as a sentence.
-    pub(super) async fn ask(&self, call: &HookCall, deadline: Instant) -> Result<Said, String> {
+    pub(super) async fn ask(
+        &self,
+        call: &HookCall,
+        deadline: Instant,
+    ) -> Result<WebhookVerdict, String> {
         let deadline = deadline.min(Instant::now() + self.timeout);
         let answer = timeout_at(deadline, self.post(call, 1)).await.map_err(|_| self.too_late())?;
         match answer? {
-            (status, _) if status.is_success() => Ok(Said::Yes),
+            (status, _) if status.is_success() => Ok(WebhookVerdict::Yes),
             (VETO, body) => {
                 let body = timeout_at(deadline, body).await.map_err(|_| self.too_late())?;
-                Ok(Said::No(reason(&body)))
+                Ok(WebhookVerdict::No(reason(&body)))
             }
             (status, _) => Err(format!("it answered with HTTP status {}", status.as_u16())),
         }

@@ -28,8 +28,8 @@ use tokio::time::timeout;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriteResult};
 
 use self::link::Link;
-use self::lock::{Held, Lock};
-use self::tree::{Action, Paths, Plan, Server, Target};
+use self::lock::{HeldLocks, Lock};
+use self::tree::{Action, ActionTarget, Paths, Server, XcodisPlan};
 use crate::config::{GroupSet, XcodisConfig};
 use crate::view::GroupView;
 use crate::{
@@ -63,12 +63,12 @@ pub(super) struct Xcodis {
     lock_timeout: Duration,
     ack_timeout: Duration,
     link: Link,
-    held: Held,
+    held: HeldLocks,
 }
 
 /// A group in ZooKeeper.
 #[derive(Debug)]
-struct Found {
+struct XcodisGroup {
     id: i64,
     /// By the names of their nodes, with the versions of the values.
     servers: BTreeMap<String, (Server, i32)>,
@@ -127,7 +127,7 @@ impl Xcodis {
             lock_timeout: config.lock_timeout,
             ack_timeout: config.ack_timeout,
             link: Link::open(config.servers().join(","), config.session_timeout),
-            held: Held::default(),
+            held: HeldLocks::default(),
         }
     }
 
@@ -170,8 +170,8 @@ impl Xcodis {
     ) -> Result<(), String> {
         let mut found = self.find(client, change).await?;
         let mut known = match found.plan(change) {
-            Plan::Done => self.newest_action(client, found.id, change).await?,
-            Plan::Change(_) => None,
+            XcodisPlan::Done => self.newest_action(client, found.id, change).await?,
+            XcodisPlan::Change(_) => None,
         };
         for _ in 0..ANNOUNCED_MAX {
             let action = match known.take() {
@@ -195,14 +195,14 @@ impl Xcodis {
         &self,
         client: &Client,
         lock: &Lock,
-        found: &Found,
+        found: &XcodisGroup,
         change: &MasterChange,
         update: &ProxyUpdate<'_>,
     ) -> Result<tree::Sent, String> {
         let receivers = self.online(client).await?;
         let set = match found.plan(change) {
-            Plan::Done => BTreeMap::new(),
-            Plan::Change(set) => set,
+            XcodisPlan::Done => BTreeMap::new(),
+            XcodisPlan::Change(set) => set,
         };
         let mut after: BTreeMap<&str, &Server> =
             found.servers.iter().map(|(node, (server, _))| (node.as_str(), server)).collect();
@@ -213,7 +213,7 @@ impl Xcodis {
                 "redis-failover: {} to {} in epoch {}",
                 change.old_master, change.new_master, change.epoch
             ),
-            target: Target {
+            target: ActionTarget {
                 id: found.id,
                 product_name: self.product.clone(),
                 servers: after.into_values().cloned().collect(),
@@ -269,7 +269,7 @@ impl Xcodis {
     }
 
     /// The group with the old master, or else with the new one.
-    async fn find(&self, client: &Client, change: &MasterChange) -> Result<Found, String> {
+    async fn find(&self, client: &Client, change: &MasterChange) -> Result<XcodisGroup, String> {
         let (old, new) = (&change.old_master, &change.new_master);
         let of_new = self.group_of(client, new).await?;
         let id = match (self.group_of(client, old).await?, of_new) {
@@ -315,7 +315,7 @@ impl Xcodis {
         Ok(ids)
     }
 
-    async fn read(&self, client: &Client, id: i64) -> Result<Found, String> {
+    async fn read(&self, client: &Client, id: i64) -> Result<XcodisGroup, String> {
         let group = self.paths.group(id);
         let nodes = children(client, &group).await?;
         limit(nodes.len(), SERVERS_PER_GROUP_MAX, "servers", &group)?;
@@ -326,7 +326,7 @@ impl Xcodis {
             let server = tree::read(&value, &path)?;
             servers.insert(node, (server, version));
         }
-        Ok(Found { id, servers })
+        Ok(XcodisGroup { id, servers })
     }
 
     /// The proxies that are online.
@@ -377,8 +377,8 @@ impl Xcodis {
     }
 }
 
-impl Found {
-    fn plan(&self, change: &MasterChange) -> Plan {
+impl XcodisGroup {
+    fn plan(&self, change: &MasterChange) -> XcodisPlan {
         let servers = self.servers.iter().map(|(node, (server, _))| (node.as_str(), server));
         tree::plan(servers.collect(), self.id, (&change.old_master, &change.new_master))
     }

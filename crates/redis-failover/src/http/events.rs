@@ -59,7 +59,7 @@ pub(super) struct Change<'a> {
 }
 
 /// One client.
-struct Listener {
+struct Subscriber {
     feed: Feed,
     group: Option<String>,
     /// The number of events that were sent.
@@ -82,7 +82,7 @@ pub(super) async fn listen(
     let full = || Problem::new(Code::Busy, "too many clients listen to this node; ask another one");
     let place = Arc::clone(&context.listeners).try_acquire_owned().map_err(|_| full())?;
     let feed = context.feed().ok_or_else(full)?;
-    let listener = Listener {
+    let listener = Subscriber {
         feed,
         group,
         id: 0,
@@ -103,7 +103,7 @@ pub(super) async fn listen(
     response.map_err(|error| Problem::new(Code::Refused, error.to_string()))
 }
 
-impl Listener {
+impl Subscriber {
     async fn next(&mut self) -> Option<Bytes> {
         loop {
             if std::mem::take(&mut self.is_behind) {

@@ -17,7 +17,7 @@ const BASIC: &str = "Basic realm=\"redis-failover\", charset=\"UTF-8\"";
 const BEARER: &str = "Bearer realm=\"redis-failover\"";
 
 /// The login in a request.
-enum Published {
+enum PresentedLogin {
     Token(Vec<u8>),
     /// A name and its token, as browsers send them.
     Basic(String, Vec<u8>),
@@ -70,31 +70,31 @@ async fn identify(
     // Without tokens, the header is for a proxy in between.
     let Some(given) = given.filter(|_| access.has_tokens()) else { return Ok(None) };
     let caller = match shown(&given) {
-        Some(Published::Token(token)) => access.log_in(None, &token).await,
-        Some(Published::Basic(..)) if !peer.is_private => {
+        Some(PresentedLogin::Token(token)) => access.log_in(None, &token).await,
+        Some(PresentedLogin::Basic(..)) if !peer.is_private => {
             return Err(
                 "a name and a password are only accepted over TLS and from this host; send \
                         Authorization: Bearer TOKEN, or use https://",
             );
         }
-        Some(Published::Basic(name, token)) => access.log_in(Some(&name), &token).await,
+        Some(PresentedLogin::Basic(name, token)) => access.log_in(Some(&name), &token).await,
         None => return Err("the header Authorization is neither Bearer TOKEN nor Basic"),
     };
     caller.map(Some).ok_or("this token is not valid here")
 }
 
-fn shown(header: &HeaderValue) -> Option<Published> {
+fn shown(header: &HeaderValue) -> Option<PresentedLogin> {
     let (scheme, value) = header.to_str().ok()?.trim().split_once(' ')?;
     let value = value.trim();
     if scheme.eq_ignore_ascii_case("bearer") {
-        return Some(Published::Token(value.as_bytes().to_vec()));
+        return Some(PresentedLogin::Token(value.as_bytes().to_vec()));
     }
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;
     }
     let login = String::from_utf8(STANDARD.decode(value).ok()?).ok()?;
     let (name, token) = login.split_once(':')?;
-    Some(Published::Basic(name.to_owned(), token.as_bytes().to_vec()))
+    Some(PresentedLogin::Basic(name.to_owned(), token.as_bytes().to_vec()))
 }
 
 /// The answer that asks for a login.
@@ -134,8 +134,10 @@ mod tests {
     #[test]
     fn a_login_is_read_as_clients_write_it() {
         let read = |text: &str| match shown(&HeaderValue::from_str(text).expect("a header")) {
-            Some(Published::Token(token)) => format!("token {}", String::from_utf8_lossy(&token)),
-            Some(Published::Basic(name, token)) => {
+            Some(PresentedLogin::Token(token)) => {
+                format!("token {}", String::from_utf8_lossy(&token))
+            }
+            Some(PresentedLogin::Basic(name, token)) => {
                 format!("{name} {}", String::from_utf8_lossy(&token))
             }
             None => "nothing".to_owned(),

@@ -46,7 +46,7 @@ pub(crate) async fn serve(
     let published = Arc::clone(&context.published);
     let router = router(context);
     let mut connections = JoinSet::new();
-    let mut clients: Vec<Arc<Client>> = Vec::new();
+    let mut clients: Vec<Arc<HttpClient>> = Vec::new();
     let uses = Arc::new(AtomicU64::new(0));
     let mut failures = 0;
     let mut shutdown = pin!(shutdown);
@@ -60,7 +60,7 @@ pub(crate) async fn serve(
                 if connections.len() == limits.connections_max {
                     make_room(&clients);
                 }
-                let client = Arc::new(Client::new(Arc::clone(&uses)));
+                let client = Arc::new(HttpClient::new(Arc::clone(&uses)));
                 clients.push(Arc::clone(&client));
                 let (router, counted) = (router.clone(), Arc::clone(&published.connections().http));
                 connections.spawn(async move {
@@ -79,7 +79,7 @@ pub(crate) async fn serve(
 }
 
 /// A connection, with what is needed to choose the one to close.
-struct Client {
+struct HttpClient {
     /// A counter that all connections share.
     uses: Arc<AtomicU64>,
     last_use: AtomicU64,
@@ -88,7 +88,7 @@ struct Client {
     leave: Notify,
 }
 
-impl Client {
+impl HttpClient {
     fn new(uses: Arc<AtomicU64>) -> Self {
         let last_use = AtomicU64::new(uses.fetch_add(1, Ordering::Relaxed));
         let (has_asked, is_served) = (AtomicBool::new(false), AtomicBool::new(false));
@@ -107,8 +107,8 @@ impl Client {
 }
 
 /// Closes the connection that was not used for the longest time. Many clients keep a connection and rarely use it.
-fn make_room(clients: &[Arc<Client>]) {
-    let order = |client: &&Arc<Client>| {
+fn make_room(clients: &[Arc<HttpClient>]) {
+    let order = |client: &&Arc<HttpClient>| {
         (client.is_served.load(Ordering::Relaxed), client.last_use.load(Ordering::Relaxed))
     };
     if let Some(client) = clients.iter().min_by_key(order) {
@@ -117,7 +117,7 @@ fn make_room(clients: &[Arc<Client>]) {
 }
 
 /// Serves one connection. Errors are ignored: they mean that the client has gone, was too slow, or does not speak HTTP.
-async fn hold(arrival: Arrival, router: Router, client: Arc<Client>, limits: Limits) {
+async fn hold(arrival: Arrival, router: Router, client: Arc<HttpClient>, limits: Limits) {
     let mut first_request_within = pin!(sleep(FIRST_REQUEST_WITHIN));
     let stream = tokio::select! {
         stream = arrival.begin(&WITHOUT_TLS) => stream,

@@ -18,13 +18,13 @@ const REMEMBERED_MIN: usize = 1024;
 /// How often each kind was logged lately.
 #[derive(Debug, Default)]
 pub(super) struct Repeats {
-    said: BTreeMap<(GroupName, String), Said>,
+    said: BTreeMap<(GroupName, String), LoggedLine>,
     /// The size at which old kinds are removed next.
     crowded_at: usize,
 }
 
 #[derive(Debug)]
-struct Said {
+struct LoggedLine {
     /// From this time on it counts as new again.
     new_at: Time,
     left_out: u64,
@@ -42,7 +42,7 @@ impl Repeats {
             self.crowded_at = self.said.len() * 2;
         }
         let key = (notice.group.clone(), format!("{:?}", notice.what));
-        let said = self.said.entry(key).or_insert(Said { new_at: now, left_out: 0 });
+        let said = self.said.entry(key).or_insert(LoggedLine { new_at: now, left_out: 0 });
         if said.new_at.since(now) > AGAIN * (AT_ONCE - 1) {
             said.left_out += 1;
             return None;

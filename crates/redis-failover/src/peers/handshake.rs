@@ -23,7 +23,7 @@ use super::Lane;
 use super::encryption::{self, Invitation, Key};
 use super::seal::{Seal, Side, Transcript};
 use super::stream::Wire;
-use super::wire::{Garbage, Hello, NONCE_BYTES, Refusal, Reply, VERSION};
+use super::wire::{Garbage, Hello, HelloReply, NONCE_BYTES, Refusal, VERSION};
 
 /// The seals of an open connection.
 pub(super) struct Seals {
@@ -39,7 +39,7 @@ impl Seals {
 }
 
 /// What the answering side knows of an open connection.
-pub(super) struct Accepted {
+pub(super) struct AcceptedCaller {
     pub(super) lane: Lane,
     pub(super) seals: Seals,
     /// The permit that counts this connection against the limit.
@@ -48,7 +48,7 @@ pub(super) struct Accepted {
 
 /// Why a handshake failed. The text is printed after the name of the other side.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Failed {
+pub(super) struct HandshakeError {
     pub(super) why: String,
     /// The failure needs action by an operator, so it is logged.
     pub(super) is_mistake: bool,
@@ -61,7 +61,7 @@ pub(super) async fn open(
     me: &Addr,
     to: &Addr,
     secret: Option<&SecretString>,
-) -> Result<Seals, Failed> {
+) -> Result<Seals, HandshakeError> {
     let mut hello = Hello {
         lane,
         has_secret: secret.is_some(),
@@ -75,17 +75,19 @@ pub(super) async fn open(
     let hello = hello.encode();
     send(wire, hello.clone()).await?;
     let welcome = receive(wire).await?;
-    let seals = match (secret, Reply::decode(&welcome)?) {
-        (_, Reply::Refused(refusal)) => return Err(refused(refusal)),
-        (Some(secret), Reply::Invitation(key)) => join(wire, secret, &hello, &key).await?,
+    let seals = match (secret, HelloReply::decode(&welcome)?) {
+        (_, HelloReply::Refused(refusal)) => return Err(refused(refusal)),
+        (Some(secret), HelloReply::Invitation(key)) => join(wire, secret, &hello, &key).await?,
         // An invitation is valid only if the caller offered encryption.
-        (None, Reply::Invitation(_)) => return Err(Garbage::Stranger.into()),
-        (None, Reply::Welcome { has_secret: false, .. }) => Seals::plain(),
-        (None, Reply::Welcome { has_secret: true, .. }) => return Err(refused(Refusal::NoSecret)),
-        (Some(_), Reply::Welcome { has_secret: false, .. }) => {
+        (None, HelloReply::Invitation(_)) => return Err(Garbage::Stranger.into()),
+        (None, HelloReply::Welcome { has_secret: false, .. }) => Seals::plain(),
+        (None, HelloReply::Welcome { has_secret: true, .. }) => {
+            return Err(refused(Refusal::NoSecret));
+        }
+        (Some(_), HelloReply::Welcome { has_secret: false, .. }) => {
             return Err(refused(Refusal::Secret));
         }
-        (Some(secret), Reply::Welcome { has_secret: true, .. }) => {
+        (Some(secret), HelloReply::Welcome { has_secret: true, .. }) => {
             prove(wire, Transcript { secret, hello: &hello, welcome: &welcome }).await?
         }
     };
@@ -99,7 +101,7 @@ async fn join(
     secret: &SecretString,
     hello: &[u8],
     invitation: &Key,
-) -> Result<Seals, Failed> {
+) -> Result<Seals, HandshakeError> {
     let (key, mut seals) = encryption::join(secret, hello, invitation)?;
     send(wire, BytesMut::from(&key[..])).await?;
     let mut welcome = receive(wire).await?;
@@ -107,7 +109,7 @@ async fn join(
 }
 
 /// Proves to a node of an earlier release that this one has the secret, and has it prove the same.
-async fn prove(wire: &mut Wire, transcript: Transcript<'_>) -> Result<Seals, Failed> {
+async fn prove(wire: &mut Wire, transcript: Transcript<'_>) -> Result<Seals, HandshakeError> {
     send(wire, BytesMut::from(&transcript.proof(Side::Caller)[..])).await?;
     let proof = receive(wire).await?;
     if !transcript.is_proof(Side::Answerer, &proof) {
@@ -117,10 +119,12 @@ async fn prove(wire: &mut Wire, transcript: Transcript<'_>) -> Result<Seals, Fai
 }
 
 /// The error for a frame that is not the expected proof: a refusal, or the proof of a different secret.
-fn not_proved(frame: &[u8]) -> Failed {
-    match Reply::decode(frame) {
-        Ok(Reply::Refused(refusal)) => refused(refusal),
-        Ok(Reply::Welcome { .. } | Reply::Invitation(_)) | Err(_) => refused(Refusal::WrongSecret),
+fn not_proved(frame: &[u8]) -> HandshakeError {
+    match HelloReply::decode(frame) {
+        Ok(HelloReply::Refused(refusal)) => refused(refusal),
+        Ok(HelloReply::Welcome { .. } | HelloReply::Invitation(_)) | Err(_) => {
+            refused(Refusal::WrongSecret)
+        }
     }
 }
 
@@ -139,12 +143,12 @@ pub(super) async fn accept(
     here: Here<'_>,
     secret: Option<&SecretString>,
     room: &Arc<Semaphore>,
-) -> Result<Accepted, Failed> {
+) -> Result<AcceptedCaller, HandshakeError> {
     let message = receive(wire).await?;
     let hello = match Hello::decode(&message) {
         Ok(hello) => hello,
         Err(Garbage::Version(version)) => {
-            let _ = send(wire, Reply::Refused(Refusal::Version).encode()).await;
+            let _ = send(wire, HelloReply::Refused(Refusal::Version).encode()).await;
             return Err(Garbage::Version(version).into());
         }
         Err(Garbage::Stranger) => return Err(Garbage::Stranger.into()),
@@ -162,7 +166,7 @@ pub(super) async fn accept(
     }
     let proved = match secret {
         None => {
-            let welcome = Reply::Welcome { has_secret: false, nonce: nonce()? };
+            let welcome = HelloReply::Welcome { has_secret: false, nonce: nonce()? };
             Some((welcome.encode(), Seals::plain()))
         }
         Some(secret) if hello.offers_encryption() => invite(wire, secret, &message).await?,
@@ -176,7 +180,7 @@ pub(super) async fn accept(
     };
     send(wire, last).await?;
     wire.open_up();
-    Ok(Accepted { lane: hello.lane, seals, place })
+    Ok(AcceptedCaller { lane: hello.lane, seals, place })
 }
 
 /// The last message of the handshake, from which the caller knows that this side has the secret, and the seals; `None` when
@@ -184,9 +188,13 @@ pub(super) async fn accept(
 type Proved = Option<(BytesMut, Seals)>;
 
 /// Agrees with the caller on keys that only a node with the same secret can have.
-async fn invite(wire: &mut Wire, secret: &SecretString, hello: &[u8]) -> Result<Proved, Failed> {
+async fn invite(
+    wire: &mut Wire,
+    secret: &SecretString,
+    hello: &[u8],
+) -> Result<Proved, HandshakeError> {
     let (invitation, key) = Invitation::new(secret, hello)?;
-    send(wire, Reply::Invitation(key).encode()).await?;
+    send(wire, HelloReply::Invitation(key).encode()).await?;
     let Ok(mut seals) = invitation.accept(&receive(wire).await?) else {
         return Ok(None);
     };
@@ -196,8 +204,12 @@ async fn invite(wire: &mut Wire, secret: &SecretString, hello: &[u8]) -> Result<
 }
 
 /// Verifies that a node of an earlier release has the secret.
-async fn examine(wire: &mut Wire, secret: &SecretString, hello: &[u8]) -> Result<Proved, Failed> {
-    let welcome = Reply::Welcome { has_secret: true, nonce: nonce()? }.encode();
+async fn examine(
+    wire: &mut Wire,
+    secret: &SecretString,
+    hello: &[u8],
+) -> Result<Proved, HandshakeError> {
+    let welcome = HelloReply::Welcome { has_secret: true, nonce: nonce()? }.encode();
     send(wire, welcome.clone()).await?;
     let transcript = Transcript { secret, hello, welcome: &welcome };
     if !transcript.is_proof(Side::Caller, &receive(wire).await?) {
@@ -211,8 +223,8 @@ async fn examine(wire: &mut Wire, secret: &SecretString, hello: &[u8]) -> Result
 }
 
 /// Sends the refusal to the caller, and returns the message for the local log.
-async fn refuse(wire: &mut Wire, refusal: Refusal, from: &str) -> Failed {
-    let _ = send(wire, Reply::Refused(refusal).encode()).await;
+async fn refuse(wire: &mut Wire, refusal: Refusal, from: &str) -> HandshakeError {
+    let _ = send(wire, HelloReply::Refused(refusal).encode()).await;
     // This text is untrusted, so it is logged only if it is a valid address.
     let name = match from.parse::<Addr>() {
         Ok(addr) => format!(" (it says that it is the node {addr})"),
@@ -229,11 +241,11 @@ async fn refuse(wire: &mut Wire, refusal: Refusal, from: &str) -> Failed {
         Refusal::Full => "has no place: as many nodes are connected as this one takes",
         Refusal::Version => "speaks another version of the protocol between nodes",
     };
-    Failed { why: format!("{why}{name}"), is_mistake: true }
+    HandshakeError { why: format!("{why}{name}"), is_mistake: true }
 }
 
 /// The log message for a refusal, on the calling side.
-fn refused(refusal: Refusal) -> Failed {
+fn refused(refusal: Refusal) -> HandshakeError {
     let why = match refusal {
         Refusal::NoSecret => "has a cluster_secret, but this node has none",
         Refusal::Secret => "has no cluster_secret, but this node has one",
@@ -243,7 +255,7 @@ fn refused(refusal: Refusal) -> Failed {
         Refusal::Full => "takes no more connections",
         Refusal::Version => "speaks another version of the protocol between nodes",
     };
-    Failed { why: why.to_owned(), is_mistake: true }
+    HandshakeError { why: why.to_owned(), is_mistake: true }
 }
 
 impl Here<'_> {
@@ -262,31 +274,31 @@ impl Here<'_> {
     }
 }
 
-fn nonce() -> Result<[u8; NONCE_BYTES], Failed> {
+fn nonce() -> Result<[u8; NONCE_BYTES], HandshakeError> {
     let mut nonce = [0; NONCE_BYTES];
     match getrandom::fill(&mut nonce) {
         Ok(()) => Ok(nonce),
-        Err(error) => Err(Failed::without_random_numbers(&error)),
+        Err(error) => Err(HandshakeError::without_random_numbers(&error)),
     }
 }
 
-async fn send(wire: &mut Wire, frame: BytesMut) -> Result<(), Failed> {
+async fn send(wire: &mut Wire, frame: BytesMut) -> Result<(), HandshakeError> {
     wire.writer.send(frame.freeze()).await.map_err(Into::into)
 }
 
 /// Reads the next frame. A closed connection is an error.
-async fn receive(wire: &mut Wire) -> Result<BytesMut, Failed> {
+async fn receive(wire: &mut Wire) -> Result<BytesMut, HandshakeError> {
     match wire.reader.next().await {
         Some(Ok(frame)) => Ok(frame),
         Some(Err(error)) => Err(error.into()),
-        None => Err(Failed {
+        None => Err(HandshakeError {
             why: "closed the connection before it said who it is".to_owned(),
             is_mistake: false,
         }),
     }
 }
 
-impl Failed {
+impl HandshakeError {
     fn without_random_numbers(error: &impl fmt::Display) -> Self {
         Self {
             why: format!("was not asked: the system gives no random numbers ({error})"),
@@ -295,7 +307,7 @@ impl Failed {
     }
 }
 
-impl From<snow::Error> for Failed {
+impl From<snow::Error> for HandshakeError {
     fn from(error: snow::Error) -> Self {
         if error == snow::Error::Rng {
             return Self::without_random_numbers(&error);
@@ -305,7 +317,7 @@ impl From<snow::Error> for Failed {
     }
 }
 
-impl From<Garbage> for Failed {
+impl From<Garbage> for HandshakeError {
     fn from(garbage: Garbage) -> Self {
         let why = match garbage {
             Garbage::Stranger => "says something that no node of redis-failover says".to_owned(),
@@ -318,7 +330,7 @@ impl From<Garbage> for Failed {
     }
 }
 
-impl From<io::Error> for Failed {
+impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::InvalidData {
             // The length of a frame that no node would send.

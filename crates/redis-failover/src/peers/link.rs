@@ -14,7 +14,7 @@ use super::handshake::{self, Seals};
 use super::seal::Seal;
 use super::stream::{self, Wire};
 use super::warnings::Warnings;
-use super::wire::{self, Status};
+use super::wire::{self, CallStatus};
 use super::{CALLS_IN_FLIGHT_MAX, CONNECT_TIMEOUT, CallError, IDLE_CLOSE, Lane, Secret};
 use crate::clock::Clock;
 use crate::resolve::Resolver;
@@ -23,13 +23,13 @@ use crate::resolve::Resolver;
 #[derive(Debug)]
 pub(super) struct Call {
     pub(super) body: Vec<u8>,
-    pub(super) reply: Reply,
+    pub(super) reply: ReplySender,
     /// Set by the link before it writes the call, and by the caller when it gives up. The side that comes second learns from
     /// this flag whether the call is written.
     pub(super) taken: Arc<AtomicBool>,
 }
 
-type Reply = oneshot::Sender<Result<Vec<u8>, CallError>>;
+type ReplySender = oneshot::Sender<Result<Vec<u8>, CallError>>;
 type Calls = mpsc::Receiver<Call>;
 
 impl Call {
@@ -150,13 +150,13 @@ fn refuse(call: Call, why: &str) {
 /// The calls that were written and not answered.
 #[derive(Debug, Default)]
 struct Pending {
-    replies: BTreeMap<u64, Reply>,
+    replies: BTreeMap<u64, ReplySender>,
     last: u64,
 }
 
 impl Pending {
     /// A number for a call, unless there are too many.
-    fn add(&mut self, reply: Reply) -> Result<u64, Reply> {
+    fn add(&mut self, reply: ReplySender) -> Result<u64, ReplySender> {
         if self.replies.len() >= CALLS_IN_FLIGHT_MAX {
             self.replies.retain(|_, reply| !reply.is_closed());
         }
@@ -169,16 +169,16 @@ impl Pending {
     }
 }
 
-type Shared = Mutex<Pending>;
+type SharedCalls = Mutex<Pending>;
 
-fn lock(pending: &Shared) -> MutexGuard<'_, Pending> {
+fn lock(pending: &SharedCalls) -> MutexGuard<'_, Pending> {
     pending.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Writes calls and hands out answers until the connection ends. Calls that were written but not answered then have an
 /// unknown outcome.
 async fn converse(to: &Addr, wire: Wire, seals: Seals, first: Call, calls: &mut Calls) {
-    let pending = Shared::default();
+    let pending = SharedCalls::default();
     let Wire { mut reader, mut writer } = wire;
     let Seals { mut outgoing, mut incoming } = seals;
     let why = tokio::select! {
@@ -193,7 +193,12 @@ async fn converse(to: &Addr, wire: Wire, seals: Seals, first: Call, calls: &mut 
     }
 }
 
-async fn read(to: &Addr, reader: &mut stream::Reader, seal: &mut Seal, pending: &Shared) -> String {
+async fn read(
+    to: &Addr,
+    reader: &mut stream::Reader,
+    seal: &mut Seal,
+    pending: &SharedCalls,
+) -> String {
     loop {
         let mut frame = match reader.next().await {
             Some(Ok(frame)) => frame,
@@ -211,11 +216,11 @@ async fn read(to: &Addr, reader: &mut stream::Reader, seal: &mut Seal, pending: 
             continue;
         };
         let _ = reply.send(match status {
-            Status::Answered => Ok(body),
-            Status::Busy => Err(CallError::NotSent(format!(
+            CallStatus::Answered => Ok(body),
+            CallStatus::Busy => Err(CallError::NotSent(format!(
                 "the node {to} threw it away: it has {CALLS_IN_FLIGHT_MAX} calls to answer"
             ))),
-            Status::TooLong => Err(CallError::Unknown(format!(
+            CallStatus::TooLong => Err(CallError::Unknown(format!(
                 "the answer of the node {to} is longer than {} bytes",
                 super::BODY_BYTES_MAX
             ))),
@@ -229,7 +234,7 @@ async fn write(
     seal: &mut Seal,
     first: Call,
     calls: &mut Calls,
-    pending: &Shared,
+    pending: &SharedCalls,
 ) -> String {
     let mut next = Some(first);
     loop {

@@ -69,7 +69,7 @@ impl Transcript<'_> {
             Side::Caller => b"frames of the caller",
             Side::Answerer => b"frames of the answerer",
         });
-        Seal { way: Way::Signed(keyed(&key.finalize().into_bytes())), count: 0 }
+        Seal { way: Protection::Signed(keyed(&key.finalize().into_bytes())), count: 0 }
     }
 
     /// Lengths come first, so that no two transcripts have the same bytes.
@@ -90,13 +90,13 @@ fn keyed(key: &[u8]) -> HmacSha256 {
 /// Seals the frames of one direction of one connection, or opens them.
 #[cfg_attr(test, derive(Clone))]
 pub(super) struct Seal {
-    way: Way,
+    way: Protection,
     /// The number of frames sealed or opened so far.
     count: u64,
 }
 
 #[cfg_attr(test, derive(Clone))]
-enum Way {
+enum Protection {
     /// Nodes without a secret send their frames as they are.
     Plain,
     /// Nodes of earlier releases can only tell whether a frame was altered.
@@ -108,29 +108,29 @@ enum Way {
 impl Seal {
     /// Between nodes that have no secret.
     pub(super) fn plain() -> Self {
-        Self { way: Way::Plain, count: 0 }
+        Self { way: Protection::Plain, count: 0 }
     }
 
     /// Between nodes that agreed on keys.
     pub(super) fn encrypted(by: Arc<StatelessTransportState>) -> Self {
-        Self { way: Way::Encrypted(by), count: 0 }
+        Self { way: Protection::Encrypted(by), count: 0 }
     }
 
     /// Whether others can read the frames.
     pub(super) fn is_readable(&self) -> bool {
-        !matches!(self.way, Way::Encrypted(_))
+        !matches!(self.way, Protection::Encrypted(_))
     }
 
     /// Seals a frame that is about to be sent.
     pub(super) fn close(&mut self, frame: &mut BytesMut) {
         match &self.way {
-            Way::Plain => {}
-            Way::Signed(key) => {
+            Protection::Plain => {}
+            Protection::Signed(key) => {
                 let mac = signed(key, self.count, frame).finalize();
                 frame.extend_from_slice(&mac.into_bytes());
                 self.count += 1;
             }
-            Way::Encrypted(by) => {
+            Protection::Encrypted(by) => {
                 *frame = encryption::encrypt(by, &mut self.count, frame)
                     .expect("the pieces are short, and nobody sends 2^64 of them");
             }
@@ -140,8 +140,8 @@ impl Seal {
     /// Verifies a received frame and removes its seal. `false`: it is not the frame that was sent at this position.
     pub(super) fn open(&mut self, frame: &mut BytesMut) -> bool {
         match &self.way {
-            Way::Plain => true,
-            Way::Signed(key) => {
+            Protection::Plain => true,
+            Protection::Signed(key) => {
                 let Some(at) = frame.len().checked_sub(SEAL_BYTES) else {
                     return false;
                 };
@@ -150,7 +150,7 @@ impl Seal {
                 self.count += 1;
                 mac.verify_slice(&seal).is_ok()
             }
-            Way::Encrypted(by) => match encryption::decrypt(by, &mut self.count, frame) {
+            Protection::Encrypted(by) => match encryption::decrypt(by, &mut self.count, frame) {
                 Ok(opened) => {
                     *frame = opened;
                     true

@@ -18,11 +18,11 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::handshake::{self, Accepted, Here, Seals};
+use super::handshake::{self, AcceptedCaller, Here, Seals};
 use super::seal::Seal;
 use super::stream::{self, Wire};
 use super::warnings::Warnings;
-use super::wire::{self, Status};
+use super::wire::{self, CallStatus};
 use super::{
     BODY_BYTES_MAX, CALLS_IN_FLIGHT_MAX, CONNECTIONS_MAX, HANDSHAKE_TIMEOUT, Lane, SILENT_CLOSE,
     STRANGERS_MAX,
@@ -125,7 +125,7 @@ where
     let shaken = timeout(HANDSHAKE_TIMEOUT, shaken).await;
     house.is_no_stranger(id);
     match shaken {
-        Ok(Ok(Accepted { lane, seals, place })) => {
+        Ok(Ok(AcceptedCaller { lane, seals, place })) => {
             converse(lane, wire, seals, answer).await;
             drop(place);
         }
@@ -139,7 +139,7 @@ where
     }
 }
 
-type Answered = (u64, Status, Vec<u8>);
+type CallResult = (u64, CallStatus, Vec<u8>);
 
 async fn converse<F, Fut>(lane: Lane, wire: Wire, seals: Seals, answer: F)
 where
@@ -159,7 +159,7 @@ async fn read<F, Fut>(
     lane: Lane,
     reader: &mut stream::Reader,
     seal: &mut Seal,
-    replies: &mpsc::Sender<Answered>,
+    replies: &mpsc::Sender<CallResult>,
     answer: F,
 ) where
     F: Fn(Lane, Vec<u8>) -> Fut + Clone + Send + Sync + 'static,
@@ -188,7 +188,7 @@ async fn read<F, Fut>(
         while working.try_join_next().is_some() {}
         if working.len() >= CALLS_IN_FLIGHT_MAX {
             // Waits while a caller does not read; meanwhile nothing more is read from it.
-            if replies.send((number, Status::Busy, Vec::new())).await.is_err() {
+            if replies.send((number, CallStatus::Busy, Vec::new())).await.is_err() {
                 return;
             }
             continue;
@@ -197,9 +197,9 @@ async fn read<F, Fut>(
         working.spawn(async move {
             let body = answer(lane, body).await;
             let answered = if body.len() > BODY_BYTES_MAX {
-                (number, Status::TooLong, Vec::new())
+                (number, CallStatus::TooLong, Vec::new())
             } else {
-                (number, Status::Answered, body)
+                (number, CallStatus::Answered, body)
             };
             // The connection may have ended meanwhile.
             let _ = replies.send(answered).await;
@@ -210,7 +210,7 @@ async fn read<F, Fut>(
 async fn write(
     writer: &mut stream::Writer,
     seal: &mut Seal,
-    answered: &mut mpsc::Receiver<Answered>,
+    answered: &mut mpsc::Receiver<CallResult>,
 ) {
     loop {
         let (number, status, body) = match answered.try_recv() {

@@ -37,7 +37,7 @@ pub(super) struct Hello {
 
 /// The reply to the first message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Reply {
+pub(super) enum HelloReply {
     /// The connection is open; with a secret, once both have proved that they have it.
     Welcome { has_secret: bool, nonce: [u8; NONCE_BYTES] },
     /// Both have a secret and can encrypt, and this is the first key. Sent only to a caller that offered encryption.
@@ -123,7 +123,7 @@ impl Hello {
     }
 }
 
-impl Reply {
+impl HelloReply {
     pub(super) fn encode(&self) -> BytesMut {
         match self {
             Self::Welcome { has_secret, nonce } => {
@@ -226,7 +226,7 @@ fn end(input: &[u8]) -> Result<(), Garbage> {
 
 /// The outcome of a call that reached the other node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Status {
+pub(super) enum CallStatus {
     /// The body is the answer.
     Answered,
     /// The node has too many pending calls on this connection, and dropped this call.
@@ -250,25 +250,25 @@ pub(super) fn take_call(mut frame: BytesMut) -> Option<(u64, Vec<u8>)> {
 }
 
 /// An answer: the number of its call, the status, and the body.
-pub(super) fn answer(number: u64, status: Status, body: &[u8]) -> BytesMut {
+pub(super) fn answer(number: u64, status: CallStatus, body: &[u8]) -> BytesMut {
     let mut out = BytesMut::with_capacity(body.len() + super::FRAME_EXTRA_BYTES_MAX);
     out.put_u64(number);
     out.put_u8(match status {
-        Status::Answered => 0,
-        Status::Busy => 1,
-        Status::TooLong => 2,
+        CallStatus::Answered => 0,
+        CallStatus::Busy => 1,
+        CallStatus::TooLong => 2,
     });
     out.put_slice(body);
     out
 }
 
 /// The number of the call that is answered, the status, and the body.
-pub(super) fn take_answer(mut frame: BytesMut) -> Option<(u64, Status, Vec<u8>)> {
+pub(super) fn take_answer(mut frame: BytesMut) -> Option<(u64, CallStatus, Vec<u8>)> {
     let number = frame.try_get_u64().ok()?;
     let status = match frame.try_get_u8().ok()? {
-        0 => Status::Answered,
-        1 => Status::Busy,
-        2 => Status::TooLong,
+        0 => CallStatus::Answered,
+        1 => CallStatus::Busy,
+        2 => CallStatus::TooLong,
         _ => return None,
     };
     Some((number, status, frame.into()))
@@ -280,7 +280,7 @@ pub(crate) fn check(input: &[u8]) {
     if let Ok(message) = Hello::decode(input) {
         assert_eq!(message.encode(), input);
     }
-    if let Ok(message) = Reply::decode(input) {
+    if let Ok(message) = HelloReply::decode(input) {
         assert_eq!(message.encode(), input);
     }
     let _ = take_call(BytesMut::from(input));
@@ -308,21 +308,21 @@ mod tests {
         let other = Hello { lane: Lane::Raft, has_secret: false, ..hello() };
         assert_eq!(Hello::decode(&other.encode()), Ok(other));
         for reply in [
-            Reply::Welcome { has_secret: true, nonce: [9; NONCE_BYTES] },
-            Reply::Welcome { has_secret: false, nonce: [9; NONCE_BYTES] },
-            Reply::Invitation([5; KEY_BYTES]),
-            Reply::Refused(Refusal::NoSecret),
-            Reply::Refused(Refusal::Secret),
-            Reply::Refused(Refusal::WrongSecret),
-            Reply::Refused(Refusal::Elsewhere),
-            Reply::Refused(Refusal::Full),
-            Reply::Refused(Refusal::Version),
-            Reply::Refused(Refusal::Itself),
+            HelloReply::Welcome { has_secret: true, nonce: [9; NONCE_BYTES] },
+            HelloReply::Welcome { has_secret: false, nonce: [9; NONCE_BYTES] },
+            HelloReply::Invitation([5; KEY_BYTES]),
+            HelloReply::Refused(Refusal::NoSecret),
+            HelloReply::Refused(Refusal::Secret),
+            HelloReply::Refused(Refusal::WrongSecret),
+            HelloReply::Refused(Refusal::Elsewhere),
+            HelloReply::Refused(Refusal::Full),
+            HelloReply::Refused(Refusal::Version),
+            HelloReply::Refused(Refusal::Itself),
         ] {
-            assert_eq!(Reply::decode(&reply.encode()), Ok(reply));
+            assert_eq!(HelloReply::decode(&reply.encode()), Ok(reply));
         }
         assert_eq!(take_call(call(5, b"body")), Some((5, b"body".to_vec())));
-        for status in [Status::Answered, Status::Busy, Status::TooLong] {
+        for status in [CallStatus::Answered, CallStatus::Busy, CallStatus::TooLong] {
             let taken = take_answer(answer(u64::MAX, status, b"body"));
             assert_eq!(taken, Some((u64::MAX, status, b"body".to_vec())));
         }
@@ -337,25 +337,25 @@ mod tests {
             b"\0\x0cnode-b:12000\0\x0b[::1]:12000",
         ];
         assert_eq!(hello[..], expected.concat());
-        let welcome = Reply::Welcome { has_secret: true, nonce: [9; NONCE_BYTES] }.encode();
+        let welcome = HelloReply::Welcome { has_secret: true, nonce: [9; NONCE_BYTES] }.encode();
         let expected = [&b"rf-node\n\0\x01\x02\x01"[..], &[9; NONCE_BYTES]];
         assert_eq!(welcome[..], expected.concat());
-        assert_eq!(Reply::Refused(Refusal::Full).encode()[..], b"rf-node\n\0\x01\x03\x04"[..]);
+        assert_eq!(HelloReply::Refused(Refusal::Full).encode()[..], b"rf-node\n\0\x01\x03\x04"[..]);
     }
 
     #[test]
     fn what_is_no_message_is_refused() {
-        let (hello, welcome) = (hello().encode(), Reply::Refused(Refusal::Full).encode());
+        let (hello, welcome) = (hello().encode(), HelloReply::Refused(Refusal::Full).encode());
         for length in 0..hello.len() {
             assert_eq!(Hello::decode(&hello[..length]), Err(Garbage::Stranger), "{length}");
         }
         for length in 0..welcome.len() {
-            assert_eq!(Reply::decode(&welcome[..length]), Err(Garbage::Stranger), "{length}");
+            assert_eq!(HelloReply::decode(&welcome[..length]), Err(Garbage::Stranger), "{length}");
         }
         let longer = [&hello[..], b"x"].concat();
         assert_eq!(Hello::decode(&longer), Err(Garbage::Stranger));
         assert_eq!(Hello::decode(&welcome), Err(Garbage::Stranger), "one is not the other");
-        assert_eq!(Reply::decode(&hello), Err(Garbage::Stranger));
+        assert_eq!(HelloReply::decode(&hello), Err(Garbage::Stranger));
         assert_eq!(Hello::decode(b"GET / HTTP/1.1\r\n\r\n"), Err(Garbage::Stranger));
         let mut newer = hello;
         newer[9] = 2;
@@ -368,9 +368,9 @@ mod tests {
     #[test]
     fn damaged_messages_are_read_or_refused() {
         let (hello, nonce) = (hello().encode(), [7; NONCE_BYTES]);
-        let welcome = Reply::Welcome { has_secret: true, nonce }.encode();
-        let refused = Reply::Refused(Refusal::Full).encode();
-        let invitation = Reply::Invitation([5; KEY_BYTES]).encode();
+        let welcome = HelloReply::Welcome { has_secret: true, nonce }.encode();
+        let refused = HelloReply::Refused(Refusal::Full).encode();
+        let invitation = HelloReply::Invitation([5; KEY_BYTES]).encode();
         for input in crate::damage::damaged(&[&hello, &welcome, &refused, &invitation]) {
             check(&input);
         }
@@ -380,7 +380,7 @@ mod tests {
         #[test]
         fn no_bytes_make_it_panic(bytes: Vec<u8>, at in 0..120_usize, byte: u8) {
             let _ = Hello::decode(&bytes);
-            let _ = Reply::decode(&bytes);
+            let _ = HelloReply::decode(&bytes);
             let _ = take_answer(BytesMut::from(&bytes[..]));
             let mut altered = hello().encode();
             if let Some(place) = altered.get_mut(at) {

@@ -14,7 +14,7 @@ use failover_core::instance::{Facts, MinReplicas};
 use failover_core::time::Time;
 
 use super::connection::Connection;
-use super::dialogue::{Broken, Taken};
+use super::dialogue::{Broken, ReplyMeaning};
 use super::flavor::Words;
 use super::info::{self, ServerInfo};
 use super::resp::Frame;
@@ -25,7 +25,7 @@ use crate::fault;
 pub(super) const WARM: Duration = Duration::from_millis(200);
 
 /// Replies to probes that arrived meanwhile.
-pub(super) type Answered = Vec<Taken>;
+pub(super) type ProbeReplies = Vec<ReplyMeaning>;
 
 /// The fault point before a command. Commands without one return a name that is never armed.
 pub(super) fn fault_before(command: &Command) -> &'static str {
@@ -50,7 +50,7 @@ pub(super) async fn carry_out(
     (run_id, command, remembers): (Option<&Arc<str>>, &Command, bool),
     clock: &Clock,
     allowed: &(dyn Fn() -> bool + Sync),
-    answered: &mut Answered,
+    answered: &mut ProbeReplies,
 ) -> CommandResult {
     let Some(server) = connection.dialogue.server().cloned() else {
         return CommandResult::Refused(
@@ -121,13 +121,13 @@ pub(super) async fn carry_out(
     }
 }
 
-type Done = Result<Result<(Facts, Vec<String>), String>, Broken>;
+type CommandOutcome = Result<Result<(Facts, Vec<String>), String>, Broken>;
 
 struct Talk<'a> {
     connection: &'a mut Connection,
     clock: &'a Clock,
     allowed: &'a (dyn Fn() -> bool + Sync),
-    answered: &'a mut Answered,
+    answered: &'a mut ProbeReplies,
 }
 
 impl Talk<'_> {
@@ -137,7 +137,7 @@ impl Talk<'_> {
         known: &Words,
         command: &Command,
         remembers: bool,
-    ) -> Done {
+    ) -> CommandOutcome {
         match command {
             Command::Promote { at_least, fence, .. } => {
                 self.promote(before, known, remembers, (*at_least, *fence)).await
@@ -175,7 +175,7 @@ impl Talk<'_> {
         known: &Words,
         remembers: bool,
         (at_least, fence): (Option<u64>, Option<MinReplicas>),
-    ) -> Done {
+    ) -> CommandOutcome {
         let asked_at = self.clock.now();
         let mut commands = fence.map(|set| known.fence(set)).unwrap_or_default();
         let settings = commands.len();
@@ -214,7 +214,7 @@ impl Talk<'_> {
     }
 
     /// Sets the minimum of replicas for writes, and saves the configuration. If only saving fails, that is a warning.
-    async fn fence(&mut self, known: &Words, set: MinReplicas) -> Done {
+    async fn fence(&mut self, known: &Words, set: MinReplicas) -> CommandOutcome {
         let asked_at = self.clock.now();
         let mut commands = known.fence(set);
         let settings = commands.len();
@@ -231,7 +231,7 @@ impl Talk<'_> {
     }
 
     /// Changes one thing, and reads the new state in the same write.
-    async fn change(&mut self, known: &Words, change: &[Bytes]) -> Done {
+    async fn change(&mut self, known: &Words, change: &[Bytes]) -> CommandOutcome {
         let asked_at = self.clock.now();
         let mut commands = vec![change.to_vec()];
         commands.extend(known.standing());
@@ -242,7 +242,7 @@ impl Talk<'_> {
         Ok(Ok((self.facts(known, &replies[1..], asked_at)?, Vec::new())))
     }
 
-    async fn pause(&mut self, known: &Words, pause: &[Bytes]) -> Done {
+    async fn pause(&mut self, known: &Words, pause: &[Bytes]) -> CommandOutcome {
         let done = self.change(known, pause).await?;
         fault::point("switchover-paused").await.map_err(Broken::Garbage)?;
         Ok(done)
@@ -279,7 +279,7 @@ impl Talk<'_> {
         known: &Words,
         master: &Addr,
         keep: Keep,
-    ) -> Done {
+    ) -> CommandOutcome {
         let was = before.as_ref().map(|facts| facts.offset);
         if let Some(facts) = before {
             if let Keep::UpTo(at) = keep
@@ -368,9 +368,9 @@ impl Talk<'_> {
         while replies.len() < count {
             let frame = self.connection.receive().await?;
             match self.connection.dialogue.take(frame, self.clock.now())? {
-                Taken::Nothing => {}
-                Taken::Command(frame) => replies.push(frame),
-                probe @ Taken::Probe(..) => self.answered.push(probe),
+                ReplyMeaning::Nothing => {}
+                ReplyMeaning::Command(frame) => replies.push(frame),
+                probe @ ReplyMeaning::Probe(..) => self.answered.push(probe),
             }
         }
         Ok(replies)

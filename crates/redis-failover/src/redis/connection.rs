@@ -38,7 +38,7 @@ thread_local! {
 }
 
 /// The result of a probe, or the end of the connection.
-pub(super) type Heard = Result<(ProbeSeq, Probed), Broken>;
+pub(super) type ConnectionEvent = Result<(ProbeSeq, Probed), Broken>;
 
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -167,7 +167,11 @@ impl Connection {
     }
 
     /// The result of the next probe, or the end of the connection.
-    pub(super) fn poll_hear(&mut self, clock: &Clock, cx: &mut Context<'_>) -> Poll<Heard> {
+    pub(super) fn poll_hear(
+        &mut self,
+        clock: &Clock,
+        cx: &mut Context<'_>,
+    ) -> Poll<ConnectionEvent> {
         self.poll_next(cx, |dialogue| dialogue.next_probe(clock.now()))
     }
 
@@ -251,7 +255,7 @@ impl Lent {
     }
 
     /// The next result from the data that has arrived.
-    pub(super) fn hear(&mut self, clock: &Clock) -> Option<Heard> {
+    pub(super) fn hear(&mut self, clock: &Clock) -> Option<ConnectionEvent> {
         loop {
             if let Some(heard) = self.dialogue.next_probe(clock.now()) {
                 return Some(heard);

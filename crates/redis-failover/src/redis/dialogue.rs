@@ -45,7 +45,7 @@ pub(super) enum Broken {
 
 /// The question that the next reply belongs to.
 #[derive(Debug)]
-enum Expect {
+enum ExpectedReply {
     Login,
     Name,
     Server,
@@ -62,7 +62,7 @@ enum Expect {
 
 /// The meaning of a reply.
 #[derive(Debug)]
-pub(super) enum Taken {
+pub(super) enum ReplyMeaning {
     /// It is a part of something that is not complete yet.
     Nothing,
     /// The result of a probe.
@@ -77,7 +77,7 @@ pub(super) enum Taken {
 pub(super) struct Dialogue {
     /// Received data that were not read yet.
     pub(super) input: BytesMut,
-    expected: VecDeque<Expect>,
+    expected: VecDeque<ExpectedReply>,
     keys_asked_at: Option<Time>,
     memory_asked_at: Option<Time>,
     /// When `min_replicas` was read last; `None` to read it again.
@@ -162,7 +162,7 @@ impl Dialogue {
                 Some(user) => encode_command(&mut out, &["AUTH", user, password]),
                 None => encode_command(&mut out, &["AUTH", password]),
             }
-            self.expected.push_back(Expect::Login);
+            self.expected.push_back(ExpectedReply::Login);
         }
         self.write_question(&mut out, seq, now);
         out.freeze()
@@ -198,8 +198,8 @@ impl Dialogue {
             // Clearing keeps the memory, so that the next entries use it again.
             self.expected.clear();
         }
-        self.expected.push_back(Expect::Ping);
-        self.expected.push_back(Expect::Replication { seq, asked_at });
+        self.expected.push_back(ExpectedReply::Ping);
+        self.expected.push_back(ExpectedReply::Replication { seq, asked_at });
     }
 
     /// Whether there are no open questions, and the server is known.
@@ -211,22 +211,22 @@ impl Dialogue {
         let scattered = self.words().map(|words| words.scattered);
         if scattered != Some(false) {
             encode_command(out, &["INFO", "server"]);
-            self.expected.push_back(Expect::Server);
+            self.expected.push_back(ExpectedReply::Server);
         }
         if scattered.is_none() {
             // The name of this setting differs between versions. If it cannot be read, the default is used.
             encode_command(out, &["CONFIG", "GET", "repl-ping-*-period"]);
-            self.expected.push_back(Expect::PingPeriod);
+            self.expected.push_back(ExpectedReply::PingPeriod);
         }
         if self.keys_asked_at.is_none_or(|at| asked_at.since(at) >= KEYS_INTERVAL) {
             self.keys_asked_at = Some(asked_at);
             encode_command(out, &["INFO", "keyspace"]);
-            self.expected.push_back(Expect::Keys);
+            self.expected.push_back(ExpectedReply::Keys);
         }
         if self.min_replicas_at.is_none_or(|at| asked_at.since(at) >= MIN_REPLICAS_PERIOD) {
             self.min_replicas_at = Some(asked_at);
             encode_command(out, &["CONFIG", "GET", MIN_REPLICAS_NAMES]);
-            self.expected.push_back(Expect::MinReplicas);
+            self.expected.push_back(ExpectedReply::MinReplicas);
         }
         // The first answer on a connection is the most urgent one.
         if scattered == Some(false)
@@ -234,13 +234,13 @@ impl Dialogue {
         {
             self.memory_asked_at = Some(asked_at);
             encode_command(out, &["INFO", "memory"]);
-            self.expected.push_back(Expect::Memory);
+            self.expected.push_back(ExpectedReply::Memory);
         }
         out.extend_from_slice(QUESTION);
         self.expect_usual(seq, asked_at);
         if scattered == Some(true) {
             encode_command(out, &["ROLE"]);
-            self.expected.push_back(Expect::Role);
+            self.expected.push_back(ExpectedReply::Role);
         }
     }
 
@@ -249,17 +249,17 @@ impl Dialogue {
         let mut out = BytesMut::new();
         if self.words().is_some_and(|words| words.client_name) {
             encode_command(&mut out, &["CLIENT", "SETNAME", CLIENT_NAME]);
-            self.expected.push_back(Expect::Name);
+            self.expected.push_back(ExpectedReply::Name);
         }
         out.freeze()
     }
 
-    /// Sends commands. Each is answered as [`Taken::Command`].
+    /// Sends commands. Each is answered as [`ReplyMeaning::Command`].
     pub(super) fn command(&mut self, commands: &[Vec<Bytes>]) -> Bytes {
         let mut out = BytesMut::new();
         for command in commands {
             encode_command(&mut out, command);
-            self.expected.push_back(Expect::Command);
+            self.expected.push_back(ExpectedReply::Command);
         }
         out.freeze()
     }
@@ -269,7 +269,7 @@ impl Dialogue {
         let mut out = BytesMut::new();
         if self.words().is_some_and(|words| words.config_rewrite) {
             encode_command(&mut out, &["CONFIG", "REWRITE"]);
-            self.expected.push_back(Expect::Rewrite);
+            self.expected.push_back(ExpectedReply::Rewrite);
         }
         out.freeze()
     }
@@ -278,8 +278,8 @@ impl Dialogue {
     pub(super) fn next_probe(&mut self, now: Time) -> Option<Result<(ProbeSeq, Probed), Broken>> {
         loop {
             match self.received()?.and_then(|frame| self.take(frame, now)) {
-                Ok(Taken::Nothing | Taken::Command(_)) => {}
-                Ok(Taken::Probe(seq, outcome)) => return Some(Ok((seq, outcome))),
+                Ok(ReplyMeaning::Nothing | ReplyMeaning::Command(_)) => {}
+                Ok(ReplyMeaning::Probe(seq, outcome)) => return Some(Ok((seq, outcome))),
                 Err(broken) => return Some(Err(broken)),
             }
         }
@@ -301,7 +301,7 @@ impl Dialogue {
     }
 
     /// Finds the question that a reply belongs to.
-    pub(super) fn take(&mut self, frame: Frame, now: Time) -> Result<Taken, Broken> {
+    pub(super) fn take(&mut self, frame: Frame, now: Time) -> Result<ReplyMeaning, Broken> {
         let Some(expect) = self.expected.pop_front() else {
             // A server that refuses a client sends the reason before any question.
             return Err(Broken::Garbage(match frame.refusal() {
@@ -309,7 +309,9 @@ impl Dialogue {
                 None => "it sent an answer to no question".to_owned(),
             }));
         };
-        if let (Expect::Login | Expect::Server, Frame::Error(text)) = (&expect, &frame) {
+        if let (ExpectedReply::Login | ExpectedReply::Server, Frame::Error(text)) =
+            (&expect, &frame)
+        {
             let error = ServerError::new(text);
             // These errors are sent before the server reads anything, so they are not replies to a question.
             if error.kind() == ErrorKind::TooManyClients || error.sentence().starts_with("DENIED") {
@@ -318,69 +320,69 @@ impl Dialogue {
             }
         }
         match expect {
-            Expect::Login => {
+            ExpectedReply::Login => {
                 if let Frame::Error(text) = &frame {
                     self.login_error = Some(ServerError::new(text).sentence().to_owned());
                 }
-                Ok(Taken::Nothing)
+                Ok(ReplyMeaning::Nothing)
             }
-            Expect::Name => Ok(Taken::Nothing),
-            Expect::Server => {
+            ExpectedReply::Name => Ok(ReplyMeaning::Nothing),
+            ExpectedReply::Server => {
                 if let Some(text) = frame.text() {
                     self.note_server(text)?;
                 }
-                Ok(Taken::Nothing)
+                Ok(ReplyMeaning::Nothing)
             }
-            Expect::PingPeriod => {
+            ExpectedReply::PingPeriod => {
                 if let Frame::Array(pair) = &frame {
                     let secs = pair.get(1).and_then(Frame::text);
                     self.ping_period_secs =
                         secs.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
                 }
-                Ok(Taken::Nothing)
+                Ok(ReplyMeaning::Nothing)
             }
-            Expect::Keys => {
+            ExpectedReply::Keys => {
                 self.keys = frame.text().and_then(info::keys);
-                Ok(Taken::Nothing)
+                Ok(ReplyMeaning::Nothing)
             }
-            Expect::Memory => {
+            ExpectedReply::Memory => {
                 self.memory = frame.text().and_then(info::memory);
-                Ok(Taken::Nothing)
+                Ok(ReplyMeaning::Nothing)
             }
-            Expect::MinReplicas => {
+            ExpectedReply::MinReplicas => {
                 self.min_replicas = None;
                 if let Frame::Array(pairs) = &frame {
                     self.min_replicas = min_replicas(pairs);
                 }
-                Ok(Taken::Nothing)
+                Ok(ReplyMeaning::Nothing)
             }
-            Expect::Ping => {
+            ExpectedReply::Ping => {
                 self.health = Some(self.health_of(&frame));
-                Ok(Taken::Nothing)
+                Ok(ReplyMeaning::Nothing)
             }
-            Expect::Replication { seq, asked_at } => {
+            ExpectedReply::Replication { seq, asked_at } => {
                 let probed = self.probed(&frame, asked_at)?;
                 self.last_reply = Some(now);
-                if matches!(self.expected.front(), Some(Expect::Role)) {
+                if matches!(self.expected.front(), Some(ExpectedReply::Role)) {
                     self.waiting = Some((seq, probed));
-                    return Ok(Taken::Nothing);
+                    return Ok(ReplyMeaning::Nothing);
                 }
-                Ok(Taken::Probe(seq, probed))
+                Ok(ReplyMeaning::Probe(seq, probed))
             }
-            Expect::Role => {
+            ExpectedReply::Role => {
                 let Some((seq, mut probed)) = self.waiting.take() else {
-                    return Ok(Taken::Nothing);
+                    return Ok(ReplyMeaning::Nothing);
                 };
                 if let Probed::Replied { facts: Some(facts), .. } = &mut probed {
                     info::settle(facts, &frame);
                 }
-                Ok(Taken::Probe(seq, probed))
+                Ok(ReplyMeaning::Probe(seq, probed))
             }
-            Expect::Command => {
+            ExpectedReply::Command => {
                 self.last_reply = Some(now);
-                Ok(Taken::Command(frame))
+                Ok(ReplyMeaning::Command(frame))
             }
-            Expect::Rewrite => {
+            ExpectedReply::Rewrite => {
                 if let Frame::Error(text) = &frame {
                     let sentence = ServerError::new(text);
                     tracing::warn!(
@@ -388,7 +390,7 @@ impl Dialogue {
                         "CONFIG REWRITE failed, {sentence}: after a restart the server will not remember its new role"
                     );
                 }
-                Ok(Taken::Nothing)
+                Ok(ReplyMeaning::Nothing)
             }
         }
     }

@@ -139,7 +139,7 @@ impl ServerInfo {
 
 /// The fields of the replication section as text.
 #[derive(Default)]
-struct Fields<'a> {
+struct ReplicationFields<'a> {
     role: Option<&'a str>,
     master_host: Option<&'a str>,
     master_port: Option<&'a str>,
@@ -166,7 +166,7 @@ struct Fields<'a> {
     counts_good: bool,
 }
 
-impl<'a> Fields<'a> {
+impl<'a> ReplicationFields<'a> {
     fn parse(text: &'a [u8]) -> Self {
         let mut all = Self::default();
         for (key, value) in fields(text) {
@@ -242,7 +242,7 @@ pub(crate) fn replication(
     asked_at: Time,
 ) -> Result<(Facts, Dependence), InfoError> {
     // Parsed only once for both results, because this is done for every probe.
-    let fields = Fields::parse(text);
+    let fields = ReplicationFields::parse(text);
     let is_master = fields.is_master()?;
     let (role, offset) = match server.flavor {
         Flavor::Redis | Flavor::Valkey => {
@@ -296,7 +296,7 @@ pub(crate) struct Dependence {
     pub(crate) online: u32,
 }
 
-fn redis_role(fields: &Fields<'_>, is_master: bool) -> Result<Role, InfoError> {
+fn redis_role(fields: &ReplicationFields<'_>, is_master: bool) -> Result<Role, InfoError> {
     if is_master {
         let attached = fields.attached.iter().map(|(addr, _)| addr.clone());
         return Ok(Role::Master { replicas: distinct(attached) });
@@ -309,7 +309,7 @@ fn redis_role(fields: &Fields<'_>, is_master: bool) -> Result<Role, InfoError> {
     Ok(Role::Replica { master, link: redis_link(fields) })
 }
 
-fn redis_link(fields: &Fields<'_>) -> Link {
+fn redis_link(fields: &ReplicationFields<'_>) -> Link {
     let seconds = |text: Option<&str>| text.and_then(|text| text.parse::<u64>().ok());
     if fields.master_sync_in_progress == Some("1") {
         Link::Syncing
@@ -326,7 +326,7 @@ fn redis_link(fields: &Fields<'_>) -> Link {
 
 /// Since Redis 4, `master_repl_offset` is the offset of the server in both roles. Before that, a replica reported there
 /// what it had sent to its own replicas. Such servers have no replication id.
-fn redis_offset(fields: &Fields<'_>, is_master: bool) -> Result<u64, InfoError> {
+fn redis_offset(fields: &ReplicationFields<'_>, is_master: bool) -> Result<u64, InfoError> {
     let text = if is_master || fields.master_replid.is_some() {
         fields.master_repl_offset
     } else {
@@ -338,7 +338,7 @@ fn redis_offset(fields: &Fields<'_>, is_master: bool) -> Result<u64, InfoError> 
     Ok(offset.max(0).unsigned_abs())
 }
 
-fn ledisdb_role(fields: &Fields<'_>, is_master: bool) -> Result<Role, InfoError> {
+fn ledisdb_role(fields: &ReplicationFields<'_>, is_master: bool) -> Result<Role, InfoError> {
     if is_master {
         let attached = fields.slaves.unwrap_or("").split(',').filter_map(joined_addr);
         return Ok(Role::Master { replicas: distinct(attached) });
@@ -362,7 +362,7 @@ fn ledisdb_role(fields: &Fields<'_>, is_master: bool) -> Result<Role, InfoError>
 
 /// LedisDB counts batches of writes. After a full copy, its last log id is 0 until the next write, and its position is
 /// the commit id.
-fn ledisdb_offset(fields: &Fields<'_>) -> Result<u64, InfoError> {
+fn ledisdb_offset(fields: &ReplicationFields<'_>) -> Result<u64, InfoError> {
     let mut offset = None;
     for text in
         [fields.last_log_id, fields.commit_log_id, fields.slave_repl_offset].into_iter().flatten()

@@ -21,7 +21,7 @@ use tokio::io::unix::AsyncFd;
 
 use super::connection::Lent;
 use super::login::Login;
-use super::probe::{Instance, Order, Surroundings, told};
+use super::probe::{Order, ProbeContext, ProbeTask, told};
 use crate::clock::Clock;
 use crate::tls::Tls;
 
@@ -33,10 +33,10 @@ const ENDS: epoll::EventFlags =
 const AT_ONCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
 pub(crate) struct Instances {
-    around: Arc<Surroundings>,
+    around: Arc<ProbeContext>,
     logins: Logins,
     places: FxHashMap<Addr, usize>,
-    all: Slab<Place>,
+    all: Slab<InstanceEntry>,
     /// Waits for data on the lent connections. The data of an event is the number of the place.
     poll: AsyncFd<OwnedFd>,
     /// More connections may have data than were read at once.
@@ -90,10 +90,10 @@ impl Logins {
 }
 
 #[derive(Debug)]
-struct Place {
+struct InstanceEntry {
     lent: Option<Lent>,
     addr: Addr,
-    instance: Instance,
+    instance: ProbeTask,
 }
 
 impl Instances {
@@ -101,7 +101,7 @@ impl Instances {
     ///
     /// # Errors
     /// If the system refuses the epoll.
-    pub(crate) fn none(around: Surroundings, logins: Logins) -> io::Result<Self> {
+    pub(crate) fn none(around: ProbeContext, logins: Logins) -> io::Result<Self> {
         let poll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         #[expect(
             deprecated,
@@ -152,13 +152,13 @@ impl Instances {
     }
 
     /// The task of a server, which gets its connection back. Starts the task if there is none.
-    fn task(&mut self, group: &GroupName, addr: &Addr) -> &Instance {
+    fn task(&mut self, group: &GroupName, addr: &Addr) -> &ProbeTask {
         let start = || {
             let login = self.logins.of(group);
-            Instance::start(addr.clone(), login, Arc::clone(&self.around))
+            ProbeTask::start(addr.clone(), login, Arc::clone(&self.around))
         };
         let number = *self.places.entry(addr.clone()).or_insert_with(|| {
-            self.all.insert(Place { lent: None, addr: addr.clone(), instance: start() })
+            self.all.insert(InstanceEntry { lent: None, addr: addr.clone(), instance: start() })
         });
         let place = &mut self.all[number];
         if place.instance.ended() {
@@ -206,7 +206,7 @@ impl Instances {
     }
 }
 
-impl Place {
+impl InstanceEntry {
     /// Takes the connection of the task, if it is lent.
     fn borrow(&mut self, poll: &OwnedFd, number: usize) {
         let Some(connection) = self.instance.slot.borrow() else { return };

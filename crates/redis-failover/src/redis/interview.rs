@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::connection::Connection;
 use super::dial::{ConnectError, connect};
-use super::dialogue::{Broken, Taken};
+use super::dialogue::{Broken, ReplyMeaning};
 use super::info::ServerInfo;
 use super::login::Login;
 use super::resp::Frame;
@@ -84,7 +84,7 @@ impl Interview {
         connection.greet(addr, login, 0, clock.now()).await?;
         loop {
             let frame = connection.receive().await?;
-            if let Taken::Probe(_, Probed::Replied { health, facts, .. }) =
+            if let ReplyMeaning::Probe(_, Probed::Replied { health, facts, .. }) =
                 connection.dialogue.take(frame, clock.now())?
             {
                 let facts = facts.map(|facts| *facts);
@@ -113,7 +113,7 @@ impl Interview {
         let mut answers = Vec::with_capacity(commands.len());
         while answers.len() < commands.len() {
             let frame = self.connection.receive().await?;
-            if let Taken::Command(answer) =
+            if let ReplyMeaning::Command(answer) =
                 self.connection.dialogue.take(frame, self.clock.now())?
             {
                 answers.push(answer);

@@ -33,12 +33,12 @@ pub(crate) struct Login {
 #[derive(Debug, Default)]
 struct Passwords {
     file: Option<PathBuf>,
-    known: Mutex<Known>,
+    known: Mutex<RecentPasswords>,
 }
 
 /// The last two passwords, and the last logged problem with the file.
 #[derive(Debug, Default)]
-struct Known {
+struct RecentPasswords {
     newest: Option<SecretString>,
     before: Option<SecretString>,
     problem: Option<String>,
@@ -52,7 +52,8 @@ impl TryFrom<&Credentials> for Login {
     fn try_from(credentials: &Credentials) -> Result<Self, String> {
         let Credentials { user, password, password_file, tls } = credentials.clone();
         let tls = tls.map(|tls| Tls::new(&tls)).transpose().map_err(|fault| fault.message)?;
-        let known = Mutex::new(Known { newest: password.clone(), ..Known::default() });
+        let known =
+            Mutex::new(RecentPasswords { newest: password.clone(), ..RecentPasswords::default() });
         let passwords = Arc::new(Passwords { file: password_file, known });
         Ok(Self { user, password, passwords, tls, is_plain: false, worked: false })
     }
@@ -151,7 +152,7 @@ impl Passwords {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, RecentPasswords> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -18,13 +18,13 @@ use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::command::{Answered, WARM, carry_out, fault_before};
-use super::connection::{Connection, Heard};
+use super::command::{ProbeReplies, WARM, carry_out, fault_before};
+use super::connection::{Connection, ConnectionEvent};
 use super::dial::{ConnectError, connect};
-use super::dialogue::{Broken, Taken};
+use super::dialogue::{Broken, ReplyMeaning};
 use super::login::Login;
 use super::resp::Frame;
-use super::slot::{Slot, Wanted};
+use super::slot::{Slot, TaskWork};
 use super::snapshot;
 use super::turns::Turns;
 use crate::broker::Broker;
@@ -81,14 +81,14 @@ impl OrderedBy {
 
 /// The handle of a server's task. Dropping it stops the task and closes its connections.
 #[derive(Debug)]
-pub(super) struct Instance {
+pub(super) struct ProbeTask {
     pub(super) slot: Arc<Slot>,
     task: AbortHandle,
 }
 
-impl Instance {
+impl ProbeTask {
     /// Starts the task. It sends nothing until it is asked to.
-    pub(super) fn start(addr: Addr, login: Login, around: Arc<Surroundings>) -> Self {
+    pub(super) fn start(addr: Addr, login: Login, around: Arc<ProbeContext>) -> Self {
         let slot = Arc::new(Slot::default());
         let task = Task {
             addr,
@@ -110,7 +110,7 @@ impl Instance {
     }
 }
 
-impl Drop for Instance {
+impl Drop for ProbeTask {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -118,7 +118,7 @@ impl Drop for Instance {
 
 /// What the tasks of all servers share.
 #[derive(Debug)]
-pub(crate) struct Surroundings {
+pub(crate) struct ProbeContext {
     pub(crate) clock: Clock,
     pub(crate) events: Events,
     pub(crate) broker: Broker,
@@ -129,21 +129,21 @@ pub(crate) struct Surroundings {
 struct Task {
     addr: Addr,
     login: Login,
-    around: Arc<Surroundings>,
+    around: Arc<ProbeContext>,
     slot: Arc<Slot>,
     /// The connection that answered last, unless it is in the slot or with the loop.
     main: Option<Connection>,
     /// How long a newer connection may stay silent.
     fresh_age: Duration,
     /// The newer connection. It is opened if the main one is silent, or if there is none.
-    fresh: Option<Fresh>,
+    fresh: Option<NewConnection>,
     /// The time until a promoted server has to save its configuration, on a later connection if necessary.
     turn: Option<Pin<Box<Sleep>>>,
     /// A running request for a copy of all data.
     snapshot: Option<JoinSet<()>>,
 }
 
-struct Fresh {
+struct NewConnection {
     seq: ProbeSeq,
     begun: Time,
     state: FreshState,
@@ -161,8 +161,8 @@ enum Yield {
 }
 
 /// The next thing to do.
-enum Next {
-    Wanted(Wanted),
+enum NextWork {
+    Wanted(TaskWork),
     Fresh(Yield),
     /// The server can save its configuration file now.
     Turn,
@@ -179,9 +179,9 @@ impl Task {
         }
     }
 
-    async fn go_on(&mut self, next: Next) {
+    async fn go_on(&mut self, next: NextWork) {
         match next {
-            Next::Wanted(Wanted { probe, order }) => {
+            NextWork::Wanted(TaskWork { probe, order }) => {
                 if let Some((seq, fresh)) = probe {
                     self.ask(seq, fresh).await;
                 }
@@ -195,21 +195,21 @@ impl Task {
                     None => {}
                 }
             }
-            Next::Fresh(received) => self.fresh_yields(received).await,
-            Next::Turn => {
+            NextWork::Fresh(received) => self.fresh_yields(received).await,
+            NextWork::Turn => {
                 self.turn = None;
                 if let Some(main) = &mut self.main {
                     // The next read notices if the connection has failed.
                     let _ = main.rewrite().await;
                 }
             }
-            Next::Untold(event) => self.send(event).await,
+            NextWork::Untold(event) => self.send(event).await,
         }
     }
 
     /// Reports everything that arrives on the main connection, until there is something that the task has to wait for.
     /// Replies are handled before new commands, which can then rely on them.
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Next> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<NextWork> {
         if self.main.is_none() {
             self.main = self.slot.borrow();
         }
@@ -225,23 +225,23 @@ impl Task {
                 self.fresh_age = FRESH_AGE_MIN;
             }
             if let Err(event) = self.around.events.try_send(event) {
-                return Poll::Ready(Next::Untold(event));
+                return Poll::Ready(NextWork::Untold(event));
             }
         }
         if let Some(fresh) = &mut self.fresh {
             if let Poll::Ready(received) = fresh.state.poll_yield(cx) {
-                return Poll::Ready(Next::Fresh(received));
+                return Poll::Ready(NextWork::Fresh(received));
             }
             // The connection that answers first is used from then on.
-            return self.slot.poll(cx, &mut None).map(Next::Wanted);
+            return self.slot.poll(cx, &mut None).map(NextWork::Wanted);
         }
         if let Some(turn) = self.turn.as_mut().filter(|_| self.main.is_some()) {
             if turn.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(Next::Turn);
+                return Poll::Ready(NextWork::Turn);
             }
-            return self.slot.poll(cx, &mut None).map(Next::Wanted);
+            return self.slot.poll(cx, &mut None).map(NextWork::Wanted);
         }
-        self.slot.poll(cx, &mut self.main).map(Next::Wanted)
+        self.slot.poll(cx, &mut self.main).map(NextWork::Wanted)
     }
 
     async fn ask(&mut self, seq: ProbeSeq, fresh: bool) {
@@ -267,7 +267,7 @@ impl Task {
                     self.addr.clone(),
                     self.around.resolver.clone(),
                 )));
-                self.fresh = Some(Fresh { seq, begun: self.around.clock.now(), state });
+                self.fresh = Some(NewConnection { seq, begun: self.around.clock.now(), state });
             }
         }
     }
@@ -301,13 +301,15 @@ impl Task {
                 match frame
                     .and_then(|frame| connection.dialogue.take(frame, self.around.clock.now()))
                 {
-                    Ok(Taken::Probe(_, outcome)) => {
+                    Ok(ReplyMeaning::Probe(_, outcome)) => {
                         let younger = self.fresh.take();
                         self.login.note(true);
                         self.fresh_age = FRESH_AGE_MIN;
                         self.main = None;
                         let is_refused = !lets_us_in(&outcome);
-                        if let Some(Fresh { state: FreshState::Open(mut connection), .. }) = younger
+                        if let Some(NewConnection {
+                            state: FreshState::Open(mut connection), ..
+                        }) = younger
                             && !is_refused
                         {
                             // The next read notices if the connection has failed.
@@ -320,7 +322,7 @@ impl Task {
                         }
                         return;
                     }
-                    Ok(Taken::Nothing | Taken::Command(_)) => return,
+                    Ok(ReplyMeaning::Nothing | ReplyMeaning::Command(_)) => return,
                     Err(Broken::Ended) => Probed::Ended,
                     Err(Broken::Garbage(what)) => Probed::Garbage(what),
                     Err(Broken::TurnedAway(health)) => {
@@ -339,7 +341,7 @@ impl Task {
 
     async fn obey(&mut self, order: Order) {
         let deadline = self.around.clock.instant(order.deadline);
-        let mut answered = Answered::new();
+        let mut answered = ProbeReplies::new();
         let mut written = false;
         let result =
             tokio::time::timeout_at(deadline, self.execute(&order, &mut answered, &mut written))
@@ -359,7 +361,7 @@ impl Task {
             self.main = None;
         }
         for taken in answered {
-            if let Taken::Probe(seq, outcome) = taken {
+            if let ReplyMeaning::Probe(seq, outcome) = taken {
                 self.probed(seq, outcome).await;
             }
         }
@@ -369,7 +371,7 @@ impl Task {
     async fn execute(
         &mut self,
         order: &Order,
-        answered: &mut Answered,
+        answered: &mut ProbeReplies,
         written: &mut bool,
     ) -> CommandResult {
         let late = || CommandResult::NotSent("its time was over".to_owned());
@@ -417,7 +419,7 @@ impl Task {
     }
 
     /// Makes sure that the connection has answered a moment ago.
-    async fn warm(&mut self, answered: &mut Answered) -> Result<(), String> {
+    async fn warm(&mut self, answered: &mut ProbeReplies) -> Result<(), String> {
         let now = self.around.clock.now();
         let last_reply = self.main.as_ref().and_then(|main| main.dialogue.last_reply());
         if last_reply.is_some_and(|at| now.since(at) <= WARM) {
@@ -445,7 +447,7 @@ impl Task {
         while let Some(main) = &mut self.main {
             let frame = main.receive().await.map_err(broken)?;
             let taken = main.dialogue.take(frame, self.around.clock.now()).map_err(broken)?;
-            let asked_here = matches!(taken, Taken::Probe(0, _));
+            let asked_here = matches!(taken, ReplyMeaning::Probe(0, _));
             answered.push(taken);
             if asked_here {
                 return if is_new { main.introduce().await.map_err(broken) } else { Ok(()) };
@@ -464,7 +466,7 @@ impl Task {
 }
 
 /// The event for what arrived on a connection, and whether the connection can still be used.
-pub(super) fn told(addr: &Addr, heard: Heard) -> (Event, bool) {
+pub(super) fn told(addr: &Addr, heard: ConnectionEvent) -> (Event, bool) {
     let (addr, goes_on) =
         (addr.clone(), heard.as_ref().is_ok_and(|(_, outcome)| lets_us_in(outcome)));
     let event = match heard {

@@ -13,10 +13,10 @@ use super::connection::Connection;
 use super::probe::Order;
 
 #[derive(Debug, Default)]
-pub(super) struct Slot(Mutex<Shared>);
+pub(super) struct Slot(Mutex<SlotContent>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct SlotContent {
     /// The task's connection, on which everything is answered.
     rests: Option<Connection>,
     /// Whom to wake.
@@ -27,14 +27,14 @@ struct Shared {
 
 /// What is wanted of the task.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct TaskWork {
     /// A probe, and whether it is to go out on a fresh connection.
     pub(super) probe: Option<(ProbeSeq, bool)>,
     pub(super) order: Option<Order>,
 }
 
 impl Slot {
-    fn shared(&self) -> MutexGuard<'_, Shared> {
+    fn shared(&self) -> MutexGuard<'_, SlotContent> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -64,9 +64,9 @@ impl Slot {
     }
 
     /// For the task, before it waits: what is wanted of it. When that is nothing, it lets go of a connection that is at rest.
-    pub(super) fn poll(&self, cx: &Context<'_>, main: &mut Option<Connection>) -> Poll<Wanted> {
+    pub(super) fn poll(&self, cx: &Context<'_>, main: &mut Option<Connection>) -> Poll<TaskWork> {
         let mut shared = self.shared();
-        let wanted = Wanted { probe: shared.probe.take(), order: shared.orders.pop_front() };
+        let wanted = TaskWork { probe: shared.probe.take(), order: shared.orders.pop_front() };
         if wanted.probe.is_some() || wanted.order.is_some() {
             return Poll::Ready(wanted);
         }
@@ -78,7 +78,7 @@ impl Slot {
     }
 }
 
-impl Shared {
+impl SlotContent {
     fn wake(&self) {
         if let Some(task) = &self.task {
             task.wake_by_ref();

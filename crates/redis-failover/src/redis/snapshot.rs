@@ -10,17 +10,17 @@ use failover_core::event::CommandResult;
 
 use super::interview::{Interview, Mute};
 use super::login::Login;
-use super::probe::{Order, Surroundings};
+use super::probe::{Order, ProbeContext};
 
 /// Carries out the order, and reports the result to its sender.
-pub(super) async fn make(addr: Addr, login: Login, around: Arc<Surroundings>, order: Order) {
+pub(super) async fn make(addr: Addr, login: Login, around: Arc<ProbeContext>, order: Order) {
     let deadline = around.clock.instant(order.deadline);
     let made = tokio::time::timeout_at(deadline, ask(&addr, &login, &around, &order)).await;
     let late = || CommandResult::Unknown("no reply came before the deadline".to_owned());
     order.by.hear(&around.events, made.unwrap_or_else(|_| late())).await;
 }
 
-async fn ask(addr: &Addr, login: &Login, around: &Surroundings, order: &Order) -> CommandResult {
+async fn ask(addr: &Addr, login: &Login, around: &ProbeContext, order: &Order) -> CommandResult {
     let begun = Interview::begin(addr, login, &around.resolver, around.clock).await;
     let mut interview = match begun {
         Ok(interview) => interview,

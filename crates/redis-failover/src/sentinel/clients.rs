@@ -13,18 +13,18 @@ use super::reply::Proto;
 /// All open connections.
 #[derive(Debug, Default)]
 pub(super) struct Clients {
-    all: Mutex<Opened>,
+    all: Mutex<OpenConnections>,
 }
 
 #[derive(Debug, Default)]
-struct Opened {
+struct OpenConnections {
     last_id: i64,
-    clients: BTreeMap<i64, Arc<Client>>,
+    clients: BTreeMap<i64, Arc<SentinelClient>>,
 }
 
 /// What other connections can see of one connection.
 #[derive(Debug)]
-pub(super) struct Client {
+pub(super) struct SentinelClient {
     /// Unique within this run of the program.
     pub(super) id: i64,
     pub(super) addr: SocketAddr,
@@ -32,12 +32,12 @@ pub(super) struct Client {
     pub(super) since: Time,
     /// Notified by `CLIENT KILL`.
     pub(super) killed: Notify,
-    said: Mutex<Said>,
+    said: Mutex<ClientDetails>,
 }
 
 /// The details that a client reported about itself, and its last command.
 #[derive(Clone, Debug)]
-pub(super) struct Said {
+pub(super) struct ClientDetails {
     pub(super) name: String,
     pub(super) library: String,
     pub(super) library_version: String,
@@ -50,8 +50,8 @@ pub(super) struct Said {
 
 /// An entry in the list of connections, which is removed when this is dropped.
 #[derive(Debug)]
-pub(super) struct Place {
-    pub(super) client: Arc<Client>,
+pub(super) struct Registration {
+    pub(super) client: Arc<SentinelClient>,
     clients: Arc<Clients>,
 }
 
@@ -61,10 +61,10 @@ impl Clients {
         addr: SocketAddr,
         local_addr: SocketAddr,
         now: Time,
-    ) -> Place {
+    ) -> Registration {
         let mut all = self.lock();
         all.last_id += 1;
-        let said = Said {
+        let said = ClientDetails {
             name: String::new(),
             library: String::new(),
             library_version: String::new(),
@@ -74,7 +74,7 @@ impl Clients {
             command: "NULL",
             command_at: now,
         };
-        let client = Arc::new(Client {
+        let client = Arc::new(SentinelClient {
             id: all.last_id,
             addr,
             local_addr,
@@ -83,11 +83,11 @@ impl Clients {
             said: Mutex::new(said),
         });
         all.clients.insert(client.id, Arc::clone(&client));
-        Place { client, clients: Arc::clone(self) }
+        Registration { client, clients: Arc::clone(self) }
     }
 
     /// All connections, the oldest first.
-    pub(super) fn all(&self) -> Vec<Arc<Client>> {
+    pub(super) fn all(&self) -> Vec<Arc<SentinelClient>> {
         self.lock().clients.values().cloned().collect()
     }
 
@@ -100,13 +100,13 @@ impl Clients {
         self.lock().last_id
     }
 
-    fn lock(&self) -> MutexGuard<'_, Opened> {
+    fn lock(&self) -> MutexGuard<'_, OpenConnections> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Client {
-    pub(super) fn said(&self) -> MutexGuard<'_, Said> {
+impl SentinelClient {
+    pub(super) fn said(&self) -> MutexGuard<'_, ClientDetails> {
         self.said.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -138,7 +138,7 @@ impl Client {
     }
 }
 
-impl Drop for Place {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.clients.lock().clients.remove(&self.client.id);
     }

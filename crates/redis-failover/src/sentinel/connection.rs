@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use failover_core::time::Time;
 
-use super::clients::Client;
+use super::clients::SentinelClient;
 use super::commands::text;
 use super::reply::{Proto, Reply};
 use super::session::Session;
@@ -194,7 +194,7 @@ fn set(name: &Bytes, store: impl FnOnce(String), what: &str) -> Result<(), Reply
     Ok(())
 }
 
-fn set_info(client: &Client, args: &[Bytes]) -> Reply {
+fn set_info(client: &SentinelClient, args: &[Bytes]) -> Reply {
     let option = text(&args[0]);
     let set = match option.to_ascii_lowercase().as_str() {
         "lib-name" => set(&args[1], |name| client.said().library = name, "lib-name"),
@@ -206,14 +206,14 @@ fn set_info(client: &Client, args: &[Bytes]) -> Reply {
 
 fn list(context: &Context, args: &[Bytes], now: Time) -> Reply {
     let wanted = match args {
-        [] => Wanted::default(),
+        [] => ClientFilter::default(),
         [kind, ids @ ..] if kind.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
             let ids: Option<Vec<i64>> = ids.iter().map(|id| text(id).parse().ok()).collect();
             let Some(ids) = ids else { return Reply::error("ERR Invalid client ID") };
-            Wanted { ids, ..Wanted::default() }
+            ClientFilter { ids, ..ClientFilter::default() }
         }
         [kind, of] if kind.eq_ignore_ascii_case(b"type") => {
-            match Wanted::default().with(kind, of, now) {
+            match ClientFilter::default().with(kind, of, now) {
                 Ok(wanted) => wanted,
                 Err(refused) => return refused,
             }
@@ -227,9 +227,10 @@ fn list(context: &Context, args: &[Bytes], now: Time) -> Reply {
 
 fn kill(session: &mut Session, args: &[Bytes], now: Time) -> Reply {
     let (wanted, old_form) = match args {
-        [addr] => (Wanted { addr: Some(text(addr)), ..Wanted::default() }, true),
+        [addr] => (ClientFilter { addr: Some(text(addr)), ..ClientFilter::default() }, true),
         options => {
-            let mut wanted = Wanted { skip_id: Some(session.client().id), ..Wanted::default() };
+            let mut wanted =
+                ClientFilter { skip_id: Some(session.client().id), ..ClientFilter::default() };
             for pair in options.chunks(2) {
                 let [option, value] = pair else { return Reply::error("ERR syntax error") };
                 wanted = match wanted.with(option, value, now) {
@@ -259,7 +260,7 @@ fn kill(session: &mut Session, args: &[Bytes], now: Time) -> Reply {
 
 /// A filter for connections. All conditions must be true.
 #[derive(Default)]
-struct Wanted {
+struct ClientFilter {
     ids: Vec<i64>,
     addr: Option<String>,
     local_addr: Option<String>,
@@ -271,7 +272,7 @@ struct Wanted {
     nobody: bool,
 }
 
-impl Wanted {
+impl ClientFilter {
     fn with(self, option: &Bytes, value: &Bytes, now: Time) -> Result<Self, Reply> {
         let value = text(value);
         Ok(match text(option).to_ascii_lowercase().as_str() {
@@ -299,7 +300,7 @@ impl Wanted {
         })
     }
 
-    fn fits(&self, client: &Client) -> bool {
+    fn fits(&self, client: &SentinelClient) -> bool {
         !self.nobody
             && self.skip_id != Some(client.id)
             && (self.ids.is_empty() || self.ids.contains(&client.id))

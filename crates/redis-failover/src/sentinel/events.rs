@@ -23,7 +23,7 @@ use crate::published::Published;
 
 /// One message to subscribers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Event {
+pub(super) struct ChannelEvent {
     pub(super) channel: &'static str,
     pub(super) text: String,
 }
@@ -33,23 +33,23 @@ pub(super) struct Event {
 const HELD_MAX: Duration = Duration::from_millis(250);
 
 /// The events of one group that are held back.
-struct Held {
+struct HeldEvents {
     until: Instant,
-    events: Vec<Event>,
+    events: Vec<ChannelEvent>,
 }
 
 /// Sends events to subscribers until the program stops.
 pub(super) async fn tell(
     mut feed: Feed,
     published: Arc<Published>,
-    events: broadcast::Sender<Arc<Event>>,
+    events: broadcast::Sender<Arc<ChannelEvent>>,
 ) {
     let mut teller = Teller::default();
     teller.look(&feed.groups());
     // The state at the start is not an event.
     teller.told.clear();
-    let mut held: BTreeMap<GroupName, Held> = BTreeMap::new();
-    let send = |told: Vec<Event>| {
+    let mut held: BTreeMap<GroupName, HeldEvents> = BTreeMap::new();
+    let send = |told: Vec<ChannelEvent>| {
         for event in told {
             // An error means that there is no subscriber.
             let _ = events.send(Arc::new(event));
@@ -73,7 +73,7 @@ pub(super) async fn tell(
                     teller.tell(name, what, group.as_deref(), published.leader().as_ref());
                     if teller.lost_master(name, what) {
                         let until = Instant::now() + HELD_MAX;
-                        held.entry(name.clone()).or_insert(Held { until, events: Vec::new() });
+                        held.entry(name.clone()).or_insert(HeldEvents { until, events: Vec::new() });
                     }
                     let told = std::mem::take(&mut teller.told);
                     match held.get_mut(name) {
@@ -99,13 +99,13 @@ pub(super) async fn tell(
 /// `SENTINEL RESET` of a group. There is no notice of it.
 pub(super) fn reset(context: &Context, group: &GroupView) {
     let text = master(&group.name, &group.master);
-    let _ = context.events.send(Arc::new(Event { channel: "+reset-master", text }));
+    let _ = context.events.send(Arc::new(ChannelEvent { channel: "+reset-master", text }));
 }
 
 /// `SENTINEL SET` of an option of a group. There is no notice of it.
 pub(super) fn set(context: &Context, group: &GroupView, option: &str, value: &str) {
     let text = format!("{} {option} {value}", master(&group.name, &group.master));
-    let _ = context.events.send(Arc::new(Event { channel: "+set", text }));
+    let _ = context.events.send(Arc::new(ChannelEvent { channel: "+set", text }));
 }
 
 /// Waits until the events of a group have been held back for the maximum time.
@@ -118,13 +118,13 @@ async fn over(next: Option<(GroupName, Instant)>) -> Option<GroupName> {
 /// Turns notices into events. It remembers what subscribers know, so that nothing is sent twice.
 #[derive(Debug, Default)]
 struct Teller {
-    groups: BTreeMap<GroupName, Known>,
-    told: Vec<Event>,
+    groups: BTreeMap<GroupName, AnnouncedGroup>,
+    told: Vec<ChannelEvent>,
 }
 
 /// A group, as subscribers know it.
 #[derive(Debug)]
-struct Known {
+struct AnnouncedGroup {
     master: Addr,
     others: BTreeSet<Addr>,
     down: BTreeSet<Addr>,
@@ -133,7 +133,7 @@ struct Known {
     repointed: BTreeSet<Addr>,
 }
 
-impl Known {
+impl AnnouncedGroup {
     fn new(master: Addr) -> Self {
         Self {
             master,
@@ -178,7 +178,7 @@ impl Teller {
     fn tell_of(
         &mut self,
         name: &GroupName,
-        known: &mut Known,
+        known: &mut AnnouncedGroup,
         what: &What,
         group: Option<&GroupView>,
         leader: Option<&NodeId>,
@@ -266,7 +266,7 @@ impl Teller {
     fn begin_failover(
         &mut self,
         name: &GroupName,
-        known: &Known,
+        known: &AnnouncedGroup,
         candidate: &Addr,
         epoch: u64,
         leader: Option<&NodeId>,
@@ -285,7 +285,7 @@ impl Teller {
     }
 
     /// The group has a new master. node-redis reads the group again only when a `+slave` follows.
-    fn switch(&mut self, name: &GroupName, known: &mut Known, new: &Addr) {
+    fn switch(&mut self, name: &GroupName, known: &mut AnnouncedGroup, new: &Addr) {
         if known.master == *new {
             return;
         }
@@ -303,13 +303,19 @@ impl Teller {
         }
     }
 
-    fn add(&mut self, name: &GroupName, known: &mut Known, addr: &Addr) {
+    fn add(&mut self, name: &GroupName, known: &mut AnnouncedGroup, addr: &Addr) {
         if *addr != known.master && known.others.insert(addr.clone()) {
             self.say("+slave", instance(name, known, addr));
         }
     }
 
-    fn set_down(&mut self, name: &GroupName, known: &mut Known, addr: &Addr, is_down: bool) {
+    fn set_down(
+        &mut self,
+        name: &GroupName,
+        known: &mut AnnouncedGroup,
+        addr: &Addr,
+        is_down: bool,
+    ) {
         let is_news = match is_down {
             true => known.down.insert(addr.clone()),
             false => known.down.remove(addr),
@@ -327,7 +333,7 @@ impl Teller {
     fn begin(&mut self, group: &GroupView) {
         let text = format!("{} quorum {}", master(&group.name, &group.master), group.quorum);
         self.say("+monitor", text);
-        self.groups.insert(group.name.clone(), Known::new(group.master.clone()));
+        self.groups.insert(group.name.clone(), AnnouncedGroup::new(group.master.clone()));
         self.compare(group);
     }
 
@@ -358,7 +364,7 @@ impl Teller {
     }
 
     fn say(&mut self, channel: &'static str, text: String) {
-        self.told.push(Event { channel, text });
+        self.told.push(ChannelEvent { channel, text });
     }
 }
 
@@ -367,7 +373,7 @@ fn master(name: &GroupName, addr: &Addr) -> String {
 }
 
 /// A server as Sentinel names it: a replica with its master.
-fn instance(name: &GroupName, known: &Known, addr: &Addr) -> String {
+fn instance(name: &GroupName, known: &AnnouncedGroup, addr: &Addr) -> String {
     if *addr == known.master {
         return master(name, addr);
     }

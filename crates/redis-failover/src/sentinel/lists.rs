@@ -18,12 +18,12 @@ use super::reply::{Proto, Reply, put_array_head};
 /// The newest answer to `SENTINEL MASTERS` for each version of the protocol.
 #[derive(Debug)]
 pub(super) struct Lists {
-    kept: [Mutex<Arc<Kept>>; 2],
+    kept: [Mutex<Arc<EncodedList>>; 2],
     turn: Arc<Semaphore>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct EncodedList {
     /// The version of the groups in it; `None` before the first answer.
     version: Option<u64>,
     others: usize,
@@ -38,15 +38,15 @@ impl Default for Lists {
 }
 
 impl Lists {
-    fn newest(&self, proto: Proto) -> Arc<Kept> {
+    fn newest(&self, proto: Proto) -> Arc<EncodedList> {
         Arc::clone(&self.place(proto).lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn keep(&self, proto: Proto, kept: Arc<Kept>) {
+    fn keep(&self, proto: Proto, kept: Arc<EncodedList>) {
         *self.place(proto).lock().unwrap_or_else(PoisonError::into_inner) = kept;
     }
 
-    fn place(&self, proto: Proto) -> &Mutex<Arc<Kept>> {
+    fn place(&self, proto: Proto) -> &Mutex<Arc<EncodedList>> {
         match proto {
             Proto::Resp2 => &self.kept[0],
             Proto::Resp3 => &self.kept[1],
@@ -74,7 +74,7 @@ pub(super) async fn long(
 /// The answer to `SENTINEL MASTERS`.
 pub(super) async fn masters(context: &Arc<Context>, proto: Proto) -> Reply {
     let (version, others) = (context.version(), context.cluster.neighbours().len());
-    let is_new = move |kept: &Kept| kept.version >= Some(version) && kept.others == others;
+    let is_new = move |kept: &EncodedList| kept.version >= Some(version) && kept.others == others;
     let kept = context.lists.newest(proto);
     if is_new(&kept) {
         return Reply::Written(kept.answer.clone());
@@ -92,7 +92,7 @@ pub(super) async fn masters(context: &Arc<Context>, proto: Proto) -> Reply {
     .await
 }
 
-fn written(context: &Context, proto: Proto, others: usize, old: &Kept) -> Kept {
+fn written(context: &Context, proto: Proto, others: usize, old: &EncodedList) -> EncodedList {
     let version = context.version();
     let groups = context.groups();
     let policies = context.policies.load();
@@ -116,5 +116,5 @@ fn written(context: &Context, proto: Proto, others: usize, old: &Kept) -> Kept {
         let range = start..out.len();
         ranges.push((group, range));
     }
-    Kept { version: Some(version), others, groups: ranges, answer: out.freeze() }
+    EncodedList { version: Some(version), others, groups: ranges, answer: out.freeze() }
 }

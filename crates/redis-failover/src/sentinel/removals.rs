@@ -32,11 +32,11 @@ const BACK_POLL: Duration = Duration::from_millis(20);
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     changes: AtomicU64,
-    told: Mutex<Told>,
+    told: Mutex<RecentChanges>,
 }
 
 #[derive(Debug, Default)]
-struct Told {
+struct RecentChanges {
     hidden: BTreeMap<GroupName, Hidden>,
     added: BTreeMap<GroupName, Instant>,
 }
@@ -120,7 +120,7 @@ impl Removals {
         added.any(|(added, at)| added.as_str() == name && at.elapsed() < ADDED_LATELY)
     }
 
-    fn told(&self) -> MutexGuard<'_, Told> {
+    fn told(&self) -> MutexGuard<'_, RecentChanges> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -13,13 +13,13 @@ const WORDS_MAX: usize = 1024;
 /// request is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR Protocol error: {0}")]
-pub(crate) struct Broken(String);
+pub(crate) struct InvalidRequest(String);
 
 /// Takes the next request out of the buffer; `None` if it is incomplete. An empty line is a request without words.
 ///
 /// # Errors
 /// If the bytes are not a request, or exceed a limit.
-pub(crate) fn take(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Broken> {
+pub(crate) fn take(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, InvalidRequest> {
     match buffer.first() {
         None => Ok(None),
         Some(b'*') => take_list(buffer),
@@ -27,8 +27,8 @@ pub(crate) fn take(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Broken> 
     }
 }
 
-fn take_list(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Broken> {
-    let broken = |why: &str| Err(Broken(why.to_owned()));
+fn take_list(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, InvalidRequest> {
+    let broken = |why: &str| Err(InvalidRequest(why.to_owned()));
     let Some((count, mut at)) = number(buffer, 1)? else {
         return too_long(buffer, "too big mbulk count string");
     };
@@ -46,7 +46,7 @@ fn take_list(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Broken> {
             None => return too_long(buffer, "too big request"),
             Some(b'$') => {}
             Some(other) => {
-                return Err(Broken(format!("expected '$', got '{}'", char::from(*other))));
+                return Err(InvalidRequest(format!("expected '$', got '{}'", char::from(*other))));
             }
         }
         let Some((length, start)) = number(buffer, at + 1)? else {
@@ -73,7 +73,7 @@ fn take_list(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Broken> {
 
 /// The number in the line at this position, and the position of the next line; `None` if the line is incomplete. The number
 /// is `None` if the line has another text.
-fn number(buffer: &BytesMut, from: usize) -> Result<Option<(Option<i64>, usize)>, Broken> {
+fn number(buffer: &BytesMut, from: usize) -> Result<Option<(Option<i64>, usize)>, InvalidRequest> {
     let rest = buffer.get(from..).unwrap_or_default();
     let Some(end) = memchr::memchr(b'\r', rest) else { return Ok(None) };
     if rest.len() < end + 2 {
@@ -83,18 +83,18 @@ fn number(buffer: &BytesMut, from: usize) -> Result<Option<(Option<i64>, usize)>
     Ok(Some((number, from + end + 2)))
 }
 
-fn too_long<T>(buffer: &BytesMut, why: &str) -> Result<Option<T>, Broken> {
-    if buffer.len() >= REQUEST_BYTES_MAX { Err(Broken(why.to_owned())) } else { Ok(None) }
+fn too_long<T>(buffer: &BytesMut, why: &str) -> Result<Option<T>, InvalidRequest> {
+    if buffer.len() >= REQUEST_BYTES_MAX { Err(InvalidRequest(why.to_owned())) } else { Ok(None) }
 }
 
-fn take_line(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Broken> {
+fn take_line(buffer: &mut BytesMut) -> Result<Option<Vec<Bytes>>, InvalidRequest> {
     let Some(end) = memchr::memchr(b'\n', buffer) else {
         return too_long(buffer, "too big inline request");
     };
     let line = buffer.split_to(end);
     buffer.advance(1);
     let line = line.strip_suffix(b"\r").unwrap_or(&line);
-    words(line).map(Some).ok_or_else(|| Broken("unbalanced quotes in request".to_owned()))
+    words(line).map(Some).ok_or_else(|| InvalidRequest("unbalanced quotes in request".to_owned()))
 }
 
 /// Splits a line as a shell does. `"…"` can have escapes.

@@ -15,8 +15,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::broadcast;
 use tokio_io_timeout::TimeoutStream;
 
-use super::clients::{Client, Place};
-use super::events::Event;
+use super::clients::{Registration, SentinelClient};
+use super::events::ChannelEvent;
 use super::login::DEFAULT_USER;
 use super::reply::{Proto, Reply};
 use super::{Context, commands, request};
@@ -46,11 +46,11 @@ pub(super) struct Session {
     pub(super) peer: Peer,
     /// Close the connection after the current reply.
     pub(super) ends: bool,
-    place: Place,
+    place: Registration,
     channels: BTreeSet<Bytes>,
     patterns: BTreeSet<Bytes>,
     /// `None` without a subscription.
-    events: Option<broadcast::Receiver<Arc<Event>>>,
+    events: Option<broadcast::Receiver<Arc<ChannelEvent>>>,
     out: BytesMut,
 }
 
@@ -163,7 +163,7 @@ impl Session {
     }
 
     /// The entry of this connection in the list.
-    pub(super) fn client(&self) -> &Arc<Client> {
+    pub(super) fn client(&self) -> &Arc<SentinelClient> {
         &self.place.client
     }
 
@@ -182,7 +182,7 @@ impl Session {
         self.channels.len() + self.patterns.len()
     }
 
-    fn tell(&mut self, event: &Event) {
+    fn tell(&mut self, event: &ChannelEvent) {
         let (channel, text) = (event.channel.as_bytes(), Reply::text(&*event.text));
         let name = Reply::text(event.channel);
         if self.channels.contains(channel) {
@@ -261,7 +261,9 @@ impl Session {
 }
 
 /// The next event; `None` if some were lost. Waits for ever without a subscription.
-async fn next(events: &mut Option<broadcast::Receiver<Arc<Event>>>) -> Option<Arc<Event>> {
+async fn next(
+    events: &mut Option<broadcast::Receiver<Arc<ChannelEvent>>>,
+) -> Option<Arc<ChannelEvent>> {
     match events {
         None => std::future::pending().await,
         Some(events) => events.recv().await.ok(),

@@ -12,10 +12,10 @@ use rustls::pki_types::ServerName;
 
 use super::Outgoing;
 use super::config::TlsConfig;
-use super::trust::{ANY_NAME, Trust, Words};
+use super::trust::{ANY_NAME, SettingNames, Trust};
 use crate::watched_files::{Fault, Kept};
 
-static WORDS: Words = Words {
+static WORDS: SettingNames = SettingNames {
     name: "certificates for connections to servers",
     tls: "redis_tls",
     ca_file: "redis_ca_file",

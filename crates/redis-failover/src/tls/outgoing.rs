@@ -10,10 +10,10 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::config::TlsConfig;
-use super::trust::{Trust, Words};
+use super::trust::{SettingNames, Trust};
 use crate::watched_files::{Fault, Kept};
 
-static NODES: Words = Words {
+static NODES: SettingNames = SettingNames {
     name: "certificates for connections to nodes",
     tls: "--ca-file",
     ca_file: "--ca-file",
@@ -23,7 +23,7 @@ static NODES: Words = Words {
     if_other_name: "write the name or address that its certificate has",
 };
 
-static ETCD: Words = Words {
+static ETCD: SettingNames = SettingNames {
     name: "certificates for connections to etcd",
     tls: "etcd_addr",
     ca_file: "etcd_ca_file",
@@ -33,7 +33,7 @@ static ETCD: Words = Words {
     if_other_name: "write the name or address that its certificate has",
 };
 
-static ZOOKEEPER: Words = Words {
+static ZOOKEEPER: SettingNames = SettingNames {
     name: "certificates for connections to ZooKeeper",
     tls: "zk_tls",
     ca_file: "zk_ca_file",

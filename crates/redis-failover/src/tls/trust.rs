@@ -26,12 +26,12 @@ pub(super) struct Trust {
     key_file: Option<PathBuf>,
     /// Trust every certificate of the authorities, whatever its name is.
     any_name: bool,
-    pub(super) words: &'static Words,
+    pub(super) words: &'static SettingNames,
 }
 
 /// The names of the settings, and what people can do about mistakes.
 #[derive(Debug)]
-pub(super) struct Words {
+pub(super) struct SettingNames {
     /// Name in the log.
     pub(super) name: &'static str,
     /// The setting that turns TLS on.
@@ -46,7 +46,7 @@ pub(super) struct Words {
 }
 
 impl Trust {
-    pub(super) fn of(config: &TlsConfig, words: &'static Words) -> Self {
+    pub(super) fn of(config: &TlsConfig, words: &'static SettingNames) -> Self {
         Self {
             ca_file: config.ca_file.clone(),
             cert_file: config.cert_file.clone(),
@@ -79,7 +79,7 @@ impl Source for Trust {
     }
 
     fn files(&self) -> Vec<(&'static str, &Path)> {
-        let Words { ca_file, cert_file, key_file, .. } = self.words;
+        let SettingNames { ca_file, cert_file, key_file, .. } = self.words;
         let all =
             [(*ca_file, &self.ca_file), (*cert_file, &self.cert_file), (*key_file, &self.key_file)];
         all.into_iter().filter_map(|(key, path)| Some((key, path.as_deref()?))).collect()
@@ -121,7 +121,7 @@ impl Source for Trust {
     }
 }
 
-impl Words {
+impl SettingNames {
     /// What to do if the server wants a client certificate.
     pub(super) fn if_anonymous(&self) -> String {
         format!("it wants a client certificate: set {} and {}", self.cert_file, self.key_file)

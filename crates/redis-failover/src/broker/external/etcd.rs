@@ -19,7 +19,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use self::http::{Failed, Http};
+use self::http::{Http, RequestError};
 pub(super) use self::watch::EtcdWatch;
 use super::Who;
 use super::layout::{self, CandidateInfo, NodeInfo};
@@ -223,7 +223,7 @@ impl EtcdSession {
 
     pub(super) async fn announce(&self, who: &Who) -> Result<Fence, String> {
         let ttl_s = self.ttl.as_millis().div_ceil(1000);
-        let broken = |error: Failed| format!("etcd takes no candidate: {error}");
+        let broken = |error: RequestError| format!("etcd takes no candidate: {error}");
         let granted = json!({ "TTL": ttl_s.to_string() });
         let granted: Granted = self.http.call("/v3/lease/grant", &granted).await.map_err(broken)?;
         self.lease.store(granted.id, Ordering::Relaxed);
@@ -317,9 +317,9 @@ impl EtcdSession {
         let body = json!({ "compare": compare, "success": success, "failure": failure });
         let written = self.http.call::<Transaction>("/v3/kv/txn", &body).await;
         let written = written.map_err(|failed| match failed {
-            Failed::NotSent(why) => NotWritten::Refused(why),
-            Failed::Unknown(why) => NotWritten::Unknown(why),
-            Failed::Refused(refusal) => NotWritten::Refused(refusal.message),
+            RequestError::NotSent(why) => NotWritten::Refused(why),
+            RequestError::Unknown(why) => NotWritten::Unknown(why),
+            RequestError::Refused(refusal) => NotWritten::Refused(refusal.message),
         })?;
         if written.succeeded {
             return Ok(written.header.revision);

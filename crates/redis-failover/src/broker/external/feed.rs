@@ -8,18 +8,18 @@ use std::future::Future;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::store::News;
+use super::store::StoreNews;
 
 /// Maximum number of news that wait to be received. The task waits while the queue is full.
 const NEWS_MAX: usize = 256;
 
 /// The news of one task, or of none.
 #[derive(Debug, Default)]
-pub(super) struct Feed(Option<(mpsc::Receiver<News>, JoinHandle<()>)>);
+pub(super) struct StoreFeed(Option<(mpsc::Receiver<StoreNews>, JoinHandle<()>)>);
 
-impl Feed {
+impl StoreFeed {
     /// Starts a task that sends news, instead of the one before.
-    pub(super) fn begin<F>(&mut self, task: impl FnOnce(mpsc::Sender<News>) -> F)
+    pub(super) fn begin<F>(&mut self, task: impl FnOnce(mpsc::Sender<StoreNews>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -29,11 +29,11 @@ impl Feed {
     }
 
     /// Can be dropped while it waits. Without a task it waits for ever.
-    pub(super) async fn next(&mut self) -> News {
+    pub(super) async fn next(&mut self) -> StoreNews {
         let Some((news, _)) = &mut self.0 else { return std::future::pending().await };
         match news.recv().await {
             Some(news) => news,
-            None => News::Lost("the task that listens to it has ended".to_owned()),
+            None => StoreNews::Lost("the task that listens to it has ended".to_owned()),
         }
     }
 
@@ -52,7 +52,7 @@ impl Feed {
     }
 }
 
-impl Drop for Feed {
+impl Drop for StoreFeed {
     fn drop(&mut self) {
         self.abort();
     }

@@ -13,7 +13,7 @@ use failover_core::node::GroupName;
 use failover_core::record::{Change, GroupEntry, GroupRecord, HistoryEntry, Record, Revision};
 use serde::Serialize;
 
-use super::layout::{self, Place, StoredGroup, StoredHistory, StoredMarker};
+use super::layout::{self, ParsedPath, StoredGroup, StoredHistory, StoredMarker};
 use super::store::{Expect, Op};
 
 /// Maximum number of missed changes of a group that are sent one by one. If there are more, the group is sent as a
@@ -22,7 +22,7 @@ const MISSED_MAX: u64 = 64;
 
 /// One group as it is stored.
 #[derive(Clone, Debug, Default)]
-struct Seen {
+struct GroupInStore {
     entry: Option<SeenEntry>,
     history: BTreeMap<Revision, Arc<HistoryEntry>>,
 }
@@ -37,7 +37,7 @@ struct SeenEntry {
     version: u64,
 }
 
-impl Seen {
+impl GroupInStore {
     fn revision(&self) -> Revision {
         self.entry.as_ref().map_or(0, |seen| seen.revision)
     }
@@ -63,8 +63,8 @@ impl Seen {
 
 /// All groups, as they are stored and as they were sent to the core.
 #[derive(Debug, Default)]
-pub(super) struct Groups {
-    seen: BTreeMap<GroupName, Seen>,
+pub(super) struct StoredGroups {
+    seen: BTreeMap<GroupName, GroupInStore>,
     seen_removed: Revision,
     /// Whether the store has ever had a record.
     is_marked: bool,
@@ -78,7 +78,7 @@ pub(super) struct Groups {
 /// A value that cannot be read: a sentence.
 pub(super) type Strange = String;
 
-impl Groups {
+impl StoredGroups {
     /// Takes a value from the store, of a certain change. Ignores values that do not belong to groups, and those that
     /// are older than what this node wrote itself.
     ///
@@ -95,9 +95,9 @@ impl Groups {
                 "what is stored under {path} cannot be read ({error}): it is damaged, or a newer release wrote it"
             )
         };
-        match Place::of(path) {
-            Place::Marker if as_of < self.own_mark => {}
-            Place::Marker => {
+        match ParsedPath::of(path) {
+            ParsedPath::Marker if as_of < self.own_mark => {}
+            ParsedPath::Marker => {
                 // It is empty until the first change.
                 if let Some((value, _)) = value.filter(|(value, _)| !value.is_empty()) {
                     let StoredMarker::V1 { removed } =
@@ -106,8 +106,8 @@ impl Groups {
                     self.is_marked = true;
                 }
             }
-            Place::Group(name) if self.own.get(&name).is_some_and(|own| as_of < *own) => {}
-            Place::Group(name) => {
+            ParsedPath::Group(name) if self.own.get(&name).is_some_and(|own| as_of < *own) => {}
+            ParsedPath::Group(name) => {
                 let entry = match value {
                     Some((value, version)) => {
                         let StoredGroup::V1 { revision, history_at, what, entry } =
@@ -119,7 +119,7 @@ impl Groups {
                 self.seen.entry(name.clone()).or_default().entry = entry;
                 self.touched.insert(name);
             }
-            Place::History(name, revision) => {
+            ParsedPath::History(name, revision) => {
                 let history = &mut self.seen.entry(name.clone()).or_default().history;
                 match value {
                     Some((value, _)) => {
@@ -133,12 +133,12 @@ impl Groups {
                 }
                 self.touched.insert(name);
             }
-            Place::Masters
-            | Place::Secret
-            | Place::Member(_)
-            | Place::Node(_)
-            | Place::Candidate
-            | Place::Other => {}
+            ParsedPath::Masters
+            | ParsedPath::Secret
+            | ParsedPath::Member(_)
+            | ParsedPath::Node(_)
+            | ParsedPath::Candidate
+            | ParsedPath::Other => {}
         }
         Ok(())
     }
@@ -230,8 +230,8 @@ impl Groups {
     ///
     /// # Errors
     /// A sentence, if something else was changed first.
-    pub(super) fn plan(&self, changes: &[Change], behind: &Plan) -> Result<Plan, String> {
-        let mut groups: BTreeMap<GroupName, Seen> = BTreeMap::new();
+    pub(super) fn plan(&self, changes: &[Change], behind: &WritePlan) -> Result<WritePlan, String> {
+        let mut groups: BTreeMap<GroupName, GroupInStore> = BTreeMap::new();
         let mut removed = self.removed(behind);
         for change in changes {
             let name = &change.group;
@@ -253,13 +253,13 @@ impl Groups {
             let before = self.seen.get(name).cloned().unwrap_or_default();
             write_group(name, &before, after, &mut ops)?;
         }
-        Ok(Plan { ops, groups, removed: Some(removed) })
+        Ok(WritePlan { ops, groups, removed: Some(removed) })
     }
 
     /// The last part of a plan: the list of masters if it changed, and the mark.
-    pub(super) fn complete(&self, plan: &mut Plan) -> Result<(), String> {
-        let is_changed = |(name, after): (&GroupName, &Seen)| {
-            self.seen.get(name).and_then(Seen::master) != after.master()
+    pub(super) fn complete(&self, plan: &mut WritePlan) -> Result<(), String> {
+        let is_changed = |(name, after): (&GroupName, &GroupInStore)| {
+            self.seen.get(name).and_then(GroupInStore::master) != after.master()
         };
         if plan.groups.iter().any(is_changed) {
             plan.ops.push(put(layout::MASTERS, &self.masters(&plan.groups), Expect::Anything)?);
@@ -272,7 +272,7 @@ impl Groups {
     /// Takes over the written values with their new versions. The core already knows these changes.
     pub(super) fn written(
         &mut self,
-        plan: Plan,
+        plan: WritePlan,
         index: u64,
         version_after: impl Fn(Expect) -> u64,
         changes: &[Change],
@@ -300,12 +300,12 @@ impl Groups {
         }
     }
 
-    fn removed(&self, plan: &Plan) -> Revision {
+    fn removed(&self, plan: &WritePlan) -> Revision {
         plan.removed.unwrap_or(self.seen_removed)
     }
 
     /// The masters of all groups by name, with the groups of a plan instead of the stored ones.
-    fn masters<'a>(&'a self, changed: &'a BTreeMap<GroupName, Seen>) -> Vec<&'a Addr> {
+    fn masters<'a>(&'a self, changed: &'a BTreeMap<GroupName, GroupInStore>) -> Vec<&'a Addr> {
         let names: BTreeSet<&GroupName> = self.seen.keys().chain(changed.keys()).collect();
         let group = |name| changed.get(name).or_else(|| self.seen.get(name));
         names.into_iter().filter_map(|name| group(name)?.master()).collect()
@@ -314,13 +314,13 @@ impl Groups {
 
 /// The values of one write.
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub(super) struct WritePlan {
     pub(super) ops: Vec<Op>,
-    groups: BTreeMap<GroupName, Seen>,
+    groups: BTreeMap<GroupName, GroupInStore>,
     removed: Option<Revision>,
 }
 
-impl Plan {
+impl WritePlan {
     /// Whether the plan has this group already. A write can set a value only once.
     pub(super) fn has(&self, changes: &[Change]) -> bool {
         changes.iter().any(|change| self.groups.contains_key(&change.group))
@@ -345,7 +345,7 @@ impl Plan {
 /// The changes that lead from the sent state of a group to the stored one; `None` if changes cannot express that.
 ///
 /// States in between are lost, except for the history: its entry is sent in its present form, once for each revision.
-fn missed(told: &Record, name: &GroupName, seen: Option<&Seen>) -> Option<Vec<Change>> {
+fn missed(told: &Record, name: &GroupName, seen: Option<&GroupInStore>) -> Option<Vec<Change>> {
     let known = told.revision(name);
     let Some(entry) = seen.and_then(|seen| seen.entry.as_ref()) else {
         let gone = Change {
@@ -373,8 +373,8 @@ fn missed(told: &Record, name: &GroupName, seen: Option<&Seen>) -> Option<Vec<Ch
 }
 
 /// The stored group after a change.
-fn after(before: &Seen, record: Option<&GroupRecord>, what: &str) -> Seen {
-    let Some(record) = record else { return Seen::default() };
+fn after(before: &GroupInStore, record: Option<&GroupRecord>, what: &str) -> GroupInStore {
+    let Some(record) = record else { return GroupInStore::default() };
     // The history has a maximum length, and drops the oldest entries.
     let mut known = before.history.iter();
     let history: BTreeMap<Revision, Arc<HistoryEntry>> = record
@@ -392,14 +392,14 @@ fn after(before: &Seen, record: Option<&GroupRecord>, what: &str) -> Seen {
         entry: record.entry.clone(),
         version: before.entry.as_ref().map_or(0, |seen| seen.version),
     };
-    Seen { entry: Some(entry), history }
+    GroupInStore { entry: Some(entry), history }
 }
 
 /// The change that leads from one state of a group to another.
 fn write_group(
     name: &GroupName,
-    before: &Seen,
-    after: &Seen,
+    before: &GroupInStore,
+    after: &GroupInStore,
     ops: &mut Vec<Op>,
 ) -> Result<(), String> {
     let gone = before.history.keys().filter(|at| !after.history.contains_key(at));

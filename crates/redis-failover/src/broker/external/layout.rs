@@ -34,7 +34,7 @@ pub(super) const CANDIDATES: &str = "candidates";
 
 /// A parsed path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum ParsedPath {
     Masters,
     Secret,
     Marker,
@@ -47,7 +47,7 @@ pub(super) enum Place {
     Other,
 }
 
-impl Place {
+impl ParsedPath {
     pub(super) fn of(path: &str) -> Self {
         let name = |text: &str| {
             let text = decode(text)?;
@@ -236,12 +236,12 @@ mod tests {
             let path = group(&name);
             assert!(!path.contains("/."), "{path}");
             assert!(path.is_ascii(), "{path}");
-            assert_eq!(Place::of(&path), Place::Group(name.clone()));
-            assert_eq!(Place::of(&history(&name, 7)), Place::History(name, 7));
+            assert_eq!(ParsedPath::of(&path), ParsedPath::Group(name.clone()));
+            assert_eq!(ParsedPath::of(&history(&name, 7)), ParsedPath::History(name, 7));
         }
         let id = NodeId::new("127.0.0.1:12000");
-        assert_eq!(Place::of(&member(&id)), Place::Member(id.clone()));
-        assert_eq!(Place::of(&node(&id)), Place::Node(id));
+        assert_eq!(ParsedPath::of(&member(&id)), ParsedPath::Member(id.clone()));
+        assert_eq!(ParsedPath::of(&node(&id)), ParsedPath::Node(id));
     }
 
     #[test]
@@ -256,7 +256,7 @@ mod tests {
             "masters/a",
             "groups/a%2Fb",
         ] {
-            assert_eq!(Place::of(path), Place::Other, "{path}");
+            assert_eq!(ParsedPath::of(path), ParsedPath::Other, "{path}");
         }
     }
 

@@ -8,16 +8,16 @@ use failover_core::record::Record;
 use tokio::time::timeout;
 
 use super::Where;
-use super::groups::{Groups, put};
-use super::layout::{self, Place, StoredGroup, StoredHistory, StoredMarker};
-use super::store::{Expect, News, NotWritten, OPS_MAX, Op, Session, WRITE_BYTES_MAX};
+use super::groups::{StoredGroups, put};
+use super::layout::{self, ParsedPath, StoredGroup, StoredHistory, StoredMarker};
+use super::store::{Expect, NotWritten, OPS_MAX, Op, StoreNews, StoreSession, WRITE_BYTES_MAX};
 
 /// Maximum time to read or write everything.
 const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A store from which, or to which, a record is copied.
 pub(crate) struct Copy {
-    session: Session,
+    session: StoreSession,
     watch: super::store::Watch,
 }
 
@@ -32,7 +32,7 @@ impl Copy {
     /// # Errors
     /// A sentence, if the store cannot be reached.
     pub(crate) async fn open(place: &Where) -> Result<Self, String> {
-        let opened = timeout(COPY_TIMEOUT, Session::open(place)).await;
+        let opened = timeout(COPY_TIMEOUT, StoreSession::open(place)).await;
         let (session, watch) =
             opened.map_err(|_| format!("{} does not answer", place.name()))??;
         Ok(Self { session, watch })
@@ -46,22 +46,22 @@ impl Copy {
         let loaded = timeout(COPY_TIMEOUT, self.watch.load()).await;
         let loaded = loaded.map_err(|_| "it was not read in time".to_owned())??;
         let items = match loaded {
-            News::Whole { items, .. } => items,
-            News::Changed { .. } | News::Reconnected | News::Lost(_) => Vec::new(),
+            StoreNews::Whole { items, .. } => items,
+            StoreNews::Changed { .. } | StoreNews::Reconnected | StoreNews::Lost(_) => Vec::new(),
         };
-        let (mut groups, mut nodes) = (Groups::default(), Vec::new());
+        let (mut groups, mut nodes) = (StoredGroups::default(), Vec::new());
         for (path, item) in items {
             groups.take(&path, Some((&item.value, item.version)), item.changed)?;
-            match Place::of(&path) {
-                Place::Node(id) => nodes.push(id),
-                Place::Masters
-                | Place::Secret
-                | Place::Marker
-                | Place::Group(_)
-                | Place::History(..)
-                | Place::Member(_)
-                | Place::Candidate
-                | Place::Other => {}
+            match ParsedPath::of(&path) {
+                ParsedPath::Node(id) => nodes.push(id),
+                ParsedPath::Masters
+                | ParsedPath::Secret
+                | ParsedPath::Marker
+                | ParsedPath::Group(_)
+                | ParsedPath::History(..)
+                | ParsedPath::Member(_)
+                | ParsedPath::Candidate
+                | ParsedPath::Other => {}
             }
         }
         Ok(Found { record: groups.record(), nodes })
@@ -163,7 +163,7 @@ mod tests {
         let bytes = |ops: &Vec<Op>| ops.iter().map(Op::bytes).sum::<usize>();
         assert!(writes.iter().map(bytes).sum::<usize>() > WRITE_BYTES_MAX);
         assert!(writes.iter().all(|ops| bytes(ops) <= WRITE_BYTES_MAX && ops.len() <= OPS_MAX));
-        let mut groups = Groups::default();
+        let mut groups = StoredGroups::default();
         for op in writes.iter().flatten() {
             let Op::Put { path, value, .. } = op else { panic!("{op:?}") };
             groups.take(path, Some((value, 1)), 1).expect("it is understood");

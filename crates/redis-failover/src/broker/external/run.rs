@@ -13,10 +13,10 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::absent::Absent;
-use super::groups::{Groups, put};
-use super::layout::{self, LeaderInfo, Place};
-use super::store::{Expect, Fence, Item, News, NotWritten, Session, Update, Watch};
-use super::write::{Proposal, Writer};
+use super::groups::{StoredGroups, put};
+use super::layout::{self, LeaderInfo, ParsedPath};
+use super::store::{Expect, Fence, Item, NotWritten, StoreNews, StoreSession, Update, Watch};
+use super::write::{PendingProposal, ProposalWriter};
 use super::{ExternalBroker, lock};
 use crate::broker::Ended;
 
@@ -39,8 +39,8 @@ const SAY_INTERVAL: Duration = Duration::from_secs(30);
 const SECRET_BYTES: usize = 32;
 
 /// State that outlives a session.
-struct Heard {
-    groups: Groups,
+struct LastingState {
+    groups: StoredGroups,
     leadership: Leadership,
     voters: Vec<NodeId>,
     absent: Absent,
@@ -50,11 +50,11 @@ struct Heard {
     joined: bool,
 }
 
-impl Heard {
+impl LastingState {
     /// The initial state, which the driver knows.
     fn nothing() -> Self {
         Self {
-            groups: Groups::default(),
+            groups: StoredGroups::default(),
             leadership: Leadership::None,
             voters: Vec::new(),
             absent: Absent::default(),
@@ -66,10 +66,10 @@ impl Heard {
 
 /// A session and its state.
 struct Served {
-    session: Arc<Session>,
+    session: Arc<StoreSession>,
     watch: Watch,
     own: Fence,
-    writer: Writer,
+    writer: ProposalWriter,
     /// Whether this node, as the leader, has written that it leads.
     is_announced: bool,
     /// Whether this node, as the first candidate, is proving that it leads.
@@ -78,8 +78,8 @@ struct Served {
 
 impl ExternalBroker {
     /// Opens one session after the other until the broker is stopped.
-    pub(super) async fn run(self, mut proposals: mpsc::Receiver<Proposal>) {
-        let mut heard = Heard::nothing();
+    pub(super) async fn run(self, mut proposals: mpsc::Receiver<PendingProposal>) {
+        let mut heard = LastingState::nothing();
         let mut pause = RETRY_MIN;
         let mut stopping = self.0.stopping.subscribe();
         loop {
@@ -117,7 +117,7 @@ impl ExternalBroker {
             let ms = OPEN_TIMEOUT.as_millis();
             format!("{} did not open a session within {ms} ms", settings.place.name())
         };
-        let open = Session::open(&settings.place);
+        let open = StoreSession::open(&settings.place);
         let (session, watch) = timeout(OPEN_TIMEOUT, open).await.map_err(late)??;
         let announce = session.announce(&settings.who);
         let own = timeout(OPEN_TIMEOUT, announce).await.map_err(late)??;
@@ -126,7 +126,7 @@ impl ExternalBroker {
             session,
             watch,
             own,
-            writer: Writer::default(),
+            writer: ProposalWriter::default(),
             is_announced: false,
             is_proving: false,
         })
@@ -136,8 +136,8 @@ impl ExternalBroker {
     async fn serve(
         &self,
         served: &mut Served,
-        heard: &mut Heard,
-        proposals: &mut mpsc::Receiver<Proposal>,
+        heard: &mut LastingState,
+        proposals: &mut mpsc::Receiver<PendingProposal>,
     ) -> Option<String> {
         let session = Arc::clone(&served.session);
         self.standing().begin(served.own.clone(), session.lease());
@@ -149,10 +149,10 @@ impl ExternalBroker {
         let mut stopping = self.0.stopping.subscribe();
         let mut look = interval(LOOK_INTERVAL);
         look.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let mut news = Some(News::Reconnected);
+        let mut news = Some(StoreNews::Reconnected);
         loop {
             if let Some(mut next) = news.take() {
-                if matches!(next, News::Reconnected) {
+                if matches!(next, StoreNews::Reconnected) {
                     self.standing().is_unread();
                     self.look(served, heard, &mut tasks).await;
                     next = tokio::select! {
@@ -194,31 +194,33 @@ impl ExternalBroker {
         }
     }
 
-    async fn load(&self, watch: &mut Watch) -> News {
+    async fn load(&self, watch: &mut Watch) -> StoreNews {
         match timeout(LOAD_TIMEOUT, watch.load()).await {
             Ok(Ok(news)) => news,
-            Ok(Err(why)) => News::Lost(why),
-            Err(_) => News::Lost(format!("it was not read within {} s", LOAD_TIMEOUT.as_secs())),
+            Ok(Err(why)) => StoreNews::Lost(why),
+            Err(_) => {
+                StoreNews::Lost(format!("it was not read within {} s", LOAD_TIMEOUT.as_secs()))
+            }
         }
     }
 
     /// Handles news, and sends the events for them.
     async fn take(
         &self,
-        news: News,
-        heard: &mut Heard,
+        news: StoreNews,
+        heard: &mut LastingState,
         tasks: &mut JoinSet<()>,
     ) -> Result<(), String> {
         let (updates, index, is_whole): (Vec<Update>, u64, bool) = match news {
-            News::Whole { items, index } => {
+            StoreNews::Whole { items, index } => {
                 heard.groups.forget();
                 self.standing().forget();
                 let updates = items.into_iter().map(|(path, item)| (path, Some(item)));
                 (updates.collect(), index, true)
             }
-            News::Changed { updates, index } => (updates, index, false),
-            News::Reconnected => return Ok(()),
-            News::Lost(why) => return Err(why),
+            StoreNews::Changed { updates, index } => (updates, index, false),
+            StoreNews::Reconnected => return Ok(()),
+            StoreNews::Lost(why) => return Err(why),
         };
         let mut masters = None;
         for (path, item) in &updates {
@@ -226,16 +228,16 @@ impl ExternalBroker {
             let as_of = item.as_ref().map_or(index, |item| item.changed);
             heard.groups.take(path, value, as_of)?;
             self.standing().take(path, item.as_ref());
-            match Place::of(path) {
-                Place::Secret => self.learn_secret(item.as_ref()),
-                Place::Masters => masters = item.as_ref().map(|item| item.value.clone()),
-                Place::Marker
-                | Place::Group(_)
-                | Place::History(..)
-                | Place::Member(_)
-                | Place::Node(_)
-                | Place::Candidate
-                | Place::Other => {}
+            match ParsedPath::of(path) {
+                ParsedPath::Secret => self.learn_secret(item.as_ref()),
+                ParsedPath::Masters => masters = item.as_ref().map(|item| item.value.clone()),
+                ParsedPath::Marker
+                | ParsedPath::Group(_)
+                | ParsedPath::History(..)
+                | ParsedPath::Member(_)
+                | ParsedPath::Node(_)
+                | ParsedPath::Candidate
+                | ParsedPath::Other => {}
             }
         }
         if let Some(count) = heard.groups.lost().filter(|_| is_whole) {
@@ -265,7 +267,7 @@ impl ExternalBroker {
     }
 
     /// Once everything is read: makes this node a member, and creates the secret if there is none.
-    fn settle(&self, heard: &Heard, tasks: &mut JoinSet<()>) {
+    fn settle(&self, heard: &LastingState, tasks: &mut JoinSet<()>) {
         let Some(session) = self.session() else { return };
         let mut ops = Vec::new();
         if !heard.joined || self.is_outside().is_none() {
@@ -298,7 +300,7 @@ impl ExternalBroker {
     }
 
     /// The masters that the original stored, if there is no record of this program.
-    fn inherit(&self, groups: &Groups, masters: Option<Vec<u8>>) {
+    fn inherit(&self, groups: &StoredGroups, masters: Option<Vec<u8>>) {
         if self.0.inherited.borrow().is_some() {
             return;
         }
@@ -316,7 +318,7 @@ impl ExternalBroker {
     }
 
     /// Reports a change of the leader, and starts the next write.
-    async fn look(&self, served: &mut Served, heard: &mut Heard, tasks: &mut JoinSet<()>) {
+    async fn look(&self, served: &mut Served, heard: &mut LastingState, tasks: &mut JoinSet<()>) {
         while tasks.try_join_next().is_some() {}
         let now = self.0.clock.now();
         let (leadership, is_first) = {
@@ -361,7 +363,7 @@ impl ExternalBroker {
     }
 
     /// Renews the session until it ends.
-    async fn renew(self, session: Arc<Session>, lost: mpsc::Sender<String>) {
+    async fn renew(self, session: Arc<StoreSession>, lost: mpsc::Sender<String>) {
         let pause = session.renewal_interval();
         loop {
             let leading = self.standing().leading().cloned();
@@ -391,8 +393,8 @@ impl ExternalBroker {
     async fn end_session(
         &self,
         mut served: Served,
-        heard: &mut Heard,
-        proposals: &mut mpsc::Receiver<Proposal>,
+        heard: &mut LastingState,
+        proposals: &mut mpsc::Receiver<PendingProposal>,
         end: &Option<String>,
     ) {
         // This node must know that it does not lead before another one can.
@@ -432,7 +434,7 @@ impl ExternalBroker {
     }
 
     /// Logs a problem when it is new, and again after a while.
-    fn say(&self, heard: &mut Heard, why: String) {
+    fn say(&self, heard: &mut LastingState, why: String) {
         self.is_troubled(&why);
         let now = self.0.clock.now();
         let again = match &heard.said {

@@ -10,7 +10,7 @@ use failover_core::addr::Addr;
 use failover_core::node::{Leadership, NodeId, Token};
 use failover_core::time::Time;
 
-use super::layout::{CandidateInfo, MemberInfo, NodeInfo, Place};
+use super::layout::{CandidateInfo, MemberInfo, NodeInfo, ParsedPath};
 use super::store::{Fence, Item};
 
 /// How long a confirmation of the leader is valid. A command takes less time.
@@ -90,8 +90,8 @@ impl Standing {
         fn read<T: serde::de::DeserializeOwned>(item: Option<&Item>) -> Option<T> {
             serde_json::from_slice(&item?.value).ok()
         }
-        match Place::of(path) {
-            Place::Candidate => {
+        match ParsedPath::of(path) {
+            ParsedPath::Candidate => {
                 self.candidates.retain(|_, candidate| candidate.path != path);
                 if let Some(item) = item {
                     // The first candidate leads, even if its value cannot be read.
@@ -102,20 +102,20 @@ impl Standing {
                     self.candidates.insert(item.created, candidate);
                 }
             }
-            Place::Node(id) => match read(item) {
+            ParsedPath::Node(id) => match read(item) {
                 Some(info) => drop(self.nodes.insert(id, info)),
                 None => drop(self.nodes.remove(&id)),
             },
-            Place::Member(id) => match read(item) {
+            ParsedPath::Member(id) => match read(item) {
                 Some(info) => drop(self.members.insert(id, info)),
                 None => drop(self.members.remove(&id)),
             },
-            Place::Masters
-            | Place::Secret
-            | Place::Marker
-            | Place::Group(_)
-            | Place::History(..)
-            | Place::Other => {}
+            ParsedPath::Masters
+            | ParsedPath::Secret
+            | ParsedPath::Marker
+            | ParsedPath::Group(_)
+            | ParsedPath::History(..)
+            | ParsedPath::Other => {}
         }
     }
 

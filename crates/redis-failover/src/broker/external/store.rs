@@ -29,7 +29,7 @@ pub(super) type Update = (String, Option<Item>);
 
 /// News from the store.
 #[derive(Debug)]
-pub(super) enum News {
+pub(super) enum StoreNews {
     /// All values. They replace everything that was known.
     Whole { items: Vec<(String, Item)>, index: u64 },
     /// All changes up to this one.
@@ -112,7 +112,7 @@ pub(super) enum NotWritten {
 
 /// A session of this node. Values that it announced end with it.
 #[derive(Debug)]
-pub(super) enum Session {
+pub(super) enum StoreSession {
     Zk(ZkSession),
     Etcd(EtcdSession),
 }
@@ -124,7 +124,7 @@ pub(super) enum Watch {
     Etcd(etcd::EtcdWatch),
 }
 
-impl Session {
+impl StoreSession {
     /// Opens a session.
     ///
     /// # Errors
@@ -235,18 +235,18 @@ impl Session {
 
 impl Watch {
     /// Waits for the next news.
-    pub(super) async fn next(&mut self) -> News {
+    pub(super) async fn next(&mut self) -> StoreNews {
         match self {
             Self::Zk(zk) => zk.next().await,
             Self::Etcd(etcd) => etcd.next().await,
         }
     }
 
-    /// Reads all values, as [`News::Whole`]. Later changes follow as news.
+    /// Reads all values, as [`StoreNews::Whole`]. Later changes follow as news.
     ///
     /// # Errors
     /// The reason as a sentence.
-    pub(super) async fn load(&mut self) -> Result<News, String> {
+    pub(super) async fn load(&mut self) -> Result<StoreNews, String> {
         match self {
             Self::Zk(zk) => zk.load().await,
             Self::Etcd(etcd) => etcd.load().await,

@@ -14,8 +14,8 @@ use failover_core::record::Change;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::groups::{Groups, Plan};
-use super::store::{Fence, NotWritten, OPS_MAX, Session, WRITE_BYTES_MAX};
+use super::groups::{StoredGroups, WritePlan};
+use super::store::{Fence, NotWritten, OPS_MAX, StoreSession, WRITE_BYTES_MAX};
 
 /// Maximum number of changes in one part. With its history each change takes up to three operations, and the end of a
 /// write takes two more.
@@ -28,7 +28,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A decision that has to be agreed.
 #[derive(Debug)]
-pub(super) struct Proposal {
+pub(super) struct PendingProposal {
     pub(super) id: ProposalId,
     pub(super) token: Token,
     pub(super) changes: Vec<Change>,
@@ -36,7 +36,7 @@ pub(super) struct Proposal {
 
 /// A part of a proposal, which is written as a whole.
 #[derive(Debug)]
-struct Part {
+struct ProposalPart {
     number: u64,
     token: Token,
     changes: Vec<Change>,
@@ -45,23 +45,23 @@ struct Part {
 
 /// The current write.
 #[derive(Debug)]
-struct Written {
-    parts: Vec<Part>,
-    plan: Plan,
-    session: Arc<Session>,
+struct CurrentWrite {
+    parts: Vec<ProposalPart>,
+    plan: WritePlan,
+    session: Arc<StoreSession>,
     end: JoinHandle<Result<u64, NotWritten>>,
 }
 
 /// All proposals that have not ended.
 #[derive(Debug, Default)]
-pub(super) struct Writer {
+pub(super) struct ProposalWriter {
     next: u64,
     /// By number, and whether a part was written already.
     open: BTreeMap<u64, (ProposalId, bool)>,
-    waiting: VecDeque<Part>,
+    waiting: VecDeque<ProposalPart>,
     /// The number of parts that are written one by one, because together they are too large.
     alone: usize,
-    written: Option<Written>,
+    written: Option<CurrentWrite>,
 }
 
 /// Whether a decision that was made under this token may be written.
@@ -73,7 +73,7 @@ pub(super) fn may_act(acting: Option<Token>, token: Token) -> Result<(), String>
     }
 }
 
-impl Writer {
+impl ProposalWriter {
     pub(super) fn is_writing(&self) -> bool {
         self.written.is_some()
     }
@@ -83,8 +83,8 @@ impl Writer {
         self.waiting.len()
     }
 
-    pub(super) fn add(&mut self, proposal: Proposal) {
-        let Proposal { id, token, changes } = proposal;
+    pub(super) fn add(&mut self, proposal: PendingProposal) {
+        let PendingProposal { id, token, changes } = proposal;
         self.next += 1;
         let number = self.next;
         self.open.insert(number, (id, false));
@@ -92,7 +92,7 @@ impl Writer {
         loop {
             let more = rest.split_off(rest.len().min(PART_CHANGES_MAX));
             let is_last = more.is_empty();
-            self.waiting.push_back(Part { number, token, changes: rest, is_last });
+            self.waiting.push_back(ProposalPart { number, token, changes: rest, is_last });
             if is_last {
                 return;
             }
@@ -104,14 +104,14 @@ impl Writer {
     pub(super) fn begin(
         &mut self,
         acting: Option<Token>,
-        groups: &Groups,
-        (session, fence): (&Arc<Session>, &Fence),
+        groups: &StoredGroups,
+        (session, fence): (&Arc<StoreSession>, &Fence),
     ) -> Vec<Event> {
         let mut events = Vec::new();
         if self.is_writing() {
             return events;
         }
-        let (mut parts, mut plan) = (Vec::new(), Plan::default());
+        let (mut parts, mut plan) = (Vec::new(), WritePlan::default());
         while let Some(part) = self.waiting.pop_front() {
             let refused = may_act(acting, part.token);
             if let Err(why) = refused {
@@ -164,7 +164,7 @@ impl Writer {
                 Err(NotWritten::Unknown(why))
             })
         });
-        self.written = Some(Written { parts, plan, session: Arc::clone(session), end });
+        self.written = Some(CurrentWrite { parts, plan, session: Arc::clone(session), end });
         events
     }
 
@@ -181,9 +181,9 @@ impl Writer {
     pub(super) fn end(
         &mut self,
         end: Result<u64, NotWritten>,
-        groups: &mut Groups,
+        groups: &mut StoredGroups,
     ) -> (Vec<Event>, Option<u64>) {
-        let Some(Written { parts, plan, session, .. }) = self.written.take() else {
+        let Some(CurrentWrite { parts, plan, session, .. }) = self.written.take() else {
             return (Vec::new(), None);
         };
         match end {
@@ -210,7 +210,7 @@ impl Writer {
             }
             Err(NotWritten::Refused(why)) => (self.refuse_all(&parts, &why), None),
             Err(NotWritten::Unknown(why)) => {
-                let unsettled = |part: &Part| {
+                let unsettled = |part: &ProposalPart| {
                     let (id, _) = self.open.remove(&part.number)?;
                     Some(Event::Unsettled { id, why: why.clone() })
                 };
@@ -225,7 +225,7 @@ impl Writer {
     /// store.
     pub(super) fn give_up(&mut self, why: &str) -> Vec<Event> {
         let mut events = Vec::new();
-        if let Some(Written { parts, .. }) = self.written.take() {
+        if let Some(CurrentWrite { parts, .. }) = self.written.take() {
             for part in parts {
                 if let Some((id, _)) = self.open.remove(&part.number) {
                     events.push(Event::Unsettled { id, why: why.to_owned() });
@@ -239,7 +239,7 @@ impl Writer {
         events
     }
 
-    fn commit(&mut self, part: Part) -> Event {
+    fn commit(&mut self, part: ProposalPart) -> Event {
         let id = if part.is_last {
             self.open.remove(&part.number).map(|(id, _)| id)
         } else {
@@ -251,7 +251,7 @@ impl Writer {
         Event::Committed { id, changes: part.changes }
     }
 
-    fn refuse_all(&mut self, parts: &[Part], why: &str) -> Vec<Event> {
+    fn refuse_all(&mut self, parts: &[ProposalPart], why: &str) -> Vec<Event> {
         parts.iter().filter_map(|part| self.refuse(part.number, why)).collect()
     }
 
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_long_proposal_ends_once() {
-        let mut writer = Writer::default();
+        let mut writer = ProposalWriter::default();
         let change = |at: usize| Change {
             group: failover_core::node::GroupName::new(&format!("g{at}")).expect("a name"),
             expect: 0,
@@ -297,7 +297,7 @@ mod tests {
             history: None,
         };
         let changes = (0..PART_CHANGES_MAX * 2 + 1).map(change).collect();
-        writer.add(Proposal { id: ProposalId::Fleet(1), token: Token(1), changes });
+        writer.add(PendingProposal { id: ProposalId::Fleet(1), token: Token(1), changes });
         assert_eq!(writer.waiting.len(), 3);
         let first = writer.waiting.pop_front().expect("three parts");
         assert!(matches!(writer.commit(first), Event::Committed { id: None, .. }));

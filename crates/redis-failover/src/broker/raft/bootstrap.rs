@@ -40,14 +40,14 @@ pub(super) type Invited = (Cluster, oneshot::Sender<MemberId>);
 
 /// The last answer of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum LastAnswer {
     Fresh(Fresh),
     Member(About),
 }
 
 /// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Step {
+enum BootstrapStep {
     /// Ask again.
     Wait,
     /// Found the cluster with these new nodes.
@@ -69,44 +69,44 @@ struct Newcomer<'a> {
 }
 
 impl Newcomer<'_> {
-    fn decide(&self, heard: &BTreeMap<Addr, (Time, Heard)>, now: Time) -> Step {
+    fn decide(&self, heard: &BTreeMap<Addr, (Time, LastAnswer)>, now: Time) -> BootstrapStep {
         let recent = heard.iter().filter(|(_, (at, _))| now.since(*at) < HELLO_AGE_MAX);
         let mut members = Vec::new();
         let own = Founder { addr: self.addr.clone(), nonce: self.nonce };
         let mut fresh = vec![own.clone()];
         for (addr, (_, heard)) in recent {
             match heard {
-                Heard::Member(about) => members.push(about),
-                Heard::Fresh(other) if other.list == self.list && self.list.contains(addr) => {
+                LastAnswer::Member(about) => members.push(about),
+                LastAnswer::Fresh(other) if other.list == self.list && self.list.contains(addr) => {
                     fresh.push(Founder { addr: addr.clone(), nonce: other.nonce });
                 }
-                Heard::Fresh(_) => {}
+                LastAnswer::Fresh(_) => {}
             }
         }
         if let Some(about) = members.iter().find(|about| about.cluster.founders.contains(&own)) {
-            return Step::Start((*about).clone());
+            return BootstrapStep::Start((*about).clone());
         }
         let is_own = |(_, addr): &(MemberId, Addr)| addr == self.addr;
         if let Some(about) = members.iter().find(|about| about.members.iter().any(is_own)) {
-            return Step::Rejoin((*about).clone());
+            return BootstrapStep::Rejoin((*about).clone());
         }
         if !members.is_empty() {
             let known = members.iter().any(|about| !about.members.is_empty());
-            return if known { Step::Outside } else { Step::Wait };
+            return if known { BootstrapStep::Outside } else { BootstrapStep::Wait };
         }
         let all = fresh.len() == self.list.len();
         let majority = fresh.len() * 2 > self.list.len();
         if !(all || majority && now.since(self.began) >= MAJORITY_WAIT) {
-            return Step::Wait;
+            return BootstrapStep::Wait;
         }
         fresh.sort_by(|one, other| one.addr.cmp(&other.addr));
         // The others wait for this node. If it ends now, its answer becomes outdated and the next one founds the
         // cluster.
-        if fresh.first() == Some(&own) { Step::Found(fresh) } else { Step::Wait }
+        if fresh.first() == Some(&own) { BootstrapStep::Found(fresh) } else { BootstrapStep::Wait }
     }
 
     /// What this node waits for, if that takes long enough to be logged: a sentence.
-    fn waits_for(&self, heard: &BTreeMap<Addr, (Time, Heard)>, now: Time) -> Option<String> {
+    fn waits_for(&self, heard: &BTreeMap<Addr, (Time, LastAnswer)>, now: Time) -> Option<String> {
         if now.since(self.began) < SAY_WAIT {
             return None;
         }
@@ -115,11 +115,11 @@ impl Newcomer<'_> {
             let recent = heard.get(addr).filter(|(at, _)| now.since(*at) < HELLO_AGE_MAX);
             match recent.map(|(_, heard)| heard) {
                 None => reasons.push(format!("{addr} does not answer")),
-                Some(Heard::Fresh(other)) if other.list != self.list => {
+                Some(LastAnswer::Fresh(other)) if other.list != self.list => {
                     reasons.push(format!("{addr} has {} for its raft_cluster", show(&other.list)));
                 }
-                Some(Heard::Fresh(_)) => lowest = lowest.min(addr),
-                Some(Heard::Member(about)) => reasons.push(format!(
+                Some(LastAnswer::Fresh(_)) => lowest = lowest.min(addr),
+                Some(LastAnswer::Member(about)) => reasons.push(format!(
                     "{addr} is a member of a cluster that was founded but has not started: start {}",
                     show(about.cluster.founders.iter().map(|founder| &founder.addr))
                 )),
@@ -154,7 +154,7 @@ impl RaftBroker {
         let mut heard = BTreeMap::new();
         let mut hello = interval(HELLO_INTERVAL);
         hello.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut said = Said::default();
+        let mut said = RepeatedMessage::default();
         loop {
             tokio::select! {
                 Some((cluster, joined)) = invites.recv() => {
@@ -172,28 +172,28 @@ impl RaftBroker {
                 heard.insert(addr, (now, answer));
             }
             match newcomer.decide(&heard, now) {
-                Step::Wait => {
+                BootstrapStep::Wait => {
                     if let Some(why) = newcomer.waits_for(&heard, now) {
                         said.say(why, now);
                     }
                 }
-                Step::Found(founders) => {
+                BootstrapStep::Found(founders) => {
                     let id = random()?;
                     let cluster = Cluster { id, list: list.clone(), founders };
                     return self.begin_in(MemberId::first(&settings.addr), cluster).await;
                 }
-                Step::Start(about) => {
+                BootstrapStep::Start(about) => {
                     return self
                         .begin_in(MemberId::first(&settings.addr), about.cluster)
                         .await;
                 }
-                Step::Rejoin(about) => {
+                BootstrapStep::Rejoin(about) => {
                     tracing::warn!(
                         "the cluster knows this node, and it has no record of that: it is taken in again as a new member"
                     );
                     return self.begin_in(MemberId::another()?, about.cluster).await;
                 }
-                Step::Outside => said.say(
+                BootstrapStep::Outside => said.say(
                     format!(
                         "there is a cluster, and this node is not in it: POST /v1/cluster/members {{\"addr\":\"{}\"}} on \
                          one of its members takes it in",
@@ -216,10 +216,10 @@ impl RaftBroker {
         self.begin().await
     }
 
-    pub(super) async fn hello(&self, addr: &Addr, limit: Duration) -> Option<(Addr, Heard)> {
+    pub(super) async fn hello(&self, addr: &Addr, limit: Duration) -> Option<(Addr, LastAnswer)> {
         match self.call(addr, &Ask::Hello, limit).await.ok()? {
-            Answer::Fresh(fresh) => Some((addr.clone(), Heard::Fresh(fresh))),
-            Answer::Member(about) => Some((addr.clone(), Heard::Member(about))),
+            Answer::Fresh(fresh) => Some((addr.clone(), LastAnswer::Fresh(fresh))),
+            Answer::Member(about) => Some((addr.clone(), LastAnswer::Member(about))),
             Answer::Raft(_)
             | Answer::Joined(_)
             | Answer::Noted
@@ -240,7 +240,7 @@ impl RaftBroker {
         targets.dedup();
         targets.retain(|addr| *addr != settings.addr);
         let join = Ask::Join { cluster: cluster.id, id: meta.id, addr: settings.addr.clone() };
-        let mut said = Said::default();
+        let mut said = RepeatedMessage::default();
         while self.running().is_some_and(|running| !running.votes(meta.id)) {
             if let Err(why) = self.ask_each(&targets, &join).await {
                 let sentence = format!("this node has no place in its cluster yet: {why}");
@@ -277,9 +277,9 @@ impl RaftBroker {
 
 /// Logs a message when it is new, and again after a while.
 #[derive(Default)]
-pub(super) struct Said(Option<(String, Time)>);
+pub(super) struct RepeatedMessage(Option<(String, Time)>);
 
-impl Said {
+impl RepeatedMessage {
     pub(super) fn say(&mut self, sentence: String, now: Time) {
         let again = match &self.0 {
             Some((said, at)) => *said != sentence || now.since(*at) >= SAY_INTERVAL,
@@ -305,7 +305,7 @@ mod tests {
     }
 
     /// What the first of three with store 1 does, that began at 0.
-    fn decide(own: u16, heard: &[(u16, u64, Heard)], now: u64) -> Step {
+    fn decide(own: u16, heard: &[(u16, u64, LastAnswer)], now: u64) -> BootstrapStep {
         let (addr_own, list) = (addr(own), [1, 2, 3].map(addr));
         let newcomer =
             Newcomer { addr: &addr_own, nonce: u64::from(own), list: &list, began: at(0) };
@@ -314,14 +314,14 @@ mod tests {
         newcomer.decide(&heard, at(now))
     }
 
-    fn fresh(number: u16) -> Heard {
-        Heard::Fresh(Fresh { nonce: number.into(), list: [1, 2, 3].map(addr).into() })
+    fn fresh(number: u16) -> LastAnswer {
+        LastAnswer::Fresh(Fresh { nonce: number.into(), list: [1, 2, 3].map(addr).into() })
     }
 
-    fn member(founders: &[(u16, u64)], members: &[u16]) -> Heard {
+    fn member(founders: &[(u16, u64)], members: &[u16]) -> LastAnswer {
         let founders =
             founders.iter().map(|(from, nonce)| Founder { addr: addr(*from), nonce: *nonce });
-        Heard::Member(About {
+        LastAnswer::Member(About {
             id: 7.into(),
             cluster: Cluster { id: 9, list: Vec::new(), founders: founders.collect() },
             members: members
@@ -333,59 +333,71 @@ mod tests {
 
     #[test]
     fn the_lowest_founds_when_all_are_there() {
-        assert_eq!(decide(1, &[(2, 0, fresh(2))], 5), Step::Wait);
+        assert_eq!(decide(1, &[(2, 0, fresh(2))], 5), BootstrapStep::Wait);
         let all = [(2, 0, fresh(2)), (3, 0, fresh(3))];
-        let Step::Found(founders) = decide(1, &all, 5) else { panic!("all are there") };
+        let BootstrapStep::Found(founders) = decide(1, &all, 5) else { panic!("all are there") };
         assert_eq!(founders.len(), 3);
-        assert_eq!(decide(2, &[(1, 0, fresh(1)), (3, 0, fresh(3))], 5), Step::Wait);
+        assert_eq!(decide(2, &[(1, 0, fresh(1)), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
     }
 
     #[test]
     fn a_majority_founds_after_a_second_without_who_is_silent() {
-        assert_eq!(decide(2, &[(3, 900, fresh(3))], 999), Step::Wait);
-        let Step::Found(founders) = decide(2, &[(3, 900, fresh(3))], 1000) else {
+        assert_eq!(decide(2, &[(3, 900, fresh(3))], 999), BootstrapStep::Wait);
+        let BootstrapStep::Found(founders) = decide(2, &[(3, 900, fresh(3))], 1000) else {
             panic!("two of three are there")
         };
         assert_eq!(founders.len(), 2);
-        assert_eq!(decide(2, &[(3, 900, fresh(3))], 2000), Step::Wait, "one is gone again");
-        assert_eq!(decide(2, &[], 5000), Step::Wait, "alone it is no majority");
+        assert_eq!(
+            decide(2, &[(3, 900, fresh(3))], 2000),
+            BootstrapStep::Wait,
+            "one is gone again"
+        );
+        assert_eq!(decide(2, &[], 5000), BootstrapStep::Wait, "alone it is no majority");
         let heard = [(1, 900, fresh(1)), (3, 900, fresh(3))];
-        assert_eq!(decide(2, &heard, 1000), Step::Wait, "the first does it");
+        assert_eq!(decide(2, &heard, 1000), BootstrapStep::Wait, "the first does it");
     }
 
     #[test]
     fn another_list_is_another_cluster() {
-        let other = Heard::Fresh(Fresh { nonce: 2, list: vec![addr(1), addr(2)] });
-        assert_eq!(decide(1, &[(2, 0, other), (3, 0, fresh(3))], 5), Step::Wait);
+        let other = LastAnswer::Fresh(Fresh { nonce: 2, list: vec![addr(1), addr(2)] });
+        assert_eq!(decide(1, &[(2, 0, other), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
     }
 
     #[test]
     fn a_founder_starts_with_nothing() {
         let about = member(&[(1, 1), (2, 2)], &[1, 2, 3]);
-        let Step::Start(found) = decide(2, &[(1, 0, about)], 5) else { panic!("it was seen") };
+        let BootstrapStep::Start(found) = decide(2, &[(1, 0, about)], 5) else {
+            panic!("it was seen")
+        };
         assert_eq!(found.cluster.id, 9);
         let about = member(&[(1, 1), (2, 2)], &[]);
-        assert!(matches!(decide(2, &[(1, 0, about)], 5), Step::Start(_)), "before the first entry");
+        assert!(
+            matches!(decide(2, &[(1, 0, about)], 5), BootstrapStep::Start(_)),
+            "before the first entry"
+        );
     }
 
     #[test]
     fn who_lost_its_store_is_another_member() {
         let about = member(&[(1, 1), (2, 99), (3, 3)], &[1, 2, 3]);
-        assert!(matches!(decide(2, &[(1, 0, about)], 5), Step::Rejoin(_)));
+        assert!(matches!(decide(2, &[(1, 0, about)], 5), BootstrapStep::Rejoin(_)));
         let about = member(&[(1, 1), (3, 3)], &[1, 2, 3]);
-        assert!(matches!(decide(2, &[(1, 0, about)], 5), Step::Rejoin(_)), "never seen before");
+        assert!(
+            matches!(decide(2, &[(1, 0, about)], 5), BootstrapStep::Rejoin(_)),
+            "never seen before"
+        );
     }
 
     #[test]
     fn what_is_waited_for_is_said() {
         let (own, list) = (addr(2), [1, 2, 3].map(addr));
         let newcomer = Newcomer { addr: &own, nonce: 2, list: &list, began: at(0) };
-        let waits_for = |heard: &[(u16, Heard)], now| {
+        let waits_for = |heard: &[(u16, LastAnswer)], now| {
             let heard = heard.iter().map(|(from, heard)| (addr(*from), (at(2900), heard.clone())));
             newcomer.waits_for(&heard.collect(), at(now)).unwrap_or_default()
         };
         assert_eq!(waits_for(&[], 2999), "");
-        let other = Heard::Fresh(Fresh { nonce: 1, list: vec![addr(1), addr(2)] });
+        let other = LastAnswer::Fresh(Fresh { nonce: 1, list: vec![addr(1), addr(2)] });
         let why = waits_for(&[(1, other)], 3000);
         assert!(
             why.contains("10.0.0.1:1 has 10.0.0.1:1, 10.0.0.1:2 for its raft_cluster"),
@@ -401,8 +413,15 @@ mod tests {
     #[test]
     fn a_cluster_without_this_node_is_waited_for() {
         let about = member(&[(1, 1), (3, 3)], &[1, 3]);
-        assert_eq!(decide(2, &[(1, 4900, about), (3, 4900, fresh(3))], 5000), Step::Outside);
+        assert_eq!(
+            decide(2, &[(1, 4900, about), (3, 4900, fresh(3))], 5000),
+            BootstrapStep::Outside
+        );
         let about = member(&[(1, 1), (3, 3)], &[]);
-        assert_eq!(decide(2, &[(1, 4900, about)], 5000), Step::Wait, "it knows nobody yet");
+        assert_eq!(
+            decide(2, &[(1, 4900, about)], 5000),
+            BootstrapStep::Wait,
+            "it knows nobody yet"
+        );
     }
 }

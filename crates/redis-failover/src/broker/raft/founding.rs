@@ -11,11 +11,11 @@ use failover_core::addr::Addr;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::bootstrap::{HELLO_TIMEOUT, Heard, Said};
+use super::bootstrap::{HELLO_TIMEOUT, LastAnswer, RepeatedMessage};
 use super::message::About;
 use super::store::Cluster;
 use super::types::{Member, MemberId, Raft, random, show};
-use super::{RaftBroker, Running};
+use super::{RaftBroker, RunningRaft};
 
 /// Time that a founder waits for the first entry before it acts. The one with the lowest address writes it at once.
 const BEGIN_WAIT: Duration = Duration::from_secs(1);
@@ -45,9 +45,9 @@ fn not_begun(list: &[Addr]) -> String {
 
 impl RaftBroker {
     /// Makes sure that the cluster begins or is given up, if this node is one of its founders.
-    pub(super) async fn see_it_begin(&self, running: Running, cluster: Cluster) {
+    pub(super) async fn see_it_begin(&self, running: RunningRaft, cluster: Cluster) {
         let mut applied = running.applied.last();
-        let mut said = Said::default();
+        let mut said = RepeatedMessage::default();
         loop {
             let agreed = timeout(BEGIN_WAIT, applied.wait_for(Option::is_some)).await.is_ok();
             // If there are more entries, there has been a leader.
@@ -67,7 +67,7 @@ impl RaftBroker {
     }
 
     /// Why nothing happens, if this node is a founder of a cluster that has not begun.
-    pub(super) fn waits_for_founders(&self, running: &Running) -> Option<String> {
+    pub(super) fn waits_for_founders(&self, running: &RunningRaft) -> Option<String> {
         let meta = self.meta();
         let cluster = meta.cluster?;
         let founder = cluster.founders.iter().any(|founder| founder.nonce == meta.nonce);
@@ -86,8 +86,8 @@ impl RaftBroker {
             .into_iter()
             .flatten()
             .filter_map(|(_, heard)| match heard {
-                Heard::Member(about) => Some(about),
-                Heard::Fresh(_) => None,
+                LastAnswer::Member(about) => Some(about),
+                LastAnswer::Fresh(_) => None,
             })
             .filter(|about| about.cluster.id != cluster.id)
             .collect();

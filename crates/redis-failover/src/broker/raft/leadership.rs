@@ -30,7 +30,7 @@ const CALM_LOOKS_MIN: u32 = 3;
 const SILENT_ELECTIONS: u32 = 2;
 const SILENT_STILL_TIMES: u32 = 5;
 
-type Metrics = RaftMetrics<MemberId, Member>;
+type MemberMetrics = RaftMetrics<MemberId, Member>;
 
 /// A term that this node leads.
 struct Reign {
@@ -61,7 +61,7 @@ impl Watcher {
         let mut pause = LOOK_INTERVAL;
         let (mut leadership, mut voters) = (Leadership::None, Vec::new());
         let (mut reign, mut agreed_at) = (None, None);
-        let news = |seen: &Metrics| (seen.vote, self.network.contacts.last_led());
+        let news = |seen: &MemberMetrics| (seen.vote, self.network.contacts.last_led());
         let began = self.network.clock.now();
         let mut silence = Silence::new(pause, began, news(&metrics.borrow()));
         let Network { own, election_max, .. } = self.network;
@@ -115,7 +115,7 @@ impl Watcher {
 
     fn look(
         &self,
-        seen: &Metrics,
+        seen: &MemberMetrics,
         reign: &mut Option<Reign>,
         applied: Option<&LogId>,
         (now, silent): (Time, Duration),
@@ -172,7 +172,7 @@ impl Watcher {
         }
     }
 
-    async fn end(&self, seen: &Metrics) {
+    async fn end(&self, seen: &MemberMetrics) {
         self.network.lease.ends(u64::MAX);
         self.acting.send_replace(None);
         self.tell(Event::Leadership(Leadership::None)).await;

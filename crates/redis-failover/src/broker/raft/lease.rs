@@ -22,11 +22,11 @@ const DRIFT_PART: u32 = 8;
 #[derive(Clone, Debug)]
 pub(crate) struct Lease {
     length: Duration,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<LeaseState>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct LeaseState {
     /// This node, which always follows itself.
     own: Option<MemberId>,
     /// The term that this node leads, if it does.
@@ -114,12 +114,12 @@ impl Lease {
         state.quorum_sent(now).map(|sent| now.since(sent))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, LeaseState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl LeaseState {
     /// Starts with a new term. Acknowledgements for older terms are ignored.
     fn enter(&mut self, term: u64) {
         if term >= self.from && self.term.is_none_or(|own| own < term) {

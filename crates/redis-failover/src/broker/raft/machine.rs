@@ -21,7 +21,7 @@ use super::types::{
 
 /// The state machine as openraft uses it.
 pub(crate) struct Machine {
-    shared: Arc<Shared>,
+    shared: Arc<SharedMachine>,
     store: Store,
     ours: Ours,
     told: mpsc::Sender<Event>,
@@ -30,17 +30,17 @@ pub(crate) struct Machine {
 /// The state machine as the rest of the broker uses it.
 #[derive(Clone)]
 pub(crate) struct Applied {
-    shared: Arc<Shared>,
+    shared: Arc<SharedMachine>,
     last: watch::Receiver<Option<LogId>>,
 }
 
-struct Shared {
-    state: Mutex<State>,
+struct SharedMachine {
+    state: Mutex<MachineState>,
     last: watch::Sender<Option<LogId>>,
 }
 
 #[derive(Default)]
-struct State {
+struct MachineState {
     record: Record,
     last: Option<LogId>,
     membership: StoredMembership,
@@ -58,9 +58,9 @@ impl Machine {
         ours: Ours,
         told: mpsc::Sender<Event>,
     ) -> Result<(Self, Applied), String> {
-        let state = State::of_snapshot(&store)?;
+        let state = MachineState::of_snapshot(&store)?;
         let (sender, last) = watch::channel(state.last);
-        let shared = Arc::new(Shared { state: Mutex::new(state), last: sender });
+        let shared = Arc::new(SharedMachine { state: Mutex::new(state), last: sender });
         let applied = Applied { shared: shared.clone(), last };
         Ok((Self { shared, store, ours, told }, applied))
     }
@@ -90,7 +90,8 @@ pub(super) struct Replayed {
 /// # Errors
 /// A sentence, if the snapshot cannot be read.
 pub(super) fn replay(store: &Store) -> Result<Replayed, String> {
-    let (mut agreed, mut all) = (State::of_snapshot(store)?, State::of_snapshot(store)?);
+    let (mut agreed, mut all) =
+        (MachineState::of_snapshot(store)?, MachineState::of_snapshot(store)?);
     let nobody = Ours::new(Origin(0));
     // The first entry is the same on every member.
     let known = store.committed().map_or(0, |last| last.index);
@@ -105,7 +106,7 @@ pub(super) fn replay(store: &Store) -> Result<Replayed, String> {
             rest.push(entry);
         }
     }
-    let State { record, last, .. } = agreed;
+    let MachineState { record, last, .. } = agreed;
     Ok(Replayed { record, last, rest, all: all.record, membership: all.membership })
 }
 
@@ -131,13 +132,13 @@ impl Applied {
     }
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl SharedMachine {
+    fn state(&self) -> MutexGuard<'_, MachineState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl MachineState {
     fn of_snapshot(store: &Store) -> Result<Self, String> {
         let Some((covers, record)) = store.snapshot() else { return Ok(Self::default()) };
         let record = serde_json::from_slice(&record).map_err(|error| {
@@ -201,7 +202,7 @@ fn unwritten(why: String) -> StorageError {
 }
 
 impl RaftStateMachine<Types> for Machine {
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotMaker;
 
     async fn applied_state(
         &mut self,
@@ -233,7 +234,7 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
         let state = self.shared.state();
-        Builder {
+        SnapshotMaker {
             store: self.store.clone(),
             covers: covers(&state),
             record: Some(state.record.clone()),
@@ -274,7 +275,7 @@ impl RaftStateMachine<Types> for Machine {
     }
 }
 
-fn covers(state: &State) -> SnapshotMeta {
+fn covers(state: &MachineState) -> SnapshotMeta {
     let at = state.last.as_ref();
     SnapshotMeta {
         last_log_id: state.last,
@@ -285,13 +286,13 @@ fn covers(state: &State) -> SnapshotMeta {
 }
 
 /// Makes a snapshot of the present record.
-pub(crate) struct Builder {
+pub(crate) struct SnapshotMaker {
     store: Store,
     covers: SnapshotMeta,
     record: Option<Record>,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for SnapshotMaker {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
         let record = self.record.take().unwrap_or_default();
         // The record of thousands of groups takes too long for a thread of the runtime.

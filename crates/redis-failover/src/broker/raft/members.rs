@@ -16,7 +16,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::message::{Answer, Ask};
 use super::types::{Member, MemberId, name};
-use super::{RaftBroker, Running};
+use super::{RaftBroker, RunningRaft};
 use crate::broker::{MemberView, NotChanged, Role};
 
 /// Maximum time for a new node to answer the invitation.
@@ -33,7 +33,7 @@ const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
 const TIDY_INTERVAL: Duration = Duration::from_secs(1);
 
 type Changing<'a> = MutexGuard<'a, ()>;
-type Written<T> = Result<T, RaftError<MemberId, ClientWriteError<MemberId, Member>>>;
+type MembershipWrite<T> = Result<T, RaftError<MemberId, ClientWriteError<MemberId, Member>>>;
 
 impl RaftBroker {
     /// All members by address.
@@ -166,7 +166,7 @@ impl RaftBroker {
     }
 
     /// Configured nodes that are not members yet and can be added.
-    async fn newcomers(&self, running: &Running) -> Vec<Addr> {
+    async fn newcomers(&self, running: &RunningRaft) -> Vec<Addr> {
         let mut newcomers = Vec::new();
         for addr in &self.0.settings.cluster {
             if running.at(addr).is_empty()
@@ -178,7 +178,11 @@ impl RaftBroker {
         newcomers
     }
 
-    async fn tidy_once(&self, running: &Running, newcomers: Vec<Addr>) -> Result<(), NotChanged> {
+    async fn tidy_once(
+        &self,
+        running: &RunningRaft,
+        newcomers: Vec<Addr>,
+    ) -> Result<(), NotChanged> {
         let (joint, learner) = running.half_done();
         if joint {
             return running.change(ChangeMembers::ReplaceAllVoters(running.voters())).await;
@@ -197,7 +201,7 @@ impl RaftBroker {
 
     async fn invite(
         &self,
-        running: &Running,
+        running: &RunningRaft,
         addr: &Addr,
         out: BTreeSet<MemberId>,
     ) -> Result<(), NotChanged> {
@@ -227,7 +231,7 @@ impl RaftBroker {
     }
 
     /// The running Raft, if this node leads.
-    fn leading(&self) -> Result<Running, NotChanged> {
+    fn leading(&self) -> Result<RunningRaft, NotChanged> {
         let running = self.running().ok_or_else(no_leader)?;
         if running.token().is_some() { Ok(running) } else { Err(no_leader()) }
     }
@@ -237,7 +241,7 @@ impl RaftBroker {
     }
 }
 
-impl Running {
+impl RunningRaft {
     /// The token under which this node acts now.
     pub(super) fn token(&self) -> Option<Token> {
         let (token, leads) = {
@@ -359,7 +363,9 @@ impl Running {
     }
 }
 
-fn ended<T>(written: Result<Written<T>, tokio::time::error::Elapsed>) -> Result<(), NotChanged> {
+fn ended<T>(
+    written: Result<MembershipWrite<T>, tokio::time::error::Elapsed>,
+) -> Result<(), NotChanged> {
     let error = match written {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(error)) => error,

@@ -114,10 +114,10 @@ fn from_digits(text: &str) -> Option<Vec<u8>> {
 
 /// The time of the last contact with each member.
 #[derive(Clone, Default)]
-pub(crate) struct Contacts(Arc<Mutex<Heard>>);
+pub(crate) struct Contacts(Arc<Mutex<LastContacts>>);
 
 #[derive(Default)]
-struct Heard {
+struct LastContacts {
     members: BTreeMap<MemberId, Time>,
     /// The leader this node follows, and when it last said so.
     leader: Option<(MemberId, Time)>,
@@ -173,7 +173,7 @@ impl Contacts {
         self.heard().leader = Some((leader, at));
     }
 
-    fn heard(&self) -> MutexGuard<'_, Heard> {
+    fn heard(&self) -> MutexGuard<'_, LastContacts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

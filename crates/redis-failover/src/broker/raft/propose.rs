@@ -64,7 +64,7 @@ impl Ours {
 }
 
 /// A waiting proposal.
-struct Waiting {
+struct WaitingProposal {
     number: u64,
     token: Token,
     changes: Changes,
@@ -74,7 +74,7 @@ struct Waiting {
 #[derive(Clone)]
 pub(crate) struct Proposer {
     ours: Ours,
-    waiting: mpsc::Sender<Waiting>,
+    waiting: mpsc::Sender<WaitingProposal>,
     acting: watch::Receiver<Option<Token>>,
 }
 
@@ -114,7 +114,7 @@ impl Proposer {
             ));
         }
         let number = self.ours.begin(id.clone());
-        let waiting = Waiting { number, token, changes };
+        let waiting = WaitingProposal { number, token, changes };
         if self.waiting.try_send(waiting).is_ok() {
             return None;
         }
@@ -139,10 +139,10 @@ struct Batches {
 }
 
 impl Batches {
-    async fn run(self, mut waiting: mpsc::Receiver<Waiting>) {
+    async fn run(self, mut waiting: mpsc::Receiver<WaitingProposal>) {
         let ways = Arc::new(Semaphore::new(BATCHES_MAX));
         // A proposal that did not fit into the last entry.
-        let mut kept: Option<Waiting> = None;
+        let mut kept: Option<WaitingProposal> = None;
         loop {
             let Some(first) = (match kept.take() {
                 Some(first) => Some(first),
@@ -177,9 +177,9 @@ impl Batches {
     }
 
     /// Drops proposals that were decided under an earlier leadership. They are certainly not in any log.
-    async fn current(&self, batch: Vec<Waiting>) -> Vec<Proposal> {
+    async fn current(&self, batch: Vec<WaitingProposal>) -> Vec<Proposal> {
         let mut current = Vec::with_capacity(batch.len());
-        for Waiting { number, token, changes } in batch {
+        for WaitingProposal { number, token, changes } in batch {
             let origin = self.ours.origin;
             match may_act(&self.acting, token) {
                 Ok(()) => current.push(Proposal { origin, number, token, changes }),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use failover_core::addr::Addr;
 use failover_core::node::Token;
 
-use super::{RaftBroker, Running};
+use super::{RaftBroker, RunningRaft};
 
 /// Older refusals are ignored.
 const REFUSED_AGE_MAX: Duration = Duration::from_secs(2);
@@ -74,7 +74,7 @@ impl RaftBroker {
         (self.0.clock.now().since(at) < REFUSED_AGE_MAX).then_some(why)
     }
 
-    fn leader_age(&self, running: &Running) -> Option<Duration> {
+    fn leader_age(&self, running: &RunningRaft) -> Option<Duration> {
         let leader = running.raft.metrics().borrow().current_leader?;
         let heard = self.0.contacts.leader(leader)?;
         Some(self.0.clock.now().since(heard))

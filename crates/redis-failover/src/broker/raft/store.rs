@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 pub(crate) use disk::{Cluster, Founder, Meta, OpenError};
 use file::StoreFile;
 pub(crate) use writer::Failure;
-use writer::{Done, JOBS_MAX, Job, Writer};
+use writer::{DiskWriter, JOBS_MAX, OnWritten, WriteJob};
 
 use super::types::{Entry, LogId, MemberId, Membership, SnapshotMeta, StorageError, Types, Vote};
 
@@ -40,7 +40,7 @@ pub(crate) fn exists(dir: &Path) -> bool {
 #[derive(Clone)]
 pub(crate) struct Store {
     mirror: Arc<Mutex<Mirror>>,
-    jobs: mpsc::Sender<Job>,
+    jobs: mpsc::Sender<WriteJob>,
     failure: Failure,
     written: Written,
     /// The member whose Raft uses this clone.
@@ -58,7 +58,7 @@ pub(crate) struct StoreThread(std::thread::JoinHandle<()>);
 /// What the file holds, or soon will.
 #[derive(Default)]
 struct Mirror {
-    log: BTreeMap<u64, Kept>,
+    log: BTreeMap<u64, SizedEntry>,
     purged: Option<LogId>,
     vote: Option<Vote>,
     committed: Option<LogId>,
@@ -68,7 +68,7 @@ struct Mirror {
 }
 
 /// Entries that the log has now.
-struct Taken {
+struct AppendedEntries {
     /// The encoded entries, by index.
     entries: Vec<(u64, Vec<u8>)>,
     /// The last one.
@@ -78,7 +78,7 @@ struct Taken {
 }
 
 /// An entry and its encoded length.
-struct Kept {
+struct SizedEntry {
     entry: Entry,
     bytes: usize,
 }
@@ -98,7 +98,7 @@ impl Mirror {
         if let EntryPayload::Membership(members) = &entry.payload {
             self.members = Some(members.clone());
         }
-        self.log.insert(entry.log_id.index, Kept { entry, bytes });
+        self.log.insert(entry.log_id.index, SizedEntry { entry, bytes });
     }
 
     /// Recomputes the membership after entries were removed or a snapshot was installed.
@@ -136,7 +136,7 @@ impl Store {
     /// # Errors
     /// A sentence that says what is wrong with the directory, and what to do.
     pub(crate) fn open(dir: &Path, addr: &Addr) -> Result<Opened, OpenError> {
-        let disk::Opened { file, lock, meta, mirror } = disk::open(dir, addr)?;
+        let disk::OpenedDisk { file, lock, meta, mirror } = disk::open(dir, addr)?;
         let (store, thread) = Self::start(file, lock, mirror);
         Ok(Opened { store, thread, meta })
     }
@@ -145,7 +145,8 @@ impl Store {
         let (sender, jobs) = mpsc::channel(JOBS_MAX);
         let failure = Failure::default();
         let (last, written) = watch::channel(mirror.last_log_id());
-        let writer = Writer { file, _lock: lock, jobs, written: last, failure: failure.clone() };
+        let writer =
+            DiskWriter { file, _lock: lock, jobs, written: last, failure: failure.clone() };
         let thread = std::thread::spawn(move || writer.run());
         let mirror = Arc::new(Mutex::new(mirror));
         let store =
@@ -174,7 +175,7 @@ impl Store {
     /// Why it cannot be written.
     pub(crate) async fn save_meta(&self, meta: &Meta) -> Result<(), String> {
         let bytes = meta.to_bytes()?;
-        self.write(|done| Job::Meta(bytes, done)).await
+        self.write(|done| WriteJob::Meta(bytes, done)).await
     }
 
     /// Makes a member that was the leader when it stopped start a new election. openraft would let it continue in the same
@@ -196,7 +197,7 @@ impl Store {
     /// Why it cannot be written.
     pub(super) async fn forget(&self, meta: &Meta, why: &'static str) -> Result<(), String> {
         let meta = meta.to_bytes()?;
-        self.write(|done| Job::Forget { meta, why, done }).await
+        self.write(|done| WriteJob::Forget { meta, why, done }).await
     }
 
     /// Replaces the stored snapshot, unless that covers more entries because it arrived while this snapshot was being built.
@@ -211,7 +212,7 @@ impl Store {
         }
         let bytes = disk::to_bytes(covers)?;
         let kept = record.clone();
-        self.write(|done| Job::Snapshot { covers: bytes, record, done }).await?;
+        self.write(|done| WriteJob::Snapshot { covers: bytes, record, done }).await?;
         let mut mirror = self.mirror();
         mirror.snapshot = Some((covers.clone(), kept));
         mirror.find_members();
@@ -236,7 +237,7 @@ impl Store {
             rest.iter().map(|entry| Ok((entry.log_id.index, disk::to_bytes(entry)?))).collect();
         let entries = entries?;
         let lengths: Vec<usize> = entries.iter().map(|(_, bytes)| bytes.len()).collect();
-        self.write(|done| Job::Replace {
+        self.write(|done| WriteJob::Replace {
             covers: covers_bytes,
             record,
             entries,
@@ -274,13 +275,13 @@ impl Store {
     }
 
     /// Submits a write, and waits until it is on disk.
-    async fn write(&self, job: impl FnOnce(Done) -> Job) -> Result<(), String> {
+    async fn write(&self, job: impl FnOnce(OnWritten) -> WriteJob) -> Result<(), String> {
         let (done, written) = oneshot::channel();
         self.queue(job(done)).await?;
         written.await.unwrap_or_else(|_| Err(self.gone()))
     }
 
-    async fn queue(&self, job: Job) -> Result<(), String> {
+    async fn queue(&self, job: WriteJob) -> Result<(), String> {
         self.jobs.send(job).await.map_err(|_| self.gone())
     }
 
@@ -293,7 +294,7 @@ impl Store {
         self.mirror.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take(&self, entries: impl IntoIterator<Item = Entry>) -> Result<Taken, String> {
+    fn take(&self, entries: impl IntoIterator<Item = Entry>) -> Result<AppendedEntries, String> {
         let mut queued = Vec::new();
         let mut mirror = self.mirror();
         for entry in entries {
@@ -303,7 +304,7 @@ impl Store {
             queued.push((index, bytes));
         }
         let ahead = self.own.is_some_and(|own| mirror.leads_others(own));
-        Ok(Taken { entries: queued, last: mirror.last_log_id(), ahead })
+        Ok(AppendedEntries { entries: queued, last: mirror.last_log_id(), ahead })
     }
 
     fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Vec<Entry> {
@@ -363,7 +364,7 @@ impl RaftLogStorage<Types> for Store {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let fail = |why| error(why, StorageIOError::write_vote);
         let bytes = disk::to_bytes(vote).map_err(fail)?;
-        self.write(|done| Job::Vote(bytes, done)).await.map_err(fail)?;
+        self.write(|done| WriteJob::Vote(bytes, done)).await.map_err(fail)?;
         self.mirror().vote = Some(*vote);
         Ok(())
     }
@@ -376,7 +377,7 @@ impl RaftLogStorage<Types> for Store {
         let fail = |why| error(why, StorageIOError::write);
         let bytes = disk::to_bytes(&committed).map_err(fail)?;
         self.mirror().committed = committed;
-        self.queue(Job::Committed(bytes)).await.map_err(fail)
+        self.queue(WriteJob::Committed(bytes)).await.map_err(fail)
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
@@ -393,7 +394,7 @@ impl RaftLogStorage<Types> for Store {
         I::IntoIter: OptionalSend,
     {
         let fail = |why| error(why, StorageIOError::write_logs);
-        let Taken { entries, last, ahead } = self.take(entries).map_err(fail)?;
+        let AppendedEntries { entries, last, ahead } = self.take(entries).map_err(fail)?;
         // openraft sends entries to followers only after it considers them written locally, so the two disk writes would run
         // in sequence. The store therefore reports the write early. In exchange, `network` holds back the acknowledgements
         // of followers until the local write is done. Raft allows this: see section 10.2.1 of Ongaro's "Consensus: Bridging
@@ -404,7 +405,7 @@ impl RaftLogStorage<Types> for Store {
         } else {
             Some(flushed)
         };
-        self.queue(Job::Append { entries, last, flushed }).await.map_err(fail)
+        self.queue(WriteJob::Append { entries, last, flushed }).await.map_err(fail)
     }
 
     async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
@@ -413,7 +414,7 @@ impl RaftLogStorage<Types> for Store {
             mirror.log.split_off(&log_id.index);
             mirror.find_members();
         }
-        let job = Job::Truncate { from: log_id.index };
+        let job = WriteJob::Truncate { from: log_id.index };
         self.queue(job).await.map_err(|why| error(why, StorageIOError::write_logs))
     }
 
@@ -426,6 +427,6 @@ impl RaftLogStorage<Types> for Store {
             mirror.log = mirror.log.split_off(&(upto + 1));
             mirror.purged = Some(log_id);
         }
-        self.queue(Job::Purge { upto, purged }).await.map_err(fail)
+        self.queue(WriteJob::Purge { upto, purged }).await.map_err(fail)
     }
 }

@@ -7,12 +7,12 @@ use failover_core::time::Time;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::super::answers::{Cluster, Group, Groups, Read, moment};
-use super::super::events::Event;
+use super::super::answers::{ReadMetadata, ShownCluster, ShownGroup, ShownGroups, moment};
+use super::super::events::ServerSentEvent;
 use super::super::output::{Output, Tone};
-use super::super::overview::{self, Health};
+use super::super::overview::{self, GroupHealth};
 use super::super::table::{Table, Text, wrapped};
-use super::News;
+use super::ScreenUpdate;
 
 /// How long a changed group stays highlighted.
 const MARKED_FOR: Duration = Duration::from_secs(5);
@@ -20,30 +20,30 @@ const MARKED_FOR: Duration = Duration::from_secs(5);
 const TOLD_MAX: usize = 50;
 
 pub(super) struct Picture {
-    cluster: Read<Cluster>,
+    cluster: ReadMetadata<ShownCluster>,
     /// When the cluster state was received, by the local clock.
     cluster_at: Instant,
-    groups: BTreeMap<String, Group>,
+    groups: BTreeMap<String, ShownGroup>,
     /// When groups last changed.
     changed: BTreeMap<String, Instant>,
     /// The newest last.
-    told: VecDeque<Change>,
+    told: VecDeque<ShownChange>,
     /// Why no updates arrive.
     lost: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Change {
+struct ShownChange {
     #[serde(deserialize_with = "moment")]
     at: Time,
     name: String,
     sentence: String,
     /// `None`: the group is no longer monitored.
-    group: Option<Group>,
+    group: Option<ShownGroup>,
 }
 
 impl Picture {
-    pub(super) fn new(cluster: Read<Cluster>) -> Self {
+    pub(super) fn new(cluster: ReadMetadata<ShownCluster>) -> Self {
         Self {
             cluster,
             cluster_at: Instant::now(),
@@ -54,17 +54,19 @@ impl Picture {
         }
     }
 
-    pub(super) fn learn(&mut self, news: News) {
+    pub(super) fn learn(&mut self, news: ScreenUpdate) {
         self.lost = None;
         match news {
-            News::Lost(why) => self.lost = Some(why),
-            News::Cluster(cluster) => (self.cluster, self.cluster_at) = (cluster, Instant::now()),
-            News::Event(Event { kind, data }) if kind == "snapshot" => {
-                if let Ok(Groups { groups }) = serde_json::from_str(&data) {
+            ScreenUpdate::Lost(why) => self.lost = Some(why),
+            ScreenUpdate::Cluster(cluster) => {
+                (self.cluster, self.cluster_at) = (cluster, Instant::now())
+            }
+            ScreenUpdate::Event(ServerSentEvent { kind, data }) if kind == "snapshot" => {
+                if let Ok(ShownGroups { groups }) = serde_json::from_str(&data) {
                     self.groups = groups.into_iter().map(|g| (g.name.clone(), g)).collect();
                 }
             }
-            News::Event(Event { data, .. }) => {
+            ScreenUpdate::Event(ServerSentEvent { data, .. }) => {
                 if let Ok(change) = serde_json::from_str(&data) {
                     self.change(change);
                 }
@@ -72,7 +74,7 @@ impl Picture {
         }
     }
 
-    fn change(&mut self, mut change: Change) {
+    fn change(&mut self, mut change: ShownChange) {
         match change.group.take() {
             Some(group) => {
                 self.changed.insert(change.name.clone(), Instant::now());
@@ -114,8 +116,8 @@ impl Picture {
 
     fn group_lines(&self, room: usize, output: &Output) -> Vec<String> {
         let now = self.cluster.as_of + self.cluster_at.elapsed();
-        let mut groups: Vec<&Group> = self.groups.values().collect();
-        groups.sort_by_cached_key(|group| Health::of(group));
+        let mut groups: Vec<&ShownGroup> = self.groups.values().collect();
+        groups.sort_by_cached_key(|group| GroupHealth::of(group));
         let mut heading = vec![" "];
         heading.extend(overview::HEADING);
         // Each group needs at least one line, so no more than these can fit.
@@ -136,8 +138,8 @@ impl Picture {
 
     /// The lines of the most recent events.
     fn told_lines(&self, room: usize, output: &Output) -> Vec<String> {
-        let words = |change: &Change| {
-            let Change { at, name, sentence, .. } = change;
+        let words = |change: &ShownChange| {
+            let ShownChange { at, name, sentence, .. } = change;
             let at: String = at.to_string().chars().skip("2026-01-31T".len()).take(8).collect();
             wrapped(&format!("{at} {name}: {sentence}").into(), 0, output)
         };

@@ -18,14 +18,14 @@ const NO_USE: &str = "the nodes of this program know each other by cluster_secre
 /// What the file says about groups and other Sentinels.
 #[derive(Default)]
 pub(super) struct Guarded {
-    groups: BTreeMap<String, Group>,
+    groups: BTreeMap<String, MonitoredGroup>,
     /// Other Sentinels, with the place of the first line that names each.
     pub(super) others: BTreeMap<(String, u16), Origin>,
     pub(super) announce_host: Option<String>,
     pub(super) announce_port: Option<u16>,
 }
 
-struct Group {
+struct MonitoredGroup {
     at: Origin,
     master: Addr,
     quorum: (u32, Origin),
@@ -50,7 +50,8 @@ impl Guarded {
         let quorum = (positive(quorum, "the quorum")?, quorum.at.clone());
         let at = word.at.clone();
         let (settings, replicas) = (BTreeMap::new(), BTreeSet::new());
-        self.groups.insert(name.text.clone(), Group { at, master, quorum, settings, replicas });
+        self.groups
+            .insert(name.text.clone(), MonitoredGroup { at, master, quorum, settings, replicas });
         Ok(())
     }
 
@@ -173,7 +174,7 @@ impl Guarded {
 
     /// A group that needs other Sentinels (a quorum above 1), and where it is configured.
     pub(super) fn wants_others(&self) -> Option<(&str, u32, &Origin)> {
-        let wants = |group: &&Group| group.quorum.0 > 1;
+        let wants = |group: &&MonitoredGroup| group.quorum.0 > 1;
         let (name, group) = self.groups.iter().find(|(_, group)| wants(group))?;
         Some((name, group.quorum.0, &group.quorum.1))
     }
@@ -203,7 +204,7 @@ impl Guarded {
     }
 }
 
-impl Group {
+impl MonitoredGroup {
     fn given(mut self, name: String) -> GivenGroup {
         let at = self.at.clone();
         for (key, ms) in

@@ -162,10 +162,10 @@ fn split(path: &Arc<Path>, line: usize, text: &str) -> Result<Option<Line>, Conf
     Ok(Some(Line { name, args: words.collect() }))
 }
 
-type Refused = (usize, &'static str);
+type LineError = (usize, &'static str);
 
 /// The words of a line and where they begin, split as Redis does.
-fn words(text: &str) -> Result<Vec<(usize, String)>, Refused> {
+fn words(text: &str) -> Result<Vec<(usize, String)>, LineError> {
     let is_space = |byte: u8| byte.is_ascii_whitespace() || byte == 0x0B;
     let bytes = text.as_bytes();
     let (mut words, mut at) = (Vec::new(), 0);

@@ -9,7 +9,7 @@ use failover_core::view::GroupView;
 use super::{Xcodis, answer, tree};
 
 /// Every server of a product: its group, and whether it is called the master of that.
-type Known = BTreeMap<Addr, (i64, bool)>;
+type KnownServers = BTreeMap<Addr, (i64, bool)>;
 
 impl Xcodis {
     /// The reason for a veto, if xcodis does not know the old master.
@@ -51,7 +51,7 @@ impl Xcodis {
     }
 
     /// Every server of the product, and whether there is that product.
-    async fn known(&self) -> Result<(Known, bool), String> {
+    async fn known(&self) -> Result<(KnownServers, bool), String> {
         let client = self.link.client().await?;
         answer(client.sync(&self.paths.base)).await?;
         let is_there = answer(client.check_stat(&self.paths.servers())).await?.is_some();

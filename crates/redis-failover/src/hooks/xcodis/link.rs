@@ -15,12 +15,12 @@ const RETRY: Duration = Duration::from_millis(500);
 
 /// The way to a session. Dropping it ends that.
 pub(super) struct Link {
-    state: watch::Receiver<State>,
+    state: watch::Receiver<LinkState>,
     work: JoinHandle<()>,
 }
 
 #[derive(Clone)]
-enum State {
+enum LinkState {
     /// Nobody knows yet whether the servers are there.
     Beginning,
     Open(Client),
@@ -30,7 +30,7 @@ enum State {
 
 impl Link {
     pub(super) fn open(servers: String, session_timeout: Duration) -> Self {
-        let (tell, state) = watch::channel(State::Beginning);
+        let (tell, state) = watch::channel(LinkState::Beginning);
         Self { state, work: tokio::spawn(keep(servers, session_timeout, tell)) }
     }
 
@@ -40,11 +40,11 @@ impl Link {
     /// A sentence that says why there is none.
     pub(super) async fn client(&self) -> Result<Client, String> {
         let mut state = self.state.clone();
-        let known = state.wait_for(|state| !matches!(state, State::Beginning)).await;
-        match known.map(|state| State::clone(&state)) {
-            Ok(State::Open(client)) => Ok(client),
-            Ok(State::Away(why)) => Err(why),
-            Ok(State::Beginning) | Err(_) => Err("the node is stopping".to_owned()),
+        let known = state.wait_for(|state| !matches!(state, LinkState::Beginning)).await;
+        match known.map(|state| LinkState::clone(&state)) {
+            Ok(LinkState::Open(client)) => Ok(client),
+            Ok(LinkState::Away(why)) => Err(why),
+            Ok(LinkState::Beginning) | Err(_) => Err("the node is stopping".to_owned()),
         }
     }
 }
@@ -56,7 +56,7 @@ impl Drop for Link {
 }
 
 /// Opens a session, and another one whenever it has ended.
-async fn keep(servers: String, session_timeout: Duration, tell: watch::Sender<State>) {
+async fn keep(servers: String, session_timeout: Duration, tell: watch::Sender<LinkState>) {
     let mut was_away = false;
     loop {
         // What follows tries again by itself.
@@ -84,18 +84,18 @@ async fn keep(servers: String, session_timeout: Duration, tell: watch::Sender<St
 }
 
 /// Follows a session to its end, and says how it ended.
-async fn follow(client: Client, tell: &watch::Sender<State>) -> String {
+async fn follow(client: Client, tell: &watch::Sender<LinkState>) -> String {
     let mut watcher = client.state_watcher();
     let mut state = watcher.peek_state();
     loop {
         match state {
             SessionState::SyncConnected | SessionState::ConnectedReadOnly => {
-                tell.send_replace(State::Open(client.clone()));
+                tell.send_replace(LinkState::Open(client.clone()));
             }
             // It comes back, or ends.
             SessionState::Disconnected => {
                 let why = "the connection to the ZooKeeper of xcodis is lost".to_owned();
-                tell.send_replace(State::Away(why));
+                tell.send_replace(LinkState::Away(why));
             }
             SessionState::Expired | SessionState::AuthFailed | SessionState::Closed => {
                 return format!("the session with the ZooKeeper of xcodis is {state}");
@@ -106,12 +106,12 @@ async fn follow(client: Client, tell: &watch::Sender<State>) -> String {
 }
 
 /// Tells why there is no session, and the log the first time.
-fn away(tell: &watch::Sender<State>, was_away: bool, why: String) -> bool {
+fn away(tell: &watch::Sender<LinkState>, was_away: bool, why: String) -> bool {
     if !was_away {
         tracing::warn!(
             "{why}: failovers go on without asking xcodis, and its proxies are told of new masters when it is back"
         );
     }
-    tell.send_replace(State::Away(why));
+    tell.send_replace(LinkState::Away(why));
     true
 }

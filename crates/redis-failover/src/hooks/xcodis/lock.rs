@@ -28,9 +28,9 @@ const DESC_CHARS_MAX: usize = 100;
 
 /// How many locks there are to be released.
 #[derive(Clone, Default)]
-pub(super) struct Held(Arc<watch::Sender<usize>>);
+pub(super) struct HeldLocks(Arc<watch::Sender<usize>>);
 
-impl Held {
+impl HeldLocks {
     /// Waits until all are released.
     pub(super) async fn none(&self) {
         let mut count = self.0.subscribe();
@@ -45,7 +45,7 @@ pub(super) struct Lock {
     path: Option<String>,
     /// The node that says that we live.
     living: String,
-    held: Held,
+    held: HeldLocks,
     is_released: bool,
 }
 
@@ -57,7 +57,7 @@ impl Lock {
     pub(super) async fn take(
         client: &Client,
         paths: &Paths,
-        held: &Held,
+        held: &HeldLocks,
         (purpose, limit): (&str, Duration),
     ) -> Result<Self, String> {
         let deadline = Instant::now() + limit;

@@ -83,7 +83,7 @@ pub(super) struct Action {
     pub(super) kind: String,
     #[serde(default)]
     pub(super) desc: String,
-    pub(super) target: Target,
+    pub(super) target: ActionTarget,
     /// Seconds since 1970, as a text.
     #[serde(default)]
     pub(super) ts: String,
@@ -95,7 +95,7 @@ pub(super) struct Action {
 
 /// The group after the action.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Target {
+pub(super) struct ActionTarget {
     pub(super) id: i64,
     #[serde(default)]
     pub(super) product_name: String,
@@ -110,7 +110,7 @@ pub(super) struct Sent {
     pub(super) receivers: Vec<String>,
 }
 
-impl Target {
+impl ActionTarget {
     /// Whether this server is the only master.
     pub(super) fn is_mastered_by(&self, master: &Addr) -> bool {
         let mut masters = self.servers.iter().filter(|server| server.kind == MASTER);
@@ -120,7 +120,7 @@ impl Target {
 
 /// What has to be changed in a group.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Plan {
+pub(super) enum XcodisPlan {
     /// Nothing: the group already has this master and no other.
     Done,
     /// Set these values, and create missing nodes.
@@ -133,11 +133,11 @@ pub(super) fn plan(
     servers: BTreeMap<&str, &Server>,
     group_id: i64,
     (old, new): (&Addr, &Addr),
-) -> Plan {
+) -> XcodisPlan {
     let is_new = |node: &str| is(node, new);
     let mut masters = servers.iter().filter(|(_, server)| server.kind == MASTER);
     if masters.next().is_some_and(|(node, _)| is_new(node)) && masters.next().is_none() {
-        return Plan::Done;
+        return XcodisPlan::Done;
     }
     let mut set = BTreeMap::new();
     let mut to = |node: &str, server: &Server, kind: &str| {
@@ -159,7 +159,7 @@ pub(super) fn plan(
         let (kind, addr, rest) = (MASTER.to_owned(), new.to_string(), Map::new());
         set.insert(addr.clone(), Server { kind, group_id, addr, rest });
     }
-    Plan::Change(set)
+    XcodisPlan::Change(set)
 }
 
 /// Whether a written address is this server.
@@ -214,8 +214,8 @@ mod tests {
             servers.iter().map(|(port, kind)| server(*port, kind)).collect();
         let servers = servers.iter().map(|(node, server)| (node.as_str(), server)).collect();
         match plan(servers, 1, (&addr(old), &addr(new))) {
-            Plan::Done => None,
-            Plan::Change(set) => Some(
+            XcodisPlan::Done => None,
+            XcodisPlan::Change(set) => Some(
                 set.into_iter()
                     .map(|(node, server)| {
                         (node.rsplit(':').next().unwrap_or("").to_owned(), server.kind)

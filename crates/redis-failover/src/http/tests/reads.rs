@@ -3,7 +3,7 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::events::Events;
-use crate::hooks::{Desk, Hooks, Surroundings, Verdict};
+use crate::hooks::{Desk, HookContext, Hooks, Verdict};
 use crate::http::HEALTH_PROBLEMS_MAX;
 
 fn full_rig() -> Rig {
@@ -349,7 +349,7 @@ async fn hooks_are_shown_with_every_key() {
     let (events, _lanes) = Events::lanes();
     let (_stop, stop) = watch::channel(false);
     let groups = Published::new(node.clone(), broker.clone(), clock).into();
-    let around = Surroundings { node, clock, broker, events, groups, stop };
+    let around = HookContext { node, clock, broker, events, groups, stop };
     let (desk, _work) = Desk::open(hooks, around);
     rig.context = rig.context.with_hooks(desk.views().clone());
     let hook = |name: &str, event: &str| {

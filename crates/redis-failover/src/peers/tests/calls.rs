@@ -78,7 +78,7 @@ async fn a_long_message_in_one_lane_does_not_delay_the_other() {
     let frame = raft.reader.next().await.expect("a call").expect("a frame");
     let (number, body) = wire::take_call(frame).expect("a call");
     assert_eq!(body, b"heartbeat");
-    let answer = wire::answer(number, wire::Status::Answered, b"here");
+    let answer = wire::answer(number, wire::CallStatus::Answered, b"here");
     raft.writer.send(answer.freeze()).await.expect("it reads");
     assert_eq!(short.await.expect("it ends"), Ok(b"here".to_vec()));
     assert!(!long.is_finished());
@@ -98,7 +98,7 @@ async fn one_connection_is_kept_for_many_calls() {
         let frame = wire.reader.next().await.expect("a call").expect("a frame");
         let (number, body) = wire::take_call(frame).expect("a call");
         assert_eq!(number, expected);
-        let answer = wire::answer(number, wire::Status::Answered, &body);
+        let answer = wire::answer(number, wire::CallStatus::Answered, &body);
         wire.writer.send(answer.freeze()).await.expect("it reads");
     }
     caller.await.expect("all were answered");

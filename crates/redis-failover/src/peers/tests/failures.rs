@@ -43,7 +43,10 @@ async fn what_was_given_up_before_it_was_written_is_never_written() {
     let (mut wire, _) = accept_by_hand(&listener, None).await;
     let frame = wire.reader.next().await.expect("a call").expect("a frame");
     assert_eq!(wire::take_call(frame), Some((1, b"late".to_vec())));
-    wire.writer.send(wire::answer(1, wire::Status::Answered, b"yes").freeze()).await.expect("sent");
+    wire.writer
+        .send(wire::answer(1, wire::CallStatus::Answered, b"yes").freeze())
+        .await
+        .expect("sent");
     assert_eq!(caller.await.expect("it ends"), Ok("yes".to_owned()));
 }
 
@@ -115,7 +118,11 @@ async fn a_node_that_stands_still_holds_nobody_up() {
     let again = tokio::spawn(async move { say(&peers, &to, "again").await });
     let (mut other, _) = timeout(PATIENCE, accept_by_hand(&listener, None)).await.expect("it is");
     other.reader.next().await.expect("a call").expect("a frame");
-    other.writer.send(wire::answer(1, wire::Status::Answered, b"").freeze()).await.expect("sent");
+    other
+        .writer
+        .send(wire::answer(1, wire::CallStatus::Answered, b"").freeze())
+        .await
+        .expect("sent");
     assert_eq!(again.await.expect("it ends"), Ok(String::new()));
     drop(wire);
 }
@@ -147,7 +154,7 @@ async fn answers_that_are_owed_are_bounded_on_the_calling_side() {
         let frame = wire.reader.next().await.expect("a call").expect("a frame");
         let (number, body) = wire::take_call(frame).expect("a call");
         if body == b"last" {
-            let answer = wire::answer(number, wire::Status::Answered, b"");
+            let answer = wire::answer(number, wire::CallStatus::Answered, b"");
             wire.writer.send(answer.freeze()).await.expect("sent");
             break;
         }
@@ -165,7 +172,7 @@ async fn calls_being_answered_are_bounded_on_the_answering_side() {
     for _ in 0..10 {
         let frame = wire.reader.next().await.expect("an answer").expect("a frame");
         let (number, status, _) = wire::take_answer(frame).expect("an answer");
-        assert_eq!(status, wire::Status::Busy);
+        assert_eq!(status, wire::CallStatus::Busy);
         assert!(number > CALLS_IN_FLIGHT_MAX as u64, "{number}");
     }
     // Such an answer means that nothing was done.
@@ -173,7 +180,7 @@ async fn calls_being_answered_are_bounded_on_the_answering_side() {
     let caller = tokio::spawn(async move { say(&peers(None), &to, "x").await });
     let (mut wire, _) = accept_by_hand(&listener, None).await;
     wire.reader.next().await.expect("a call").expect("a frame");
-    wire.writer.send(wire::answer(1, wire::Status::Busy, b"").freeze()).await.expect("sent");
+    wire.writer.send(wire::answer(1, wire::CallStatus::Busy, b"").freeze()).await.expect("sent");
     assert!(not_sent(caller.await.expect("it ends")).contains("threw it away"));
 }
 

@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::seal::{Side, Transcript};
 use super::secrets::Log;
-use super::wire::{Hello, Reply};
+use super::wire::{Hello, HelloReply};
 use super::*;
 
 const SECRET: &str = "correct-horse-battery";
@@ -23,7 +23,10 @@ async fn earlier_caller(node: &Node, secret: &SecretString) -> (Wire, Seals) {
     .encode();
     wire.writer.send(hello.clone().freeze()).await.expect("it reads");
     let welcome = wire.reader.next().await.expect("a welcome").expect("a frame");
-    assert!(matches!(Reply::decode(&welcome), Ok(Reply::Welcome { has_secret: true, .. })));
+    assert!(matches!(
+        HelloReply::decode(&welcome),
+        Ok(HelloReply::Welcome { has_secret: true, .. })
+    ));
     let transcript = Transcript { secret, hello: &hello, welcome: &welcome };
     let proof = BytesMut::from(&transcript.proof(Side::Caller)[..]);
     wire.writer.send(proof.freeze()).await.expect("it reads");
@@ -39,7 +42,7 @@ async fn earlier_answerer(listener: &TcpListener, secret: &SecretString) -> (Wir
     let mut wire = Wire::new(stream);
     let hello = wire.reader.next().await.expect("a hello").expect("a frame");
     Hello::decode(&hello).expect("it is understood");
-    let welcome = Reply::Welcome { has_secret: true, nonce: [7; wire::NONCE_BYTES] }.encode();
+    let welcome = HelloReply::Welcome { has_secret: true, nonce: [7; wire::NONCE_BYTES] }.encode();
     wire.writer.send(welcome.clone().freeze()).await.expect("it reads");
     let transcript = Transcript { secret, hello: &hello, welcome: &welcome };
     let proof = wire.reader.next().await.expect("a proof").expect("a frame");
@@ -128,7 +131,7 @@ fn without_the_offer(frame: BytesMut) -> BytesMut {
 
 /// The same on the other side.
 fn welcome(_: BytesMut) -> BytesMut {
-    Reply::Welcome { has_secret: true, nonce: [7; wire::NONCE_BYTES] }.encode()
+    HelloReply::Welcome { has_secret: true, nonce: [7; wire::NONCE_BYTES] }.encode()
 }
 
 /// A name that leads to the node by way of this address.
@@ -163,7 +166,7 @@ async fn a_node_of_an_earlier_release_calls_this_one() {
         wire.writer.send(call.freeze()).await.expect("it reads");
         let mut answer = wire.reader.next().await.expect("an answer").expect("a frame");
         assert!(seals.incoming.open(&mut answer));
-        let expected = (number, wire::Status::Answered, b"Talk:from before".to_vec());
+        let expected = (number, wire::CallStatus::Answered, b"Talk:from before".to_vec());
         assert_eq!(wire::take_answer(answer), Some(expected));
     }
 }
@@ -181,7 +184,7 @@ async fn this_node_calls_one_of_an_earlier_release_and_says_that_others_can_read
         assert!(seals.incoming.open(&mut call));
         let (number, body) = wire::take_call(call).expect("a call");
         assert_eq!(body, b"to before");
-        let mut answer = wire::answer(number, wire::Status::Answered, b"heard");
+        let mut answer = wire::answer(number, wire::CallStatus::Answered, b"heard");
         seals.outgoing.close(&mut answer);
         wire.writer.send(answer.freeze()).await.expect("it reads");
         assert_eq!(caller.await.expect("it ends"), Ok("heard".to_owned()));

@@ -99,7 +99,7 @@ async fn a_caller_trusts_no_node_that_only_says_it_has_the_secret() {
     let (stream, _) = listener.accept().await.expect("it connects");
     let mut wire = Wire::new(stream);
     wire.reader.next().await.expect("a hello").expect("a frame");
-    let welcome = wire::Reply::Welcome { has_secret: true, nonce: [0; wire::NONCE_BYTES] };
+    let welcome = wire::HelloReply::Welcome { has_secret: true, nonce: [0; wire::NONCE_BYTES] };
     wire.writer.send(welcome.encode().freeze()).await.expect("it reads");
     // What the caller proves with is of no use to prove anything to it.
     let proof = wire.reader.next().await.expect("a proof").expect("a frame");
@@ -116,7 +116,7 @@ async fn a_caller_trusts_no_node_that_only_invites_it() {
     let mut wire = Wire::new(stream);
     let hello = wire.reader.next().await.expect("a hello").expect("a frame");
     let (_, key) = encryption::Invitation::new(&secret("a guess"), &hello).expect("a key");
-    let invitation = wire::Reply::Invitation(key).encode();
+    let invitation = wire::HelloReply::Invitation(key).encode();
     wire.writer.send(invitation.freeze()).await.expect("it reads");
     let key = wire.reader.next().await.expect("a key").expect("a frame");
     wire.writer.send(key.freeze()).await.expect("it reads");
@@ -141,7 +141,7 @@ async fn another_version_is_named() {
     let (stream, _) = listener.accept().await.expect("it connects");
     let mut wire = Wire::new(stream);
     let mut hello = wire.reader.next().await.expect("a hello").expect("a frame");
-    let mut refusal = wire::Reply::Refused(wire::Refusal::Version).encode();
+    let mut refusal = wire::HelloReply::Refused(wire::Refusal::Version).encode();
     refusal[9] = 7;
     wire.writer.send(refusal.freeze()).await.expect("it reads");
     let why = not_sent(caller.await.expect("it ends"));
@@ -152,8 +152,8 @@ async fn another_version_is_named() {
     hello[9] = 7;
     wire.writer.send(hello.freeze()).await.expect("it reads");
     let reply = wire.reader.next().await.expect("a reply").expect("a frame");
-    let expected = wire::Reply::Refused(wire::Refusal::Version);
-    assert_eq!(wire::Reply::decode(&reply), Ok(expected));
+    let expected = wire::HelloReply::Refused(wire::Refusal::Version);
+    assert_eq!(wire::HelloReply::decode(&reply), Ok(expected));
 }
 
 #[tokio::test]

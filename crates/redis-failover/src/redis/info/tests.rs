@@ -13,7 +13,7 @@ macro_rules! fixture {
 }
 
 fn dependence(text: &[u8]) -> Dependence {
-    Fields::parse(text).dependence()
+    ReplicationFields::parse(text).dependence()
 }
 
 fn server(flavor: Flavor, version: &str) -> ServerInfo {

@@ -15,7 +15,7 @@ use super::common::{Options, PATIENCE, Server, ServerKind};
 use crate::broker::{Broker, SOLO_TOKEN};
 use crate::clock::Clock;
 use crate::events::{Events, Lanes};
-use crate::redis::{Instances, Logins, Order, OrderedBy, Surroundings, Turns};
+use crate::redis::{Instances, Logins, Order, OrderedBy, ProbeContext, Turns};
 use crate::resolve::Resolver;
 
 struct Loop {
@@ -39,7 +39,7 @@ impl Loop {
     fn of(server: &Server) -> Self {
         let (events, lanes) = Events::lanes();
         let clock = Clock::start();
-        let around = Surroundings {
+        let around = ProbeContext {
             clock,
             events,
             broker: Broker::Solo { node: NodeId::new("n") },

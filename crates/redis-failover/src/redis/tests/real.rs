@@ -16,9 +16,9 @@ use super::common::{Options, PATIENCE, Server, ServerKind, wait_until};
 use super::script::{Keeps, Step};
 use super::standing::{Reading, Standing};
 use crate::clock::Clock;
-use crate::redis::command::{Answered, carry_out};
+use crate::redis::command::{ProbeReplies, carry_out};
 use crate::redis::dial::connect;
-use crate::redis::dialogue::Taken;
+use crate::redis::dialogue::ReplyMeaning;
 use crate::redis::interview::{Interview, Mute};
 use crate::redis::login::Login;
 use crate::resolve::Resolver;
@@ -195,13 +195,13 @@ impl Real {
             connection.greet(&addr, &Login::default(), 0, clock.now()).await.expect("it listens");
             loop {
                 let frame = connection.receive().await.expect("it answers");
-                if let Taken::Probe(..) =
+                if let ReplyMeaning::Probe(..) =
                     connection.dialogue.take(frame, clock.now()).expect("it answers")
                 {
                     break;
                 }
             }
-            let mut answered = Answered::new();
+            let mut answered = ProbeReplies::new();
             let command_and = (None, command, true);
             let result =
                 carry_out(&mut connection, command_and, &clock, &|| true, &mut answered).await;

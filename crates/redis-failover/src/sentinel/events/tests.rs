@@ -8,7 +8,7 @@ fn addr(text: &str) -> Addr {
 fn told(happened: &[What]) -> Vec<String> {
     let name = GroupName::new("cache").expect("a name");
     let mut teller = Teller::default();
-    let mut known = Known::new(addr("10.0.0.1:1"));
+    let mut known = AnnouncedGroup::new(addr("10.0.0.1:1"));
     known.others = [addr("10.0.0.2:2"), addr("10.0.0.3:3")].into();
     teller.groups.insert(name.clone(), known);
     for what in happened {

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use tokio_util::either::Either;
 
 use super::super::dial;
-use super::refusal::{Refusal, Remedy};
+use super::refusal::{EtcdRefusal, Remedy};
 use crate::tls::Outgoing;
 
 /// Maximum time for a server to accept a connection.
@@ -35,7 +35,7 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of connections that are kept for later requests.
 const IDLE_MAX: usize = 4;
-type Connection = SendRequest<Full<Bytes>>;
+type EtcdConnection = SendRequest<Full<Bytes>>;
 
 /// The token of a login; `None` if this etcd has no users.
 type Token = Option<Arc<SecretString>>;
@@ -45,22 +45,22 @@ pub(super) struct Streamed {
     pub(super) server: usize,
     token: Token,
     /// The answer ends when this is dropped.
-    _connection: Connection,
+    _connection: EtcdConnection,
     pub(super) body: Incoming,
 }
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Failed {
+pub(super) enum RequestError {
     /// No server received it.
     NotSent(String),
     /// A server may have received it, and may still do it.
     Unknown(String),
     /// A server refused it, and did nothing.
-    Refused(Refusal),
+    Refused(EtcdRefusal),
 }
 
-impl fmt::Display for Failed {
+impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotSent(why) | Self::Unknown(why) => f.write_str(why),
@@ -76,7 +76,7 @@ pub(super) struct Http {
     login: Option<(String, SecretString)>,
     /// From the last login.
     token: Mutex<Option<Token>>,
-    idle: Mutex<Vec<(usize, Connection)>>,
+    idle: Mutex<Vec<(usize, EtcdConnection)>>,
     tls: Option<Outgoing>,
 }
 
@@ -118,24 +118,25 @@ impl Http {
         &self,
         path: &str,
         body: &Value,
-    ) -> Result<T, Failed> {
+    ) -> Result<T, RequestError> {
         let answer = timeout(ANSWER_TIMEOUT, self.answer(path, body)).await.map_err(|_| {
             let ms = ANSWER_TIMEOUT.as_millis();
-            Failed::Unknown(format!("etcd did not answer within {ms} ms"))
+            RequestError::Unknown(format!("etcd did not answer within {ms} ms"))
         })??;
-        serde_json::from_slice(&answer)
-            .map_err(|error| Failed::Unknown(format!("etcd's answer cannot be read: {error}")))
+        serde_json::from_slice(&answer).map_err(|error| {
+            RequestError::Unknown(format!("etcd's answer cannot be read: {error}"))
+        })
     }
 
     /// Repeats a request if nothing was done and another attempt can help: once after a new login, and once with each
     /// other server.
-    async fn answer(&self, path: &str, body: &Value) -> Result<Bytes, Failed> {
+    async fn answer(&self, path: &str, body: &Value) -> Result<Bytes, RequestError> {
         let mut may_log_in = self.login.is_some();
         let mut others = self.servers.len().saturating_sub(1);
         loop {
             let end = self.answer_once(path, body).await;
             let remedy = match &end {
-                Err(Failed::Refused(refusal)) => refusal.remedy(),
+                Err(RequestError::Refused(refusal)) => refusal.remedy(),
                 _ => return end,
             };
             match remedy {
@@ -146,32 +147,36 @@ impl Http {
         }
     }
 
-    async fn answer_once(&self, path: &str, body: &Value) -> Result<Bytes, Failed> {
+    async fn answer_once(&self, path: &str, body: &Value) -> Result<Bytes, RequestError> {
         let token = self.log_in().await?;
         let (server, connection, response) = self.send(path, body, &token, true).await?;
         let status = response.status();
         let body = self.whole(server, response).await?;
         self.keep(server, connection);
         // Streamed requests are refused with status 200 as well.
-        match Refusal::of(&body) {
+        match EtcdRefusal::of(&body) {
             Some(refusal) => Err(self.refused(server, &token, refusal)),
             None if status.is_success() => Ok(body),
-            None => Err(Failed::Unknown(format!("it answers with HTTP status {status}"))),
+            None => Err(RequestError::Unknown(format!("it answers with HTTP status {status}"))),
         }
     }
 
-    async fn whole(&self, server: usize, response: Response<Incoming>) -> Result<Bytes, Failed> {
-        let unanswered = Unanswered::by(self, server);
+    async fn whole(
+        &self,
+        server: usize,
+        response: Response<Incoming>,
+    ) -> Result<Bytes, RequestError> {
+        let unanswered = PendingRequest::by(self, server);
         let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
         let body = body.map_err(|error| {
-            Failed::Unknown(format!("the answer of etcd was incomplete: {error}"))
+            RequestError::Unknown(format!("the answer of etcd was incomplete: {error}"))
         })?;
         unanswered.end();
         Ok(body.to_bytes())
     }
 
     /// Sends a request with a streamed answer, on a connection of its own.
-    pub(super) async fn stream(&self, path: &str, body: &Value) -> Result<Streamed, Failed> {
+    pub(super) async fn stream(&self, path: &str, body: &Value) -> Result<Streamed, RequestError> {
         // The head of the answer comes with its first message. A server that has lost the others never sends it.
         let begin = async {
             let token = self.log_in().await?;
@@ -182,17 +187,17 @@ impl Http {
             }
             let status = response.status();
             let body = self.whole(server, response).await?;
-            Err(match Refusal::of(&body) {
+            Err(match EtcdRefusal::of(&body) {
                 Some(refusal) => self.refused(server, &token, refusal),
-                None => Failed::Unknown(format!("it answers with HTTP status {status}")),
+                None => RequestError::Unknown(format!("it answers with HTTP status {status}")),
             })
         };
-        let late = |_| Failed::Unknown("etcd did not start to answer".to_owned());
+        let late = |_| RequestError::Unknown("etcd did not start to answer".to_owned());
         timeout(STREAM_TIMEOUT, begin).await.map_err(late)?
     }
 
     /// A stream ended with a refusal.
-    pub(super) fn ended(&self, streamed: &Streamed, refusal: Refusal) -> Failed {
+    pub(super) fn ended(&self, streamed: &Streamed, refusal: EtcdRefusal) -> RequestError {
         self.refused(streamed.server, &streamed.token, refusal)
     }
 
@@ -202,18 +207,18 @@ impl Http {
     }
 
     /// Changes the login or the server for the next request, if that can help.
-    fn refused(&self, server: usize, token: &Token, refusal: Refusal) -> Failed {
+    fn refused(&self, server: usize, token: &Token, refusal: EtcdRefusal) -> RequestError {
         match refusal.remedy() {
             Remedy::LogIn => self.forget(token),
             Remedy::AskAnother => self.turn_away_from(server),
             Remedy::Unknown => {
                 // This server may have lost the others, so the next request goes to another one.
                 self.turn_away_from(server);
-                return Failed::Unknown(refusal.message);
+                return RequestError::Unknown(refusal.message);
             }
             Remedy::None => {}
         }
-        Failed::Refused(refusal)
+        RequestError::Refused(refusal)
     }
 
     /// Makes the next request log in again, unless another one already did.
@@ -229,7 +234,7 @@ impl Http {
         }
     }
 
-    async fn log_in(&self) -> Result<Token, Failed> {
+    async fn log_in(&self) -> Result<Token, RequestError> {
         let Some((user, password)) = &self.login else { return Ok(None) };
         if let Some(token) = &*lock(&self.token) {
             return Ok(token.clone());
@@ -239,7 +244,7 @@ impl Http {
             self.send("/v3/auth/authenticate", &body, &None, true).await?;
         let body = self.whole(server, response).await?;
         self.keep(server, connection);
-        let token = match (Refusal::of(&body), serde_json::from_slice(&body)) {
+        let token = match (EtcdRefusal::of(&body), serde_json::from_slice(&body)) {
             (Some(refusal), _) if refusal.is_without_users() => {
                 tracing::warn!(
                     "authentication is disabled in etcd: etcd_user is not used, and everyone who can reach etcd can change \
@@ -249,7 +254,7 @@ impl Http {
             }
             (Some(refusal), _) => {
                 return Err(match self.refused(server, &None, refusal) {
-                    Failed::Refused(refusal) if refusal.remedy() == Remedy::None => {
+                    RequestError::Refused(refusal) if refusal.remedy() == Remedy::None => {
                         let password = password.expose_secret();
                         let hint = if password.trim() == password {
                             ""
@@ -257,16 +262,16 @@ impl Http {
                             "; the password begins or ends with a space or a newline"
                         };
                         let why = refusal.message + hint;
-                        Failed::NotSent(format!("etcd refuses the login of {user}: {why}"))
+                        RequestError::NotSent(format!("etcd refuses the login of {user}: {why}"))
                     }
-                    Failed::Unknown(why) => Failed::NotSent(why),
-                    other @ (Failed::NotSent(_) | Failed::Refused(_)) => other,
+                    RequestError::Unknown(why) => RequestError::NotSent(why),
+                    other @ (RequestError::NotSent(_) | RequestError::Refused(_)) => other,
                 });
             }
             (None, Ok(Authenticated { token })) => Some(Arc::new(SecretString::from(token))),
             (None, Err(_)) => {
                 let why = "etcd's answer to the login is not understood".to_owned();
-                return Err(Failed::NotSent(why));
+                return Err(RequestError::NotSent(why));
             }
         };
         *lock(&self.token) = Some(token.clone());
@@ -280,12 +285,12 @@ impl Http {
         body: &Value,
         token: &Token,
         may_reuse: bool,
-    ) -> Result<(usize, Connection, Response<Incoming>), Failed> {
+    ) -> Result<(usize, EtcdConnection, Response<Incoming>), RequestError> {
         let body = Bytes::from(body.to_string());
         let mut why = "no etcd server is given".to_owned();
         for _ in 0..self.servers.len() {
             let server = self.current();
-            let unanswered = Unanswered::by(self, server);
+            let unanswered = PendingRequest::by(self, server);
             let mut kept = if may_reuse { self.reuse(server) } else { None };
             loop {
                 let is_kept = kept.is_some();
@@ -323,14 +328,14 @@ impl Http {
                             why = format!("etcd at {name}: {refusal}");
                             break;
                         }
-                        return Err(Failed::Unknown(format!(
+                        return Err(RequestError::Unknown(format!(
                             "etcd at {name} did not answer: {error}"
                         )));
                     }
                 }
             }
         }
-        Err(Failed::NotSent(why))
+        Err(RequestError::NotSent(why))
     }
 
     fn request(
@@ -351,7 +356,7 @@ impl Http {
         request.body(Full::new(body)).unwrap_or_else(|_| Request::new(Full::new(Bytes::new())))
     }
 
-    async fn connect(&self, server: usize) -> Result<Connection, String> {
+    async fn connect(&self, server: usize) -> Result<EtcdConnection, String> {
         let addr = &self.servers[server];
         let stream = dial::connect(addr, CONNECT_TIMEOUT).await?;
         let stream = match &self.tls {
@@ -367,14 +372,14 @@ impl Http {
         Ok(connection)
     }
 
-    fn reuse(&self, server: usize) -> Option<Connection> {
+    fn reuse(&self, server: usize) -> Option<EtcdConnection> {
         let mut idle = lock(&self.idle);
         idle.retain(|(of, connection)| *of == server && !connection.is_closed());
         let ready = idle.iter().position(|(_, connection)| connection.is_ready())?;
         Some(idle.swap_remove(ready).1)
     }
 
-    fn keep(&self, server: usize, connection: Connection) {
+    fn keep(&self, server: usize, connection: EtcdConnection) {
         let mut idle = lock(&self.idle);
         if idle.len() < IDLE_MAX && !connection.is_closed() {
             idle.push((server, connection));
@@ -399,12 +404,12 @@ impl Http {
 }
 
 /// A request without an answer yet. If it fails or is given up, the next one goes to another server.
-struct Unanswered<'a> {
+struct PendingRequest<'a> {
     http: &'a Http,
     server: Option<usize>,
 }
 
-impl<'a> Unanswered<'a> {
+impl<'a> PendingRequest<'a> {
     fn by(http: &'a Http, server: usize) -> Self {
         Self { http, server: Some(server) }
     }
@@ -414,7 +419,7 @@ impl<'a> Unanswered<'a> {
     }
 }
 
-impl Drop for Unanswered<'_> {
+impl Drop for PendingRequest<'_> {
     fn drop(&mut self) {
         if let Some(server) = self.server {
             self.http.turn_away_from(server);

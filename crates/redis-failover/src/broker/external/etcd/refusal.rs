@@ -15,7 +15,7 @@ const HAS_NO_USERS: &str = "authentication is not enabled";
 
 /// A refusal and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct EtcdRefusal {
     code: u64,
     pub(super) message: String,
 }
@@ -34,7 +34,7 @@ pub(super) enum Remedy {
 }
 
 #[derive(Deserialize)]
-struct Said {
+struct EtcdErrorBody {
     #[serde(default)]
     error: Value,
     #[serde(default)]
@@ -43,13 +43,13 @@ struct Said {
     code: u64,
 }
 
-impl Refusal {
+impl EtcdRefusal {
     /// Reads a refusal. Requests have the reason at the top level, streams below `error`.
     pub(super) fn of(answer: &[u8]) -> Option<Self> {
-        let Said { error, message, code } = serde_json::from_slice(answer).ok()?;
+        let EtcdErrorBody { error, message, code } = serde_json::from_slice(answer).ok()?;
         match error {
             Value::Object(_) => {
-                let Said { message, code, .. } = serde_json::from_value(error).ok()?;
+                let EtcdErrorBody { message, code, .. } = serde_json::from_value(error).ok()?;
                 Some(Self { code, message })
             }
             Value::String(error) if message.is_empty() => Some(Self { code, message: error }),
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     fn remedy(answer: &str) -> Remedy {
-        Refusal::of(answer.as_bytes()).expect("a refusal").remedy()
+        EtcdRefusal::of(answer.as_bytes()).expect("a refusal").remedy()
     }
 
     #[test]
@@ -99,11 +99,11 @@ mod tests {
             r#"{"error":{"grpc_code":14,"http_code":503,"message":"etcdserver: no leader","http_status":"Service Unavailable"}}"#,
             r#"{"error":{"code":14,"message":"etcdserver: no leader","details":[]}}"#,
         ] {
-            let refusal = Refusal { code: 14, message: "etcdserver: no leader".to_owned() };
-            assert_eq!(Refusal::of(answer.as_bytes()), Some(refusal), "{answer}");
+            let refusal = EtcdRefusal { code: 14, message: "etcdserver: no leader".to_owned() };
+            assert_eq!(EtcdRefusal::of(answer.as_bytes()), Some(refusal), "{answer}");
         }
         for answer in ["", "<html>", r#"{"result":{}}"#] {
-            assert_eq!(Refusal::of(answer.as_bytes()), None, "{answer}");
+            assert_eq!(EtcdRefusal::of(answer.as_bytes()), None, "{answer}");
         }
     }
 

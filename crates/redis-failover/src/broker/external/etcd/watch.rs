@@ -9,10 +9,10 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{interval, sleep};
 
-use super::super::feed::Feed;
-use super::super::store::{News, Update};
-use super::http::{Failed, Http};
-use super::refusal::{Refusal, Remedy};
+use super::super::feed::StoreFeed;
+use super::super::store::{StoreNews, Update};
+use super::http::{Http, RequestError};
+use super::refusal::{EtcdRefusal, Remedy};
 use super::{KeyValue, Keys, Range, decode, encode};
 
 /// Maximum length of a message in bytes. etcd sends missed changes in a few long ones.
@@ -30,11 +30,11 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 pub(in super::super) struct EtcdWatch {
     http: Arc<Http>,
     keys: Keys,
-    feed: Feed,
+    feed: StoreFeed,
 }
 
 #[derive(Deserialize)]
-struct Message {
+struct WatchMessage {
     result: Watched,
 }
 
@@ -58,7 +58,7 @@ struct Happened {
 }
 
 /// Why a watch ended.
-enum End {
+enum WatchEnd {
     /// It can continue where it ended.
     Broken,
     /// The server refuses the watch, for this reason.
@@ -69,23 +69,25 @@ enum End {
     Over,
 }
 
-impl End {
-    fn of(failed: Failed) -> Self {
+impl WatchEnd {
+    fn of(failed: RequestError) -> Self {
         match failed {
-            Failed::Refused(refusal) if refusal.remedy() != Remedy::AskAnother => {
+            RequestError::Refused(refusal) if refusal.remedy() != Remedy::AskAnother => {
                 Self::Refused(refusal.message)
             }
-            Failed::Refused(_) | Failed::NotSent(_) | Failed::Unknown(_) => Self::Broken,
+            RequestError::Refused(_) | RequestError::NotSent(_) | RequestError::Unknown(_) => {
+                Self::Broken
+            }
         }
     }
 }
 
 impl EtcdWatch {
     pub(super) fn new(http: Arc<Http>, keys: Keys) -> Self {
-        Self { http, keys, feed: Feed::default() }
+        Self { http, keys, feed: StoreFeed::default() }
     }
 
-    pub(in super::super) async fn load(&mut self) -> Result<News, String> {
+    pub(in super::super) async fn load(&mut self) -> Result<StoreNews, String> {
         self.feed.stop().await;
         let (news, index) = load(&self.http, &self.keys).await?;
         let (http, keys) = (Arc::clone(&self.http), self.keys.clone());
@@ -93,12 +95,12 @@ impl EtcdWatch {
         Ok(news)
     }
 
-    pub(in super::super) async fn next(&mut self) -> News {
+    pub(in super::super) async fn next(&mut self) -> StoreNews {
         self.feed.next().await
     }
 }
 
-async fn load(http: &Http, keys: &Keys) -> Result<(News, u64), String> {
+async fn load(http: &Http, keys: &Keys) -> Result<(StoreNews, u64), String> {
     let (first, behind) = keys.below("");
     let body = json!({ "key": encode(first), "range_end": encode(behind) });
     let range: Range = http
@@ -108,11 +110,11 @@ async fn load(http: &Http, keys: &Keys) -> Result<(News, u64), String> {
     let index = range.header.revision;
     let item = |kv: &KeyValue| Some((keys.path(&decode(&kv.key))?, kv.item()));
     let items = range.kvs.iter().filter_map(item).collect();
-    Ok((News::Whole { items, index }, index))
+    Ok((StoreNews::Whole { items, index }, index))
 }
 
 /// The progress of a watch.
-struct Heard {
+struct WatchProgress {
     /// The first change that has not been received.
     next: u64,
     /// The number of refusals in a row.
@@ -120,21 +122,21 @@ struct Heard {
 }
 
 /// Watches for ever, and moves to another server if necessary. Reports when all of them refuse.
-async fn run(http: Arc<Http>, keys: Keys, next: u64, told: mpsc::Sender<News>) {
-    let mut heard = Heard { next, refused: 0 };
+async fn run(http: Arc<Http>, keys: Keys, next: u64, told: mpsc::Sender<StoreNews>) {
+    let mut heard = WatchProgress { next, refused: 0 };
     let mut pause = RETRY_MIN;
     loop {
         let before = heard.next;
         match watch(&http, &keys, &mut heard, &told).await {
-            End::Over => return,
-            End::Broken => {}
-            End::Refused(why) if heard.refused == REFUSED_MAX => {
+            WatchEnd::Over => return,
+            WatchEnd::Broken => {}
+            WatchEnd::Refused(why) if heard.refused == REFUSED_MAX => {
                 let why = format!("it does not send changes to this node: {why}");
-                let _ = told.send(News::Lost(why)).await;
+                let _ = told.send(StoreNews::Lost(why)).await;
                 return;
             }
-            End::Refused(_) => heard.refused += 1,
-            End::Compacted => {
+            WatchEnd::Refused(_) => heard.refused += 1,
+            WatchEnd::Compacted => {
                 if let Ok((news, index)) = load(&http, &keys).await {
                     heard.next = index + 1;
                     if told.send(news).await.is_err() {
@@ -152,7 +154,12 @@ async fn run(http: Arc<Http>, keys: Keys, next: u64, told: mpsc::Sender<News>) {
 }
 
 /// Watches until it ends.
-async fn watch(http: &Http, keys: &Keys, heard: &mut Heard, told: &mpsc::Sender<News>) -> End {
+async fn watch(
+    http: &Http,
+    keys: &Keys,
+    heard: &mut WatchProgress,
+    told: &mpsc::Sender<StoreNews>,
+) -> WatchEnd {
     let (first, behind) = keys.below("");
     let body = json!({ "create_request": {
         "key": encode(first),
@@ -161,37 +168,37 @@ async fn watch(http: &Http, keys: &Keys, heard: &mut Heard, told: &mpsc::Sender<
     } });
     let mut streamed = match http.stream("/v3/watch", &body).await {
         Ok(streamed) => streamed,
-        Err(failed) => return End::of(failed),
+        Err(failed) => return WatchEnd::of(failed),
     };
     let mut buffer = Vec::new();
     let mut look = interval(LOOK_INTERVAL);
     loop {
         let frame = tokio::select! {
             frame = streamed.body.frame() => frame,
-            () = told.closed() => return End::Over,
+            () = told.closed() => return WatchEnd::Over,
             // A server that hangs sends nothing. Other requests notice that, and move to another server.
             _ = look.tick() => {
                 if http.current() == streamed.server {
                     continue;
                 }
-                return End::Broken;
+                return WatchEnd::Broken;
             }
         };
-        let Some(Ok(frame)) = frame else { return End::Broken };
+        let Some(Ok(frame)) = frame else { return WatchEnd::Broken };
         let Ok(data) = frame.into_data() else { continue };
         buffer.extend_from_slice(&data);
         if buffer.len() > MESSAGE_BYTES_MAX {
-            return End::Broken;
+            return WatchEnd::Broken;
         }
         while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = buffer.drain(..=end).collect();
-            if let Some(refusal) = Refusal::of(&line) {
-                return End::of(http.ended(&streamed, refusal));
+            if let Some(refusal) = EtcdRefusal::of(&line) {
+                return WatchEnd::of(http.ended(&streamed, refusal));
             }
             match take(&line, keys, heard, told).await {
                 None => {}
                 Some(end) => {
-                    if matches!(end, End::Refused(_)) {
+                    if matches!(end, WatchEnd::Refused(_)) {
                         // Some releases do not say that the login has expired.
                         http.log_in_anew(&streamed);
                     }
@@ -205,17 +212,17 @@ async fn watch(http: &Http, keys: &Keys, heard: &mut Heard, told: &mpsc::Sender<
 async fn take(
     line: &[u8],
     keys: &Keys,
-    heard: &mut Heard,
-    told: &mpsc::Sender<News>,
-) -> Option<End> {
-    let Ok(Message { result: watched }) = serde_json::from_slice(line) else {
-        return Some(End::Broken);
+    heard: &mut WatchProgress,
+    told: &mpsc::Sender<StoreNews>,
+) -> Option<WatchEnd> {
+    let Ok(WatchMessage { result: watched }) = serde_json::from_slice(line) else {
+        return Some(WatchEnd::Broken);
     };
     if watched.compact_revision > 0 {
-        return Some(End::Compacted);
+        return Some(WatchEnd::Compacted);
     }
     if watched.canceled {
-        return Some(End::Refused(watched.cancel_reason));
+        return Some(WatchEnd::Refused(watched.cancel_reason));
     }
     heard.refused = 0;
     if watched.events.is_empty() {
@@ -229,5 +236,5 @@ async fn take(
     let last = watched.events.iter().map(|event| event.kv.mod_revision).max();
     let index = last.unwrap_or_default();
     heard.next = heard.next.max(index + 1);
-    told.send(News::Changed { updates, index }).await.is_err().then_some(End::Over)
+    told.send(StoreNews::Changed { updates, index }).await.is_err().then_some(WatchEnd::Over)
 }

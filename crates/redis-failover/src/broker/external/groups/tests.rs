@@ -84,7 +84,7 @@ impl Shelf {
 
 type Written = Vec<(String, Option<(Vec<u8>, u64)>)>;
 
-fn hear(groups: &mut Groups, updates: &Written) -> Vec<Event> {
+fn hear(groups: &mut StoredGroups, updates: &Written) -> Vec<Event> {
     for (path, value) in updates {
         let value = value.as_ref().map(|(value, version)| (value.as_slice(), *version));
         let as_of = value.map_or(u64::MAX, |(_, version)| version);
@@ -93,7 +93,7 @@ fn hear(groups: &mut Groups, updates: &Written) -> Vec<Event> {
     groups.news()
 }
 
-fn load(groups: &mut Groups, shelf: &Shelf) -> Vec<Event> {
+fn load(groups: &mut StoredGroups, shelf: &Shelf) -> Vec<Event> {
     groups.forget();
     let all: Written =
         shelf.values.iter().map(|(path, value)| (path.clone(), Some(value.clone()))).collect();
@@ -101,8 +101,12 @@ fn load(groups: &mut Groups, shelf: &Shelf) -> Vec<Event> {
 }
 
 /// The leader's side: plans and writes, and hears of it as a follower would.
-fn write(leader: &mut Groups, shelf: &mut Shelf, changes: &[Change]) -> Result<Written, String> {
-    let mut plan = leader.plan(changes, &Plan::default())?;
+fn write(
+    leader: &mut StoredGroups,
+    shelf: &mut Shelf,
+    changes: &[Change],
+) -> Result<Written, String> {
+    let mut plan = leader.plan(changes, &WritePlan::default())?;
     leader.complete(&mut plan)?;
     let updates = shelf.write(&plan.ops);
     hear(leader, &updates);
@@ -124,7 +128,7 @@ fn record_of(events: &[Event], mut record: Record) -> Record {
 #[test]
 fn followers_hear_every_change_as_the_leader_made_it() {
     let (mut leader, mut follower, mut shelf) =
-        (Groups::default(), Groups::default(), Shelf::default());
+        (StoredGroups::default(), StoredGroups::default(), Shelf::default());
     let mut record = record_of(&load(&mut follower, &shelf), Record::default());
     load(&mut leader, &shelf);
     let mut truth = Record::default();
@@ -152,7 +156,7 @@ fn followers_hear_every_change_as_the_leader_made_it() {
 #[test]
 fn changes_that_were_missed_are_told_with_their_history() {
     let (mut leader, mut follower, mut shelf) =
-        (Groups::default(), Groups::default(), Shelf::default());
+        (StoredGroups::default(), StoredGroups::default(), Shelf::default());
     load(&mut leader, &shelf);
     write(&mut leader, &mut shelf, &[change("a", 0, 0, None)]).expect("it fits");
     let record = record_of(&load(&mut follower, &shelf), Record::default());
@@ -178,14 +182,14 @@ fn changes_that_were_missed_are_told_with_their_history() {
 #[test]
 fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
     let (mut leader, mut follower, mut shelf) =
-        (Groups::default(), Groups::default(), Shelf::default());
+        (StoredGroups::default(), StoredGroups::default(), Shelf::default());
     load(&mut leader, &shelf);
     for revision in 0..3 {
         write(&mut leader, &mut shelf, &[change("a", revision, revision, None)]).expect("it fits");
     }
     load(&mut follower, &shelf);
     // An older state, as after a backup was put back.
-    let (mut other, mut old) = (Groups::default(), Shelf::default());
+    let (mut other, mut old) = (StoredGroups::default(), Shelf::default());
     load(&mut other, &old);
     write(&mut other, &mut old, &[change("a", 0, 7, None)]).expect("it fits");
     let events = load(&mut follower, &old);
@@ -194,7 +198,7 @@ fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
     assert!(load(&mut follower, &old).is_empty(), "nothing is new");
     assert_eq!(follower.lost(), None);
     // Another group only: the one before was removed.
-    let (mut third, mut few) = (Groups::default(), Shelf::default());
+    let (mut third, mut few) = (StoredGroups::default(), Shelf::default());
     load(&mut third, &few);
     write(&mut third, &mut few, &[change("b", 0, 1, None)]).expect("it fits");
     let record = record_of(&load(&mut follower, &few), other.record());
@@ -204,12 +208,13 @@ fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
 /// What a node writes it knows at once, and hears of afterwards, perhaps when it has written more.
 #[test]
 fn what_a_leader_hears_from_before_its_own_writes_changes_nothing() {
-    let (mut leader, mut shelf) = (Groups::default(), Shelf::default());
+    let (mut leader, mut shelf) = (StoredGroups::default(), Shelf::default());
     load(&mut leader, &shelf);
     let mut heard = Vec::new();
     let gone = Change { entry: None, ..change("a", 2, 0, None) };
     for change in [change("a", 0, 0, None), change("a", 1, 1, None), gone] {
-        let mut plan = leader.plan(std::slice::from_ref(&change), &Plan::default()).expect("new");
+        let mut plan =
+            leader.plan(std::slice::from_ref(&change), &WritePlan::default()).expect("new");
         leader.complete(&mut plan).expect("small");
         heard.push(shelf.write(&plan.ops));
         leader.written(plan, shelf.index, |_| shelf.index, &[change]);
@@ -229,7 +234,7 @@ fn what_a_leader_hears_from_before_its_own_writes_changes_nothing() {
 
 #[test]
 fn a_store_that_lost_everything_is_told_from_one_whose_groups_were_removed() {
-    let (mut groups, mut shelf) = (Groups::default(), Shelf::default());
+    let (mut groups, mut shelf) = (StoredGroups::default(), Shelf::default());
     load(&mut groups, &shelf);
     assert_eq!(groups.lost(), None, "there never was anything");
     write(&mut groups, &mut shelf, &[change("a", 0, 0, None)]).expect("it fits");
@@ -245,7 +250,7 @@ fn a_store_that_lost_everything_is_told_from_one_whose_groups_were_removed() {
 
 #[test]
 fn the_history_is_a_ring_in_the_store_too() {
-    let (mut leader, mut shelf) = (Groups::default(), Shelf::default());
+    let (mut leader, mut shelf) = (StoredGroups::default(), Shelf::default());
     load(&mut leader, &shelf);
     write(&mut leader, &mut shelf, &[change("a", 0, 0, None)]).expect("it fits");
     let count = u64::try_from(HISTORY_PER_GROUP_MAX).expect("small");
@@ -255,7 +260,7 @@ fn the_history_is_a_ring_in_the_store_too() {
     }
     let stored = shelf.values.keys().filter(|path| path.starts_with("groups/a/")).count();
     assert_eq!(stored, HISTORY_PER_GROUP_MAX);
-    let mut again = Groups::default();
+    let mut again = StoredGroups::default();
     load(&mut again, &shelf);
     assert_eq!(again.record(), leader.record());
     let gone = Change { entry: None, ..change("a", count + 10, 0, None) };
@@ -266,7 +271,7 @@ fn the_history_is_a_ring_in_the_store_too() {
 
 #[test]
 fn what_a_newer_release_wrote_is_not_guessed() {
-    let mut groups = Groups::default();
+    let mut groups = StoredGroups::default();
     let why = groups.take("groups/a", Some((br#"{"version":"9"}"#, 1)), 1).expect_err("unknown");
     assert!(why.contains("newer release"), "{why}");
 }

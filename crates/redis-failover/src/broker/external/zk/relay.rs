@@ -34,12 +34,12 @@ const RETRY: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Relay {
     addrs: String,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<RelayState>>,
     _accept: JoinSet<()>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct RelayState {
     /// Why the last connection failed: a sentence.
     problem: Option<String>,
     /// An unused connection to any of the servers, and since when.
@@ -50,13 +50,13 @@ impl Relay {
     /// Connects to the first server that answers, and opens a port on loopback for each of them.
     pub(super) async fn open(servers: &[String], tls: &Outgoing) -> Result<Self, String> {
         let (mut addrs, mut accept) = (Vec::new(), JoinSet::new());
-        let state = Arc::<Mutex<State>>::default();
-        let way = |server: &String| Way {
+        let state = Arc::<Mutex<RelayState>>::default();
+        let way = |server: &String| RelayRoute {
             server: server.clone(),
             tls: tls.clone(),
             state: Arc::clone(&state),
         };
-        let ways: Vec<Way> = servers.iter().map(way).collect();
+        let ways: Vec<RelayRoute> = servers.iter().map(way).collect();
         let (first, _) = select_ok(ways.iter().map(|way| Box::pin(way.connect()))).await?;
         lock(&state).ready = Some((first, Instant::now()));
         for way in ways {
@@ -82,19 +82,19 @@ impl Relay {
     }
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
+fn lock(state: &Mutex<RelayState>) -> MutexGuard<'_, RelayState> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The way to one server.
 #[derive(Clone)]
-struct Way {
+struct RelayRoute {
     server: String,
     tls: Outgoing,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<RelayState>>,
 }
 
-impl Way {
+impl RelayRoute {
     async fn accept(self, listener: TcpListener, here: SocketAddr) {
         loop {
             let Ok((client, peer)) = listener.accept().await else {
@@ -153,7 +153,7 @@ impl Way {
 }
 
 /// Forwards a connection until one side closes it. The client has only one at a time.
-async fn carry(client: TcpStream, way: Way) {
+async fn carry(client: TcpStream, way: RelayRoute) {
     if let Err(why) = way.try_carry(client).await {
         way.fail(why);
     }

@@ -12,9 +12,9 @@ use zookeeper_client::{
     AddWatchMode, Client, Error, EventType, PersistentWatcher, SessionState, WatchedEvent,
 };
 
-use super::super::feed::Feed;
-use super::super::layout::{self, Place};
-use super::super::store::{Item, News, Update};
+use super::super::feed::StoreFeed;
+use super::super::layout::{self, ParsedPath};
+use super::super::store::{Item, StoreNews, Update};
 use super::number;
 
 /// Maximum number of concurrent reads.
@@ -27,30 +27,30 @@ const RETRY: Duration = Duration::from_millis(20);
 pub(in super::super) struct ZkWatch {
     client: Client,
     base: String,
-    feed: Feed,
+    feed: StoreFeed,
 }
 
 impl ZkWatch {
     pub(super) fn new(client: Client, base: String) -> Self {
-        Self { client, base, feed: Feed::default() }
+        Self { client, base, feed: StoreFeed::default() }
     }
 
-    pub(in super::super) async fn load(&mut self) -> Result<News, String> {
+    pub(in super::super) async fn load(&mut self) -> Result<StoreNews, String> {
         // The old watch must end before a new one begins.
         self.feed.stop().await;
-        let mut reader = Reader::new(self.client.clone(), self.base.clone());
+        let mut reader = TreeReader::new(self.client.clone(), self.base.clone());
         let news = reader.load().await?;
         self.feed.begin(|told| reader.run(told));
         Ok(news)
     }
 
-    pub(in super::super) async fn next(&mut self) -> News {
+    pub(in super::super) async fn next(&mut self) -> StoreNews {
         self.feed.next().await
     }
 }
 
 /// Reads everything, and then each change.
-struct Reader {
+struct TreeReader {
     client: Client,
     base: String,
     watcher: Option<PersistentWatcher>,
@@ -68,23 +68,23 @@ enum Noted {
     Over(String),
 }
 
-impl Reader {
+impl TreeReader {
     fn new(client: Client, base: String) -> Self {
         Self { client, base, watcher: None, dirty: BTreeSet::new(), is_cut_off: false, index: 0 }
     }
 
     /// Sends news until everything has to be read again.
-    async fn run(mut self, told: mpsc::Sender<News>) {
+    async fn run(mut self, told: mpsc::Sender<StoreNews>) {
         loop {
             let news = self.next().await;
-            let goes_on = matches!(news, News::Changed { .. });
+            let goes_on = matches!(news, StoreNews::Changed { .. });
             if told.send(news).await.is_err() || !goes_on {
                 return;
             }
         }
     }
 
-    async fn load(&mut self) -> Result<News, String> {
+    async fn load(&mut self) -> Result<StoreNews, String> {
         let mut state = self.client.state_watcher();
         loop {
             match self.load_once().await {
@@ -110,7 +110,7 @@ impl Reader {
         }
     }
 
-    async fn load_once(&mut self) -> Result<News, Error> {
+    async fn load_once(&mut self) -> Result<StoreNews, Error> {
         // A watch may miss events while the connection changes.
         self.watcher = None;
         self.dirty.clear();
@@ -118,7 +118,7 @@ impl Reader {
         match self.client.watch(&self.base, AddWatchMode::PersistentRecursive).await {
             Ok(watcher) => self.watcher = Some(watcher),
             // Nothing has been written yet.
-            Err(Error::NoNode) => return Ok(News::Whole { items: Vec::new(), index: 0 }),
+            Err(Error::NoNode) => return Ok(StoreNews::Whole { items: Vec::new(), index: 0 }),
             Err(error) => return Err(error),
         }
         // Everything that happened before this is included in the values that are read after it.
@@ -145,10 +145,10 @@ impl Reader {
         if let Some(item) = marker {
             items.push((layout::MARKER.to_owned(), item));
         }
-        Ok(News::Whole { items, index: self.index })
+        Ok(StoreNews::Whole { items, index: self.index })
     }
 
-    async fn next(&mut self) -> News {
+    async fn next(&mut self) -> StoreNews {
         loop {
             if self.dirty.is_empty() || self.is_cut_off {
                 let Some(watcher) = &mut self.watcher else { return std::future::pending().await };
@@ -168,7 +168,7 @@ impl Reader {
                 Ok(None) => {}
                 Err(error) if is_passing(&error) => self.is_cut_off = true,
                 Err(error) => {
-                    return News::Lost(format!(
+                    return StoreNews::Lost(format!(
                         "{} in ZooKeeper cannot be read: {error}",
                         self.base
                     ));
@@ -177,7 +177,7 @@ impl Reader {
         }
     }
 
-    async fn read_dirty(&mut self) -> Result<Option<News>, Error> {
+    async fn read_dirty(&mut self) -> Result<Option<StoreNews>, Error> {
         let mut updates = Vec::new();
         if self.dirty.contains(layout::MARKER) {
             // All events for changes before the mark arrive before the mark is read.
@@ -194,11 +194,11 @@ impl Reader {
             self.dirty.iter().filter(|path| *path != layout::MARKER).cloned().collect();
         updates.extend(self.read(paths).await?);
         self.dirty.clear();
-        Ok(Some(News::Changed { updates, index: self.index }))
+        Ok(Some(StoreNews::Changed { updates, index: self.index }))
     }
 
     /// Handles the events that have arrived.
-    fn drain(&mut self) -> Option<News> {
+    fn drain(&mut self) -> Option<StoreNews> {
         while let Some(watcher) = &mut self.watcher
             && let Some(event) = watcher.changed().now_or_never()
         {
@@ -209,11 +209,11 @@ impl Reader {
         None
     }
 
-    fn note(&mut self, event: &WatchedEvent) -> Option<News> {
+    fn note(&mut self, event: &WatchedEvent) -> Option<StoreNews> {
         match self.noted(event) {
             Noted::Nothing => None,
-            Noted::Back => Some(News::Reconnected),
-            Noted::Over(why) => Some(News::Lost(why)),
+            Noted::Back => Some(StoreNews::Reconnected),
+            Noted::Over(why) => Some(StoreNews::Lost(why)),
         }
     }
 
@@ -238,7 +238,7 @@ impl Reader {
             };
         }
         let below = event.path.strip_prefix(&self.base).and_then(|path| path.strip_prefix('/'));
-        if let Some(path) = below.filter(|path| Place::of(path) != Place::Other) {
+        if let Some(path) = below.filter(|path| ParsedPath::of(path) != ParsedPath::Other) {
             self.dirty.insert(path.to_owned());
         }
         Noted::Nothing

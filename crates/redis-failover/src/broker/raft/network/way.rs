@@ -25,11 +25,11 @@ const BACKOFF: Duration = Duration::from_millis(50);
 /// Maximum time for a member to read entries or a request for its vote, and to write the result.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-type CallError<E> = RPCError<MemberId, Member, RaftError<MemberId, E>>;
-type Appended = Result<AppendEntriesResponse<MemberId>, CallError<Infallible>>;
+type RaftCallError<E> = RPCError<MemberId, Member, RaftError<MemberId, E>>;
+type Appended = Result<AppendEntriesResponse<MemberId>, RaftCallError<Infallible>>;
 
 /// The connection to one member.
-pub(crate) struct Way {
+pub(crate) struct MemberLink {
     network: Network,
     to: MemberId,
     addr: Addr,
@@ -54,18 +54,18 @@ impl Sending {
 }
 
 impl RaftNetworkFactory<Types> for Network {
-    type Network = Way;
+    type Network = MemberLink;
 
-    async fn new_client(&mut self, target: MemberId, node: &Member) -> Way {
-        Way::new(self.clone(), target, node.addr.clone())
+    async fn new_client(&mut self, target: MemberId, node: &Member) -> MemberLink {
+        MemberLink::new(self.clone(), target, node.addr.clone())
     }
 }
 
-fn unreachable<E: std::error::Error>(why: String) -> CallError<E> {
+fn unreachable<E: std::error::Error>(why: String) -> RaftCallError<E> {
     RPCError::Unreachable(Unreachable::new(&std::io::Error::other(why)))
 }
 
-fn refused<E: std::error::Error>(why: String) -> CallError<E> {
+fn refused<E: std::error::Error>(why: String) -> RaftCallError<E> {
     RPCError::Network(NetworkError::new(&std::io::Error::other(why)))
 }
 
@@ -77,7 +77,7 @@ async fn answered(answer: &mut JoinHandle<Appended>) -> Appended {
     }
 }
 
-impl Way {
+impl MemberLink {
     fn new(network: Network, to: MemberId, addr: Addr) -> Self {
         Self { network, to, addr, sending: None }
     }
@@ -86,7 +86,7 @@ impl Way {
         &self,
         rpc: Rpc,
         limit: Duration,
-    ) -> Result<Reply, CallError<E>> {
+    ) -> Result<Reply, RaftCallError<E>> {
         let Network { own, cluster, peers, clock, contacts, lease, .. } = &self.network;
         let leads = match &rpc {
             Rpc::Append(request) => {
@@ -202,12 +202,12 @@ impl Way {
         }
     }
 
-    fn another<E: std::error::Error>(&self) -> CallError<E> {
+    fn another<E: std::error::Error>(&self) -> RaftCallError<E> {
         refused(format!("the node {} sent an unexpected answer", self.addr))
     }
 }
 
-impl RaftNetwork<Types> for Way {
+impl RaftNetwork<Types> for MemberLink {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
@@ -223,7 +223,7 @@ impl RaftNetwork<Types> for Way {
         &mut self,
         request: InstallSnapshotRequest<Types>,
         option: RPCOption,
-    ) -> Result<InstallSnapshotResponse<MemberId>, CallError<InstallSnapshotError>> {
+    ) -> Result<InstallSnapshotResponse<MemberId>, RaftCallError<InstallSnapshotError>> {
         match self.call(Rpc::Snapshot(request.into()), option.hard_ttl()).await? {
             Reply::Snapshot(Ok(reply)) => Ok(reply),
             Reply::Snapshot(Err(error)) => {
@@ -237,7 +237,7 @@ impl RaftNetwork<Types> for Way {
         &mut self,
         request: VoteRequest,
         _option: RPCOption,
-    ) -> Result<VoteResponse<MemberId>, CallError<Infallible>> {
+    ) -> Result<VoteResponse<MemberId>, RaftCallError<Infallible>> {
         // The time-out of openraft is shorter, but counts only while this node is not paused.
         match self.call(Rpc::Vote(request), WRITE_TIMEOUT).await? {
             Reply::Vote(reply) => Ok(reply),
@@ -293,7 +293,7 @@ mod tests {
             let voters: BTreeSet<MemberId> = [1, 2, 3].map(MemberId::from).into();
             network.lease.set_voters(&Membership::new(vec![voters], ()));
             network.lease.leads(1.into(), 5);
-            let way = Way::new(network.clone(), 2.into(), addr.clone());
+            let way = MemberLink::new(network.clone(), 2.into(), addr.clone());
             way.acked(5, network.clock.now(), Duration::from_millis(keeps_ms));
             assert_eq!(network.lease.allows(Token(5), network.clock.now()), holds, "{keeps_ms}");
             let refused = network.contacts.refused().map(|(why, _)| why).unwrap_or_default();
@@ -312,7 +312,7 @@ mod tests {
 
         let (disk, written) = watch::channel(None);
         let network = network(written);
-        let mut way = Way::new(network.clone(), 2.into(), addr);
+        let mut way = MemberLink::new(network.clone(), 2.into(), addr);
         let vote = Vote::new_committed(5, 1.into());
         let last = LogId::new(vote.leader_id, 3);
         let entries = vec![Entry { log_id: last, payload: EntryPayload::Blank }];

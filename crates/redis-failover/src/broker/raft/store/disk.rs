@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Mirror;
-use super::file::{Content, Name, StoreFile, sync_dir};
+use super::file::{Name, StoreContent, StoreFile, sync_dir};
 use crate::broker::raft::types::{Entry, MemberId, random};
 
 const STORE_FILE: &str = "record.log";
@@ -90,7 +90,7 @@ struct VersionOnly {
 }
 
 /// An open store.
-pub(super) struct Opened {
+pub(super) struct OpenedDisk {
     pub(super) file: StoreFile,
     /// Prevents that another process opens the store.
     pub(super) lock: File,
@@ -108,8 +108,8 @@ pub(super) fn exists(dir: &Path) -> bool {
 }
 
 /// Opens the store in this directory, or creates it if there never was one.
-pub(super) fn open(dir: &Path, addr: &Addr) -> Result<Opened, OpenError> {
-    let place = Place { dir, path: dir.join(STORE_FILE) };
+pub(super) fn open(dir: &Path, addr: &Addr) -> Result<OpenedDisk, OpenError> {
+    let place = StoreFiles { dir, path: dir.join(STORE_FILE) };
     let made = fs::create_dir_all(dir).and_then(|()| File::create(dir.join(LOCK_FILE)));
     let lock = made.map_err(|error| place.unwritable(&error))?;
     flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
@@ -120,11 +120,12 @@ pub(super) fn open(dir: &Path, addr: &Addr) -> Result<Opened, OpenError> {
     match fs::read(&place.path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             bytes = place.first(addr)?;
-            content = Content { named: [(Name::Meta, &*bytes)].into(), ..Content::default() };
+            content =
+                StoreContent { named: [(Name::Meta, &*bytes)].into(), ..StoreContent::default() };
         }
         read => {
             bytes = read.map_err(|error| place.io(&error))?;
-            content = Content::read(&bytes).map_err(|why| place.damaged(why))?;
+            content = StoreContent::read(&bytes).map_err(|why| place.damaged(why))?;
         }
     }
     let (meta, mirror) = place.read(&content)?;
@@ -135,16 +136,16 @@ pub(super) fn open(dir: &Path, addr: &Addr) -> Result<Opened, OpenError> {
     let file = StoreFile::create(place.path.clone(), &content);
     let file = file.map_err(|error| place.unwritable(&error))?;
     place.mark(&meta)?;
-    Ok(Opened { file, lock, meta, mirror })
+    Ok(OpenedDisk { file, lock, meta, mirror })
 }
 
 /// The files of a store.
-struct Place<'a> {
+struct StoreFiles<'a> {
     dir: &'a Path,
     path: PathBuf,
 }
 
-impl Place<'_> {
+impl StoreFiles<'_> {
     /// The identity of a new node.
     fn first(&self, addr: &Addr) -> Result<Vec<u8>, OpenError> {
         if self.dir.join(MARKER_FILE).exists() {
@@ -155,7 +156,7 @@ impl Place<'_> {
         meta.to_bytes().map_err(|why| self.damaged(&why))
     }
 
-    fn read(&self, content: &Content<'_>) -> Result<(Meta, Mirror), OpenError> {
+    fn read(&self, content: &StoreContent<'_>) -> Result<(Meta, Mirror), OpenError> {
         let Some(meta) = content.named.get(&Name::Meta) else {
             return Err(self.damaged("it does not say whose it is"));
         };
@@ -190,7 +191,7 @@ impl Place<'_> {
 
     fn named<T: DeserializeOwned>(
         &self,
-        content: &Content<'_>,
+        content: &StoreContent<'_>,
         name: Name,
     ) -> Result<Option<T>, OpenError> {
         content.named.get(&name).map(|bytes| self.json(name.text(), bytes)).transpose()

@@ -55,7 +55,7 @@ impl Name {
 
 /// One change of the content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part<'a> {
+pub(super) enum StoreChange<'a> {
     /// Replaces the value with this name.
     Named(Name, &'a [u8]),
     /// Adds an entry of the log, by its index.
@@ -73,7 +73,7 @@ const TRUNCATE: u8 = 17;
 const PURGE: u8 = 18;
 const CLEAR: u8 = 19;
 
-impl<'a> Part<'a> {
+impl<'a> StoreChange<'a> {
     /// Writes its type, a number, its length, and its bytes.
     fn write(self, frame: &mut Vec<u8>) {
         let (kind, number, bytes): (u8, u64, &[u8]) = match self {
@@ -108,7 +108,7 @@ impl<'a> Part<'a> {
 }
 
 /// A frame with these changes. They are written together or not at all.
-pub(super) fn frame<'a>(parts: impl IntoIterator<Item = Part<'a>>) -> io::Result<Vec<u8>> {
+pub(super) fn frame<'a>(parts: impl IntoIterator<Item = StoreChange<'a>>) -> io::Result<Vec<u8>> {
     let mut frame = vec![0; HEADER_BYTES];
     for part in parts {
         part.write(&mut frame);
@@ -142,12 +142,12 @@ fn payload(bytes: &[u8]) -> Option<&[u8]> {
 
 /// The current content.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Content<'a> {
+pub(super) struct StoreContent<'a> {
     pub(super) named: BTreeMap<Name, &'a [u8]>,
     pub(super) log: BTreeMap<u64, &'a [u8]>,
 }
 
-impl<'a> Content<'a> {
+impl<'a> StoreContent<'a> {
     /// Reads a file, or returns what is wrong with it.
     pub(super) fn read(file: &'a [u8]) -> Result<Self, &'static str> {
         if !file.len().is_multiple_of(SECTOR_BYTES) {
@@ -158,8 +158,8 @@ impl<'a> Content<'a> {
         while let Some(mut parts) = payload(rest) {
             let len = (HEADER_BYTES + parts.len()).next_multiple_of(ALIGN_BYTES);
             while !parts.is_empty() {
-                let part =
-                    Part::read(&mut parts).ok_or("it holds what this release does not know")?;
+                let part = StoreChange::read(&mut parts)
+                    .ok_or("it holds what this release does not know")?;
                 content.take(part);
             }
             rest = rest.get(len..).unwrap_or_default();
@@ -170,23 +170,23 @@ impl<'a> Content<'a> {
         Ok(content)
     }
 
-    pub(super) fn take(&mut self, part: Part<'a>) {
+    pub(super) fn take(&mut self, part: StoreChange<'a>) {
         match part {
-            Part::Named(name, bytes) => {
+            StoreChange::Named(name, bytes) => {
                 self.named.insert(name, bytes);
             }
-            Part::Entry(index, bytes) => {
+            StoreChange::Entry(index, bytes) => {
                 self.log.insert(index, bytes);
             }
-            Part::Truncate(from) => drop(self.log.split_off(&from)),
-            Part::Purge(upto) => self.log = self.log.split_off(&upto.saturating_add(1)),
-            Part::Clear => *self = Self::default(),
+            StoreChange::Truncate(from) => drop(self.log.split_off(&from)),
+            StoreChange::Purge(upto) => self.log = self.log.split_off(&upto.saturating_add(1)),
+            StoreChange::Clear => *self = Self::default(),
         }
     }
 
-    fn parts(&self) -> impl Iterator<Item = Part<'a>> {
-        let named = self.named.iter().map(|(name, bytes)| Part::Named(*name, bytes));
-        named.chain(self.log.iter().map(|(index, bytes)| Part::Entry(*index, bytes)))
+    fn parts(&self) -> impl Iterator<Item = StoreChange<'a>> {
+        let named = self.named.iter().map(|(name, bytes)| StoreChange::Named(*name, bytes));
+        named.chain(self.log.iter().map(|(index, bytes)| StoreChange::Entry(*index, bytes)))
     }
 }
 
@@ -225,7 +225,7 @@ pub(super) struct StoreFile {
 
 impl StoreFile {
     /// Creates a file with this content, and replaces an existing one with the same name.
-    pub(super) fn create(path: PathBuf, content: &Content<'_>) -> io::Result<Self> {
+    pub(super) fn create(path: PathBuf, content: &StoreContent<'_>) -> io::Result<Self> {
         let new = path.with_extension("new");
         let mut file = File::create(&new)?;
         let mut end = 0;
@@ -255,12 +255,12 @@ impl StoreFile {
     }
 
     /// Writes these changes, all or none of them. They are on disk when it returns.
-    pub(super) fn append(&mut self, parts: &[Part<'_>]) -> io::Result<()> {
+    pub(super) fn append(&mut self, parts: &[StoreChange<'_>]) -> io::Result<()> {
         let frame = frame(parts.iter().copied())?;
         // The file never ends with a frame, so a reader can verify that it is not truncated.
         if self.end + frame.len() + ALIGN_BYTES > self.size {
             let bytes = fs::read(&self.path)?;
-            let mut content = Content::read(&bytes).map_err(io::Error::other)?;
+            let mut content = StoreContent::read(&bytes).map_err(io::Error::other)?;
             for part in parts {
                 content.take(*part);
             }
@@ -294,40 +294,40 @@ mod tests {
 
     use super::*;
 
-    const VOTE: Part<'_> = Part::Named(Name::Vote, b"7");
+    const VOTE: StoreChange<'_> = StoreChange::Named(Name::Vote, b"7");
 
     /// A file with these frames, of what is longer than a sector, and where each of them begins.
     fn written(dir: &TempDir) -> (Vec<u8>, Vec<usize>) {
         let path = dir.path().join("file");
-        let mut file = StoreFile::create(path.clone(), &Content::default()).expect("create");
+        let mut file = StoreFile::create(path.clone(), &StoreContent::default()).expect("create");
         let mut starts = Vec::new();
         for index in 0..3 {
             starts.push(file.end);
-            file.append(&[VOTE, Part::Entry(index, &[b'x'; 1200])]).expect("append");
+            file.append(&[VOTE, StoreChange::Entry(index, &[b'x'; 1200])]).expect("append");
         }
         (fs::read(path).expect("read"), starts)
     }
 
     fn entries(file: &[u8]) -> Result<usize, &'static str> {
-        Content::read(file).map(|content| content.log.len())
+        StoreContent::read(file).map(|content| content.log.len())
     }
 
     #[test]
     fn each_part_is_what_it_was() {
         let parts = [
             VOTE,
-            Part::Entry(u64::MAX, b""),
-            Part::Truncate(3),
-            Part::Purge(u64::MAX),
-            Part::Clear,
-            Part::Named(Name::Record, &[0; 600]),
+            StoreChange::Entry(u64::MAX, b""),
+            StoreChange::Truncate(3),
+            StoreChange::Purge(u64::MAX),
+            StoreChange::Clear,
+            StoreChange::Named(Name::Record, &[0; 600]),
         ];
         let frame = frame(parts).expect("frame");
         let mut rest = payload(&frame).expect("whole");
         for part in parts {
-            assert_eq!(Part::read(&mut rest), Some(part));
+            assert_eq!(StoreChange::read(&mut rest), Some(part));
         }
-        assert_eq!((Part::read(&mut rest), rest), (None, &b""[..]));
+        assert_eq!((StoreChange::read(&mut rest), rest), (None, &b""[..]));
     }
 
     #[test]
@@ -368,19 +368,19 @@ mod tests {
     fn a_file_without_room_is_followed_by_another_with_what_counts() {
         let dir = TempDir::new().expect("directory");
         let path = dir.path().join("file");
-        let mut file = StoreFile::create(path.clone(), &Content::default()).expect("create");
+        let mut file = StoreFile::create(path.clone(), &StoreContent::default()).expect("create");
         let long = vec![b'x'; ROOM_BYTES_MIN / 3];
         for index in 0..20 {
-            file.append(&[VOTE, Part::Entry(index, &long)]).expect("append");
-            file.append(&[Part::Truncate(index)]).expect("append");
+            file.append(&[VOTE, StoreChange::Entry(index, &long)]).expect("append");
+            file.append(&[StoreChange::Truncate(index)]).expect("append");
             let bytes = fs::read(&path).expect("read");
-            let expected = Content { named: [(Name::Vote, &b"7"[..])].into(), log: [].into() };
-            assert_eq!(Content::read(&bytes), Ok(expected));
+            let expected = StoreContent { named: [(Name::Vote, &b"7"[..])].into(), log: [].into() };
+            assert_eq!(StoreContent::read(&bytes), Ok(expected));
             assert!(bytes.len() <= 3 * ROOM_BYTES_MIN, "{} bytes", bytes.len());
         }
         // One that is longer than the room of any file.
         let longer = vec![b'x'; ROOM_BYTES_MIN * 3];
-        file.append(&[Part::Entry(1, &longer)]).expect("append");
+        file.append(&[StoreChange::Entry(1, &longer)]).expect("append");
         assert_eq!(entries(&fs::read(&path).expect("read")), Ok(1));
     }
 }

@@ -6,7 +6,7 @@ use openraft::storage::RaftLogStorageExt;
 use openraft::testing::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use super::file::{Content, Name, Part};
+use super::file::{Name, StoreChange, StoreContent};
 use super::*;
 use crate::broker::raft::machine::Machine;
 use crate::broker::raft::propose::Ours;
@@ -187,8 +187,8 @@ async fn what_a_kill_left_of_a_new_store_is_no_store() {
 async fn a_part_that_cannot_be_read_is_named() {
     let dir = filled().await;
     let write = |bytes: &[u8]| {
-        let mut content = Content::default();
-        content.take(Part::Named(Name::Meta, bytes));
+        let mut content = StoreContent::default();
+        content.take(StoreChange::Named(Name::Meta, bytes));
         StoreFile::create(file(&dir), &content).expect("write");
     };
     write(b"{\"version\":\"1\"}");

@@ -9,17 +9,17 @@ use std::sync::{Arc, OnceLock};
 use openraft::storage::LogFlushed;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::file::{Name, Part, StoreFile};
+use super::file::{Name, StoreChange, StoreFile};
 use crate::broker::raft::types::{LogId, Types};
 
 /// Maximum number of waiting jobs. There are usually only a few, because Raft waits for its writes.
 pub(super) const JOBS_MAX: usize = 256;
 
 /// Receives the result when a job is on disk.
-pub(super) type Done = oneshot::Sender<Result<(), String>>;
+pub(super) type OnWritten = oneshot::Sender<Result<(), String>>;
 
 /// A change to be written.
-pub(super) enum Job {
+pub(super) enum WriteJob {
     /// Entries, by index.
     Append {
         entries: Vec<(u64, Vec<u8>)>,
@@ -38,12 +38,12 @@ pub(super) enum Job {
     },
     /// Not urgent: it is written with the next other job.
     Committed(Vec<u8>),
-    Vote(Vec<u8>, Done),
-    Meta(Vec<u8>, Done),
+    Vote(Vec<u8>, OnWritten),
+    Meta(Vec<u8>, OnWritten),
     Snapshot {
         covers: Vec<u8>,
         record: Arc<[u8]>,
-        done: Done,
+        done: OnWritten,
     },
     /// Replaces the whole log by a snapshot and these entries, with another vote and another cluster.
     Replace {
@@ -53,30 +53,30 @@ pub(super) enum Job {
         last: Vec<u8>,
         vote: Vec<u8>,
         meta: Vec<u8>,
-        done: Done,
+        done: OnWritten,
     },
     /// Removes everything, for this reason. Nothing is written after it.
     Forget {
         meta: Vec<u8>,
         why: &'static str,
-        done: Done,
+        done: OnWritten,
     },
 }
 
 /// Why the store no longer works: a sentence.
 pub(crate) type Failure = Arc<OnceLock<String>>;
 
-pub(super) struct Writer {
+pub(super) struct DiskWriter {
     pub(super) file: StoreFile,
     /// Locks the store for this process while the thread runs.
     pub(super) _lock: File,
-    pub(super) jobs: mpsc::Receiver<Job>,
+    pub(super) jobs: mpsc::Receiver<WriteJob>,
     /// The last entry that is on disk.
     pub(super) written: watch::Sender<Option<LogId>>,
     pub(super) failure: Failure,
 }
 
-impl Writer {
+impl DiskWriter {
     /// Writes until all senders are dropped.
     pub(super) fn run(mut self) {
         let mut committed = None;
@@ -84,7 +84,7 @@ impl Writer {
         while self.jobs.blocking_recv_many(&mut jobs, JOBS_MAX) > 0 {
             // Only the last value is needed.
             jobs.retain_mut(|job| {
-                let Job::Committed(bytes) = job else { return true };
+                let WriteJob::Committed(bytes) = job else { return true };
                 committed = Some(std::mem::take(bytes));
                 false
             });
@@ -96,7 +96,7 @@ impl Writer {
                 self.end_with_it(&jobs);
             }
             for job in jobs.drain(..) {
-                if let (Job::Append { last, .. }, Ok(())) = (&job, &written) {
+                if let (WriteJob::Append { last, .. }, Ok(())) = (&job, &written) {
                     self.written.send_replace(*last);
                 }
                 job.end(written.clone());
@@ -108,9 +108,9 @@ impl Writer {
     }
 
     /// Marks the store as failed if one of these jobs removes everything, so that later jobs fail.
-    fn end_with_it(&self, jobs: &[Job]) {
+    fn end_with_it(&self, jobs: &[WriteJob]) {
         for job in jobs {
-            if let Job::Forget { why, .. } = job {
+            if let WriteJob::Forget { why, .. } = job {
                 // Only the first reason is kept.
                 let _ = self.failure.set((*why).to_owned());
             }
@@ -119,16 +119,16 @@ impl Writer {
 
     /// Writes everything or nothing, and returns when it is on disk. After an error nothing more is written, because
     /// the content of the file is unknown.
-    fn write(&mut self, jobs: &[Job], committed: Option<&[u8]>) -> Result<(), String> {
+    fn write(&mut self, jobs: &[WriteJob], committed: Option<&[u8]>) -> Result<(), String> {
         if let Some(why) = self.failure.get() {
             return Err(why.clone());
         }
         let mut parts = Vec::new();
         // Its order does not matter. It comes first, because later parts may remove it.
-        parts.extend(committed.map(|bytes| Part::Named(Name::Committed, bytes)));
+        parts.extend(committed.map(|bytes| StoreChange::Named(Name::Committed, bytes)));
         for job in jobs {
             job.write(&mut parts);
-            if let Job::Forget { .. } = job {
+            if let WriteJob::Forget { .. } = job {
                 break;
             }
         }
@@ -145,34 +145,38 @@ impl Writer {
     }
 }
 
-impl Job {
-    fn write<'a>(&'a self, parts: &mut Vec<Part<'a>>) {
+impl WriteJob {
+    fn write<'a>(&'a self, parts: &mut Vec<StoreChange<'a>>) {
         match self {
             Self::Append { entries, .. } => parts.extend(to_parts(entries)),
-            Self::Truncate { from } => parts.push(Part::Truncate(*from)),
+            Self::Truncate { from } => parts.push(StoreChange::Truncate(*from)),
             Self::Purge { upto, purged } => {
-                parts.extend([Part::Purge(*upto), Part::Named(Name::Purged, purged)]);
+                parts.extend([StoreChange::Purge(*upto), StoreChange::Named(Name::Purged, purged)]);
             }
-            Self::Committed(bytes) => parts.push(Part::Named(Name::Committed, bytes)),
-            Self::Vote(bytes, _) => parts.push(Part::Named(Name::Vote, bytes)),
-            Self::Meta(bytes, _) => parts.push(Part::Named(Name::Meta, bytes)),
+            Self::Committed(bytes) => parts.push(StoreChange::Named(Name::Committed, bytes)),
+            Self::Vote(bytes, _) => parts.push(StoreChange::Named(Name::Vote, bytes)),
+            Self::Meta(bytes, _) => parts.push(StoreChange::Named(Name::Meta, bytes)),
             Self::Snapshot { covers, record, .. } => {
-                parts
-                    .extend([Part::Named(Name::Covers, covers), Part::Named(Name::Record, record)]);
+                parts.extend([
+                    StoreChange::Named(Name::Covers, covers),
+                    StoreChange::Named(Name::Record, record),
+                ]);
             }
             Self::Replace { covers, record, entries, last, vote, meta, .. } => {
                 parts.extend([
-                    Part::Clear,
-                    Part::Named(Name::Covers, covers),
-                    Part::Named(Name::Record, record),
-                    Part::Named(Name::Purged, last),
-                    Part::Named(Name::Committed, last),
-                    Part::Named(Name::Vote, vote),
-                    Part::Named(Name::Meta, meta),
+                    StoreChange::Clear,
+                    StoreChange::Named(Name::Covers, covers),
+                    StoreChange::Named(Name::Record, record),
+                    StoreChange::Named(Name::Purged, last),
+                    StoreChange::Named(Name::Committed, last),
+                    StoreChange::Named(Name::Vote, vote),
+                    StoreChange::Named(Name::Meta, meta),
                 ]);
                 parts.extend(to_parts(entries));
             }
-            Self::Forget { meta, .. } => parts.extend([Part::Clear, Part::Named(Name::Meta, meta)]),
+            Self::Forget { meta, .. } => {
+                parts.extend([StoreChange::Clear, StoreChange::Named(Name::Meta, meta)])
+            }
         }
     }
 
@@ -196,6 +200,6 @@ impl Job {
     }
 }
 
-fn to_parts(entries: &[(u64, Vec<u8>)]) -> impl Iterator<Item = Part<'_>> {
-    entries.iter().map(|(index, bytes)| Part::Entry(*index, bytes))
+fn to_parts(entries: &[(u64, Vec<u8>)]) -> impl Iterator<Item = StoreChange<'_>> {
+    entries.iter().map(|(index, bytes)| StoreChange::Entry(*index, bytes))
 }

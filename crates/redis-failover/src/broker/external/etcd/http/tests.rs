@@ -77,7 +77,7 @@ async fn a_login_that_is_out_of_date_is_made_again_once() {
     });
     let http = Http::new(&[never.await], 0, login);
     let end = http.call::<Value>("/v3/kv/range", &json!({})).await;
-    assert!(matches!(end, Err(Failed::Refused(_))), "{end:?}");
+    assert!(matches!(end, Err(RequestError::Refused(_))), "{end:?}");
 }
 
 /// People give the nodes a login first, and switch authentication on when all have it.
