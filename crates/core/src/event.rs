@@ -385,7 +385,7 @@ pub struct Replacement {
     pub outcome: Option<Outcome>,
     /// Why, and why it ended so: a sentence.
     pub reason: String,
-    /// How long nobody could write.
+    /// How long no server accepted writes.
     pub write_gap_ms: Option<f64>,
     /// What the new master may lack; `None` when that cannot be known.
     pub bytes_possibly_lost: Option<u64>,

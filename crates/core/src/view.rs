@@ -141,7 +141,7 @@ pub struct InstanceView {
     pub version: Option<String>,
     /// A rule on its promotion.
     pub rule: Option<&'static str>,
-    /// Where it stands.
+    /// Its status.
     pub location: Option<String>,
     /// Whether it could be promoted if its master died now.
     pub eligible: bool,

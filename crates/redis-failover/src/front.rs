@@ -182,7 +182,7 @@ pub(crate) fn serve(
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
-            tracing::error!("the fronts carry nobody: cannot start threads: {error}");
+            tracing::error!("the fronts serve no clients: cannot start threads: {error}");
             return;
         }
     };

@@ -79,7 +79,7 @@ impl Listener {
     ) -> io::Result<Self> {
         let certificates = certificates.filter(|_| addr.is_tls()).cloned();
         if addr.is_tls() && certificates.is_none() {
-            return Err(io::Error::other("there is no certificate to show"));
+            return Err(io::Error::other("no certificate is configured"));
         }
         let mut failed = None;
         for candidate in addr.to_bind() {

@@ -56,7 +56,7 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NoText
 /// before it.
 pub(crate) fn mistaken(line: &str) -> Option<(usize, String)> {
     if line.trim_start().starts_with("```") {
-        let why = "this line marks the beginning or the end of an example in Markdown, and is no setting; remove it";
+        let why = "this line marks the beginning or the end of an example in Markdown, and is not a setting; remove it";
         return Some((0, why.to_owned()));
     }
     let mut quote = None;

@@ -202,7 +202,7 @@ pub enum Kept {
     },
 }
 
-/// What somebody wants of the promotion of one instance.
+/// An operator's rule for the promotion of one instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -355,9 +355,9 @@ pub enum Phase {
 pub enum Kind {
     /// A dead master was replaced.
     Failover,
-    /// A dead or doubtful master was replaced because somebody asked for it.
+    /// A dead or doubtful master was replaced on request.
     ManualFailover,
-    /// A healthy master was replaced because somebody asked for it.
+    /// A healthy master was replaced on request.
     Switchover,
     /// An instance that returned as a master was made a replica.
     Demotion,

@@ -6,7 +6,7 @@ use crate::monitor::{Stage, plan};
 use crate::scenario::{Bench, RECOVERY_LIMIT, ms, progress};
 use crate::table::{Row, Target};
 
-/// How long nobody could write after a kill -9, and how much later the last node told of the new master.
+/// How long no server accepted writes after a kill -9, and how much later the last node told of the new master.
 pub(crate) fn kill9_gaps(
     bench: &Bench,
     what: &str,

@@ -27,7 +27,7 @@ pub(crate) fn watching(bench: &Bench, fleet: &Fleet) -> Option<(Cost, f64)> {
     Some((measure(bench, "Sentinel", sentinel.process.pid(), fleet), ready_s))
 }
 
-/// How long nobody could write when the master of one real group died among them; nothing where nobody ever could.
+/// How long no server accepted writes when the master of one real group died among them; nothing where nobody ever could.
 pub(crate) fn failover(bench: &Bench, fleet: &Fleet) -> Option<f64> {
     let mut real = Group::start(bench.kind, 2);
     let sentinel = Sentinel::start(bench, fleet, Some(&real))?;

@@ -260,7 +260,9 @@ impl RaftBroker {
     ) -> Option<Event> {
         match self.running() {
             Some(running) => running.proposer.propose(id, token, changes),
-            None => Some(Event::NotCommitted { id, why: "this node is no member yet".to_owned() }),
+            None => {
+                Some(Event::NotCommitted { id, why: "this node is not a member yet".to_owned() })
+            }
         }
     }
 
@@ -277,7 +279,7 @@ impl RaftBroker {
         match ask {
             Ask::Raft(ask) => match self.running() {
                 Some(running) => Answer::Raft(running.network.answer(&running.raft, ask).await),
-                None => Answer::Refused("this node is no member yet".to_owned()),
+                None => Answer::Refused("this node is not a member yet".to_owned()),
             },
             Ask::Hello => self.introduce(),
             Ask::Invite(cluster) => self.invited(cluster).await,

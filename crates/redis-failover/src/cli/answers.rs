@@ -103,5 +103,5 @@ impl ShownCluster {
 /// Parses a timestamp in the format of the API.
 pub(super) fn moment<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Time, D::Error> {
     let text = String::deserialize(deserializer)?;
-    Time::parse(&text).ok_or_else(|| serde::de::Error::custom("it is no moment"))
+    Time::parse(&text).ok_or_else(|| serde::de::Error::custom("it is not a valid time"))
 }

@@ -35,7 +35,7 @@ pub(super) fn read(
     let mut flag = OsString::from(format!("--{CONFIG}="));
     flag.push(file.map_or(OsStr::new(""), OsString::as_os_str));
     let Parsed::Run(config) = load([OsString::from("redis-failover"), flag], environment)? else {
-        return Err(ConfigError::Usage("this is no config file".to_owned()));
+        return Err(ConfigError::Usage("this is not a configuration file".to_owned()));
     };
     let is_idle = config.broker == BrokerKind::None && config.all_groups().next().is_none();
     if is_idle && matches.get_flag(TO_MONITOR) {

@@ -33,7 +33,7 @@ const REASON: &str = "imported from Sentinel, which still acts; see redis-failov
 const AFTER_HELP: &str = "\
 The groups are paused: the nodes watch them, and the Sentinels go on acting. Then run redis-failover takeover.
 Sentinels do not tell the passwords of the servers. Set redis_password_file on the nodes first.
-Exit status: 0 done, 1 nobody could be asked, 2 bad call, 3 refused or something was found, 4 outcome unknown.";
+Exit status: 0 done, 1 no answer, 2 bad call, 3 refused or something was found, 4 outcome unknown.";
 
 pub(super) fn command() -> Command {
     let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);

@@ -38,7 +38,7 @@ pub(super) fn command() -> Command {
         ))
         .subcommand(operate::args(
             Command::new(REMOVE)
-                .about("Removes a node for good")
+                .about("Removes a node permanently")
                 .arg(addr("its address for the other nodes")),
         ))
 }

@@ -140,7 +140,7 @@ impl BrokerUrl {
     fn read(url: &str, environment: &impl Fn(&str) -> Option<OsString>) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "\"{url}\" is no broker: write zk://HOST:PORT/PATH, etcd://HOST:PORT/PREFIX or raft:DIRECTORY?addr=HOST:PORT"
+                "\"{url}\" is not a broker: write zk://HOST:PORT/PATH, etcd://HOST:PORT/PREFIX or raft:DIRECTORY?addr=HOST:PORT"
             )
         };
         if url.contains('@') {

@@ -63,7 +63,7 @@ fn unknown_flag(error: &clap::Error, name: &str, of_command: Option<&Command>) -
     let setting = Setting::of_key(key);
     if let Some(Setting { key, is_flag: false, .. }) = setting {
         return format!(
-            "{key} is no flag, since everyone on the machine could read it there: use {key}_file, \
+            "{key} is not a flag, because everyone on the machine could read it there: use {key}_file, \
              the environment or the config file"
         );
     }

@@ -246,7 +246,7 @@ impl NodeAnswer {
             let node = &self.node;
             Failure::new(
                 Exit::NotAsked,
-                format!("what listens at {node} is no redis-failover of this version: its answer cannot be read"),
+                format!("what listens at {node} is not redis-failover of this version: its answer cannot be read"),
             )
         })
     }
@@ -299,7 +299,7 @@ fn node_at(given: &str) -> Result<HttpAddr, String> {
     let is_tls = match scheme.to_ascii_lowercase().as_str() {
         "http" => false,
         "https" | "tls" => true,
-        _ => return fail(&format!("{scheme}:// is no address of a node")),
+        _ => return fail(&format!("{scheme}:// is not an address of a node")),
     };
     let bare = bare.strip_suffix('/').unwrap_or(bare);
     let bare = if bare.starts_with(':') { format!("127.0.0.1{bare}") } else { bare.to_owned() };

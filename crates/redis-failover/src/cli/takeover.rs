@@ -38,7 +38,7 @@ const AFTER_HELP: &str = "\
 The nodes must know the group; redis-failover import registers it. Afterwards the Sentinels go on answering clients.
 Stop them one by one, and start nothing from their old files. --back lets them act again.
 If the command is interrupted, everything is undone. If it is killed, run it again, in either direction.
-Exit status: 0 done, 1 nobody could be asked, 2 bad call, 3 refused and undone, 4 outcome unknown.";
+Exit status: 0 done, 1 no answer, 2 bad call, 3 refused and undone, 4 outcome unknown.";
 
 pub(super) fn command() -> Command {
     Command::new("takeover")
@@ -56,7 +56,7 @@ pub(super) fn command() -> Command {
             Arg::new(GONE)
                 .long(GONE)
                 .value_name("HOST:PORT[,HOST:PORT...]")
-                .help("Sentinels that were stopped for good and will never act again"),
+                .help("Sentinels that were stopped permanently and will never act again"),
         )
         .arg(output::arg())
         .arg(consent::arg())
@@ -136,9 +136,7 @@ impl Takeover {
         plan.push(
             "- When all of them have it and no failover is in progress, the nodes act.".to_owned(),
         );
-        plan.push(
-            "In between nobody replaces a master, usually for less than a second.".to_owned(),
-        );
+        plan.push("In between no failover is possible, usually for less than a second.".to_owned());
         consent::ask(&self.matches, &plan, "Go on?")?;
         let mut signals = signals();
         if !group.is_paused() {
@@ -231,7 +229,7 @@ impl Takeover {
     async fn posts(&self, group: &OurGroup) -> Result<Vec<Post>, String> {
         let sentinels = self.access.open_all(&self.gone).await.map_err(|silent| {
             format!(
-                "{}. It may still act. If it was stopped for good, name it with --gone",
+                "{}. It may still act. If it was stopped permanently, name it with --gone",
                 silent.join("; ")
             )
         })?;

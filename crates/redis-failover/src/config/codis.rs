@@ -72,7 +72,11 @@ impl GroupSet {
         }
         if names.contains("all") {
             let only = names.len() == 1;
-            return if only { Ok(Self::All) } else { Err(Fault::new("\"all\" stands alone")) };
+            return if only {
+                Ok(Self::All)
+            } else {
+                Err(Fault::new("\"all\" cannot be combined with names"))
+            };
         }
         for name in &names {
             check_group_name(name).map_err(|why| Fault::new(format!("\"{name}\": {why}")))?;

@@ -205,7 +205,7 @@ pub(super) fn check_servers(key: &'static str, servers: &[String]) -> Result<(),
     };
     match servers.iter().find(bad) {
         Some(server) => {
-            problem(&[key], format!("{key} has \"{server}\", which is no host or host:port"))
+            problem(&[key], format!("{key} has \"{server}\", which is not a host or host:port"))
         }
         None => Ok(()),
     }

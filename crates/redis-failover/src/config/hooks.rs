@@ -111,7 +111,7 @@ impl Scripts {
         for (key, path) in self.paths() {
             let why = match std::fs::metadata(path) {
                 Err(error) => format!("cannot be run: {error}"),
-                Ok(file) if !file.is_file() => "is no file".to_owned(),
+                Ok(file) if !file.is_file() => "is not a file".to_owned(),
                 Ok(file) if file.permissions().mode() & 0o111 == 0 => {
                     "is not executable; make it so with chmod +x".to_owned()
                 }

@@ -72,7 +72,7 @@ impl FromStr for ListenAddr {
     fn from_str(text: &str) -> Result<Self, ConfigError> {
         let fail = |why: &str| {
             ConfigError::Invalid(format!(
-                "\"{text}\" is no address to listen on: {why}; write host:port or :port, and tls:// before it for TLS"
+                "\"{text}\" is not an address to listen on: {why}; write host:port or :port, and tls:// before it for TLS"
             ))
         };
         let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
@@ -87,7 +87,7 @@ impl FromStr for ListenAddr {
             return Ok(Self { is_tls, ..Self::any(port) });
         }
         // Hosts have the same format as in other addresses. Only the port may be 0 here.
-        let addr: Addr = format!("{host}:1").parse().map_err(|_| fail("this is no host"))?;
+        let addr: Addr = format!("{host}:1").parse().map_err(|_| fail("the host is not valid"))?;
         Ok(Self { host: Some(addr.host().to_owned()), port, is_tls })
     }
 }

@@ -95,7 +95,7 @@ impl RaftConfig {
             return Err(problem(
                 &["raft_addr", "node_addr"],
                 format!(
-                    "raft_addr is {addr}, which others may reach: whoever does could join the \
+                    "raft_addr is {addr}, which others may reach: any of them could join the \
                      cluster and lead it; give all nodes the same cluster_secret, or set \
                      cluster_open = true where the network is trusted"
                 ),

@@ -224,10 +224,10 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
             ])))),
         Setting::new("node_addr", "ADDR", "address of this node for other nodes",
             Set::Late(|late, value| store(&mut late.node_addr, value.addr().map(Some)))),
-        Setting::new("cluster_secret", "SECRET", "what all nodes know and nobody else",
+        Setting::new("cluster_secret", "SECRET", "the secret that all nodes share",
             Set::Late(|late, value| store(&mut late.secret, value.password())))
             .not_a_flag(),
-        Setting::new("cluster_secret_file", "FILE", "file with what all nodes know and nobody else",
+        Setting::new("cluster_secret_file", "FILE", "file with the secret that all nodes share",
             Set::Late(|late, value| store(&mut late.secret, value.password_file()))),
         Setting::new("cluster_open", "BOOL",
             "true: nodes need no secret, also where others reach them [default: false]",

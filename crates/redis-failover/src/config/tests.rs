@@ -360,10 +360,13 @@ fn what_is_no_flag_is_refused() {
         (&["-quorum=-1"], "flag -quorum: \"-1\" is not a whole number of at least 0"),
         (
             &["-crash_down_time", "-1"],
-            "flag -crash_down_time: -1 is no time: it must be at least 0",
+            "flag -crash_down_time: -1 is not a valid time: it must be at least 0",
         ),
-        (&["-max_down_time=nan"], "flag -max_down_time: NaN is no time: it must be at least 0"),
-        (&["-max_down_time=inf"], "flag -max_down_time: inf is no time"),
+        (
+            &["-max_down_time=nan"],
+            "flag -max_down_time: NaN is not a valid time: it must be at least 0",
+        ),
+        (&["-max_down_time=inf"], "flag -max_down_time: inf is not a valid time"),
         (&["-max_down_time=3s"], "flag -max_down_time: \"3s\" is not a number"),
         (&["-masters=a"], "flag -masters: \"a\" is not an address: expected host:port"),
         (&["-masters=a:1,a:1"], "flag -masters: masters has a:1 twice"),
@@ -736,7 +739,7 @@ fn passwords_are_never_shown() {
         assert!(!said.contains("hunter2"), "{error}");
     }
     let error = flags_error(&["-redis_password=hunter2"]);
-    assert!(error.starts_with("redis_password is no flag"), "{error}");
+    assert!(error.starts_with("redis_password is not a flag"), "{error}");
 }
 
 /// What the broker `raft` needs at least.
@@ -963,7 +966,7 @@ fn the_secret_of_the_cluster_is_given_like_a_password() {
     }
     let error = flags_error(&["-cluster_secret=hunter2"]);
     assert!(
-        error.starts_with("cluster_secret is no flag") && !error.contains("hunter2"),
+        error.starts_with("cluster_secret is not a flag") && !error.contains("hunter2"),
         "{error}"
     );
     assert!(error.contains("use cluster_secret_file"), "{error}");
@@ -1169,7 +1172,10 @@ fn proxies_are_led_for_the_groups_that_are_named() {
     let wrong = [
         ("[xcodis]\nproduct = 'shop'", "f.toml:2:11: xcodis_product is given, but xcodis_groups"),
         ("[xcodis]\ngroups = 'all'", "f.toml:2:10: xcodis_groups is given, but xcodis_addr is"),
-        ("[xcodis]\ngroups = ['all', 'x']", "f.toml:2:10: groups: \"all\" stands alone"),
+        (
+            "[xcodis]\ngroups = ['all', 'x']",
+            "f.toml:2:10: groups: \"all\" cannot be combined with names",
+        ),
         ("[xcodis]\ngroups = ['a/b']", "f.toml:2:10: groups: \"a/b\": the name has a comma"),
         ("[codis]\ndashboard = 'http://d:1'", "f.toml:2:13: dashboard: "),
         ("[codis]\ntimeout = 5", "f.toml:2:1: unknown key \"timeout\" in [codis]"),
@@ -1226,7 +1232,7 @@ fn lists_and_words_are_understood_as_people_write_them() {
     assert_eq!(flags(&["-zk_addr=a:1; b"]).zk.addr, ["a:1", "b"]);
     for (address, expected) in [
         ("rediss://a:1", "asks for TLS"),
-        ("http://a:1", "http:// is no address of a server"),
+        ("http://a:1", "http:// is not an address of a server"),
         ("redis://:pw@a:1", "an address has no login in it"),
         ("a:1/x", "is not an address"),
     ] {

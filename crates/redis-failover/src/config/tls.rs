@@ -14,7 +14,7 @@ impl Config {
                     group: None,
                     keys: vec![key],
                     message: format!(
-                        "{key} is {addr}, but there is no certificate to show: set tls_cert_file and tls_key_file"
+                        "{key} is {addr}, but no certificate is configured: set tls_cert_file and tls_key_file"
                     ),
                 }),
             };

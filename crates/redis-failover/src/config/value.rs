@@ -210,7 +210,7 @@ impl Value {
     fn duration(&self, units_per_second: f64) -> Result<Duration, Fault> {
         let number = self.number()?;
         Duration::try_from_secs_f64(number / units_per_second)
-            .map_err(|_| Fault::new(format!("{number} is no time: it must be at least 0")))
+            .map_err(|_| Fault::new(format!("{number} is not a valid time: it must be at least 0")))
     }
 
     fn number(&self) -> Result<f64, Fault> {
@@ -282,7 +282,7 @@ pub(crate) fn parse_server(text: &str) -> Result<Addr, Fault> {
         }
         _ => {
             return Err(Fault::new(format!(
-                "{scheme}:// is no address of a server: write host:port"
+                "{scheme}:// is not an address of a server: write host:port"
             )));
         }
     }

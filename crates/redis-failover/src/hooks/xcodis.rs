@@ -261,7 +261,7 @@ impl Xcodis {
         if found.node_of(addr).is_some_and(|(_, server)| server.kind == tree::OFFLINE) {
             tracing::warn!(
                 %group,
-                "{addr} is back as a replica and still offline in xcodis, which changes that for nobody: when it is in \
+                "{addr} is back as a replica and still offline in xcodis, which does not change that by itself: when it is in \
                  step, run xcodis-config server add {id} {addr} slave"
             );
         }

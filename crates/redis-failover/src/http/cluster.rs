@@ -46,7 +46,7 @@ pub(super) async fn add(
     let NewMember { addr, replaces } = body::required(request.into_body(), &context.limits).await?;
     if addr.socket().is_some_and(|socket| socket.ip().is_unspecified()) {
         return Err(Problem::bad_request(format!(
-            "{addr} is no address of one host: give the address that the node has for the others; nothing was changed"
+            "{addr} is not an address of one host: give the address that the node has for the others; nothing was changed"
         )));
     }
     let cluster = context.cluster.clone();

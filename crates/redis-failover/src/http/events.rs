@@ -43,7 +43,7 @@ pub(super) struct Groups {
     groups: Vec<Arc<GroupView>>,
 }
 
-/// Something that happened to a group, as it stands in the log.
+/// Something that happened to a group, as it appears in the log.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct Change<'a> {

@@ -58,7 +58,7 @@ pub(crate) fn problems(published: &Published) -> Vec<String> {
     let still = published.standing_still();
     let mut problems = Vec::new();
     if published.leader().is_none() {
-        problems.push("no leader is known: nobody acts".to_owned());
+        problems.push("no leader is known: no node acts".to_owned());
     }
     problems.extend(published.problem());
     if still >= STANDING_STILL_MAX {

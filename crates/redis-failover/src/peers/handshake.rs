@@ -252,7 +252,7 @@ fn refused(refusal: Refusal) -> HandshakeError {
         Refusal::WrongSecret => "has another cluster_secret than this node",
         Refusal::Elsewhere => "is not there: another node answers at that address",
         Refusal::Itself => "is not there: its name leads to this node itself",
-        Refusal::Full => "takes no more connections",
+        Refusal::Full => "accepts no more connections",
         Refusal::Version => "speaks another version of the protocol between nodes",
     };
     HandshakeError { why: why.to_owned(), is_mistake: true }

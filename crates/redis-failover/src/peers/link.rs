@@ -206,10 +206,10 @@ async fn read(
             None => return format!("the node {to} closed the connection"),
         };
         if !seal.open(&mut frame) {
-            return format!("what came from the node {to} was altered on its way");
+            return format!("a message from the node {to} was altered on its way");
         }
         let Some((number, status, body)) = wire::take_answer(frame) else {
-            return format!("the node {to} answered something that is no answer");
+            return format!("the node {to} sent an invalid answer");
         };
         // The caller may have given up, and its entry may have been removed.
         let Some(reply) = lock(pending).replies.remove(&number) else {

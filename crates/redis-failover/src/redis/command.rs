@@ -162,7 +162,7 @@ impl Talk<'_> {
             },
             Command::Relink => match known.relink() {
                 Some(relink) => self.change(known, &relink).await,
-                None => Ok(Err(cannot(server, "connect to its master anew"))),
+                None => Ok(Err(cannot(server, "reconnect to its master"))),
             },
             Command::Demote { master, .. } => self.change(known, &known.demote(master)).await,
             Command::Follow { master, keep, .. } => self.follow(before, known, master, *keep).await,

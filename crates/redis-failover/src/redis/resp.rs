@@ -78,7 +78,7 @@ pub(crate) enum Frame {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ProtocolError {
     /// The first byte of a value names no type.
-    #[error("a value begins with byte 0x{0:02x}, which is no type of the Redis protocol")]
+    #[error("a value begins with byte 0x{0:02x}, which is not a type of the Redis protocol")]
     UnknownType(u8),
     /// A line feed without a carriage return before it.
     #[error("a line does not end with CR LF")]

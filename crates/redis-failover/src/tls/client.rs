@@ -58,7 +58,7 @@ impl Tls {
     pub(crate) fn begin(&self, host: &str) -> Result<Session, String> {
         let name = self.name_of(host);
         let session = ServerName::try_from(name.to_owned())
-            .map_err(|_| format!("{name} is no name that a certificate could have"))
+            .map_err(|_| format!("{name} is not a valid name for a certificate"))
             .and_then(|name| {
                 ClientConnection::new(self.trust.recent(), name).map_err(|error| error.to_string())
             })?;

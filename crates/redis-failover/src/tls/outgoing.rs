@@ -81,7 +81,7 @@ impl Outgoing {
     pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<Opened> {
         let trust = self.0.current().await;
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            let why = format!("{host} is no name that a certificate could have");
+            let why = format!("{host} is not a valid name for a certificate");
             io::Error::new(io::ErrorKind::InvalidInput, why)
         })?;
         TlsConnector::from(trust).connect(name, stream).await.map(Box::new)

@@ -140,7 +140,7 @@ impl SettingNames {
             // An authority that was created again has the same name, but another key.
             Error::InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
-            ) => format!("its certificate is signed by nobody in {}", self.ca_file),
+            ) => format!("its certificate is not signed by an authority in {}", self.ca_file),
             Error::InvalidCertificate(why) => format!("its certificate cannot be trusted: {why}"),
             Error::AlertReceived(AlertDescription::CertificateRequired) => self.if_anonymous(),
             // Servers written in Go use this alert.

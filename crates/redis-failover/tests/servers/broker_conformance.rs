@@ -443,7 +443,7 @@ fn two_dead_nodes_never_make_a_majority_of_the_third() {
         assert_eq!(answer.status, 200, "{}", answer.body);
         let health = wait_until("it says so itself", PATIENCE, || {
             let health = cluster.node(dead[0]).get("/v1/health").json;
-            health["problems"].to_string().contains("is no member").then_some(health)
+            health["problems"].to_string().contains("is not a member").then_some(health)
         });
         assert_eq!(health["ok"], true, "{health:#}");
         let body = format!(r#"{{"addr":"{out}"}}"#);

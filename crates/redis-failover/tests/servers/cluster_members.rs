@@ -400,7 +400,7 @@ fn a_full_disk_is_said_and_the_others_go_on() {
     });
 }
 
-/// The majority is lost for good, and the one that is left has the record. Told that it is alone, it
+/// The majority is lost permanently, and the one that is left has the record. Told that it is alone, it
 /// keeps what it knows, says whom it has cut off, and guards by itself. The same setting may stay: a
 /// list that is equal to the membership changes nothing.
 #[test]

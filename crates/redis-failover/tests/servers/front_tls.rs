@@ -199,7 +199,10 @@ fn who_does_not_agree_on_tls_is_told_what_to_change() {
     for (flags, why) in [
         (vec![], "set redis_tls to on, and redis_ca_file"),
         (vec![own[0].clone()], "set redis_cert_file and redis_key_file"),
-        (vec![stranger, own[1].clone(), own[2].clone()], "signed by nobody in redis_ca_file"),
+        (
+            vec![stranger, own[1].clone(), own[2].clone()],
+            "not signed by an authority in redis_ca_file",
+        ),
     ] {
         let port = Port::take();
         let (_front, log, _dir) = front(&port, &stage.http(), &flags);

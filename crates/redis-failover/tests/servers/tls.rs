@@ -75,7 +75,7 @@ fn what_is_wrong_with_tls_is_named_and_kills_nobody() {
     let stranger = Authority::new();
     for (master, authority, args, why) in [
         (&addrs[0], &authority, &own[..], "set redis_server_name"),
-        (&addrs[0], &stranger, &own[..], "signed by nobody in redis_ca_file"),
+        (&addrs[0], &stranger, &own[..], "not signed by an authority in redis_ca_file"),
         (&addrs[0], &authority, &["-redis_server_name=db.internal"][..], "redis_cert_file"),
         (&plain, &authority, &own[..], "only one side uses TLS"),
     ] {
@@ -230,7 +230,7 @@ fn nodes_agree_through_a_zookeeper_that_wants_certificates() {
         .set(&format!("-masters={name}"));
 
     cluster.start(0);
-    cluster.node(0).wait_for_log("signed by nobody in zk_ca_file", PATIENCE * 3);
+    cluster.node(0).wait_for_log("not signed by an authority in zk_ca_file", PATIENCE * 3);
     // The file is read again for the next connection.
     fs::copy(authority.file(), &trusted).expect("the directory is ours");
     cluster.node(0).wait_for_log("set zk_cert_file and zk_key_file", PATIENCE);

@@ -37,11 +37,11 @@ pub enum HookEvent {
     ReplicaUp,
     /// The program stopped acting on the group after a failed failover.
     Halted,
-    /// The program stopped acting on the group because somebody asked.
+    /// The program stopped acting on the group on request.
     Paused,
     /// The program acts on the group again.
     Resumed,
-    /// This node knows no leader any more: nobody acts here. Each node says so of itself.
+    /// This node no longer knows a leader. Each node reports this for itself.
     QuorumLost,
     /// This node knows a leader again.
     QuorumBack,

@@ -223,7 +223,9 @@ impl EtcdSession {
 
     pub(super) async fn announce(&self, who: &Who) -> Result<Fence, String> {
         let ttl_s = self.ttl.as_millis().div_ceil(1000);
-        let broken = |error: RequestError| format!("etcd takes no candidate: {error}");
+        let broken = |error: RequestError| {
+            format!("etcd did not register this node as a candidate: {error}")
+        };
         let granted = json!({ "TTL": ttl_s.to_string() });
         let granted: Granted = self.http.call("/v3/lease/grant", &granted).await.map_err(broken)?;
         self.lease.store(granted.id, Ordering::Relaxed);

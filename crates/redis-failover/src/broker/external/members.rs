@@ -186,7 +186,7 @@ impl ExternalBroker {
         let knows_others = !standing.members().is_empty();
         (knows_others && !standing.members().contains_key(&who.node)).then(|| {
             format!(
-                "this node is no member of its cluster: POST /v1/cluster/members {{\"addr\":\"{}\"}} on a member takes it in",
+                "this node is not a member of its cluster: POST /v1/cluster/members {{\"addr\":\"{}\"}} on a member takes it in",
                 who.node
             )
         })

@@ -127,11 +127,10 @@ impl ZkSession {
             run: Some(who.run),
         };
         let options = CreateMode::EphemeralSequential.with_acls(Acls::new(&self.acls));
-        let (stat, sequence) = self
-            .client
-            .create(&self.at(LOCK), &text(&info), &options)
-            .await
-            .map_err(|error| self.broken("takes no candidate", &error))?;
+        let (stat, sequence) =
+            self.client.create(&self.at(LOCK), &text(&info), &options).await.map_err(|error| {
+                self.broken("did not register this node as a candidate", &error)
+            })?;
         let path = format!("{LOCK}{sequence}");
         self.own().push(path.clone());
         Ok(Fence { path, created: number(stat.czxid) })
@@ -177,7 +176,9 @@ impl ZkSession {
                     Ok(()) | Err(Error::NoNode) => {}
                     Err(error) => return Err(self.broken("keeps an older entry", &error)),
                 },
-                Err(error) => return Err(self.broken("takes no entry", &error)),
+                Err(error) => {
+                    return Err(self.broken("did not store the entry of this node", &error));
+                }
             }
         }
         Err(format!("another node keeps taking the name in {at}: give each node its own node_addr"))

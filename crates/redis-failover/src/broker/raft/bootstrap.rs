@@ -421,7 +421,7 @@ mod tests {
         assert_eq!(
             decide(2, &[(1, 4900, about)], 5000),
             BootstrapStep::Wait,
-            "it knows nobody yet"
+            "it knows no members yet"
         );
     }
 }

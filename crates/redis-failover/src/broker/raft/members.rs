@@ -121,7 +121,7 @@ impl RaftBroker {
     /// Answers a node that has the address of a member and wants to vote.
     pub(super) fn joins(&self, cluster: u64, id: MemberId, addr: Addr) -> Answer {
         let Some(running) = self.running() else {
-            return Answer::Refused("this node is no member yet".to_owned());
+            return Answer::Refused("this node is not a member yet".to_owned());
         };
         if running.network.cluster != cluster {
             return Answer::Refused("this node belongs to another cluster".to_owned());
@@ -192,7 +192,7 @@ impl RaftBroker {
         }
         for addr in newcomers {
             if running.at(&addr).is_empty() {
-                tracing::info!("{addr} is in raft_cluster and no member: it is taken in");
+                tracing::info!("{addr} is in raft_cluster and not a member: it is added");
                 self.invite(running, &addr, BTreeSet::new()).await?;
             }
         }
@@ -320,7 +320,7 @@ impl RunningRaft {
         if timeout(CATCH_UP_TIMEOUT, self.caught_up(id)).await.is_err() {
             self.change(ChangeMembers::RemoveNodes([id].into())).await?;
             return Err(refused(format!(
-                "{addr} did not get the record within {} s, and is no member: see its log",
+                "{addr} did not get the record within {} s, and is not a member: see its log",
                 CATCH_UP_TIMEOUT.as_secs()
             )));
         }

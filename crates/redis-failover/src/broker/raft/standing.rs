@@ -57,12 +57,12 @@ impl RaftBroker {
         }
         let Some(running) = self.running() else {
             return Some(
-                "this node has no record and is no member of a cluster yet: its log says what it waits for".to_owned(),
+                "this node has no record and is not a member of a cluster yet: its log says what it waits for".to_owned(),
             );
         };
         if running.is_outside() {
             return Some(format!(
-                "this node is no member of its cluster any more, or not yet: POST /v1/cluster/members {{\"addr\":\"{}\"}} on \
+                "this node is not a member of its cluster any more, or not yet: POST /v1/cluster/members {{\"addr\":\"{}\"}} on \
                  a member takes it in",
                 self.addr()
             ));

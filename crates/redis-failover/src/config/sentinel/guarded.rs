@@ -251,6 +251,7 @@ fn positive(word: &Word, what: &str) -> Result<u32, ConfigError> {
 }
 
 fn number<T: std::str::FromStr>(word: &Word, what: &str) -> Result<T, ConfigError> {
-    let refuse = |_| word.at.error(format!("{what} is \"{}\", which is no such number", word.text));
+    let refuse =
+        |_| word.at.error(format!("{what} is \"{}\", which is not a valid number", word.text));
     word.text.parse().map_err(refuse)
 }

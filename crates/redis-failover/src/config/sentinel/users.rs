@@ -41,7 +41,7 @@ impl Users {
                 }
                 Some(("#", hex)) => {
                     let digest = digest(hex).ok_or_else(|| {
-                        rule.at.error("this is no password: # is followed by 64 hexadecimal digits")
+                        rule.at.error("this is not a password hash: # must be followed by 64 hexadecimal digits")
                     })?;
                     user.digests = Some([digests(), vec![digest]].concat());
                 }

@@ -185,7 +185,8 @@ impl Operation<'_> {
     }
 
     fn gives_this(mut self, status: StatusCode, kind: &str, schema: Value) -> Self {
-        let description = if status == StatusCode::OK { "Success" } else { "No, and why" };
+        let description =
+            if status == StatusCode::OK { "Success" } else { "A failure, with its reason" };
         let answer =
             json!({ "description": description, "content": { kind: { "schema": schema } } });
         self.answers.insert(status.as_u16(), answer);

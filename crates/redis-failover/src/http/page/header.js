@@ -31,7 +31,7 @@ function leader() {
 
 function notice() {
   if (state.lostAt) return lost();
-  if (!state.leader) return warning('error', 'No leader is known: nobody acts on any group.');
+  if (!state.leader) return warning('error', 'No leader is known: no node acts on any group.');
   if (state.staleMs > STALE_MS) {
     return warning('warning', `This node has not heard from the others for ${duration(state.staleMs)}, and what it shows may be old.`);
   }

@@ -131,7 +131,7 @@ async fn a_change_of_members_that_is_no_change_is_explained() {
         ("[]", "JSON object"),
         (r#"{"addr":"127.0.0.1"}"#, "\"127.0.0.1\" is not an address: expected host:port"),
         (r#"{"addr":7}"#, "invalid type"),
-        (r#"{"addr":"0.0.0.0:1"}"#, "is no address of one host"),
+        (r#"{"addr":"0.0.0.0:1"}"#, "is not an address of one host"),
         (r#"{"addr":"a:1","replace":"b:1"}"#, "unknown field `replace`"),
         (r#"{"addr":"a:1","replaces":"b"}"#, "\"b\" is not an address"),
         (r#"{"addr":"a:1","replaces":""}"#, "\"\" is not an address"),

@@ -227,7 +227,7 @@ async fn health_is_about_this_node_and_lists_what_ails_the_groups() {
     assert_eq!(reply.status, StatusCode::SERVICE_UNAVAILABLE);
     let json = reply.json();
     assert_eq!((&json["ok"], &json["leader"]), (&json!(false), &Value::Null));
-    assert_eq!(json["problems"][0], "no leader is known: nobody acts");
+    assert_eq!(json["problems"][0], "no leader is known: no node acts");
 }
 
 #[tokio::test]

@@ -328,7 +328,7 @@ async fn more_nodes_than_there_is_room_for_are_told_so() {
         open.push(by_hand(&node, None).await.expect("there is room"));
     }
     let why = not_sent(say(&peers(None), &node.addr, "x").await);
-    assert!(why.contains("takes no more connections"), "{why}");
+    assert!(why.contains("accepts no more connections"), "{why}");
     drop(open.pop());
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(say(&peers(None), &node.addr, "x").await, echo("x"));
