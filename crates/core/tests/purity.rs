@@ -27,11 +27,7 @@ const BUILT_FROM: [&str; 10] = [
 /// Lines of a file of `src` without its tests.
 const LINES_MAX: usize = 500;
 /// Files above it, with a bound of their own until they are divided.
-const LONG: [(&str, usize); 3] = [
-    ("crates/core/src/group.rs", 600),
-    ("crates/core/src/watch.rs", 600),
-    ("crates/sim/src/world.rs", 550),
-];
+const LONG: [(&str, usize); 1] = [("crates/sim/src/world.rs", 550)];
 
 #[test]
 fn the_core_is_built_from_no_runtime() {
