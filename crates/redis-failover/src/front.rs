@@ -23,6 +23,7 @@ use crate::feed::Feed;
 use crate::listen::{Arrival, Listener, WITHOUT_TLS};
 use crate::open_files::front_clients_max;
 use crate::redis::Logins;
+use crate::thread_priority;
 use crate::tls::Certificates;
 use dial::ServerDialer;
 
@@ -177,6 +178,8 @@ pub(crate) fn serve(
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(threads)
         .thread_name("front")
+        // All clients connect again when a master dies, just when its failover needs the processors.
+        .on_thread_start(if is_node { thread_priority::lower } else { || () })
         .enable_all()
         .build();
     let runtime = match runtime {
