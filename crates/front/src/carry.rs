@@ -1,4 +1,4 @@
-//! Leads one client from server to server.
+//! Moves one client to the next server when the route changes or its server fails.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -19,23 +19,23 @@ use crate::room::Share;
 use crate::route::{Role, Route};
 use crate::server::{self, Closed};
 
-/// How long a server that is left may take to answer what it was sent. One that lives does so at once.
+/// Maximum time to wait for outstanding replies before leaving a server. A healthy server replies at once.
 const ANSWERS_TIMEOUT: Duration = Duration::from_millis(250);
 /// The pause before the same server is tried again, doubled each time. A change of the route ends it.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(640);
 
-/// A client on its way from server to server.
+/// The state of one client across changes of server.
 pub(crate) struct Carrier<C> {
     front: Arc<Shared>,
     relay: Relay<C>,
-    /// At the server that it is connected to.
+    /// The client's place at the connected server.
     place: Option<Place>,
-    /// The server before, while requests wait that it did not answer.
+    /// The previous server, if the client needed a new one as soon as it left.
     left: Option<Arc<str>>,
-    /// There was a server before.
+    /// Whether the client has left a server before.
     is_moved: bool,
-    /// Since when requests have waited.
+    /// When requests started to wait for a server.
     held_since: Option<Instant>,
 }
 
@@ -45,17 +45,17 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
         Self { front, relay, place: None, left: None, is_moved: false, held_since: None }
     }
 
-    /// Carries the client until either side ends it.
+    /// Serves the client until either side closes the connection.
     pub(crate) async fn run(&mut self) {
         let mut route = self.front.route.clone();
-        // A planned change that takes longer than requests may wait holds them no more.
+        // Writes are no longer held once a planned change has taken longer than `hold_max`.
         let mut is_patient = true;
         loop {
             let is_changing = self.is_changing(&route.borrow_and_update());
             is_patient |= !is_changing;
             let writes_wait = is_changing && is_patient;
             let event = if self.has_to_leave(&route.borrow()) {
-                // Rare, and without the box each client would keep room for a timer.
+                // This path is rare. Without the box, the future of every client would reserve memory for a timer.
                 let answers = self.next(&mut route, writes_wait);
                 Box::pin(timeout(ANSWERS_TIMEOUT, answers)).await.unwrap_or(Event::ServerEnded)
             } else if writes_wait {
@@ -94,18 +94,18 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
         route.is_changing && self.front.settings.role == Role::Master
     }
 
-    /// Whether the client is not where it should be.
+    /// Whether the client's server is no longer in the route, or refuses requests.
     fn has_to_leave(&self, route: &Route) -> bool {
         let Some(place) = &self.place else { return false };
         let role = self.front.settings.role;
         let servers = route.servers(role);
-        // It stays with its master while nobody knows another one.
+        // The client stays with its master while no other master is known.
         let is_right =
             servers.contains(&place.server) || role == Role::Master && servers.is_empty();
         !is_right || self.relay.is_refused()
     }
 
-    /// Moves bytes until something else has to be done.
+    /// Relays bytes until the next event.
     async fn next(&mut self, route: &mut watch::Receiver<Route>, writes_wait: bool) -> Event {
         let leaves = self.has_to_leave(&route.borrow());
         let mut changed = pin!(route.changed());
@@ -118,7 +118,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
                 if changed.is_ok() {
                     return Poll::Ready(Event::Changed);
                 }
-                // Nobody tells any more, and the last route stays.
+                // The sender was dropped, so the last route stays in effect.
                 is_told = false;
             }
             self.relay.poll(cx, writes_wait, leaves)
@@ -126,8 +126,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
         .await
     }
 
-    /// Connects to the server that the route names, as soon as there is one that serves. What waited too long is answered with an
-    /// error.
+    /// Connects to a server of the route as soon as one is ready. Requests that wait too long get an error.
     async fn connect(&mut self, route: &mut watch::Receiver<Route>) -> Result<(), Lost> {
         if self.relay.take_progress() {
             self.held_since = None;
@@ -138,7 +137,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
             return self.give_up(Said::NoRoom);
         }
         let mut pause = RETRY_PAUSE;
-        // The one that was left is not tried again at once: news of its successor are on their way.
+        // Do not retry the previous server at once: the route will probably name its successor soon.
         let mut avoided = self.left.take();
         loop {
             let place = self.next_place(&route.borrow_and_update(), avoided.take().as_deref());
@@ -159,7 +158,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
                 }
             }
             tokio::select! {
-                // It may send the same again on another connection.
+                // Drop the requests, because the client may send them again on another connection.
                 () = self.relay.client_gone() => return Err(Lost),
                 () = sleep_until(deadline) => return self.give_up(Said::NotInTime),
                 () = sleep(pause) => pause = RETRY_PAUSE_MAX.min(pause * 2),
@@ -168,7 +167,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
         }
     }
 
-    /// Where to try next.
+    /// The next server to try.
     fn next_place(&self, route: &Route, avoided: Option<&str>) -> Option<Place> {
         if self.is_changing(route) && !self.relay.needs_server(true) {
             return None;
@@ -181,7 +180,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
     fn give_up(&mut self, said: Said) -> Result<(), Lost> {
         self.held_since = None;
         if self.relay.session.listens() {
-            // It would wait for messages that nobody sends.
+            // Without a server, the client would wait for messages that never arrive.
             return Err(Lost);
         }
         self.relay.give_up(said)

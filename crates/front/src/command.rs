@@ -1,50 +1,50 @@
-//! What a request does, by its name: whether it may be sent twice, and whether it changes the connection itself.
+//! Classifies requests by name: whether a request may be sent twice, and whether it changes the connection state.
 
-/// What matters of a request when its server goes.
+/// The class of a request, which decides how it is handled when the server changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Changes nothing.
     Read,
-    /// Changes data, or may do so: also every command that is not known here.
+    /// May change data. This includes all unknown commands.
     Write,
-    /// A script or a message, which replicas take too.
+    /// Runs a script or publishes a message. Replicas accept these too.
     Script,
-    /// Waits for an element and takes it away.
+    /// Blocks until an element is available, and removes it.
     Pop,
-    /// Waits for entries after one that it names, and takes none away.
+    /// Blocks for stream entries after a given ID, and removes none.
     Follow,
     /// Waits for entries that are newer than the request itself.
     FollowNew,
     /// Waits until replicas have the writes of this connection.
     Wait,
-    /// Changes what the server knows of the connection: login, name, database, protocol.
+    /// Changes the connection state: login, name, database, protocol.
     Setting,
     /// Begins a transaction.
     Multi,
-    /// Carries a transaction out.
+    /// Executes a transaction.
     Exec,
     /// Drops a transaction.
     Discard,
     /// Makes the next transaction depend on keys.
     Watch,
-    /// Ends that.
+    /// Stops watching keys.
     Unwatch,
     /// Begins to receive messages.
     Subscribe,
-    /// Ends that.
+    /// Ends subscriptions.
     Unsubscribe,
-    /// Makes the connection a new one.
+    /// Resets the connection state.
     Reset,
     /// Ends the connection.
     Quit,
-    /// Only servers of a group and those who manage them say this.
+    /// A replication command, which only servers and their administrators send.
     Replication,
     /// Afterwards requests and replies cannot be matched any more, or another connection depends on this one.
     Untraceable,
 }
 
 impl Kind {
-    /// Whether it can be sent again though it may have been executed.
+    /// Whether the request can be sent again even if it was already executed.
     pub(crate) fn is_repeatable(self) -> bool {
         match self {
             Self::Read
@@ -69,35 +69,35 @@ impl Kind {
         }
     }
 
-    /// Whether data may be changed when it is executed by itself.
+    /// Whether the request may change data when it is executed outside a transaction.
     pub(crate) fn may_write(self) -> bool {
         matches!(self, Self::Write | Self::Script | Self::Pop)
     }
 
-    /// Whether a transaction is over with it.
+    /// Whether the request ends a transaction.
     pub(crate) fn ends_transaction(self) -> bool {
         matches!(self, Self::Exec | Self::Discard | Self::Reset)
     }
 
-    /// Whether the server answers when something happens, and not at once.
+    /// Whether the request is a blocking command.
     pub(crate) fn waits(self) -> bool {
         matches!(self, Self::Pop | Self::Follow | Self::FollowNew | Self::Wait)
     }
 }
 
-/// What the name of a request says.
+/// The result of classifying a request by its name alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Named {
-    /// What it is.
+    /// The name determines the kind.
     Kind(Kind),
-    /// Its arguments decide, see [`kind_of`].
+    /// The kind depends on the arguments; see [`kind_of`].
     Depends,
 }
 
 /// The longest name that is known here.
 const NAME_BYTES_MAX: usize = 20;
 
-/// Judges a request by its name, in any case.
+/// Classifies a request by its name, ignoring case.
 pub(crate) fn named(name: &[u8]) -> Named {
     let mut upper = [0; NAME_BYTES_MAX];
     let Some(upper) = upper.get_mut(..name.len()) else { return Named::Kind(Kind::Write) };
@@ -153,7 +153,7 @@ pub(crate) fn named(name: &[u8]) -> Named {
     })
 }
 
-/// Judges a request by all of its words.
+/// Classifies a request by its name and arguments.
 pub(crate) fn kind_of(words: &[&[u8]]) -> Kind {
     let Some((name, arguments)) = words.split_first() else { return Kind::Write };
     let has = |word: &str| {
@@ -191,7 +191,7 @@ pub(crate) fn kind_of(words: &[&[u8]]) -> Kind {
                 Some(b"SETNAME" | b"SETINFO" | b"NO-EVICT" | b"NO-TOUCH" | b"CAPA") => {
                     Kind::Setting
                 }
-                // Another connection receives the invalidations, and knows this one by a number.
+                // Another connection receives the invalidations, and its client ID is valid only on this server.
                 Some(b"TRACKING") if has("REDIRECT") => Kind::Untraceable,
                 Some(b"TRACKING") => Kind::Setting,
                 Some(b"REPLY") if !is(1, "ON") => Kind::Untraceable,

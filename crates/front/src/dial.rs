@@ -13,7 +13,7 @@ use tokio_util::either::Either;
 /// How long a server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A connection to a server that is more than TCP, for example encrypted.
+/// A connection to a server other than plain TCP, for example TLS.
 pub trait Connection: AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin> Connection for S {}
@@ -24,10 +24,10 @@ pub type Stream = Either<TcpStream, Box<dyn Connection>>;
 /// Why a connection to a server could not be opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotOpened {
-    /// The server cannot be reached now. Requests wait, and it is tried again.
+    /// The server cannot be reached now. Requests wait while the front retries.
     NotNow,
-    /// The server and the front do not agree on TLS before somebody changes a setting or a certificate. Requests that wait are
-    /// answered with an error.
+    /// TLS between the front and the server fails until a setting or a certificate is changed. Waiting requests get an
+    /// error.
     NoTls,
 }
 
@@ -35,9 +35,9 @@ type Opening = Pin<Box<dyn Future<Output = Result<Stream, NotOpened>> + Send>>;
 
 /// Opens connections.
 pub(crate) enum Dial {
-    /// With TCP alone.
+    /// Uses plain TCP.
     Tcp,
-    /// As the host does it.
+    /// Uses a function of the host program.
     Host(Box<dyn Fn(Arc<str>) -> Opening + Send + Sync>),
 }
 

@@ -1,80 +1,80 @@
-//! The decision table: what becomes of each request when the front leaves a server.
+//! The decision table for unanswered requests when the front leaves a server.
 //!
-//! Nothing is inferred from silence. Servers answer every write that a switchover held back with a refusal, so that one
-//! without an answer may have been executed, whoever ended the connection.
+//! A missing reply proves nothing. Servers explicitly refuse every write that a switchover held back, so a write without a
+//! reply may have been executed, regardless of which side closed the connection.
 
 use crate::command::Kind;
 
-/// What is known of a request when its server is left.
+/// The state of a request when the front leaves its server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Known {
-    /// The server cannot have all of it.
+    /// The request was not sent completely.
     Unsent,
-    /// The server refused it, and did nothing.
+    /// The server refused the request without executing it.
     Refused,
-    /// The server has it, and did not answer.
+    /// The request was sent, and the server did not reply.
     Silent,
 }
 
-/// Where a request stands.
+/// Whether a request is part of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// By itself.
+    /// Outside a transaction.
     Alone,
     /// Between a `MULTI` and its `EXEC`, or one of these two.
     Transaction {
-        /// The server has the `EXEC`, and did not answer it.
+        /// The `EXEC` was sent, and the server did not reply to it.
         exec_is_silent: bool,
-        /// It is certain that the server began a transaction, so that it only queued what came after.
+        /// The server certainly began the transaction, so it only queued the following requests.
         is_begun: bool,
     },
 }
 
-/// What becomes of a request.
+/// The action for an unanswered request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// The next server gets it.
+    /// Send the request to the next server.
     Again,
-    /// The client is answered by the front.
+    /// The front replies to the client itself.
     Say(Said),
-    /// The client's connection ends: no answer would be true.
+    /// Close the client's connection, because no reply would be correct.
     Cut,
 }
 
-/// What the front answers itself.
+/// A reply that the front generates itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Said {
-    /// It may have been executed.
+    /// The request may have been executed.
     Unknown,
-    /// It was not executed, and nobody was found who would.
+    /// The request was not executed: no server accepted it in time.
     NotInTime,
-    /// It was not executed, and there is no room to let it wait.
+    /// The request was not executed: the memory for waiting requests is full.
     NoRoom,
-    /// It was not executed: the server cannot be reached with TLS before somebody changes something.
+    /// The request was not executed: TLS to the server fails until a setting or a certificate is changed.
     NoTls,
-    /// Replicas of another master would be counted.
+    /// `WAIT` would count the replicas of a master that did not execute the write.
     WaitElsewhere,
-    /// Which entries are new is known to the server that went only.
+    /// Only the previous server knows which stream entries are new.
     NewWhere,
-    /// Replication is not for clients.
+    /// Clients may not send replication commands.
     Replication,
     /// Replicas take no writes.
     ReadOnly,
-    /// What `MULTI` is answered with.
+    /// The reply to `MULTI`.
     Begun,
-    /// What requests in a transaction are answered with.
+    /// The reply to a request inside a transaction.
     Queued,
-    /// What `EXEC` is answered with when a watched key changed.
+    /// The reply to `EXEC` when a watched key has changed.
     Changed,
 }
 
-/// Decides.
+/// Chooses the action for an unanswered request.
 pub(crate) fn fate(kind: Kind, known: Known, place: Place) -> Fate {
     match (known, place) {
         (Known::Unsent, _) => Fate::Again,
         (Known::Refused, _) if kind == Kind::FollowNew => Fate::Say(Said::NewWhere),
         (Known::Refused, _) => Fate::Again,
-        // Whatever was queued happened together with the `EXEC`, or not at all.
+        // The queued requests were executed together with the `EXEC`, or not at all.
         (Known::Silent, Place::Transaction { exec_is_silent: true, .. }) => {
             Fate::Say(if kind == Kind::Exec {
                 Said::Unknown
@@ -86,7 +86,7 @@ pub(crate) fn fate(kind: Kind, known: Known, place: Place) -> Fate {
         }
         (Known::Silent, Place::Transaction { is_begun: true, .. }) => Fate::Again,
         (Known::Silent, Place::Transaction { .. }) if kind.is_repeatable() => Fate::Again,
-        // Without a transaction it was executed at once.
+        // If the server refused the `MULTI`, it executed this request immediately.
         (Known::Silent, Place::Transaction { .. }) => Fate::Cut,
         (Known::Silent, Place::Alone) => match kind {
             Kind::FollowNew => Fate::Say(Said::NewWhere),
@@ -108,18 +108,18 @@ pub(crate) fn fate(kind: Kind, known: Known, place: Place) -> Fate {
     }
 }
 
-/// What a request is sent in the light of.
+/// The connection state that decides whether a request may be sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Standing {
-    /// The last write of this client was executed by a server that was left.
+    /// A previous server executed the last write of this client.
     pub(crate) wrote_elsewhere: bool,
-    /// Keys were watched on a server that was left.
+    /// Keys were watched on a previous server.
     pub(crate) watched_elsewhere: bool,
-    /// The address leads to replicas. A master may stand in for them, and would take writes.
+    /// The front routes to replicas. It may fall back to the master, which would accept writes.
     pub(crate) is_read_only: bool,
 }
 
-/// What the front answers in place of the server. With [`Said::Changed`] the server drops the transaction.
+/// The reply that the front gives instead of the server. With [`Said::Changed`] the server discards the transaction.
 pub(crate) fn said_instead(kind: Kind, in_transaction: bool, standing: Standing) -> Option<Said> {
     let Standing { wrote_elsewhere, watched_elsewhere, is_read_only } = standing;
     if kind == Kind::Replication {
@@ -136,9 +136,10 @@ pub(crate) fn said_instead(kind: Kind, in_transaction: bool, standing: Standing)
 }
 
 impl Said {
-    /// The answer as a server would write it.
+    /// The reply in RESP.
     ///
-    /// Libraries send again what begins with `TRYAGAIN`, `LOADING` or `READONLY`: only what was surely not executed may.
+    /// Client libraries retry after `TRYAGAIN`, `LOADING` and `READONLY`, so these prefixes are used only for requests that
+    /// were certainly not executed.
     pub(crate) fn reply(self, is_resp3: bool) -> &'static [u8] {
         match self {
             Self::Unknown => {
@@ -223,7 +224,7 @@ mod tests {
         };
         assert_eq!(said(false, false), None);
         assert_eq!(said(true, false), Some(Said::WaitElsewhere));
-        // It does not wait there.
+        // `WAIT` does not block inside a transaction.
         assert_eq!(said(true, true), None);
     }
 

@@ -1,8 +1,8 @@
-//! An address that speaks like Redis and always leads to the master, or to the replicas, of a group.
+//! A Redis proxy that always routes to the master, or to the replicas, of a group.
 //!
-//! A [`Front`] carries connections of clients to the server that a [`Route`] names, and holds them when that changes: requests that
-//! came in wait, those that surely were not executed go to the next server, and a write that may have been is answered with an
-//! error that says so. It decides nothing about servers: whoever runs it publishes the route.
+//! A [`Front`] forwards client connections to the server that a [`Route`] names, and keeps them open when the route
+//! changes. New requests wait, and requests that were certainly not executed go to the next server. A write that may have
+//! been executed gets an error that says so. The front does not choose the master: the host program publishes the route.
 //!
 //! ```no_run
 //! use failover_front::{Front, Route, Settings};
@@ -23,14 +23,14 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `fate` | the decision table: what becomes of a request when its server goes |
-//! | `command`, `words` | what a request does; requests that are looked at in full |
-//! | `requests`, `replies` | what is not answered; where replies begin and end |
-//! | `session` | what a new server has to be told of a connection |
+//! | `fate` | the decision table for unanswered requests when the server changes |
+//! | `command`, `words` | classifies requests; parses and encodes complete requests |
+//! | `requests`, `replies` | keeps unanswered requests; finds the boundaries of replies |
+//! | `session` | the connection state to restore on a new server |
 //! | `relay` | moves bytes between a client and its server |
-//! | `carry` | leads one client from server to server |
-//! | `dial`, `server` | opens a connection to a server; tells it what the last one knew |
-//! | `route`, `room`, `places` | where servers are; memory for what waits; who has how many clients |
+//! | `carry` | moves one client to the next server |
+//! | `dial`, `server` | opens a connection to a server; restores the session on it |
+//! | `route`, `room`, `places` | server addresses; memory for waiting requests; clients per server |
 
 mod carry;
 mod command;
@@ -60,10 +60,10 @@ use dial::Dial;
 use places::Places;
 use room::Room;
 
-/// What a front allows.
+/// The role and the limits of a front.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Where it leads.
+    /// The servers that the front routes to.
     pub role: Role,
     /// How long a request may wait for a server that takes it.
     pub hold_max: Duration,
@@ -77,11 +77,11 @@ impl Default for Settings {
     }
 }
 
-/// Carries connections of clients to the servers of one group.
+/// Forwards client connections to the servers of one group.
 #[derive(Clone, Debug)]
 pub struct Front(Arc<Shared>);
 
-/// What all its connections share.
+/// The state that all connections of a front share.
 #[derive(Debug)]
 struct Shared {
     settings: Settings,
@@ -92,7 +92,7 @@ struct Shared {
 }
 
 impl Front {
-    /// Leads where `route` says, from the next request on whenever that changes.
+    /// Creates a front that follows `route`. A change of the route applies from the next request on.
     #[must_use]
     pub fn new(settings: Settings, route: watch::Receiver<Route>) -> Self {
         Self::with(settings, route, Dial::Tcp)
@@ -103,8 +103,8 @@ impl Front {
         Self(Arc::new(Shared { settings, route, dial, room, places: Arc::default() }))
     }
 
-    /// Opens connections to servers with `open`, which gets an address of the route; without it they are plain TCP. A front waits
-    /// for it as long as requests may wait, and drops it when the route changes.
+    /// Opens server connections with `open` instead of plain TCP. `open` receives an address from the route. The front
+    /// waits for the returned future as long as requests may wait, and drops it when the route changes.
     #[must_use]
     pub fn dial_with<F, Opening>(self, open: F) -> Self
     where
@@ -115,7 +115,7 @@ impl Front {
         Self::with(self.0.settings.clone(), self.0.route.clone(), dial)
     }
 
-    /// Carries one connection until either side ends it. Needs a tokio runtime with I/O and time.
+    /// Serves one connection until either side closes it. Needs a tokio runtime with I/O and time.
     pub fn carry<C>(&self, client: C) -> impl Future<Output = ()> + use<C>
     where
         C: AsyncRead + AsyncWrite + Unpin,

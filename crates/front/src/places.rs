@@ -1,4 +1,4 @@
-//! How many clients each server has, so that the next one goes where there are fewest.
+//! Counts the clients of each server, so that a new client goes to the server with the fewest.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,7 +19,7 @@ impl Places {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a place at the server with the fewest clients; at another one than `avoid`, if there is another.
+    /// Takes a place at the server with the fewest clients. Chooses `avoid` only if there is no other server.
     pub(crate) fn take(
         self: &Arc<Self>,
         servers: &[Arc<str>],

@@ -1,7 +1,7 @@
 //! Moves bytes between a client and its server, and matches replies to requests while they pass.
 //!
-//! A client that does nothing has no buffer: what servers send is read into one that all connections of a thread share, and only
-//! what cannot be passed on at once is kept.
+//! An idle client has no buffer. Replies are read into a buffer that all connections of a thread share, and a connection
+//! keeps only the bytes that it cannot forward at once.
 
 mod judge;
 
@@ -26,29 +26,29 @@ use crate::route::Role;
 use crate::session::Session;
 use judge::Frame;
 
-/// What is read from a server at once.
+/// Maximum size of one read from a server.
 const REPLIES_BYTES: usize = 64 << 10;
-/// What is read from a client at once, unless a longer string is announced.
+/// Maximum size of one read from a client, unless a longer string is announced.
 const REQUESTS_BYTES: usize = 16 << 10;
 /// The longest string that is read at once.
 const STRING_BYTES_MAX: usize = 1 << 20;
-/// A client is not read from while so much of it waits for the server.
+/// The relay stops reading from a client that has this many unsent bytes.
 const UNSENT_BYTES_MAX: usize = 256 << 10;
 
 thread_local! {
     static SHARED: RefCell<Vec<u8>> = RefCell::new(vec![0; REPLIES_BYTES]);
 }
 
-/// Why a relay stands still.
+/// The reason why a relay returns to its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// The client went, or what it was promised cannot be kept.
+    /// The client disconnected, or can no longer be served correctly.
     Over,
     /// There is something to send, and no server.
     ServerNeeded,
-    /// The server ended the connection, or refused all that it was sent.
+    /// The server closed the connection, or refused all requests that it was sent.
     ServerEnded,
-    /// Another server may be the right one now, or this one refuses requests.
+    /// The route changed, or the server refuses requests.
     Changed,
 }
 
@@ -62,33 +62,33 @@ pub(crate) struct Relay<C> {
     share: Share,
     replies: Replies,
     frame: Frame,
-    /// The beginning of a frame that cannot be judged before more comes.
+    /// The beginning of a frame that needs more bytes to be classified.
     received: Vec<u8>,
-    /// What the client did not take yet.
+    /// Bytes that could not be written to the client yet.
     back: BytesMut,
-    /// What the client was sent may wait for more, to be encrypted together.
+    /// Bytes written to the client may still be buffered, for example by TLS.
     has_to_flush: bool,
-    /// The same of what the server was sent.
+    /// Bytes written to the server may still be buffered.
     server_has_to_flush: bool,
-    /// Subscriptions that the next request began or ended so far.
+    /// The number of subscription changes confirmed so far for the oldest unanswered request.
     confirmed: usize,
-    /// Since when the next request may be waiting.
+    /// When the oldest unanswered request may have started to block.
     waits_since: Option<Instant>,
-    /// So many requests were refused, because of what the server is.
+    /// The number of requests that the server refused because of its role or state.
     refused: Option<usize>,
-    /// The last refusal that came with what is read now.
+    /// The last refusal in the current read.
     refused_now: Option<Refusal>,
     /// The server may have been a master for a moment after it refused.
     is_unsure: bool,
-    /// The address leads to replicas, whose refusal of writes is an answer.
+    /// The front routes to replicas, so the refusal of a write is forwarded to the client.
     is_for_reads: bool,
-    /// The server takes nothing more, and may still have answers.
+    /// Writing to the server failed, but replies may still be readable.
     is_deaf: bool,
     /// The client sends nothing more.
     client_ended: bool,
-    /// The connection ends when the client has what is for it.
+    /// The connection closes once all pending output is written to the client.
     ends: bool,
-    /// Something was answered since [`Self::take_progress`].
+    /// A request was answered since the last call of [`Self::take_progress`].
     progress: bool,
 }
 
@@ -139,15 +139,15 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         Ok(())
     }
 
-    /// Leaves the server, and prepares what is not answered for the next one.
+    /// Leaves the server, and prepares the unanswered requests for the next one.
     ///
     /// # Errors
-    /// When there is no true answer to something.
+    /// If the client cannot be given a correct reply to some request.
     pub(crate) fn leave(&mut self) -> Result<(), Lost> {
         if self.server.take().is_none() {
             return Ok(());
         }
-        // Half a reply, or half of several, cannot be taken back.
+        // The client may already have part of a reply, or some of several confirmations.
         let is_torn = !self.replies.is_between() && self.frame != Frame::Refused
             || self.confirmed > 0
             || std::mem::take(&mut self.is_unsure);
@@ -163,7 +163,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         self.requests.leave(refused, waited)
     }
 
-    /// Whether a server is needed now: something is to be sent, or messages may come.
+    /// Whether a server is needed now: requests are ready to be sent, or the client expects messages.
     pub(crate) fn needs_server(&self, writes_wait: bool) -> bool {
         self.session.listens() || !self.requests.to_send(writes_wait).is_empty()
     }
@@ -174,17 +174,17 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             && self.replies.is_between()
     }
 
-    /// Whether the server refused requests because of what it is.
+    /// Whether the server refused requests because of its role or state.
     pub(crate) fn is_refused(&self) -> bool {
         self.refused.is_some()
     }
 
-    /// Nobody takes what waits, and the client is told so.
+    /// Answers the waiting requests with an error, because no server accepts them.
     pub(crate) fn give_up(&mut self, said: Said) -> Result<(), Lost> {
         self.requests.give_up(said)
     }
 
-    /// Waits until the client goes, and reads on until then. Nothing is lost when this is given up.
+    /// Keeps reading requests until the client disconnects. This method is cancel safe.
     pub(crate) async fn client_gone(&mut self) {
         poll_fn(|cx| {
             loop {
@@ -204,17 +204,17 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         .await;
     }
 
-    /// Whether what waits fits in the memory for that.
+    /// Whether the waiting requests fit in the memory limit.
     pub(crate) fn has_room(&mut self) -> bool {
         self.share.holds(self.requests.kept_bytes())
     }
 
-    /// Whether something was answered since the last call.
+    /// Whether a request was answered since the last call.
     pub(crate) fn take_progress(&mut self) -> bool {
         std::mem::take(&mut self.progress)
     }
 
-    /// Moves what can be moved. While writes wait, nothing is sent that may be one; to a server that is left, nothing at all.
+    /// Relays all available bytes. With `writes_wait` it sends no possible write; with `leaves` it sends no request.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -267,7 +267,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     fn read_client(&mut self, cx: &mut Context<'_>) -> Result<bool, Event> {
         let expected = self.requests.expected_bytes();
         let read = if expected > 0 {
-            // More than the string, so that the next request comes with its end.
+            // Reserve extra space, so that one read gets the end of the string and the next request.
             let buffer = self.requests.buffer();
             buffer.reserve(expected.min(STRING_BYTES_MAX) + 512);
             poll_read_buf(Pin::new(&mut self.client), cx, buffer)
@@ -325,7 +325,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
     }
 
-    /// Notes when the server got a request that waits.
+    /// Records when the server received a blocking request.
     fn note_wait(&mut self) {
         let waits = self.requests.head().is_some_and(|head| head.kind.waits());
         match waits {
@@ -355,12 +355,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             self.refused_now = None;
             let taken = self.take(cx, &shared[..end])?;
             self.received.extend_from_slice(&shared[taken..end]);
-            // Nothing more is sent there.
+            // A server that refused a request gets no more requests.
             if self.refused_now.is_some() { Err(Event::Changed) } else { Ok(true) }
         })
     }
 
-    /// Goes through what the server sent, and passes on what is for the client. Returns how much could be judged.
+    /// Parses the server's bytes and forwards the frames for the client. Returns the number of bytes consumed.
     fn take(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<usize, Event> {
         let (mut from, mut at) = (0, 0);
         while at < bytes.len() {
@@ -410,10 +410,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         Ok(at)
     }
 
-    /// The next request has its answer.
+    /// Completes the oldest unanswered request.
     fn answered(&mut self, is_error: bool) -> Result<(), Event> {
         let Some(head) = self.requests.head() else {
-            // A server that speaks without being asked has found a mistake, and ends the connection next.
+            // An unsolicited reply reports an error, and the server closes the connection after it.
             self.ends = true;
             return Ok(());
         };
@@ -443,14 +443,14 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         Ok(())
     }
 
-    /// Stops to match replies to requests when the next request makes that impossible.
+    /// Stops matching replies to requests when the next request makes that impossible.
     fn trace(&mut self) {
         if self.requests.peek().is_some_and(|next| next.kind == Kind::Untraceable) {
             self.requests.trace_no_more();
         }
     }
 
-    /// Answers what the front answers itself, when it is its turn.
+    /// Sends the front's own replies that are next in request order.
     fn say(&mut self, cx: &mut Context<'_>) -> Result<bool, Event> {
         let mut says = false;
         while self.refused.is_none()
@@ -467,7 +467,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         Ok(says)
     }
 
-    /// Sends something to the client, and keeps what it does not take.
+    /// Writes bytes to the client, and buffers the part that cannot be written now.
     fn pass(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<(), Event> {
         let mut rest = bytes;
         self.has_to_flush |= !bytes.is_empty();

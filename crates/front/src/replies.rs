@@ -1,17 +1,17 @@
-//! Where the replies of a server begin and end, and what those mean that the front has to know.
+//! Finds the boundaries of a server's replies, and interprets the replies that affect the front.
 
 use crate::words::{line, line_end, number};
 
-/// What a server sends is no reply.
+/// The server sent invalid RESP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
 /// Counts replies as they come in pieces. Values are counted and not kept, however deep they are nested.
 #[derive(Debug, Default)]
 pub(crate) struct Replies {
-    /// Values that are still to come of the reply.
+    /// The number of values remaining in the current reply.
     values_left: usize,
-    /// Bytes that are still to come of a string, with its end.
+    /// The number of bytes remaining in the current string, including its CRLF.
     string_left: usize,
 }
 
@@ -21,7 +21,8 @@ impl Replies {
         self.values_left == 0 && self.string_left == 0
     }
 
-    /// Reads on in one reply. Returns how many bytes belong to it, and whether it is whole. A line is taken when it is whole.
+    /// Continues parsing one reply. Returns the number of bytes consumed, and whether the reply is complete. An incomplete
+    /// line is not consumed.
     pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<(usize, bool), Malformed> {
         let begins = self.is_between();
         if begins {
@@ -43,7 +44,7 @@ impl Replies {
             let rest = &bytes[at..];
             let Some(end) = line_end(rest) else {
                 if begins && at == 0 {
-                    // Nothing of it was taken: it begins again with the next bytes.
+                    // No byte was consumed, so the next call starts this reply again.
                     self.values_left = 0;
                 }
                 return Ok((at, false));
@@ -63,7 +64,7 @@ impl Replies {
                 }
                 b'*' | b'~' | b'>' => self.values_left = self.values_left - 1 + count()?,
                 b'%' => self.values_left = self.values_left - 1 + 2 * count()?,
-                // It says something of the value that follows.
+                // An attribute describes the next value, and does not count as a value itself.
                 b'|' => self.values_left += 2 * count()?,
                 _ => return Err(Malformed),
             }
@@ -71,18 +72,18 @@ impl Replies {
     }
 }
 
-/// What an error reply says of the server.
+/// The server state that an error reply indicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// It is a replica, or became one while the client waited.
+    /// The server is a replica, or became one while the client was blocked.
     NotMaster,
-    /// It serves nobody at the moment.
+    /// The server cannot serve any client at the moment.
     NotReady,
-    /// It has too many clients, and reads nothing of this one.
+    /// The server has too many clients, and reads no requests from this one.
     TurnedAway,
 }
 
-/// Recognises an error by which a server says that it did nothing, because of what it is at the moment.
+/// Recognises errors which mean that the server did not execute the request because of its current role or state.
 pub(crate) fn refusal(error: &[u8]) -> Option<Refusal> {
     const READ_ONLY: &[u8] = b"READONLY You can't write against a read only replica";
     let error = error.strip_prefix(b"-")?;
@@ -108,7 +109,7 @@ pub(crate) fn refusal(error: &[u8]) -> Option<Refusal> {
     }
 }
 
-/// Whether one of the results of a transaction is such a refusal. A server that is no master executes none of its writes.
+/// Whether the results of a transaction contain a [`Refusal::NotMaster`]. A replica executes none of the writes.
 pub(crate) fn has_refusal(results: &[u8]) -> bool {
     let Some((header, mut rest)) = line(results) else { return false };
     if !header.starts_with(b"*") {
@@ -125,25 +126,25 @@ pub(crate) fn has_refusal(results: &[u8]) -> bool {
     false
 }
 
-/// A frame that may be something else than the reply to a request.
+/// The kind of a frame that may be either a reply or a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Told<'a> {
-    /// More has to come before that is known.
+    /// More bytes are needed to decide.
     More,
-    /// It answers a request.
+    /// The reply to a request.
     Reply,
-    /// The server sent it by itself.
+    /// A message that the server sent without a request.
     Push,
     /// A subscription began or ended.
     Subscription {
         /// Such as `psubscribe`.
         word: &'a [u8],
-        /// What was subscribed to; `None` where there was nothing to end.
+        /// The channel or pattern; `None` if there was no subscription to end.
         channel: Option<&'a [u8]>,
     },
 }
 
-/// Looks at the beginning of an array, where subscribers get messages as such, or of a push.
+/// Classifies a push or an array by its beginning. RESP2 subscribers receive messages as arrays.
 pub(crate) fn told(frame: &[u8]) -> Told<'_> {
     fn string(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
         let (header, rest) = line(bytes)?;
@@ -264,7 +265,7 @@ mod tests {
     fn a_script_in_a_transaction_is_refused_among_its_results() {
         let refused = "-READONLY You can't write against a read only replica. script: ad06.\r\n";
         assert!(has_refusal(format!("*2\r\n:1\r\n{refused}").as_bytes()));
-        // What a user stored is no refusal.
+        // A stored value is not a refusal, even if it contains the same text.
         assert!(!has_refusal(
             format!("*1\r\n${}\r\n\r\n{refused}\r\n", refused.len() + 2).as_bytes()
         ));

@@ -1,7 +1,7 @@
 //! The requests of one client that are not answered yet, as the client wrote them.
 //!
-//! One buffer holds them all, and is what the server is sent: nothing is copied. A request leaves it when it is answered,
-//! those of an open transaction when that ends, so that another server can be told all of it.
+//! One buffer holds all requests and is written to the server directly, without a copy. A request is removed when it is
+//! answered. The requests of a transaction stay until it ends, so that it can be replayed on another server.
 
 mod leave;
 
@@ -13,28 +13,28 @@ use crate::command::{Kind, Named, kind_of, named};
 use crate::fate::{Said, Standing, said_instead};
 use crate::words::{line_end, number, request, words};
 
-/// The longest line that is no string, such as a request that somebody typed.
+/// Maximum length of a line outside a bulk string, such as an inline request.
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// The longest request whose arguments have to be known before a server gets it.
 const WHOLE_BYTES_MAX: usize = 1 << 20;
 
-/// Room for so many requests is kept for a client that does nothing.
+/// The capacity of the request queue that an idle client keeps.
 const ENTRIES_KEPT_MAX: usize = 4;
 
 /// The requests that are not answered.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    /// From the first request that is kept to the last byte that came.
+    /// All bytes from the first kept request to the last byte received.
     bytes: BytesMut,
-    /// The whole requests in it.
+    /// The complete requests in `bytes`.
     entries: VecDeque<Entry>,
-    /// So many of them are answered, and kept because they belong to an open transaction.
+    /// The number of entries that are answered, but kept because they belong to an open transaction.
     answered: usize,
-    /// The bytes of these.
+    /// The total size of the answered entries.
     answered_bytes: usize,
-    /// So much of the buffer was written to the server.
+    /// The number of bytes of the buffer that were written to the server.
     sent: usize,
-    /// So much of it may be.
+    /// The number of bytes of the buffer that may be written to the server.
     cleared: usize,
     next: Next,
     standing: Standing,
@@ -44,9 +44,9 @@ pub(crate) struct Requests {
     watches: bool,
     /// The user of this connection is allowed transactions.
     may_begin: bool,
-    /// A part of what is not answered is not kept any more.
+    /// Some bytes of unanswered requests were discarded.
     is_torn: bool,
-    /// Bytes are passed on as they come, and nothing is known of them.
+    /// Bytes are forwarded without being parsed.
     is_untraced: bool,
 }
 
@@ -55,66 +55,66 @@ pub(crate) struct Requests {
 pub(crate) struct Entry {
     bytes: u32,
     pub(crate) kind: Kind,
-    /// It came after a `MULTI`.
+    /// The request follows a `MULTI`.
     pub(crate) is_queued: bool,
     pub(crate) reply: Reply,
 }
 
-/// What the client gets.
+/// The reply that the client gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reply {
-    /// What the server answers.
+    /// The server's reply.
     Servers,
-    /// Nothing: it has an answer from before.
+    /// None: the client already has a reply from a previous server.
     Given,
-    /// This, in place of what the server answers.
+    /// This reply replaces the server's reply.
     Instead(Said),
-    /// This. No server gets the request.
+    /// The front gives this reply, and no server gets the request.
     Said(Said),
 }
 
-/// The request that comes in.
+/// The request that is being received.
 #[derive(Debug, Default)]
 struct Next {
-    /// Where it begins in the buffer.
+    /// The offset of the request in the buffer.
     begin: usize,
-    /// How far it was read. Strings that are still to come are skipped before they do.
+    /// The parse position. It may be beyond the end of the buffer, because strings are skipped before they arrive.
     at: usize,
     arguments_left: usize,
     name: Option<Named>,
     after_multi: bool,
 }
 
-/// What a client sends is no request.
+/// The client sent an invalid request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
-/// What is not answered cannot go to another server.
+/// The unanswered requests cannot be moved to another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lost;
 
 impl Requests {
-    /// For an address that takes no writes, whoever stands behind it.
+    /// With `is_read_only`, the front refuses writes even if the server is a master.
     pub(crate) fn new(is_read_only: bool) -> Self {
         Self { standing: Standing { is_read_only, ..Standing::default() }, ..Self::default() }
     }
 
-    /// Where to append what the client sends; [`Self::read`] follows.
+    /// The buffer to append the client's bytes to. Call [`Self::read`] afterwards.
     pub(crate) fn buffer(&mut self) -> &mut BytesMut {
         &mut self.bytes
     }
 
-    /// How many bytes are still to come of the string that comes in.
+    /// The number of bytes still missing from the current string.
     pub(crate) fn expected_bytes(&self) -> usize {
         self.next.at.saturating_sub(self.bytes.len())
     }
 
-    /// All that is kept.
+    /// The number of buffered bytes.
     pub(crate) fn kept_bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    /// What no server has.
+    /// The number of bytes that are not yet written to the server.
     pub(crate) fn unsent_bytes(&self) -> usize {
         self.bytes.len() - self.sent
     }
@@ -134,7 +134,8 @@ impl Requests {
         self.is_untraced
     }
 
-    /// The next request that the server has and will answer, `skipped` ones after the first. Returns how many are skipped then.
+    /// The first request that is sent and awaits a reply, after skipping `skipped` unanswered requests. Also returns its
+    /// index among the unanswered requests.
     pub(crate) fn in_flight(&self, skipped: usize) -> Option<(usize, Entry)> {
         let mut end = self.answered_bytes;
         let entries = self.entries.iter().skip(self.answered).enumerate();
@@ -147,7 +148,7 @@ impl Requests {
             .map(|(index, entry)| (index, *entry))
     }
 
-    /// Reads what was appended.
+    /// Parses the appended bytes.
     pub(crate) fn read(&mut self) -> Result<(), Malformed> {
         if self.is_untraced {
             self.cleared = self.bytes.len();
@@ -225,7 +226,7 @@ impl Requests {
         }
     }
 
-    /// A request came whole.
+    /// Adds a completely received request to the queue.
     fn complete(&mut self, name: Named, bytes: usize) -> Result<(), Malformed> {
         let Next { begin, at, .. } = self.next;
         let kind = match name {
@@ -234,7 +235,7 @@ impl Requests {
                 words(&self.bytes[begin..at]).map_or(Kind::Untraceable, |words| kind_of(&words))
             }
         };
-        // One that was typed cannot be read again with certainty.
+        // An inline request cannot be parsed reliably for replay.
         let kind = if kind == Kind::Setting && self.bytes.get(begin) != Some(&b'*') {
             Kind::Untraceable
         } else {
@@ -264,7 +265,7 @@ impl Requests {
         Ok(())
     }
 
-    /// Judges a request that is about to be sent, and returns what the server gets in its place.
+    /// Checks a request before it is sent. Returns the bytes to send instead, if the request must be replaced.
     fn admit(&mut self, entry: &mut Entry) -> Option<Vec<u8>> {
         let Entry { kind, is_queued, .. } = *entry;
         let said = said_instead(kind, is_queued, self.standing);
@@ -286,7 +287,7 @@ impl Requests {
         Some(other)
     }
 
-    /// What may be sent now; while writes are to wait, up to the first request that may be one.
+    /// The bytes that may be sent now. With `writes_wait`, they end before the first request that may be a write.
     pub(crate) fn to_send(&self, writes_wait: bool) -> &[u8] {
         let mut end = self.cleared;
         if writes_wait && !self.is_untraced {
@@ -297,13 +298,13 @@ impl Requests {
                 }
                 at += entry.bytes as usize;
             }
-            // Of the request that comes in only the name may be known.
+            // The incomplete request waits too, because at most its name is known.
             end = end.min(at.max(self.sent));
         }
         &self.bytes[self.sent..end]
     }
 
-    /// So much of that was written to the server.
+    /// Records that this many bytes were written to the server.
     pub(crate) fn sent(&mut self, bytes: usize) {
         self.sent += bytes;
         if self.is_untraced {
@@ -327,7 +328,7 @@ impl Requests {
         self.peek().is_some_and(|next| matches!(next.reply, Reply::Said(_)))
     }
 
-    /// That request as the client wrote it.
+    /// The next unanswered request as the client wrote it.
     pub(crate) fn head_bytes(&self) -> &[u8] {
         let bytes = self.entries.get(self.answered).map_or(0, |entry| entry.bytes as usize);
         self.bytes.get(self.answered_bytes..self.answered_bytes + bytes).unwrap_or_default()
@@ -343,7 +344,7 @@ impl Requests {
         })
     }
 
-    /// The next request is answered.
+    /// Marks the next request as answered.
     pub(crate) fn answered(&mut self, is_error: bool) {
         let Some(entry) = self.entries.get(self.answered).copied() else { return };
         let Entry { kind, is_queued, .. } = entry;
@@ -357,7 +358,7 @@ impl Requests {
                 self.was_not_begun();
             }
         } else if kind == Kind::Setting || kind == Kind::Reset {
-            // Another user may be allowed less.
+            // Another user may have fewer permissions.
             self.may_begin = false;
         }
         let begins = kind == Kind::Multi && !is_error;
@@ -376,14 +377,14 @@ impl Requests {
         self.next.begin -= bytes;
         self.next.at -= bytes;
         if self.bytes.is_empty() {
-            // Most clients do nothing most of the time.
+            // Free the memory, because most clients are idle most of the time.
             self.bytes = BytesMut::new();
             self.entries.shrink_to(ENTRIES_KEPT_MAX);
             self.is_torn = false;
         }
     }
 
-    /// A `MULTI` was refused: what follows it is executed at once.
+    /// Handles a refused `MULTI`: the server executes the following requests immediately.
     fn was_not_begun(&mut self) {
         let following = self.entries.iter_mut().skip(self.answered + 1);
         for entry in following {
@@ -398,14 +399,14 @@ impl Requests {
         self.next.after_multi = false;
     }
 
-    /// What the front answers before it hears the server again, if it does.
+    /// If the front answers the next request itself, removes that request and returns the reply.
     pub(crate) fn take_said(&mut self) -> Option<Said> {
         let Reply::Said(said) = self.peek()?.reply else { return None };
         self.entries.remove(self.answered);
         Some(said)
     }
 
-    /// Keeps nothing of what the server has. It can only be answered by that one then.
+    /// Discards the bytes that were sent. After that, only the current server can answer these requests.
     pub(crate) fn forget_sent(&mut self) {
         let bytes = self.sent;
         if bytes == 0 || self.is_untraced {
@@ -426,7 +427,7 @@ impl Requests {
         self.is_torn = true;
     }
 
-    /// From the next request on nothing is known of what the client sends.
+    /// Stops parsing the client's bytes, starting with the next request.
     pub(crate) fn trace_no_more(&mut self) {
         self.is_untraced = true;
         self.entries = VecDeque::new();

@@ -1,12 +1,12 @@
-//! Memory for what waits, of all clients of a front together.
+//! The memory limit for waiting requests, which all clients of a front share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// So much each client may have without being counted.
+/// A client that buffers at most this many bytes does not count against the limit.
 const FREE_BYTES: usize = 64 << 10;
 
-/// How much there is.
+/// The remaining memory.
 #[derive(Debug)]
 pub(crate) struct Room {
     bytes_left: AtomicUsize,
@@ -18,7 +18,7 @@ impl Room {
     }
 }
 
-/// What one client takes of it.
+/// The memory that one client has reserved.
 #[derive(Debug)]
 pub(crate) struct Share {
     room: Arc<Room>,
@@ -30,7 +30,7 @@ impl Share {
         Self { room: Arc::clone(room), taken: 0 }
     }
 
-    /// Takes as much as a client has in memory, or gives back what it has no more. Returns whether there is room.
+    /// Adjusts the reservation to the `bytes` that the client has buffered. Returns whether they fit.
     #[inline]
     pub(crate) fn fits(&mut self, bytes: usize) -> bool {
         if bytes <= FREE_BYTES && self.taken == 0 {
@@ -39,7 +39,7 @@ impl Share {
         self.holds(if bytes <= FREE_BYTES { 0 } else { bytes })
     }
 
-    /// The same without the free part: while requests wait, there may be many clients.
+    /// Like [`Self::fits`], but also counts small buffers, because many clients may wait for a server at the same time.
     pub(crate) fn holds(&mut self, bytes: usize) -> bool {
         if bytes <= self.taken {
             self.room.bytes_left.fetch_add(self.taken - bytes, Ordering::Relaxed);

@@ -17,7 +17,7 @@ pub enum Role {
 /// Where the servers of a group are, as `host:port`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    /// The master; `None` while nobody knows it.
+    /// The master; `None` while it is unknown.
     pub master: Option<Arc<str>>,
     /// The master is being replaced, and the new one takes no writes yet: writes wait.
     pub is_changing: bool,
@@ -26,7 +26,7 @@ pub struct Route {
 }
 
 impl Route {
-    /// To a master alone.
+    /// A route with a master and no replicas.
     #[must_use]
     pub fn to_master(addr: &str) -> Self {
         Self { master: Some(addr.into()), ..Self::default() }

@@ -1,4 +1,4 @@
-//! Tells a server that comes in place of another one what that one knew.
+//! Connects to a server and restores the client's session on it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,25 +12,25 @@ use crate::replies::{Replies, Told, refusal, told};
 use crate::session::Session;
 use crate::words::request;
 
-/// How long a server may take to accept what it is told.
+/// Maximum time to restore a session.
 const TELL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A connection that a client can go on with.
+/// A server connection that is ready for the client's requests.
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) stream: Stream,
-    /// What subscribers received already.
+    /// Messages for the client that arrived while the session was restored.
     pub(crate) messages: Vec<u8>,
 }
 
-/// Why there is none.
+/// Why no connection could be set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Closed {
-    /// It cannot be reached, or does not serve yet.
+    /// The server cannot be reached, or is not ready yet.
     NotNow,
-    /// It does not let this client in.
+    /// The server rejects the client's login.
     Login,
-    /// It cannot be reached with TLS before somebody changes something.
+    /// TLS to the server fails until a setting or a certificate is changed.
     NoTls,
 }
 
@@ -43,7 +43,7 @@ impl From<NotOpened> for Closed {
     }
 }
 
-/// Connects. A server that comes in place of another one is asked first whether it serves.
+/// Connects. If the server replaces another one, `PING` first checks that it is ready.
 pub(crate) async fn open(
     addr: &Arc<str>,
     dial: &Dial,
@@ -60,7 +60,7 @@ pub(crate) async fn open(
 
 async fn introduce(server: &mut Server, session: &Session) -> Result<(), Closed> {
     let mut requests = Vec::new();
-    // Whether a refusal means that the client is not let in.
+    // For each request, whether an error reply means that the login failed.
     let mut logins = Vec::new();
     for (setting, is_login) in session.settings() {
         requests.extend_from_slice(setting);
@@ -78,7 +78,7 @@ async fn introduce(server: &mut Server, session: &Session) -> Result<(), Closed>
     let mut logins = logins.into_iter();
     let mut next = logins.next();
     while let Some(is_login) = next {
-        // They are short, and read again from their beginning with each piece.
+        // These replies are short, so each is parsed from its beginning after every read.
         let (bytes, is_whole) = match received.as_slice() {
             [] => (0, false),
             received => Replies::default().take(received).map_err(|_| Closed::NotNow)?,
@@ -89,7 +89,7 @@ async fn introduce(server: &mut Server, session: &Session) -> Result<(), Closed>
                 if refusal(&reply).is_some() {
                     return Err(Closed::NotNow);
                 }
-                // One without a password lets everybody in, and says so.
+                // A server without a password answers `AUTH` with an error, but accepts every client.
                 let is_open = memmem::find(&reply, b"no password")
                     .or(memmem::find(&reply, b"without any password"));
                 if is_login && is_open.is_none() {

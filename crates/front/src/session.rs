@@ -1,11 +1,11 @@
-//! What a server knows of a connection beside its requests, so that the next server can be told.
+//! Records the state of a connection, so that it can be restored on the next server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::words::{request, words};
 
-/// What the client told its server, and the server accepted. Passwords are kept in memory, and are never shown.
+/// The settings and subscriptions that the server accepted. Passwords are kept in memory, and are never shown.
 #[derive(Default)]
 pub(crate) struct Session(Option<Box<Told>>);
 
@@ -15,7 +15,7 @@ struct Told {
     subscriptions: BTreeSet<(Subscribed, Vec<u8>)>,
 }
 
-/// One for each thing that a later request replaces, in the order in which a server has to hear them.
+/// A setting that a later request can overwrite. The variants are in the order in which they must be restored.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Setting {
     Login,
@@ -27,7 +27,7 @@ enum Setting {
     Database,
 }
 
-/// What is subscribed to.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subscribed {
     Channel,
@@ -44,12 +44,12 @@ impl fmt::Debug for Session {
 }
 
 impl Session {
-    /// Whether a new server has nothing to be told.
+    /// Whether there is no state to restore.
     pub(crate) fn is_new(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Whether the client receives messages, so that it needs a server though it asks nothing.
+    /// Whether the client receives messages, and so needs a server even without requests.
     pub(crate) fn listens(&self) -> bool {
         self.0.as_ref().is_some_and(|told| {
             !told.subscriptions.is_empty() || told.settings.contains_key(&Setting::Tracking)
@@ -61,7 +61,7 @@ impl Session {
         self.0.as_ref().is_some_and(|told| !told.subscriptions.is_empty())
     }
 
-    /// Whether what the client remembers of its reads has to be forgotten after a change of server.
+    /// Whether the client uses tracking, so that its cache must be invalidated after a change of server.
     pub(crate) fn tracks(&self) -> bool {
         self.0.as_ref().is_some_and(|told| told.settings.contains_key(&Setting::Tracking))
     }
@@ -73,7 +73,7 @@ impl Session {
             == Some(true)
     }
 
-    /// The server accepted a request that changes the connection.
+    /// Records an accepted request that changes the connection state.
     pub(crate) fn accept(&mut self, accepted: &[u8]) {
         let Some(words) = words(accepted) else { return };
         let Some((name, arguments)) = words.split_first() else { return };
@@ -110,7 +110,7 @@ impl Session {
                     told.settings.remove(&Setting::Tracking);
                 }
                 (b"TRACKING", _) => set(Setting::Tracking, &words),
-                // `LIB-NAME` and `LIB-VER` are two.
+                // `LIB-NAME` and `LIB-VER` are separate settings.
                 (b"SETINFO", [field, ..]) => {
                     set(
                         Setting::Client(
@@ -125,7 +125,7 @@ impl Session {
         }
     }
 
-    /// The server began or ended a subscription: what it said, and of what.
+    /// Records that a subscription began or ended. `word` is the type of the confirmation, such as `psubscribe`.
     pub(crate) fn subscription(&mut self, word: &[u8], channel: &[u8]) {
         let told = self.0.get_or_insert_default();
         let (begins, word) = match word.strip_suffix(b"unsubscribe") {
@@ -156,18 +156,18 @@ impl Session {
         self.0.as_deref().map_or(0, of_kind)
     }
 
-    /// The connection is a new one for its server.
+    /// Clears the state after a `RESET`.
     pub(crate) fn reset(&mut self) {
         self.0 = None;
     }
 
-    /// What a new server has to be told before it is asked whether it serves.
+    /// The requests that restore the settings, and for each whether it is the login. They are sent before the `PING`.
     pub(crate) fn settings(&self) -> impl Iterator<Item = (&[u8], bool)> {
         let settings = self.0.iter().flat_map(|told| &told.settings);
         settings.map(|(setting, request)| (request.as_slice(), *setting == Setting::Login))
     }
 
-    /// What it has to be told last: messages may follow at once.
+    /// The requests that restore the subscriptions. They are sent last, because messages may follow immediately.
     pub(crate) fn subscriptions(&self) -> impl Iterator<Item = Vec<u8>> {
         let subscriptions = self.0.iter().flat_map(|told| &told.subscriptions);
         subscriptions.map(|(kind, channel)| {

@@ -1,10 +1,10 @@
-//! Requests that are looked at in full: their words, how they are written, and how long they may still wait.
+//! Parses and encodes complete requests, and adjusts the timeouts of blocking requests.
 
 use std::time::Duration;
 
 use memchr::memchr;
 
-/// The words of a whole request in the array form; `None` for a line that somebody typed.
+/// The words of a complete request in the array form; `None` for an inline request.
 pub(crate) fn words(request: &[u8]) -> Option<Vec<&[u8]>> {
     let mut rest = request;
     let mut count = loop {
@@ -28,7 +28,7 @@ pub(crate) fn words(request: &[u8]) -> Option<Vec<&[u8]>> {
     Some(words)
 }
 
-/// A line without its end, and what follows it.
+/// Returns the first line without its line ending, and the remaining bytes.
 pub(crate) fn line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = line_end(bytes)?;
     let line = &bytes[..end];
@@ -64,7 +64,7 @@ pub(crate) fn request(words: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-/// The same request with the time-out that is left after it has waited for a while. `None` where it has none.
+/// The same request with its timeout reduced by `waited`; `None` if it has no timeout.
 pub(crate) fn with_less_time(whole: &[u8], waited: Duration) -> Option<Vec<u8>> {
     let mut words = words(whole)?;
     let name = words.first()?.to_ascii_uppercase();
@@ -77,7 +77,7 @@ pub(crate) fn with_less_time(whole: &[u8], waited: Duration) -> Option<Vec<u8>> 
     };
     let given: f64 = std::str::from_utf8(words.get(at)?).ok()?.parse().ok()?;
     if !given.is_finite() || given <= 0.0 {
-        // It waits for ever.
+        // The request blocks indefinitely.
         return None;
     }
     let unit = if is_ms { 1000.0 } else { 1.0 };

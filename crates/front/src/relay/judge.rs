@@ -1,4 +1,4 @@
-//! What a frame of the server is to the client: an answer, a message, or the refusal of something that is asked again elsewhere.
+//! Classifies the frames of a server: a reply, a message, or the refusal of a request that another server will get.
 
 use memchr::{memchr, memmem};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -9,22 +9,22 @@ use crate::replies::{Refusal, Replies, Told, has_refusal, refusal, told};
 use crate::requests::Reply;
 use crate::words::words;
 
-/// What a frame of the server is.
+/// The kind of a frame from the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Frame {
-    /// It answers the next request like this.
+    /// The reply to the oldest unanswered request.
     Answer { reply: Reply, is_error: bool },
     /// One of several confirmations that answer a request.
     Confirmation { is_last: bool },
-    /// It answers nothing.
+    /// A message that is not the reply to a request.
     #[default]
     Push,
-    /// It answers a request that is asked again elsewhere.
+    /// The reply to a request that will be sent again to another server.
     Refused,
 }
 
 impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
-    /// What the frame is that begins here; `None` while too little of it is there.
+    /// Classifies the frame at the start of `frame`; `None` if more bytes are needed.
     pub(super) fn judge(&mut self, frame: &[u8]) -> Result<Option<Frame>, Event> {
         let is_error = frame[0] == b'-';
         if is_error {
@@ -59,7 +59,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         Ok(Some(Frame::Answer { reply, is_error }))
     }
 
-    /// Nothing more is sent to this server.
+    /// Records a refusal. This server gets no more requests.
     fn note_refusal(&mut self, refusal: Refusal) {
         let none_read = refusal == Refusal::TurnedAway;
         self.refused.get_or_insert(if none_read { usize::MAX } else { 0 });
@@ -67,11 +67,11 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         self.is_unsure &= refusal != Refusal::NotMaster;
     }
 
-    /// A subscription began or ended.
+    /// Handles the confirmation that a subscription began or ended.
     fn confirm(&mut self, word: &[u8], channel: Option<&[u8]>) -> Frame {
         let asked = words(self.requests.head_bytes());
         let name = asked.as_ref().and_then(|words| words.first().copied()).unwrap_or_default();
-        // Servers end subscriptions also by themselves.
+        // A server can also end a subscription without a request.
         if !name.eq_ignore_ascii_case(word) {
             self.session.subscription(word, channel.unwrap_or_default());
             return Frame::Push;
@@ -87,7 +87,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         Frame::Confirmation { is_last: self.confirmed >= expected }
     }
 
-    /// The server answers a request after it refused one: both are asked again elsewhere, in their order.
+    /// Drops a refusal or a reply that follows one. These requests are sent to the next server in their original order.
     fn skip(&mut self, frame: &[u8]) -> Result<Frame, Event> {
         let refused = self.refused.unwrap_or_default();
         let Some((index, entry)) = self.requests.in_flight(refused) else {
@@ -98,10 +98,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return Ok(Frame::Refused);
         }
         if !matches!(entry.kind, Kind::Script | Kind::Exec) {
-            // It is a master again, and what it refused cannot be done before this any more.
+            // The server is a master again and executed this request, so the refused ones can no longer run before it.
             return Err(Event::Over);
         }
-        // On a replica a message reaches the wrong clients, and neither of the others can write.
+        // On a replica, a published message reaches the wrong clients, and scripts and transactions cannot write.
         self.is_unsure |= self.refused_now != Some(Refusal::NotMaster);
         Ok(Frame::Refused)
     }

@@ -1,4 +1,4 @@
-//! What becomes of the requests that are not answered when a server is left, or when nobody takes them.
+//! Handles unanswered requests when the front leaves a server, or when no server accepts them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use crate::fate::{Fate, Known, Place, Said, fate};
 use crate::words::with_less_time;
 
 impl Requests {
-    /// The server is left: everything that is not answered is prepared for another one, or is answered here. The first `refused`
-    /// requests were refused, the others that the server has are without an answer. The first one has waited for a while.
+    /// Prepares each unanswered request for the next server, or gives it a reply of the front. The server refused the first
+    /// `refused` requests, and did not reply to the other sent ones. The first request has blocked for `waited`.
     ///
     /// # Errors
-    /// When there is no true answer; the client's connection ends.
+    /// If no reply would be correct. The client's connection is closed then.
     pub(crate) fn leave(&mut self, refused: usize, waited: Duration) -> Result<(), Lost> {
         if self.is_torn || self.is_untraced {
             return Err(Lost);
@@ -41,7 +41,7 @@ impl Requests {
         let place = |index: usize| self.place(&entries, &known, answered, index);
         let fates: Vec<Fate> = (0..entries.len())
             .map(|index| match (known[index], place(index)) {
-                // The client has its answer, and nobody needs the request again.
+                // The client already has the reply, and the transaction is not replayed.
                 (None, Place::Transaction { exec_is_silent: true, .. }) => Fate::Say(Said::Queued),
                 (None, _) => Fate::Again,
                 (Some(known), place) => {
@@ -105,7 +105,7 @@ impl Requests {
         Ok(())
     }
 
-    /// Where a request stands among the others.
+    /// Finds out whether a request is part of a transaction, and the state of that transaction.
     fn place(
         &self,
         entries: &VecDeque<Entry>,
@@ -129,10 +129,10 @@ impl Requests {
         }
     }
 
-    /// Nobody takes what waits: it is answered by the front, and whatever was begun is over.
+    /// Answers all waiting requests with `said`. Fails if they include a transaction or an incomplete request.
     pub(crate) fn give_up(&mut self, said: Said) -> Result<(), Lost> {
         let is_open = self.entries.iter().any(|entry| entry.is_queued || entry.kind == Kind::Multi);
-        // A part of a request has no answer.
+        // An incomplete request cannot be answered.
         if is_open || self.next.after_multi || self.next.begin != self.bytes.len() {
             return Err(Lost);
         }

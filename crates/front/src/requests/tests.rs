@@ -27,7 +27,7 @@ fn written(text: &str) -> Vec<u8> {
         .collect()
 }
 
-/// What the next server gets, and what the client is told; `-` stands for what a server answers, `/` for what nobody hears.
+/// The requests for the next server, and the replies for the client: `-` is a server's reply, `/` is a dropped reply.
 fn after(requests: &mut Requests, refused: usize) -> Option<(String, String)> {
     requests.leave(refused, Duration::ZERO).ok()?;
     let sent = requests.to_send(false).to_vec();
@@ -93,7 +93,7 @@ fn a_long_string_is_sent_before_it_is_whole() {
     assert_eq!(requests.expected_bytes(), 99_999);
     let sent = requests.to_send(false).len();
     requests.sent(sent);
-    // It was not whole, so that no server executed it.
+    // The request was incomplete, so no server executed it.
     requests.leave(0, Duration::ZERO).expect("it can go elsewhere");
     assert_eq!(requests.to_send(false).len(), sent);
 }
@@ -164,7 +164,7 @@ fn a_transaction_that_watches_keys_of_another_server_is_dropped() {
     let server = Reply::Servers;
     assert_eq!(replies, [server, server, Reply::Instead(Said::Changed), server, server]);
     assert!(requests.bytes.ends_with(&written("DISCARD|MULTI|EXEC")));
-    // It was sent, and is over whatever became of it.
+    // `DISCARD` was sent, so the transaction has no effect whether or not the server received it.
     requests.answered(false);
     requests.answered(false);
     expect(&mut requests, 0, "", "Changed Begun Unknown");
