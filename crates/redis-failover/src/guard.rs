@@ -71,7 +71,7 @@ impl Guard {
         self.published.groups()
     }
 
-    /// One group, by its name or its master's address; cheap, nothing is asked.
+    /// One group, by its name or its master's address. Reads a snapshot and asks no server.
     ///
     /// ```no_run
     /// # use redis_failover::{Addr, Guard};
@@ -86,8 +86,8 @@ impl Guard {
         self.published.group(name_or_master)
     }
 
-    /// Carries clients of Redis to the servers of a group, by its name, through every change of master. Give it the connections
-    /// that you accept. It needs no [`FrontConfig::listen`].
+    /// Creates a front that forwards Redis clients to the servers of the named group, across changes of master. Pass it the
+    /// connections that you accept; it does not use [`FrontConfig::listen`].
     ///
     /// ```no_run
     /// # use redis_failover::{Guard, config::FrontConfig};

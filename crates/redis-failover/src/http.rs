@@ -65,44 +65,44 @@ pub(crate) use server::serve;
 
 /// Longest request body.
 const BODY_BYTES_MAX: usize = 64 * 1024;
-/// Of a body that is too long, this much more is read and thrown away: a connection that is closed with unread bytes is
-/// reset, and the client might never read why.
+/// Maximum number of extra bytes that are read and discarded from an oversized body. Closing a connection with unread bytes
+/// resets it, and the client might never receive the error.
 const BODY_BYTES_THROWN_AWAY_MAX: usize = 1024 * 1024;
-/// Longest request line with all headers. A list of masters may stand in the query.
+/// Maximum size of the request line and headers. The query may contain a list of masters.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// Most entries of one answer of history.
+/// Maximum number of entries in a history response.
 const HISTORY_LIMIT_MAX: usize = 1000;
-/// Entries of one answer of history when nothing else is asked for.
+/// Default number of entries in a history response.
 const HISTORY_LIMIT: usize = 100;
-/// Most sentences of one answer of health; what is left out is counted.
+/// Maximum number of problems in a health response. Further problems are only counted.
 const HEALTH_PROBLEMS_MAX: usize = 100;
-/// How many answers that go over all groups are made at the same time. One, because they are the only long work here,
-/// and must not take the processor away from the loop.
+/// Maximum number of responses covering all groups that are built at the same time. They are the only expensive work here,
+/// and must not take processor time from the loop.
 const LISTS_AT_ONCE_MAX: usize = 1;
 /// How many clients may listen to events at the same time. Each keeps its connection.
 const LISTENERS_MAX: usize = 64;
-/// What a node shows that heard from the others longer ago is not up to date.
+/// A node's data is stale if the node has not heard from the others for this long.
 const STALE_MAX: Duration = Duration::from_secs(3);
 
-/// Most connections at the same time, where the limit of open files allows as many.
+/// Maximum number of concurrent connections, if the limit of open files allows it.
 const CONNECTIONS_MAX: usize = 512;
 
-/// How long and how many connections may be held.
+/// Timeouts and the connection limit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Connections at the same time. For one more, the one is closed that was not used for the longest time.
+    /// Maximum number of concurrent connections. A further one closes the least recently used connection.
     pub(crate) connections_max: usize,
     /// How long the head of a request may take, from the opening of the connection or the end of the request before.
     pub(crate) head_timeout: Duration,
     /// How long the body of a request may take.
     pub(crate) body_timeout: Duration,
-    /// How long a client may leave what it is sent unread.
+    /// How long a write may block because the client does not read.
     pub(crate) write_timeout: Duration,
-    /// How long a change is waited for; after that its outcome is unknown.
+    /// How long to wait for a change. After that its outcome is reported as unknown.
     pub(crate) answer_timeout: Duration,
-    /// How often groups are compared with what a listener was sent of them.
+    /// How often groups are compared with the state that was last sent to a listener.
     pub(crate) updates_every: Duration,
-    /// How long requests that are on their way may take when the program stops.
+    /// How long requests in progress may take when the program stops.
     pub(crate) stop_timeout: Duration,
 }
 
@@ -120,7 +120,7 @@ impl Default for Limits {
     }
 }
 
-/// What the routes need.
+/// The shared state of the routes.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
     published: Arc<Published>,
@@ -132,7 +132,7 @@ pub(crate) struct Context {
     lists: Arc<Semaphore>,
     listeners: Arc<Semaphore>,
     metrics: Arc<Metrics>,
-    /// What is told of the groups; `None` where nobody tells.
+    /// The channel for notices about groups, if there is one.
     notices: Option<broadcast::Sender<Notice>>,
     hooks: hooks::HookViews,
     reloader: Option<Reloader>,
@@ -142,7 +142,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Reads from `published`, writes through `requests`; members are shown and changed by `cluster`, and `doctor` examines.
+    /// Reads use `published` and writes use `requests`. `cluster` lists and changes members, and `doctor` checks groups.
     pub(crate) fn new(
         published: Arc<Published>,
         requests: Requests,
@@ -170,28 +170,28 @@ impl Context {
         }
     }
 
-    /// The same with hooks to show.
+    /// Sets the hooks to show.
     pub(crate) fn with_hooks(self, hooks: hooks::HookViews) -> Self {
         let metrics = Arc::new(Metrics::new(Arc::clone(&self.published), hooks.clone()));
         Self { hooks, metrics, ..self }
     }
 
-    /// The same for browsers that reach this node by these names.
+    /// Sets the host names by which browsers reach this node.
     pub(crate) fn with_names(self, names: &[String]) -> Self {
         Self { names: names.into(), ..self }
     }
 
-    /// The same for those who may do what this says.
+    /// Sets the access rules.
     pub(crate) fn with_access(self, access: Access) -> Self {
         Self { access, ..self }
     }
 
-    /// The same with what is told of the groups.
+    /// Sets the channel for notices about groups.
     pub(crate) fn with_notices(self, notices: broadcast::Sender<Notice>) -> Self {
         Self { notices: Some(notices), ..self }
     }
 
-    /// The same with a way to read the settings again.
+    /// Sets the reloader for the settings.
     pub(crate) fn with_reloader(self, reloader: Reloader) -> Self {
         Self { reloader: Some(reloader), ..self }
     }
@@ -201,9 +201,9 @@ impl Context {
         Some(Feed::open(Arc::clone(&self.published), self.notices.as_ref()?))
     }
 
-    /// Counts for the metrics until the program stops.
+    /// Counts events for the metrics until the program stops.
     pub(crate) async fn count(self) {
-        // Without a sender of its own, or it would wait for itself.
+        // Drop this task's sender, or the channel would never close.
         let (feed, metrics) = (self.feed(), Arc::clone(&self.metrics));
         drop(self);
         if let Some(feed) = feed {
@@ -216,7 +216,7 @@ impl Context {
         self.ask_for(request).await.map(|_| ())
     }
 
-    /// The same, with what is told at the end of a change of master.
+    /// Like [`Self::ask`], but also returns the result of a change of master.
     async fn ask_for(
         &self,
         request: event::Request,
@@ -240,7 +240,7 @@ impl Context {
     }
 }
 
-/// All addresses that are served.
+/// All routes.
 pub(crate) fn router(context: Context) -> Router {
     let own_pages_only = from_fn_with_state(Arc::clone(&context.names), origin::guard);
     let who_may = from_fn_with_state(context.access.clone(), login::guard);
@@ -292,12 +292,12 @@ struct Hooks {
     hooks: Vec<hooks::HookView>,
 }
 
-/// `/v1/hooks`: the hooks of this node, and how they fare here.
+/// `/v1/hooks`: the hooks of this node and their state.
 async fn list_hooks(State(context): State<Context>) -> Response<Body> {
     reply::read(&context.published, Hooks { hooks: context.hooks.all() })
 }
 
-/// The page, or nothing.
+/// Serves a file of the page, or 404.
 async fn other_path(request: Request) -> Result<Response<Body>, Problem> {
     page::find(&request).ok_or_else(|| {
         Problem::new(Code::NotFound, format!("nothing is served at {}", request.uri().path()))

@@ -235,7 +235,7 @@ impl Builder {
         let mut first = broker.first_events();
         match wanted {
             None => {}
-            // A leader has to be found first.
+            // A leader must be elected before groups can be registered.
             Some(wanted) if first.is_empty() => {
                 let register = member::register(requests.clone(), wanted, Arc::clone(&stop));
                 tasks.push(tokio::spawn(register));

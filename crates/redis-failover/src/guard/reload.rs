@@ -30,7 +30,7 @@ type ReadSettings = Arc<dyn Fn() -> Result<Config, ConfigError> + Send + Sync>;
 /// Called with the settings that are valid from now on.
 type OnReloaded = Arc<dyn Fn(&Config) + Send + Sync>;
 
-/// How a host reads its settings again, and what it changes itself.
+/// The host's callbacks that read the settings and apply its own part of them.
 #[derive(Clone)]
 pub(super) struct Source {
     pub(super) read: ReadSettings,
@@ -54,14 +54,14 @@ pub struct Reloaded {
     pub needs_restart: Vec<String>,
 }
 
-/// Why the settings were not read again. Everything is as it was, unless the code is [`RefusalCode::UnknownOutcome`].
+/// Why a reload failed. Nothing was changed, unless the code is [`RefusalCode::UnknownOutcome`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
     /// The program was started without a way to read its settings again.
     #[error("this program cannot read its settings again; restart it")]
     NotPossible,
-    /// There is a mistake in them.
+    /// The settings are invalid.
     #[error("{0}")]
     Config(#[from] ConfigError),
     /// The new groups were refused.

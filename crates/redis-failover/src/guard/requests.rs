@@ -1,4 +1,4 @@
-//! What a host asks of a guard: each is answered when it is agreed, or has ended.
+//! Requests of the host program to a guard. Each returns when the change is committed or the operation has ended.
 
 use std::time::Duration;
 
@@ -16,35 +16,35 @@ use super::Guard;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Refused {
-    /// The kind, for programs.
+    /// The machine-readable reason.
     pub code: RefusalCode,
-    /// The sentence, for people.
+    /// The human-readable reason.
     pub message: String,
 }
 
 impl Guard {
-    /// Guards these masters too; returns when that is agreed. An address that is known already, in whatever role, adds
-    /// and changes nothing.
+    /// Starts monitoring these masters, and returns when the change is committed. An address that is already known, in any
+    /// role, is ignored.
     ///
     /// # Errors
-    /// When it was refused; nothing was changed.
+    /// If the request was refused; nothing was changed.
     pub async fn add_masters(&self, masters: Vec<Addr>) -> Result<(), Refused> {
         let spec = |master| GroupSpec { name: None, master, replicas: Vec::new() };
         self.ask(Request::Add(masters.into_iter().map(spec).collect())).await
     }
 
-    /// Stops to guard the groups of these masters; each may also be a group's name. An unknown one is ignored.
+    /// Stops monitoring groups, each given by its master's address or its name. Unknown groups are ignored.
     ///
     /// # Errors
-    /// When it was refused, for example during a failover; nothing was changed.
+    /// If the request was refused, for example during a failover; nothing was changed.
     pub async fn remove_masters(&self, which: Vec<String>) -> Result<(), Refused> {
         self.ask(Request::Remove(which)).await
     }
 
-    /// Does nothing to a group until it is resumed, or until a moment; it is watched all the same.
+    /// Suspends all actions on a group until it is resumed, or until the time `until`. Monitoring continues.
     ///
     /// # Errors
-    /// When there is no such group, something is being done to it, or it is halted; nothing was changed.
+    /// If the group does not exist, has an operation in progress, or is halted; nothing was changed.
     pub async fn pause(
         &self,
         group: &GroupName,
@@ -54,7 +54,7 @@ impl Guard {
         self.ask(Request::Pause { group: Some(group.clone()), reason, until }).await
     }
 
-    /// Acts again on a group that was paused, or halted after a failed failover.
+    /// Resumes a group that was paused, or halted after a failed failover.
     ///
     /// # Errors
     /// When there is no such group.
@@ -62,12 +62,12 @@ impl Guard {
         self.ask(Request::Resume(group.clone())).await
     }
 
-    /// Replaces a healthy master without losing a write, by `to` or by the best replica; returns when that has ended or was
-    /// undone. Writes wait, for at most `timeout` (half a second to a minute) until the old master is demoted. With `dry_run`
-    /// nothing is done, and the plan is in the answer.
+    /// Replaces a healthy master with `to` or the best replica, without losing a write. Returns when the switchover has
+    /// ended or was undone. Writes are paused until the old master is demoted, for at most `timeout` (half a second to a
+    /// minute). With `dry_run` it only returns the plan.
     ///
     /// # Errors
-    /// When it was refused; nothing was changed then, unless the code is [`RefusalCode::UnknownOutcome`].
+    /// If the request was refused; nothing was changed, unless the code is [`RefusalCode::UnknownOutcome`].
     pub async fn switchover(
         &self,
         group: &GroupName,
@@ -88,11 +88,11 @@ impl Guard {
         self.replace(Request::Switchover { group, to, timeout, dry_run, by: None }).await
     }
 
-    /// Replaces a dead master at once, by `to` or by the best replica, and with `force` also one that is not down; returns
-    /// when that has ended. With `dry_run` nothing is done, and the plan is in the answer.
+    /// Immediately replaces a dead master with `to` or the best replica. With `force` the master need not be down. Returns
+    /// when the failover has ended. With `dry_run` it only returns the plan.
     ///
     /// # Errors
-    /// When it was refused; nothing was changed then, unless the code is [`RefusalCode::UnknownOutcome`].
+    /// If the request was refused; nothing was changed, unless the code is [`RefusalCode::UnknownOutcome`].
     pub async fn failover(
         &self,
         group: &GroupName,
@@ -104,7 +104,7 @@ impl Guard {
         self.replace(Request::Failover { group, to, force, dry_run, by: None }).await
     }
 
-    /// Forgets a replica that is gone for good. One that is still attached to its master would be found again at once.
+    /// Forgets a permanently removed replica. A replica that is still attached to its master would be rediscovered at once.
     ///
     /// # Errors
     /// When there is no such group or instance, it is the master, or it is attached; nothing was changed.
@@ -112,7 +112,7 @@ impl Guard {
         self.ask(Request::Forget { group: group.clone(), addr }).await
     }
 
-    /// Sets a rule on the promotion of an instance, or takes it away.
+    /// Sets or removes the promotion rule of an instance.
     ///
     /// # Errors
     /// When there is no such group or instance; nothing was changed.

@@ -85,7 +85,7 @@ struct CodisRefusal {
     cause: String,
 }
 
-/// What has to be done in the dashboard.
+/// The action that the dashboard must take.
 #[derive(Debug, PartialEq, Eq)]
 enum CodisPlan {
     Done,
@@ -349,7 +349,7 @@ mod tests {
         let promote = Ok(CodisPlan::Promote(3, "127.0.0.1:7102".to_owned()));
         assert_eq!(group("7101 7102", "{}"), promote);
         assert_eq!(group("7102 7101", "{}"), Ok(CodisPlan::Done));
-        // One that was begun is finished, also when the servers were put in their order already.
+        // A promotion in progress is completed, even if the servers are already in their new order.
         assert_eq!(group("7101 7102", r#"{"index":1,"state":"preparing"}"#), promote);
         assert_eq!(group("7102 7101", r#"{"state":"finished"}"#), promote);
         let why = group("7101 7102 7103", r#"{"index":2,"state":"prepared"}"#);

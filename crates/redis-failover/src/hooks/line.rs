@@ -25,7 +25,7 @@ const RETRY_LONGEST: Duration = Duration::from_secs(300);
 const LEADING_RETRY_LONGEST: Duration = Duration::from_secs(10);
 /// Maximum number of attempts for a script, as in Sentinel.
 const SCRIPT_TRIES_MAX: u32 = 10;
-/// After this time an event is given up, because nobody needs to know about it any more.
+/// After this time an event is dropped, because it is no longer relevant.
 const KEPT_FOR: Duration = Duration::from_secs(86_400);
 
 /// One event for one hook.
@@ -58,7 +58,7 @@ pub(super) enum Ran {
     NotNow,
 }
 
-/// What follows from the result.
+/// The next step after an attempt.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum FollowUp {
     /// The hook has received the event.

@@ -26,7 +26,7 @@ const ENVIRONMENT: [&str; 9] =
 /// The variable with the event as JSON.
 const EVENT_VARIABLE: &str = "REDIS_FAILOVER_EVENT";
 
-/// Which of the scripts.
+/// The kind of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ScriptKind {
     Notification,
@@ -60,7 +60,7 @@ pub(super) enum ScriptEnd {
         code: i32,
         stderr: String,
     },
-    /// It was killed, because it took too long or by somebody else.
+    /// The script was killed after its timeout, or by another process.
     Killed {
         why: String,
     },
@@ -269,7 +269,7 @@ mod tests {
         assert!(took < Duration::from_secs(5), "{took:?}");
         let pid = std::fs::read_to_string(pid_file).expect("it was started");
         let stat = format!("/proc/{}/stat", pid.trim());
-        // Whoever inherits it may take a moment to reap it.
+        // The new parent of the orphaned process may take a moment to reap it.
         let dead = || std::fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "));
         for _ in 0..500 {
             if dead() {

@@ -1,4 +1,4 @@
-//! Queues and their bounds, with a desk whose node leads alone.
+//! Tests of the queues and their limits, on a single node that is the leader.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::clock::Clock;
 use crate::config::ScriptLimits;
 use crate::events::Events;
 
-/// Writes a script that can be run at once. A file that is open for writing cannot, and other tests fork at any time: it is
-/// written by another process, and closed when that one has ended.
+/// Writes a script that can be executed at once. A file that is open for writing cannot be executed, and a fork in another
+/// test could inherit the descriptor. So a separate process writes the file.
 pub(super) fn write_script(path: &Path, text: &str) {
     let written = std::process::Command::new("/bin/sh")
         .args(["-c", "printf '%s' \"$1\" > \"$2\" && chmod 755 \"$2\"", "sh", text])
@@ -143,7 +143,7 @@ async fn sixteen_scripts_run_at_once_and_256_wait() {
         assert!(Instant::now() < limit, "{} run: {:?}", runs(), desk.views().all());
         sleep(Duration::from_millis(5)).await;
     }
-    // The time of another run or two, in which none may begin.
+    // Wait as long as one or two runs take, to check that no further script starts.
     sleep(Duration::from_millis(100)).await;
     assert_eq!(runs(), 16);
     let shown = desk.views().all().remove(0);

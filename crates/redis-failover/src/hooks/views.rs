@@ -1,4 +1,4 @@
-//! What people see of each hook on this node, read without asking anybody.
+//! Snapshots of the state of each hook on this node.
 
 use arc_swap::ArcSwap;
 use failover_core::record::HookEvent;
@@ -31,7 +31,7 @@ pub struct HookView {
     pub last_at: Option<Time>,
 }
 
-/// All of them.
+/// The snapshots of all hooks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HookViews {
     cells: Arc<Vec<ArcSwap<HookView>>>,

@@ -134,7 +134,7 @@ impl Xcodis {
     /// Tells the proxies about an event.
     ///
     /// # Errors
-    /// What is still missing, as a sentence.
+    /// A sentence that says which step is not complete.
     async fn tell(&self, update: &ProxyUpdate<'_>) -> Result<(), String> {
         let call = update.call();
         if let Some(change) = call.master_change() {

@@ -1,4 +1,4 @@
-//! What clients send: the body, within its limits, and fields in a query or a form.
+//! Reads request input: the body, within its limits, and fields in a query or a form.
 
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderMap, header};
@@ -24,7 +24,7 @@ pub(super) async fn read(body: Body, limits: &Limits) -> Result<Vec<u8>, Problem
     })
 }
 
-/// A JSON object, or nothing at all, which is an empty one.
+/// Reads a JSON object. An empty body counts as an empty object.
 pub(super) async fn optional<T>(body: Body, limits: &Limits) -> Result<T, Problem>
 where
     T: DeserializeOwned + Default,
@@ -45,22 +45,22 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let bad = |why: &str| {
         Problem::bad_request(format!("the body must be a JSON object{why}; nothing was changed"))
     };
-    // serde would take a list of the values too.
+    // serde would also accept an array of the field values.
     if !body.trim_ascii_start().starts_with(b"{") {
         return Err(bad(""));
     }
     serde_json::from_slice(body).map_err(|error| bad(&format!(": {error}")))
 }
 
-/// A number that is whole, also when it is written with a decimal point, as some programs write all numbers.
+/// Reads an integer. A decimal point is allowed, because some programs write all numbers with one.
 pub(super) fn whole(number: &Number) -> Option<u64> {
-    /// Above this not every whole number can be written so.
+    /// Above this value, `f64` cannot represent every integer.
     const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
     let is_whole = |number: &f64| number.fract() == 0.0 && (0.0..=EXACT_MAX).contains(number);
     number.as_u64().or_else(|| number.as_f64().filter(is_whole).map(|number| number as u64))
 }
 
-/// Such a number in a field that may be missing or null.
+/// Like [`whole`], for a field that may be missing or null.
 pub(super) fn optional_whole<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<u64>, D::Error> {
@@ -69,7 +69,7 @@ pub(super) fn optional_whole<'de, D: Deserializer<'de>>(
     number.map(|number| whole(&number).ok_or_else(|| bad(number))).transpose()
 }
 
-/// The value of a field that is a moment which is yet to come.
+/// Parses a field that must be a time in the future.
 pub(super) fn moment(
     text: Option<String>,
     field: &str,
@@ -129,7 +129,7 @@ pub(super) fn value(query: Option<&str>, field: &str) -> Result<Option<String>, 
     Ok(values.pop())
 }
 
-/// All values of a field in a body, which is a form when there is one at all.
+/// All values of a field in a body. A non-empty body must be a form.
 pub(super) fn form_values(
     headers: &HeaderMap,
     body: &[u8],

@@ -30,8 +30,8 @@ pub(super) struct Limits {
     lag: Option<u64>,
 }
 
-/// Whether the server is the recorded master of its group. This is also valid without a quorum, because nobody can
-/// replace the master then.
+/// Whether the server is the recorded master of its group. This is also valid without a quorum, because no node can replace
+/// the master then.
 pub(super) async fn primary(
     State(context): State<Context>,
     which: Result<Path<String>, PathRejection>,

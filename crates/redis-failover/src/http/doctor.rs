@@ -1,6 +1,6 @@
-//! `/v1/groups/{group}/doctor`: what would make a failover of the group fail, lose data or surprise.
+//! `/v1/groups/{group}/doctor`: problems that would make a failover fail, lose data or behave unexpectedly.
 //!
-//! Any node answers, for what it sees itself.
+//! Every node answers from its own observations.
 
 use axum::body::Body;
 use axum::extract::rejection::PathRejection;

@@ -29,9 +29,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Wanted {
-    /// The name of a group; all of them without it.
+    /// The name of a group; all groups by default.
     group: Option<String>,
-    /// Whether to send also what changes without being told, such as a replica that falls behind.
+    /// Whether to also send changes that have no notice, such as a replica that falls behind.
     #[serde(default)]
     updates: bool,
 }
@@ -64,7 +64,7 @@ struct Subscriber {
     group: Option<String>,
     /// The number of events that were sent.
     id: u64,
-    /// Whether it has to receive all groups first.
+    /// Whether the client must receive all groups first.
     is_behind: bool,
     /// The groups as they were sent, if the client also wants changes without a notice.
     sent: Option<BTreeMap<GroupName, Arc<GroupView>>>,

@@ -1,4 +1,4 @@
-//! `/v1/groups`: what is known of each group, and the end of a halt.
+//! `/v1/groups`: shows the state of each group, and resumes groups.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(super) async fn list(State(context): State<Context>) -> Result<Response<Body
         .await
 }
 
-/// The answer to a change of a group: the group as it is then.
+/// The response to a change of a group: its new state.
 pub(super) fn changed(context: &Context, name: &GroupName) -> Result<Response<Body>, Problem> {
     let group = find(context, name.as_str())?;
     Ok(reply::read(&context.published, Group { group }))
@@ -46,8 +46,7 @@ pub(super) async fn one(
     Ok(reply::read(&context.published, Group { group }))
 }
 
-/// Ends the halt of a group, and shows the group as it is then. A body is not needed; what an object in it says is left
-/// for later versions.
+/// Resumes a group and returns its new state. The body is optional; its fields are reserved for later versions.
 pub(super) async fn resume(
     State(context): State<Context>,
     which: Result<Path<String>, PathRejection>,

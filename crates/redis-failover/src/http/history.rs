@@ -1,4 +1,4 @@
-//! `/v1/history`: what was done, newest first, with every step and the whole ranking.
+//! `/v1/history`: past operations, newest first, with every step and the whole ranking.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(super) struct History<'a> {
     history: Vec<Entry<'a>>,
 }
 
-/// Of one group, or of all when none is named (an empty `group=` names none).
+/// The history of one group, or of all groups if `group=` is missing or empty.
 pub(super) async fn list(
     State(context): State<Context>,
     uri: Uri,
@@ -77,7 +77,7 @@ fn newest(groups: &[Arc<GroupView>], limit: usize) -> History<'_> {
         .iter()
         .flat_map(|group| group.history.iter().map(|entry| (&group.name, &**entry)))
         .collect();
-    // The sort is stable: entries of one group that began in the same moment stay as the group has them.
+    // The sort is stable: entries of one group with the same start time keep their order.
     entries.sort_by_key(|(_, entry)| Reverse(entry.started_at));
     entries.truncate(limit);
     History { history: entries.into_iter().map(shape).collect() }

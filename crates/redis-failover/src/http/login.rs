@@ -1,4 +1,4 @@
-//! Finds out who sends a request, and whether it is allowed.
+//! Authenticates and authorizes requests.
 
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -11,9 +11,9 @@ use base64::engine::general_purpose::STANDARD;
 use super::reply::{Code, Problem};
 use crate::auth::{Access, Caller, Peer, Rights};
 
-/// The login that browsers ask people for.
+/// The challenge that makes browsers show a login prompt.
 const BASIC: &str = "Basic realm=\"redis-failover\", charset=\"UTF-8\"";
-/// The login on connections where others could read a password.
+/// The challenge on connections where others could read a password.
 const BEARER: &str = "Bearer realm=\"redis-failover\"";
 
 /// The login in a request.

@@ -1,8 +1,8 @@
-//! `/v1/openapi.json`: every other address with its parameters, bodies, answers and errors, for programs that generate
-//! clients or tests.
+//! `/v1/openapi.json`: describes all other routes with their parameters, bodies, responses and errors, for programs that
+//! generate clients or tests.
 //!
-//! A test makes the document from the types of the answers, in `make`, and compares it with the file that is served. So
-//! the program has neither schemas nor what makes them.
+//! A test in `make` generates the document from the response types and compares it with the served file. So the program
+//! does not need to include the schema generator.
 
 #[cfg(test)]
 mod make;

@@ -74,7 +74,7 @@ pub(super) async fn resume_all(
     list(State(context)).await
 }
 
-/// Forgets a replica that is gone for good.
+/// Forgets a permanently removed replica.
 pub(super) async fn forget(
     State(context): State<Context>,
     which: Result<Path<(String, String)>, PathRejection>,
@@ -98,7 +98,7 @@ pub(super) async fn set_rule(
     changed(&context, &name)
 }
 
-/// Takes such a rule away; that there was none is what was wished.
+/// Removes the promotion rule of an instance. Also succeeds if there is no rule.
 pub(super) async fn end_rule(
     State(context): State<Context>,
     which: Result<Path<(String, String)>, PathRejection>,

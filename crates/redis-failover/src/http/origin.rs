@@ -17,7 +17,7 @@ use axum::response::IntoResponse;
 use super::login::changes_nothing;
 use super::reply::{Code, Problem};
 
-/// Passes on requests of programs and of the own page, and all that change nothing.
+/// Accepts requests from programs and from this node's page, and all read-only requests.
 pub(super) async fn guard(
     State(names): State<Arc<[String]>>,
     request: Request,
@@ -57,7 +57,7 @@ fn check(method: &Method, headers: &HeaderMap, names: &[String]) -> Result<(), S
     ))
 }
 
-/// Whether nobody else can control where this host leads.
+/// Whether a third party cannot control which address this host resolves to.
 fn is_certain(host: &str) -> bool {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     host.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok()
@@ -83,7 +83,7 @@ mod tests {
             (Some("http://10.0.0.1:11000"), "10.0.0.1:11000"),
             (Some("http://[::1]:11000"), "[::1]:11000"),
             (Some("http://localhost:11000"), "localhost:11000"),
-            // A proxy that puts another name in front.
+            // A reverse proxy serves the page under another name.
             (Some("https://Redis.example"), "10.0.0.1:11000"),
         ] {
             assert_eq!(asked(Method::POST, origin, host), Ok(()), "{origin:?}");
@@ -91,7 +91,7 @@ mod tests {
         for (origin, host) in [
             ("http://evil.example", "10.0.0.1:11000"),
             ("http://10.0.0.1", "10.0.0.1:11000"),
-            // Its owner lets the name lead here.
+            // The owner of the name points it at this node.
             ("http://evil.example:11000", "evil.example:11000"),
             ("null", "10.0.0.1:11000"),
         ] {

@@ -21,7 +21,7 @@ use super::reply::{Code, Problem};
 use super::{Context, body};
 use crate::config::{parse_server, split_addresses};
 
-/// Maximum time until this node shows what was agreed.
+/// Maximum time until this node shows a committed change.
 const SHOWN_WITHIN: Duration = Duration::from_secs(2);
 const SHOWN_POLL: Duration = Duration::from_millis(5);
 
@@ -42,7 +42,7 @@ pub(super) struct NewGroup {
     reason: Option<String>,
 }
 
-/// Repeating it changes nothing, so that a script may do so.
+/// Registers a group. The request is idempotent, so scripts may repeat it.
 pub(super) async fn add(
     State(context): State<Context>,
     which: Result<Path<String>, PathRejection>,

@@ -9,7 +9,7 @@ use super::reply::{self, Code, Problem};
 use super::{Context, body};
 use crate::guard::ReloadError;
 
-/// A body is not needed; what an object in it says is left for later versions.
+/// The body is optional; its fields are reserved for later versions.
 pub(super) async fn reload(
     State(context): State<Context>,
     request: Request,

@@ -1,6 +1,6 @@
 //! `/v1/groups/{group}/switchover` and `…/failover`: a change of master on request, answered when it has ended.
 //!
-//! What a body says beside the fields that are known is refused: a misspelt `dry_run` must not be a real one.
+//! Unknown fields in the body are refused: a misspelt `dry_run` must not cause a real change of master.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Answers in the shapes of the interface: JSON, the envelope of reads, and errors.
+//! The response formats of the API: JSON, the envelope of reads, and errors.
 
 use axum::body::Body;
 use axum::http::{HeaderValue, Response, StatusCode, header};
@@ -12,20 +12,20 @@ use super::Context;
 use crate::http_addr::HttpAddr;
 use crate::published::Published;
 
-/// What is wrong, for programs.
+/// The machine-readable error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Code {
-    /// What was sent is not what is expected here.
+    /// The request is invalid.
     BadRequest,
-    /// Nobody in particular sends this, and somebody has to.
+    /// The request needs a valid login.
     Unauthorized,
-    /// Whoever sends this may not do it.
+    /// The client lacks the permission.
     Forbidden,
     /// The body is too long.
     TooLarge,
-    /// No such address.
+    /// No such path.
     NotFound,
-    /// Not with this method.
+    /// The path does not support this method.
     MethodNotAllowed,
     /// No such group.
     UnknownGroup,
@@ -33,15 +33,15 @@ pub(super) enum Code {
     UnknownInstance,
     /// The group is halted.
     Halted,
-    /// It contradicts what is so.
+    /// The request conflicts with the current state.
     Refused,
-    /// Something else is being done.
+    /// Another operation is in progress.
     Busy,
-    /// Nobody acts; nothing was done.
+    /// There is no leader; nothing was done.
     NoLeader,
-    /// It was not committed; nothing was done.
+    /// The change was not committed; nothing was done.
     NoQuorum,
-    /// It may still happen.
+    /// The change may still take effect.
     UnknownOutcome,
 }
 
@@ -108,7 +108,7 @@ impl Problem {
         Self { code, message: message.into(), leader: None }
     }
 
-    /// Says whom to ask instead, where that is known: it is the leader that carries changes out.
+    /// Adds the leader's address, if it is known, because the leader executes all changes.
     pub(super) fn with_leader(self, context: &Context) -> Self {
         Self { leader: context.cluster.leader_http(), ..self }
     }
@@ -165,20 +165,20 @@ pub(super) struct Read<'a, T> {
     content: T,
 }
 
-/// A read with its envelope, of content that was fetched just now.
+/// Wraps content that was just read in the envelope.
 pub(super) fn read(published: &Published, content: impl Serialize) -> Response<Body> {
     let (as_of, leader) = (published.now(), published.leader());
     let stale_ms = published.age().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
     json(StatusCode::OK, &Read { node: published.node(), leader, as_of, stale_ms, content })
 }
 
-/// Makes an answer that goes over all groups, away from the threads that serve the loop and other clients.
+/// Builds a response covering all groups on a blocking thread, so that it does not delay the loop or other clients.
 pub(super) async fn list(
     context: Context,
     make: impl FnOnce(&Published) -> Response<Body> + Send + 'static,
 ) -> Result<Response<Body>, Problem> {
     let turn = context.lists.acquire_owned().await.expect("the semaphore is never closed");
-    // The turn goes along, because the work outlasts a client that has gone away.
+    // The closure holds the permit, because the work continues if the client disconnects.
     let work = move || {
         let response = make(&context.published);
         drop(turn);

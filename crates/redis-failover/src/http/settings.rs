@@ -1,4 +1,4 @@
-//! `/v1/groups/{group}/settings`: what can be changed of a group at run time, and where each value comes from.
+//! `/v1/groups/{group}/settings`: the settings of a group that can change at run time, and the source of each value.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Every address with a loop that is a map: what is asked of it is written down, what it does is published.
+//! Tests all routes against a fake loop, which records requests and publishes their effects.
 
 mod changes;
 mod cluster;
@@ -52,7 +52,7 @@ struct Rig {
     asked: Arc<Mutex<Vec<event::Request>>>,
 }
 
-/// What came back.
+/// A response.
 struct Reply {
     status: StatusCode,
     headers: HeaderMap,
@@ -101,7 +101,7 @@ impl Rig {
         }
     }
 
-    /// The same in this cluster.
+    /// Puts the node into this cluster.
     fn within(mut self, cluster: Cluster) -> Self {
         self.context.cluster = cluster;
         self
@@ -191,7 +191,7 @@ fn commit(published: &Published, request: &event::Request) {
             (view.status, view.status_reason) = (StatusView::Active, None);
             published.publish([(name.clone(), Some(view))]);
         }
-        // What becomes of these is the loop's; tests/pause.rs asks the whole program.
+        // The real loop handles these; tests/pause.rs tests them with the whole program.
         event::Request::Pause { .. }
         | event::Request::LeaveToOthers { .. }
         | event::Request::ResumeAll
@@ -227,7 +227,7 @@ fn group(name: &str, master: &str) -> GroupView {
     }
 }
 
-/// A group of which everything that can be known is known.
+/// A group with all optional fields set.
 fn full_group() -> GroupView {
     let replica = InstanceView {
         addr: "[::1]:6380".parse().expect("an address"),

@@ -1,4 +1,4 @@
-//! What proxies answer to an action: each makes a node of its own below it when it follows the new master.
+//! Acknowledgements of an action: each proxy creates a child node of the action when it has switched to the new master.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,17 +11,17 @@ use super::tree::{self, Sent};
 use super::{ANSWER_LIMIT, Xcodis, silent, value};
 use crate::ProxyUpdate;
 
-/// How often it is looked whether a proxy that is waited for is still there.
+/// How often to check that the proxies that have not acknowledged are still online.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// How many proxies are named in a sentence.
 const NAMED_MAX: usize = 5;
 
 impl Xcodis {
-    /// Waits until every proxy follows that is there and takes part. One that does not within the limit is told to exit, as
-    /// xcodis does: it would go on writing to the old master.
+    /// Waits until every online proxy has acknowledged the action. As in xcodis, a proxy that misses the limit is told to
+    /// exit, because it would keep writing to the old master.
     ///
     /// # Errors
-    /// A sentence that names the proxies that were told so, or says what else went wrong.
+    /// A sentence that names the proxies that were told to exit, or describes another failure.
     pub(super) async fn acknowledged(
         &self,
         client: &Client,
@@ -43,7 +43,7 @@ impl Xcodis {
             let mut missing: Vec<String> =
                 action.receivers.iter().filter(|id| !answers.contains(*id)).cloned().collect();
             if !missing.is_empty() && Instant::now() >= look_at {
-                // One that is gone reads the tree anew when it comes back.
+                // An offline proxy reads the tree again when it restarts.
                 missing = self.online_of(client, missing).await?;
                 look_at = deadline.min(Instant::now() + LOOK_INTERVAL);
                 if !missing.is_empty() && Instant::now() >= deadline {
@@ -61,7 +61,7 @@ impl Xcodis {
         }
     }
 
-    /// Whether a proxy takes part. What is not written as a proxy does is none, and holds nobody up.
+    /// Whether a proxy is online. A node with an invalid value counts as offline, so that it does not delay the change.
     pub(super) async fn is_online(&self, client: &Client, id: &str) -> Result<bool, String> {
         let Some((value, _)) = value(client, &self.paths.proxy(id)).await? else {
             return Ok(false);
@@ -71,7 +71,7 @@ impl Xcodis {
         Ok(state == Some(tree::ONLINE))
     }
 
-    /// Tells proxies to exit, and says so.
+    /// Tells proxies to exit, and returns the error message.
     async fn give_up(&self, client: &Client, missing: &[String], limit: Duration) -> String {
         let named: Vec<&str> = missing.iter().take(NAMED_MAX).map(String::as_str).collect();
         let more = match missing.len().saturating_sub(NAMED_MAX) {
@@ -99,7 +99,7 @@ impl Xcodis {
         match timeout(ANSWER_LIMIT, client.set_data(&path, &tree::text(&proxy), Some(version)))
             .await
         {
-            // It is gone, which is what it was to be.
+            // The proxy is marked offline, or has already exited.
             Ok(Ok(_) | Err(Error::NoNode)) => Ok(()),
             Ok(Err(error)) => Err(format!("{path} in ZooKeeper cannot be written: {error}")),
             Err(_) => Err(silent()),

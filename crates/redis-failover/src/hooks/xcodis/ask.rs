@@ -8,20 +8,20 @@ use failover_core::view::GroupView;
 
 use super::{Xcodis, answer, tree};
 
-/// Every server of a product: its group, and whether it is called the master of that.
+/// For each server of a product: its group, and whether xcodis lists it as the master.
 type KnownServers = BTreeMap<Addr, (i64, bool)>;
 
 impl Xcodis {
     /// The reason for a veto, if xcodis does not know the old master.
     ///
     /// # Errors
-    /// A sentence that says why that is not known.
+    /// A sentence that says why the check failed.
     pub(super) async fn objection(&self, master: &Addr) -> Result<Option<String>, String> {
         let client = self.link.client().await?;
         if self.group_of(&client, master).await?.is_some() {
             return Ok(None);
         }
-        // This server of the ensemble may be behind the others; after this it is not.
+        // This ZooKeeper server may lag behind the ensemble; `sync` makes it catch up.
         answer(client.sync(&self.paths.base)).await?;
         if self.group_of(&client, master).await?.is_some() {
             return Ok(None);
@@ -50,7 +50,7 @@ impl Xcodis {
         Some(groups.iter().filter_map(objection).collect())
     }
 
-    /// Every server of the product, and whether there is that product.
+    /// All servers of the product, and whether the product exists.
     async fn known(&self) -> Result<(KnownServers, bool), String> {
         let client = self.link.client().await?;
         answer(client.sync(&self.paths.base)).await?;

@@ -1,5 +1,5 @@
-//! The session with the ZooKeeper of xcodis, open from the start: a failover that asks must not wait for a handshake, nor at
-//! all for servers that are known to be away.
+//! The session with the ZooKeeper of xcodis. It is opened at startup, so that a failover waits neither for a handshake nor
+//! for servers that are known to be unreachable.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use zookeeper_client::{Client, SessionState};
 
-/// How long that may take, names of hosts included.
+/// Maximum time to open a session, including name resolution.
 const OPEN_LIMIT: Duration = Duration::from_secs(10);
-/// The pause until a session is tried to be opened again.
+/// The pause between attempts to open a session.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// The way to a session. Dropping it ends that.
+/// A handle to the session. Dropping it closes the session.
 pub(super) struct Link {
     state: watch::Receiver<LinkState>,
     work: JoinHandle<()>,
@@ -21,10 +21,10 @@ pub(super) struct Link {
 
 #[derive(Clone)]
 enum LinkState {
-    /// Nobody knows yet whether the servers are there.
+    /// The first connection attempt has not finished yet.
     Beginning,
     Open(Client),
-    /// They are not, for this reason.
+    /// The servers are unreachable, for this reason.
     Away(String),
 }
 
@@ -34,10 +34,10 @@ impl Link {
         Self { state, work: tokio::spawn(keep(servers, session_timeout, tell)) }
     }
 
-    /// The session. Only the very first one is waited for.
+    /// Returns the session. Waits only during the first connection attempt.
     ///
     /// # Errors
-    /// A sentence that says why there is none.
+    /// A sentence that says why there is no session.
     pub(super) async fn client(&self) -> Result<Client, String> {
         let mut state = self.state.clone();
         let known = state.wait_for(|state| !matches!(state, LinkState::Beginning)).await;
@@ -59,7 +59,7 @@ impl Drop for Link {
 async fn keep(servers: String, session_timeout: Duration, tell: watch::Sender<LinkState>) {
     let mut was_away = false;
     loop {
-        // What follows tries again by itself.
+        // Fail early, because this loop retries.
         let connector =
             Client::connector().with_session_timeout(session_timeout).with_fail_eagerly();
         match timeout(OPEN_LIMIT, connector.connect(&servers)).await {
@@ -83,7 +83,7 @@ async fn keep(servers: String, session_timeout: Duration, tell: watch::Sender<Li
     }
 }
 
-/// Follows a session to its end, and says how it ended.
+/// Publishes the state of a session until it ends, and returns the reason for the end.
 async fn follow(client: Client, tell: &watch::Sender<LinkState>) -> String {
     let mut watcher = client.state_watcher();
     let mut state = watcher.peek_state();
@@ -92,7 +92,7 @@ async fn follow(client: Client, tell: &watch::Sender<LinkState>) -> String {
             SessionState::SyncConnected | SessionState::ConnectedReadOnly => {
                 tell.send_replace(LinkState::Open(client.clone()));
             }
-            // It comes back, or ends.
+            // The client reconnects, or the session ends.
             SessionState::Disconnected => {
                 let why = "the connection to the ZooKeeper of xcodis is lost".to_owned();
                 tell.send_replace(LinkState::Away(why));
@@ -105,7 +105,7 @@ async fn follow(client: Client, tell: &watch::Sender<LinkState>) -> String {
     }
 }
 
-/// Tells why there is no session, and the log the first time.
+/// Publishes why there is no session, and logs the reason once per outage.
 fn away(tell: &watch::Sender<LinkState>, was_away: bool, why: String) -> bool {
     if !was_away {
         tracing::warn!(

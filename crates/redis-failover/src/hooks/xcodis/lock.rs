@@ -1,8 +1,8 @@
 //! The lock of a product, which all programs that change its tree share.
 //!
-//! Its nodes are persistent, so that one whose owner died would stop everybody. Therefore owners are written down in another
-//! place, by nodes that go with their sessions, and whoever waits takes away a lock whose owner is not there. We are there
-//! under a name that no other try of ours has, or what an earlier one left behind would look alive.
+//! Lock nodes are persistent, so the lock of a dead owner would block all programs. Each owner therefore also registers an
+//! ephemeral node, and a waiting program deletes locks whose owners are not registered. This program registers under a
+//! unique name for each attempt; otherwise a lock left by an earlier attempt would appear to have a live owner.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,18 +15,18 @@ use zookeeper_client::{Client, CreateMode, Error};
 use super::tree::{self, Paths};
 use super::{ACLS, ANSWER_LIMIT, PERSISTENT, answer, children, silent, value};
 
-/// How often it is looked whether those live who are before us.
+/// How often to check that the owners ahead in the queue are alive.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// How many of those before us are looked at.
+/// Maximum number of owners ahead in the queue that are checked.
 const WAITING_READ_MAX: usize = 64;
-/// The pause until a lock is tried to be released again.
+/// The pause between attempts to release a lock.
 const RELEASE_RETRY: Duration = Duration::from_millis(200);
-/// From this number on the programs of xcodis read one another way than they write it, and would take our lock away.
+/// The xcodis programs misread numeric process IDs from this value on, and would delete our lock as an orphan.
 const PID_MISREAD: u32 = 1_000_000;
-/// Longest description of a holder that is repeated, in characters.
+/// Maximum length of a holder's description in messages, in characters.
 const DESC_CHARS_MAX: usize = 100;
 
-/// How many locks there are to be released.
+/// The number of locks that are not released yet.
 #[derive(Clone, Default)]
 pub(super) struct HeldLocks(Arc<watch::Sender<usize>>);
 
@@ -41,9 +41,9 @@ impl HeldLocks {
 /// The lock, or our place in its queue. Dropping it releases it a moment later.
 pub(super) struct Lock {
     client: Client,
-    /// Our node in the queue, once it is there.
+    /// Our node in the queue, once it is created.
     path: Option<String>,
-    /// The node that says that we live.
+    /// The ephemeral node that shows that the owner is alive.
     living: String,
     held: HeldLocks,
     is_released: bool,
@@ -53,7 +53,7 @@ impl Lock {
     /// Takes the lock, for this purpose and within this time.
     ///
     /// # Errors
-    /// A sentence that says who has it, or why else it could not be taken.
+    /// A sentence that names the holder of the lock, or describes another failure.
     pub(super) async fn take(
         client: &Client,
         paths: &Paths,
@@ -74,7 +74,7 @@ impl Lock {
             held: held.clone(),
             is_released: false,
         };
-        // First that we live, so that no instant has our lock without it.
+        // Register the owner first, so that the lock never looks like an orphan.
         let mode = CreateMode::Ephemeral.with_acls(ACLS);
         answer(client.create(&lock.living, &tree::text(&owner), &mode)).await?;
         owner.insert("desc".to_owned(), Value::from(format!("redis-failover: {purpose}")));
@@ -86,12 +86,12 @@ impl Lock {
         Ok(lock)
     }
 
-    /// The node that is there while the lock is ours.
+    /// The node that exists while we hold the lock.
     pub(super) fn path(&self) -> &str {
         self.path.as_deref().unwrap_or_default()
     }
 
-    /// Gives the lock back. What ZooKeeper does not take now is given back when it does.
+    /// Releases the lock. If ZooKeeper is unavailable, a background task keeps trying.
     pub(super) async fn release(mut self) {
         let work = tokio::spawn(self.give_back());
         let _ = timeout(ANSWER_LIMIT, work).await;
@@ -100,7 +100,7 @@ impl Lock {
     fn give_back(&mut self) -> impl Future<Output = ()> + Send + 'static {
         self.is_released = true;
         let (client, held) = (self.client.clone(), self.held.clone());
-        // The lock first, or somebody could take it for an orphan.
+        // Delete the lock before the owner, or another program could mistake it for an orphan.
         let nodes: Vec<String> =
             self.path.take().into_iter().chain([std::mem::take(&mut self.living)]).collect();
         async move {
@@ -155,7 +155,7 @@ impl Lock {
         }
     }
 
-    /// Takes locks away whose owners are gone. Gives the first whose owner is not; `None` when it has to be looked anew.
+    /// Deletes the locks of dead owners. Returns the first live owner; `None` if the queue must be read again.
     async fn clear_orphans(
         &self,
         locks: &str,
@@ -170,11 +170,11 @@ impl Lock {
             };
             owners.push((path, value, version));
         }
-        // Asked for after the locks: whoever had one by then was written down before.
+        // Read the owners after the locks: each owner registers before it creates its lock.
         let alive = children(&self.client, living).await?;
         let mut holder = None;
         for (path, value, version) in owners {
-            // One that does not say whose it is may be anybody's.
+            // A lock whose value cannot be parsed is kept, because its owner may be alive.
             let owner: Option<Map<String, Value>> = serde_json::from_slice(&value).ok();
             let name = owner.as_ref().map(name_of);
             if name.as_ref().is_none_or(|name| alive.contains(name)) {
@@ -205,17 +205,17 @@ impl Drop for Lock {
     }
 }
 
-/// Whether a node is not there any more, or our say in it.
+/// Tries to delete a node. Returns whether the node is gone or the session has ended.
 async fn is_gone(client: &Client, node: &str) -> bool {
     if node.is_empty() || client.state().is_terminated() {
-        // What goes with the session is gone, and so our lock is an orphan to everybody.
+        // The ephemeral node ends with the session, so all programs treat our lock as an orphan.
         return true;
     }
     let deleted = timeout(ANSWER_LIMIT, client.delete(node, None)).await;
     matches!(deleted, Ok(Ok(()) | Err(Error::NoNode | Error::SessionExpired)))
 }
 
-/// Whom a lock belongs to, with a mark that makes this try another one than all before.
+/// The owner of a new lock, with a random suffix that is unique to this attempt.
 fn new_owner() -> Result<Map<String, Value>, String> {
     let mut mark = [0; 4];
     getrandom::fill(&mut mark).map_err(|error| format!("there is no randomness: {error}"))?;
@@ -227,7 +227,7 @@ fn new_owner() -> Result<Map<String, Value>, String> {
     Ok(Map::from_iter([("hostname".to_owned(), Value::from(hostname)), ("pid".to_owned(), pid)]))
 }
 
-/// The name under which an owner lives.
+/// The name of an owner's ephemeral node.
 fn name_of(owner: &Map<String, Value>) -> String {
     let word = |key: &str| match owner.get(key) {
         Some(Value::String(text)) => text.clone(),

@@ -231,14 +231,14 @@ mod tests {
             Some(pairs.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect())
         };
         let (m, s, o) = ("master", "slave", "offline");
-        // The usual one, and again.
+        // A normal change, and its repetition.
         assert_eq!(changed(&[(1, m), (2, s), (3, s)], 1, 2), set(&[("1", o), ("2", m)]));
         assert_eq!(changed(&[(1, o), (2, m), (3, s)], 1, 2), None);
-        // Somebody added the old master again before that was told once more.
+        // The old master was added back as a replica before the change was repeated.
         assert_eq!(changed(&[(1, s), (2, m)], 1, 2), None);
-        // One that was never told of lies between.
+        // xcodis missed an earlier change.
         assert_eq!(changed(&[(1, m), (2, s), (3, s)], 2, 3), set(&[("1", o), ("2", o), ("3", m)]));
-        // Back to one that went offline before.
+        // A change back to a server that was set offline.
         assert_eq!(changed(&[(1, o), (2, m)], 2, 1), set(&[("1", m), ("2", o)]));
         // A replica that was never added, and a group whose master is gone.
         assert_eq!(changed(&[(1, m)], 1, 2), set(&[("1", o), ("2", m)]));

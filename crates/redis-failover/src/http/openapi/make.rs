@@ -17,14 +17,14 @@ const JSON: &str = "application/json";
 
 /// The document, while operations are added to it.
 pub(super) struct Document {
-    /// Of what clients send.
+    /// Generates the schemas of requests.
     read: SchemaGenerator,
-    /// Of what is served: every key is present.
+    /// Generates the schemas of responses, in which every key is present.
     written: SchemaGenerator,
     paths: BTreeMap<&'static str, Map<String, Value>>,
 }
 
-/// A method at an address.
+/// A method on a path.
 pub(super) struct Operation<'a> {
     document: &'a mut Document,
     method: &'static str,
@@ -47,7 +47,7 @@ impl Document {
         Self { read: settings.into_generator(), written, paths: BTreeMap::new() }
     }
 
-    /// Begins an operation. What can go wrong follows from its method and its address.
+    /// Begins an operation. The method and the path determine its default errors.
     pub(super) fn on(
         &mut self,
         method: &'static str,
@@ -107,7 +107,7 @@ impl Document {
             },
             "servers": [{ "url": "/" }],
             "paths": self.paths,
-            // A node without tokens wants no login.
+            // A node without tokens requires no login.
             "security": [{}, { "token": [] }, { "login": [] }],
             "components": {
                 "schemas": schemas,
@@ -142,7 +142,7 @@ impl Operation<'_> {
         self
     }
 
-    /// An object that may be missing when nothing in it has to be given.
+    /// Sets a JSON object as the request body. The body is optional if it has no required field.
     pub(super) fn takes<T: JsonSchema>(self) -> Self {
         let schema = T::json_schema(&mut self.document.read).to_value();
         self.takes_this(JSON, schema)
@@ -176,7 +176,7 @@ impl Operation<'_> {
         self.gives_this(StatusCode::OK, kind, schema)
     }
 
-    /// What one kind of server-sent events has as its data. OpenAPI 3.1 has no word for it.
+    /// Sets the data schema of one kind of server-sent event. OpenAPI 3.1 has no keyword for this.
     pub(super) fn sends<T: JsonSchema>(mut self, event: &str) -> Self {
         let schema = self.document.written.subschema_for::<T>().to_value();
         let answer = self.answers.get_mut(&StatusCode::OK.as_u16()).expect("it gives events");
@@ -193,14 +193,14 @@ impl Operation<'_> {
         self
     }
 
-    /// Nobody needs a login.
+    /// Marks the operation as needing no login.
     pub(super) fn open_to_all(mut self) -> Self {
         self.errors.retain(|code| *code != Code::Unauthorized);
         self.is_open = true;
         self
     }
 
-    /// What else can go wrong.
+    /// Adds a possible error.
     pub(super) fn fails(mut self, code: Code) -> Self {
         self.errors.push(code);
         self
@@ -253,7 +253,7 @@ fn path_parameter(name: &str, addr: &Value) -> Value {
     json!({ "name": name, "in": "path", "required": true, "description": description, "schema": schema })
 }
 
-/// The comments of the types say `None`.
+/// Replaces `None` from the doc comments of the types with `null`.
 fn put_into_words_of_json(value: &mut Value) {
     match value {
         Value::String(text) => *text = text.replace("`None`", "`null`"),

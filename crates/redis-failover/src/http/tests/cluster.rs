@@ -169,7 +169,7 @@ async fn what_is_refused_names_the_leader_to_ask_instead() {
         assert_eq!(reply.json(), json!({"error": error}));
         assert_eq!(asked(&pretended).len(), 1);
 
-        // So do changes of the groups.
+        // Changes of groups return the same errors.
         let cluster = Cluster::Pretended(pretended);
         let rig = Rig::new(Loop::Refuses(code), &[]).within(cluster);
         let reply = rig.send("POST", "/master?masters=127.0.0.1:1", None, "").await;

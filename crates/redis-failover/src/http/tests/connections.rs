@@ -68,7 +68,7 @@ async fn rest(stream: &mut TcpStream) -> String {
     text
 }
 
-/// Until what was read ends like this.
+/// Reads until the text ends with `end`.
 async fn until(stream: &mut TcpStream, end: &str) -> String {
     let mut text = Vec::new();
     while !text.ends_with(end.as_bytes()) {
@@ -181,7 +181,7 @@ async fn a_client_that_reads_nothing_loses_its_place() {
     server.stop().await;
 }
 
-/// Clients that keep connections and seldom ask must not keep out who asks now.
+/// Mostly idle connections must not lock out a client that has a request.
 #[tokio::test]
 async fn a_connection_that_nobody_uses_makes_room_for_a_new_one() {
     let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
@@ -215,7 +215,7 @@ async fn many_silent_connections_keep_nobody_out() {
     }
     let mut asking = server.connect().await;
     write(&mut asking, GET_MASTER).await;
-    // Much sooner than one after the other would have had its time to ask.
+    // This is much less than the sum of the timeouts of the earlier connections.
     let answer = timeout(LONG / 2, until(&mut asking, "127.0.0.1:1")).await;
     assert!(answer.is_ok(), "the connections before it are held");
     server.stop().await;

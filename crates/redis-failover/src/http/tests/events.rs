@@ -5,7 +5,7 @@ use tokio::sync::broadcast;
 
 use super::*;
 
-/// The next event and its data; signs of life are left out.
+/// The next event and its data, skipping keep-alives.
 async fn next(body: &mut Body) -> (String, Value) {
     loop {
         let frame = body.frame().await.expect("it goes on").expect("it can be read");

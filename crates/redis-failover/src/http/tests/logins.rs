@@ -7,7 +7,7 @@ use super::*;
 use crate::auth::{Access, Peer};
 use crate::config::Config;
 
-/// What a request with this login is answered, and with which challenge.
+/// The status and the challenge of the response to a request with this login.
 async fn ask(rig: &Rig, (method, uri): (&str, &str), login: &str, peer: Peer) -> (u16, String) {
     let mut request = Request::builder().method(method).uri(uri).extension(peer);
     if !login.is_empty() {

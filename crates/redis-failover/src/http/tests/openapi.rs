@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 
-/// What programs use; pages are for people.
+/// Whether a path belongs to the API and not to the page.
 fn is_api(path: &str) -> bool {
     matches!(path, "/master" | "/metrics") || path.starts_with("/v1/")
 }
@@ -10,13 +10,13 @@ fn is_api(path: &str) -> bool {
 #[tokio::test]
 async fn every_route_is_in_the_document_and_the_reverse() {
     let rig = Rig::new(Loop::Commits, &[]);
-    // axum tells the paths of a router in no other way.
+    // axum exposes the paths of a router only through `Debug`.
     let router = format!("{:?}", router(rig.context.clone()));
     let mut served: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for path in router.split('"').filter(|path| is_api(path)) {
         let refused = rig.send("TRACE", &path.replace(['{', '}'], ""), None, "").await;
         let allowed = refused.headers[header::ALLOW].to_str().expect("a text").to_lowercase();
-        // Whatever can be read can be asked for its head.
+        // Every `GET` route also supports `HEAD`.
         let methods = allowed.split(',').filter(|method| *method != "head").map(str::to_owned);
         served.insert(path.to_owned(), methods.collect());
     }

@@ -48,7 +48,7 @@ async fn the_page_names_only_files_that_are_served_with_it() {
     }
 }
 
-/// Programs that ask for something else at these addresses get the answers that they got before there was a page.
+/// Other methods and unknown paths get the API's 404 error.
 #[tokio::test]
 async fn only_reads_get_the_page() {
     let rig = Rig::new(Loop::Commits, &[]);

@@ -127,7 +127,7 @@ async fn history_has_exactly_the_keys_of_the_interface() {
     }
     assert_eq!(rig.get("/v1/history?group=b").await.read(), json!({"history": []}));
 
-    // What is not known yet is null, and no key is missing.
+    // Unknown values are null, and no key is missing.
     let mut running = full_group();
     let open = Arc::make_mut(&mut running.history[0]);
     (open.new_master, open.finished_at) = (None, None);
