@@ -66,7 +66,7 @@ impl Broker {
         }
     }
 
-    /// Has changes agreed. The result comes as an event, and is returned at once if no other node has to agree.
+    /// Proposes changes. The result comes as an event, and is returned at once if no other node has to agree.
     pub(crate) fn propose(
         &mut self,
         id: ProposalId,

@@ -53,7 +53,7 @@ pub(crate) struct Neighbour {
 }
 
 impl Cluster {
-    /// Everything that is known of it now.
+    /// The current state of the cluster.
     pub(crate) fn view(&self) -> ClusterView {
         match self {
             Self::Alone { node, http } => ClusterView {
@@ -113,7 +113,7 @@ impl Cluster {
         ))
     }
 
-    /// Where the leader's HTTP is reached, for clients that were refused here. A node that is alone knows no other.
+    /// The leader's HTTP address, for clients that were refused here; `None` for a single node.
     pub(crate) fn leader_http(&self) -> Option<HttpAddr> {
         match self {
             Self::Alone { .. } => None,
@@ -123,8 +123,8 @@ impl Cluster {
         }
     }
 
-    /// Takes a node in, in the place of the named member if there is one; returns when it votes. It is carried on to its
-    /// end when whoever asked goes away, so this is to be called in a task of its own.
+    /// Adds a node, replacing the named member if there is one, and returns when the node is a voter. Call this in a
+    /// separate task, so that the change completes even if the client disconnects.
     pub(crate) async fn add(&self, addr: Addr, replaces: Option<Addr>) -> Result<(), NotChanged> {
         match self {
             Self::Alone { .. } => Err(NotChanged::alone()),
@@ -136,7 +136,7 @@ impl Cluster {
         }
     }
 
-    /// Takes a member out; returns when it has no vote any more.
+    /// Removes a member, and returns when it is no longer a voter.
     pub(crate) async fn remove(&self, member: Addr) -> Result<(), NotChanged> {
         match self {
             Self::Alone { .. } => Err(NotChanged::alone()),
@@ -153,7 +153,7 @@ pub(crate) mod pretended {
 
     use super::*;
 
-    /// A cluster that says what it is told to, and writes down what it is asked.
+    /// A fake cluster that returns preset results and records its calls.
     #[derive(Debug)]
     pub(crate) struct Pretended {
         pub(crate) view: ClusterView,

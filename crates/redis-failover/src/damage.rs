@@ -1,4 +1,4 @@
-//! Damages good input at random, for the tests of all parsers that strangers can reach.
+//! Randomly mutates valid input, to test all parsers of untrusted data.
 //!
 //! The inputs are the same in every run, and one that makes a parser fail is printed. `make fuzz` searches for new ones.
 
@@ -8,7 +8,7 @@ use fastrand::Rng;
 const INPUTS: u64 = 2_000;
 const BYTES_MAX: usize = 8 * 1024;
 const EDITS_MAX: u32 = 8;
-/// What parsers stumble over rather than over any byte.
+/// Fragments that are more likely to break a parser than random bytes.
 const PIECES: &[&[u8]] = &[
     b"0",
     b"-1",

@@ -1,7 +1,7 @@
-//! Addresses for clients of Redis, which lead to the servers of a group through every change of master.
+//! Proxy addresses that route Redis clients to the servers of a group, across changes of master.
 //!
-//! What happens to a connection is the crate `failover-front`'s. Here it learns where the servers are, and gets a thread for each
-//! core of its own: neither may delay the other.
+//! The crate `failover-front` handles the connections. This module supplies the routes, and runs the fronts on separate
+//! threads, one per core, so that the fronts and the loop do not delay each other.
 
 mod dial;
 
@@ -31,10 +31,10 @@ pub use failover_front::{Front, Role, Route, Settings};
 
 /// Clients of all fronts, if there are enough descriptors.
 const CLIENTS_MAX: usize = 50_000;
-/// How often the group is looked at without news: how far behind replicas are is none.
+/// How often the group is read without a notice. Changes of replication lag cause no notice.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A group, as far as it decides where clients are led. The fields are those of the HTTP API.
+/// The part of a group that determines the route. The fields are those of the HTTP API.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct RoutedGroup {
     master: Arc<str>,
@@ -42,7 +42,7 @@ pub(crate) struct RoutedGroup {
     instances: Vec<RoutedInstance>,
 }
 
-/// Whether another master is on its way, or its replicas are.
+/// Whether a change of master is in progress, including the reconfiguration of replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum ChangeStatus {
@@ -91,12 +91,12 @@ impl RoutedInstance {
     }
 }
 
-/// Finds out where clients are led.
+/// Derives the route from the state of a group.
 #[derive(Debug)]
 pub(crate) struct Guide {
     route: watch::Sender<Route>,
     max_lag_bytes: u64,
-    /// The master while no other was on its way.
+    /// The last master seen while no change was in progress.
     settled: Option<Arc<str>>,
 }
 
@@ -106,12 +106,12 @@ impl Guide {
         (Self { route, max_lag_bytes, settled: None }, known)
     }
 
-    /// Whether anybody is led.
+    /// Whether a front still uses the route.
     pub(crate) fn is_needed(&self) -> bool {
         !self.route.is_closed()
     }
 
-    /// Leads clients where the group is now.
+    /// Updates the route from the current state of the group.
     pub(crate) fn lead(&mut self, group: RoutedGroup) {
         let RoutedGroup { master, status, instances } = group;
         let is_replaced = status != ChangeStatus::Settled;
@@ -123,7 +123,7 @@ impl Guide {
             max => lag.is_some_and(|lag| lag <= max),
         };
         let next = Route {
-            // Replicas follow the new master for a while yet, when it takes writes already.
+            // The new master already accepts writes while the replicas are still being reconfigured.
             is_changing: is_replaced && self.settled.as_ref() == Some(&master),
             master: Some(master),
             replicas: instances
@@ -139,7 +139,7 @@ impl Guide {
         });
     }
 
-    /// Follows a group of this node until nobody is led any more, or the program stops.
+    /// Follows a group of this node until no front uses the route, or the program stops.
     pub(crate) async fn follow(mut self, mut feed: Feed, group: String) {
         while self.is_needed() {
             if let Some(view) = feed.group(&group) {
@@ -152,7 +152,7 @@ impl Guide {
     }
 }
 
-/// A front whose connections to servers are opened as the group wants it.
+/// Creates a front that connects to servers with the group's TLS settings.
 pub(crate) fn to_group(
     config: &FrontConfig,
     route: watch::Receiver<Route>,
@@ -165,8 +165,8 @@ pub(crate) fn to_group(
     })
 }
 
-/// Serves fronts until the program stops, beside the instances of a node or alone. Their clients have threads of their own, and each
-/// holds a copy of the counter.
+/// Serves fronts until the program stops, inside a node or standalone. Clients are served on separate threads, and each
+/// client holds a copy of the counter.
 pub(crate) fn serve(
     fronts: Vec<(FrontConfig, Front)>,
     is_node: bool,
@@ -208,7 +208,7 @@ async fn accept(
     (clients_max, counter): (usize, Arc<()>),
 ) {
     let FrontConfig { listen: addr, group, .. } = config;
-    // The server itself may still have the address, whose place the front takes.
+    // The server that the front replaces may still be listening on this address.
     let listener = Listener::open_when_free(&addr, certificates.as_ref(), |error| {
         tracing::error!(
             "clients of the group {group} are not carried: cannot listen on {addr}: {error}; trying again every second"
@@ -233,7 +233,7 @@ async fn accept(
 
 async fn carry(front: Front, arrival: Arrival, counted: (Arc<()>, Arc<()>)) {
     let uncount = move |()| drop(counted);
-    // A new task has no room for the handshake, which an idle client would otherwise keep.
+    // Continue in a new task, so that an idle client does not keep the memory of the handshake.
     match arrival.begin(WITHOUT_TLS).await {
         Ok(Either::Left(client)) => drop(tokio::spawn(front.carry(client).map(uncount))),
         Ok(Either::Right(client)) => drop(tokio::spawn(front.carry(client).map(uncount))),

@@ -91,8 +91,8 @@ impl Listener {
         Err(failed.unwrap_or_else(|| io::Error::other("it names no address")))
     }
 
-    /// The same, and tries again every second while it is not possible: another program may still have the address. `complain`
-    /// hears once why.
+    /// Like [`Self::open`], but retries every second, because another program may still use the address. `complain` is
+    /// called once with the error.
     pub(crate) async fn open_when_free(
         addr: &ListenAddr,
         certificates: Option<&Certificates>,

@@ -341,7 +341,7 @@ mod tests {
         file.write_all(b"more\n").expect("it never fails");
         assert_eq!(read(RAFT_LOG), "last\nmore\n", "what was there is kept");
 
-        // Somebody took it away: it goes on when it can.
+        // Logging resumes when a deleted directory is created again.
         fs::remove_dir_all(&dir).expect("it is ours");
         file.write_all(b"lost\n").expect("it never fails");
         fs::create_dir_all(&dir).expect("it is ours");

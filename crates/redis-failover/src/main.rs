@@ -194,7 +194,7 @@ fn wait_for<T>(command: impl Future<Output = T>) -> Result<T, String> {
     Ok(runtime.block_on(command))
 }
 
-/// Prints a text. Ignores that nobody reads it.
+/// Prints a text, and ignores a closed standard output.
 fn print(text: &str) {
     use std::io::Write as _;
     let _ = writeln!(std::io::stdout(), "{}", text.trim_end());

@@ -91,7 +91,7 @@ pub(crate) enum Reply {
     Refused(String),
 }
 
-/// What a member says of itself.
+/// The state that a member reports.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Status {
     /// The address of its HTTP API.

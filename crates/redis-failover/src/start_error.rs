@@ -14,7 +14,7 @@ pub enum StartError {
     Listen {
         /// The address that was asked for.
         addr: String,
-        /// What the system said.
+        /// The error of the operating system.
         error: std::io::Error,
     },
     /// The stored record cannot be read or written, or belongs to another node.

@@ -86,7 +86,7 @@ pub(super) async fn send(
     };
     let not_sent = |error: hyper::Error| NoAnswer::NotSent(error.to_string());
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(not_sent)?;
-    // It ends after the answer, or when nobody waits for it any more.
+    // The task ends after the response, or when the request is dropped.
     tokio::spawn(connection);
     let mut request = Request::builder()
         .method(method)

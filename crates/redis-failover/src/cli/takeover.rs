@@ -1,7 +1,7 @@
 //! `redis-failover takeover`: hands a group over from Sentinels to nodes, and back.
 //!
-//! At most one of the two acts at any time. Each direction first stops one side, checks that it has stopped, and only
-//! then starts the other. An incomplete change is undone. If that is not possible, nobody acts on the group, and the
+//! At most one of the two acts at any time. Each direction first stops one side, checks that it has stopped, and only then
+//! starts the other. An incomplete change is undone. If that is not possible, neither side acts on the group, and the
 //! command reports it.
 //!
 //! A Sentinel is stopped by a quorum that it cannot reach. Then it starts no failover, and still answers clients.

@@ -49,7 +49,7 @@ impl Listener {
             Ask::Status => Reply::Status(self.cluster.status()),
             Ask::Change(change) => {
                 let cluster = self.cluster.clone();
-                // A task of its own, so that the change is completed even if nobody waits for the answer any more.
+                // A separate task completes the change even if the caller stops waiting.
                 let change = tokio::spawn(async move { cluster.change_here(change).await });
                 match change.await {
                     Ok(result) => {

@@ -164,7 +164,7 @@ mod tests {
         draft.finish().expect("they fit together")
     }
 
-    /// What is kept when `old` becomes `new`, and what is in force then.
+    /// Reloads `old` with `new`. Returns the settings that need a restart, and the resulting configuration.
     fn reload(old: &str, new: &str) -> (Vec<String>, Config) {
         let mut config = read(old);
         let kept = config.take_over(read(new));

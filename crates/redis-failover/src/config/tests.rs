@@ -106,7 +106,7 @@ fn the_command_of_the_readme_is_understood() {
 fn http_and_sentinel_clients_have_a_port_each() {
     assert_eq!(flags(&["-sentinel_addr=:26379"]).sentinel_addr, Some(ListenAddr::any(26379)));
     assert_eq!(flags(&["-sentinel_addr="]).sentinel_addr, None);
-    // Port 0 is another one each time.
+    // Port 0 gives each listener a different port.
     flags(&["-addr=127.0.0.1:0", "-sentinel_addr=127.0.0.1:0"]);
     let config = Config { sentinel_addr: Some(ListenAddr::any(11000)), ..Config::default() };
     let error = config.validate().expect_err("one port for both").to_string();
@@ -212,7 +212,7 @@ fn every_flag_is_read_in_every_form() {
         Setting::all().filter(|setting| setting.is_flag).map(|setting| setting.key).collect();
     assert_eq!(named, all, "every flag is in this test");
 
-    // What is given by half is refused, so that its other half is here.
+    // Incomplete settings are refused, so these flags supply the rest.
     let xcodis = ["-xcodis_addr=zk", "-xcodis_product=test", "-xcodis_groups=all"];
     let codis = ["-codis_dashboard=d:1", "-codis_product=test", "-codis_groups=all"];
     let (same_cert, same_key) = (
@@ -233,7 +233,7 @@ fn every_flag_is_read_in_every_form() {
             Some(_) | None => &[],
         };
         let default = format!("{:?}", flags(others));
-        // Broker none keeps the addresses of the others from choosing one of them.
+        // With broker `none`, the address of another broker does not select that broker.
         let forms: [Vec<String>; 4] = [
             vec![format!("-{name}={value}")],
             vec![format!("-{name}"), value.to_owned()],
@@ -742,7 +742,7 @@ fn passwords_are_never_shown() {
     assert!(error.starts_with("redis_password is not a flag"), "{error}");
 }
 
-/// What the broker `raft` needs at least.
+/// The minimum settings of the broker `raft`.
 const RAFT: [&str; 2] = ["-raft_addr=127.0.0.1:12000", "-raft_data_dir=./var0"];
 
 fn with_raft(more: &[&str]) -> Config {
@@ -886,7 +886,7 @@ fn raft_is_told_all_it_needs_or_is_not_started() {
     let many: Vec<_> = (1..=32).map(|port| format!("a:{port}")).collect();
     let error = with_raft_error(&[&format!("-raft_cluster={}", many.join(","))]);
     assert!(error.ends_with("has 32 addresses, but a cluster has at most 31 nodes"), "{error}");
-    // Where no member is started, what only a member needs may be as it is.
+    // Raft settings are not validated if Raft is not started.
     flags(&["-broker=none", "-raft_addr=0.0.0.0:1", "-raft_heartbeat_ms=1"]);
     let fast = ["-raft_heartbeat_ms=10", "-raft_election_min_ms=20", "-raft_election_max_ms=20.5"];
     with_raft(&fast);
@@ -984,7 +984,7 @@ fn what_follows_from_being_a_member() {
     assert_eq!(with_raft(&[]).raft.cluster, []);
     assert_eq!(flags(&["-broker=none", "-raft_addr=a:1"]).node, "local");
 
-    // A quorum is of the list, where one is given.
+    // The quorum is checked against the list of nodes, if one is given.
     let of = |quorum: usize, cluster: &str| {
         let quorum = format!("-quorum={quorum}");
         let cluster = format!("-raft_cluster={cluster}");
@@ -1203,7 +1203,7 @@ fn a_file_that_looks_right_and_is_not_toml_says_what_is_wrong_with_it() {
         let error = flags_error(&[&file.flag("config")]);
         assert!(error.contains(expected), "{text:?}: {error}");
     }
-    // In a text, each of them is itself.
+    // Inside a string, these characters are kept unchanged.
     let file = TempFile::new("itself.toml", "redis_user = '“\u{A0}”' # ‘\u{A0}’");
     assert_eq!(flags(&[&file.flag("config")]).credentials.user.as_deref(), Some("“\u{A0}”"));
 }

@@ -1,7 +1,7 @@
 //! Opens the connections of fronts to servers, with TLS where the group has it.
 //!
-//! A server that is spoken to in the wrong way ends the connection or says nothing. It is therefore asked something harmless before it
-//! gets the request of a client, of which nobody could say then whether it was executed.
+//! If only one side uses TLS, the server closes the connection or stays silent. The front detects this with a harmless
+//! command first; otherwise it could not tell whether a client's request was executed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,9 +22,9 @@ use crate::tls::Tls;
 
 /// How long a server may take to accept a connection, or to answer without TLS.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long it may take to agree on TLS: after a change of master, thousands of clients connect at once.
+/// Maximum time for the TLS handshake. After a change of master, thousands of clients connect at once.
 const TLS_TIMEOUT: Duration = Duration::from_secs(5);
-/// No answer to `RESET` is longer.
+/// Maximum length of a reply to `RESET`.
 const ANSWER_BYTES_MAX: usize = 1024;
 
 /// Opens connections to the servers of one group.
@@ -32,19 +32,19 @@ const ANSWER_BYTES_MAX: usize = 1024;
 pub(super) struct ServerDialer {
     group: String,
     logins: Logins,
-    /// A server has answered without TLS, so that none is asked for that any more.
+    /// A server has answered without TLS, so this check is no longer needed.
     is_plain: AtomicBool,
-    /// What the log says of servers that cannot be used now.
+    /// The logged problem of each server that cannot be used now.
     problems: Mutex<BTreeMap<Arc<str>, String>>,
 }
 
 /// Why there is no connection.
 enum DialError {
-    /// The server is not there, or went.
+    /// The server is unreachable, or closed the connection.
     Gone,
-    /// It is there, and does not answer. The sentence is for the log.
+    /// The server accepts the connection but does not answer. The sentence is for the log.
     Silent(String),
-    /// Somebody has to change what the sentence says.
+    /// An operator must fix the problem that the sentence describes.
     Refused(String),
 }
 
@@ -85,7 +85,7 @@ impl ServerDialer {
             Some(tls) => encrypted(&tls, addr).await,
             None => {
                 if !self.is_plain.load(Ordering::Relaxed) {
-                    // One that dies ends a single connection.
+                    // Try twice: a dying server also closes a connection, but only once.
                     if !answers_without_tls(addr).await? && !answers_without_tls(addr).await? {
                         let why = "it ends connections without TLS: set redis_tls to on, and redis_ca_file";
                         return Err(DialError::Refused(why.to_owned()));
@@ -97,7 +97,7 @@ impl ServerDialer {
         }
     }
 
-    /// Logs what is new.
+    /// Logs a server's problem when it changes.
     fn note(&self, addr: &Arc<str>, problem: Option<String>) {
         let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         let group = &self.group;
@@ -120,7 +120,7 @@ async fn connect(addr: &str) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Whether a server answers without TLS. One that wants TLS ends the connection at once.
+/// Whether a server answers without TLS. A server that requires TLS closes the connection at once.
 async fn answers_without_tls(addr: &str) -> io::Result<bool> {
     let mut stream = connect(addr).await?;
     Ok(timeout(ANSWER_TIMEOUT, ask(&mut stream)).await?.is_ok())
@@ -137,7 +137,8 @@ async fn encrypted(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
         None => DialError::Gone,
     };
     let agreeing = async {
-        // One that misses a certificate ends every connection after it is encrypted, and one that dies a single one.
+        // Try twice: a server that requires a client certificate closes every connection after the handshake, but a dying
+        // server closes only one.
         for _ in 0..2 {
             let mut stream = tls.connect(name, connect(addr).await?).await.map_err(failed)?;
             match ask(&mut stream).await.map_err(failed) {
@@ -157,8 +158,8 @@ async fn encrypted(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
     }
 }
 
-/// Whoever answers this has accepted the connection, also with an error. Servers can log in a user by its certificate: that of this
-/// program must not be the one of its clients, and `RESET` ends that.
+/// Sends `RESET`. Any reply, even an error, shows that the server accepted the connection. `RESET` also ends a login by
+/// certificate, so that clients do not inherit the user of this program.
 async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
     stream.write_all(b"RESET\r\n").await?;
     stream.flush().await?;

@@ -1,4 +1,4 @@
-//! On real sockets of this machine.
+//! Tests with real local sockets.
 
 mod attacks;
 mod calls;
@@ -77,7 +77,7 @@ impl Drop for Node {
     }
 }
 
-/// Echoes with the lane before it; `sleep MS` takes so long, `long` is more than fits.
+/// Echoes the body, prefixed with the lane. `sleep MS` delays the answer, and `long` returns an oversized one.
 async fn answer(lane: Lane, body: Vec<u8>) -> Vec<u8> {
     if body == b"long" {
         return vec![0; BODY_BYTES_MAX + 1];
@@ -137,7 +137,7 @@ async fn by_hand(node: &Node, secret: Option<&SecretString>) -> Result<(Wire, Se
     }
 }
 
-/// A node that does what the test says once its caller went through the handshake.
+/// Accepts a connection and completes the handshake. The test then controls the connection.
 async fn accept_by_hand(listener: &TcpListener, secret: Option<&SecretString>) -> (Wire, Seals) {
     let (stream, _) = listener.accept().await.expect("somebody connects");
     let local = stream.local_addr().expect("it is connected");
@@ -155,7 +155,7 @@ async fn listener() -> (TcpListener, Addr) {
     (listener, addr)
 }
 
-/// Waits until the other side has closed it; what comes before is thrown away.
+/// Discards input until the other side closes the connection.
 async fn closed(stream: &mut TcpStream) {
     use tokio::io::AsyncReadExt as _;
     let mut buffer = [0; 1024];

@@ -25,10 +25,10 @@ pub(crate) struct Client {
 /// Why there is no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unanswered {
-    /// The words of the server.
+    /// The server's error message.
     #[error("it refuses: {0}")]
     Refused(String),
-    /// It may have received the question.
+    /// The server may have received the command.
     #[error("{0}")]
     Silent(String),
 }
@@ -73,7 +73,7 @@ impl Client {
         Ok(answer)
     }
 
-    /// Waits for what comes next, such as a message of a subscription.
+    /// Waits for the next frame, such as a message of a subscription.
     pub(crate) async fn next(&mut self, limit: Duration) -> Result<Frame, Unanswered> {
         let silent = |why: &str| Unanswered::Silent(why.to_owned());
         let read = async {

@@ -111,7 +111,7 @@ mod tests {
     async fn a_name_refuses_when_none_of_its_addresses_accepts() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let open = listener.local_addr().expect("it is bound");
-        // Nobody listens on this other address of the loopback network.
+        // No process listens on this other loopback address.
         let closed = SocketAddr::from(([127, 0, 0, 2], open.port()));
         let connection = connect_first(&[closed, open]).await.ok().expect("the second accepts");
         assert_eq!(connection.dialogue.socket(), open);
@@ -129,7 +129,7 @@ mod tests {
         drop(connection);
         let mut received = Vec::new();
         let end = stream.read_to_end(&mut received).await;
-        // An end in good order would be delivered behind everything that was written.
+        // A graceful close would arrive after all written data.
         let kind = end.expect_err("it is aborted").kind();
         assert_eq!(kind, std::io::ErrorKind::ConnectionReset);
     }

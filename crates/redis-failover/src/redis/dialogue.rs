@@ -63,7 +63,7 @@ enum ExpectedReply {
 /// The meaning of a reply.
 #[derive(Debug)]
 pub(super) enum ReplyMeaning {
-    /// It is a part of something that is not complete yet.
+    /// The reply is part of a result that is not complete yet.
     Nothing,
     /// The result of a probe.
     Probe(ProbeSeq, Probed),

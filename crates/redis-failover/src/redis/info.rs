@@ -41,7 +41,7 @@ const PRIORITY_DEFAULT: u32 = 100;
 /// Older servers report the time since 1970 for a link that was never up. No link is down for 30 years.
 const DOWN_SECS_MAX: u64 = 1_000_000_000;
 
-/// Who a server is. It does not change while a connection lasts.
+/// The identity of a server. It does not change during a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ServerInfo {
     /// Redis, Valkey or LedisDB.

@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 
 use super::flavor::ServerError;
 
-/// What one reply may take. A peer that exceeds a limit is not a server that we can talk with.
+/// The size limits of one reply. Exceeding a limit is a protocol error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limits {
     /// The longest string with an announced length.
@@ -27,8 +27,8 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// What the servers we watch stay far below: `INFO` of a busy server takes 16 KiB, and `ROLE` of a master with a
-    /// thousand replicas about four thousand elements.
+    /// Real replies are far smaller: `INFO` of a busy server takes 16 KiB, and `ROLE` of a master with a thousand replicas
+    /// has about four thousand elements.
     pub(crate) const DEFAULT: Self = Self {
         bulk_bytes_max: 1024 * 1024,
         line_bytes_max: 16 * 1024,
@@ -68,7 +68,7 @@ pub(crate) enum Frame {
     Array(Vec<Self>),
     /// `~`
     Set(Vec<Self>),
-    /// `>`: something that was not asked for.
+    /// `>`: a message that the server sent without a request.
     Push(Vec<Self>),
     /// `%`, in the order in which it was sent.
     Map(Vec<(Self, Self)>),
@@ -86,7 +86,7 @@ pub(crate) enum ProtocolError {
     /// A string is not followed by a line end.
     #[error("a string is longer than its announced length")]
     BulkEnd,
-    /// A number, length or truth value that is none.
+    /// An invalid number, length or boolean.
     #[error("a number, length or truth value cannot be read")]
     Value,
     /// A line without an end.
@@ -134,7 +134,7 @@ enum Aggregate {
     Set,
     Push,
     Map,
-    /// Says something about the value after it. Nothing that we ask has attributes, so they are read and dropped.
+    /// Describes the next value. This program's commands get no attributes, so they are read and dropped.
     Attribute,
 }
 
@@ -161,7 +161,7 @@ impl Decoder {
     /// taken out of the buffer even then, and strings share its memory. Between calls bytes may only be appended.
     ///
     /// # Errors
-    /// When the bytes are no reply, or one beyond the limits.
+    /// If the bytes are not a valid reply, or exceed a limit.
     pub(crate) fn decode(
         &mut self,
         buffer: &mut BytesMut,
@@ -197,7 +197,7 @@ impl Decoder {
         Ok(None)
     }
 
-    /// Puts a value where it belongs; the reply when that was its last missing part.
+    /// Adds a value to the innermost open aggregate. Returns the reply if it is now complete.
     fn attach(&mut self, mut frame: Frame) -> Option<Frame> {
         while let Some(mut innermost) = self.open.pop() {
             innermost.items.push(frame);
@@ -211,7 +211,7 @@ impl Decoder {
         Some(frame)
     }
 
-    /// The next value without parts, or the beginning of one with parts.
+    /// The next scalar value, or the header of an aggregate.
     fn piece(
         &mut self,
         buffer: &mut BytesMut,
@@ -256,7 +256,7 @@ impl Decoder {
         Ok(Some(piece))
     }
 
-    /// The length of the first line, its end included. What was searched in vain is not searched again.
+    /// The length of the first line, including its ending. Bytes that were already searched are skipped.
     fn line(&mut self, buffer: &BytesMut, limits: &Limits) -> Result<Option<usize>, ProtocolError> {
         let reply_rest = limits.reply_bytes_max.saturating_sub(self.reply_bytes);
         let window = buffer.len().min(limits.line_bytes_max).min(reply_rest);
@@ -272,7 +272,7 @@ impl Decoder {
             };
         };
         let line_end = self.searched_bytes + at;
-        // The line of a string whose bytes are still missing is looked at again: its end is found at once then.
+        // The header of an incomplete string is parsed again later, so remember where it ends.
         self.searched_bytes = line_end;
         if line_end < 2 || buffer[line_end - 1] != b'\r' {
             return Err(ProtocolError::LineEnd);
@@ -347,7 +347,7 @@ impl Decoder {
 }
 
 impl Aggregate {
-    /// The value made of these parts; `None` for what is not a value of its own.
+    /// Builds an aggregate from its items; `None` for an attribute.
     fn close(self, items: Vec<Frame>) -> Option<Frame> {
         match self {
             Self::Array => Some(Frame::Array(items)),

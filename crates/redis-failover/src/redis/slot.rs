@@ -1,7 +1,7 @@
-//! What the loop and the task of one instance share: what is wanted of the task, and its connection while it only waits.
+//! The state that the loop shares with the task of one instance: pending work, and the connection while the task is idle.
 //!
-//! Nearly every probe is a question on a connection that is open, and its answer. The loop asks and hears that itself: among
-//! thousands of instances, waking a task costs more than both.
+//! Nearly every probe is one request and its reply on an open connection. The loop handles these itself: with thousands of
+//! instances, waking a task costs more than the probe.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -17,15 +17,15 @@ pub(super) struct Slot(Mutex<SlotContent>);
 
 #[derive(Debug, Default)]
 struct SlotContent {
-    /// The task's connection, on which everything is answered.
+    /// The task's idle connection, which has no outstanding replies.
     rests: Option<Connection>,
-    /// Whom to wake.
+    /// The waker of the task.
     task: Option<Waker>,
     probe: Option<(ProbeSeq, bool)>,
     orders: VecDeque<Order>,
 }
 
-/// What is wanted of the task.
+/// Pending work for the task.
 #[derive(Debug)]
 pub(super) struct TaskWork {
     /// A probe, and whether it is to go out on a fresh connection.
@@ -38,17 +38,17 @@ impl Slot {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The connection, while its task only waits.
+    /// Takes the connection, if its task is idle.
     pub(super) fn borrow(&self) -> Option<Connection> {
         self.shared().rests.take()
     }
 
-    /// Gives it back, before anything is wanted of the task.
+    /// Returns the connection. Call this before giving the task work.
     pub(super) fn give_back(&self, connection: Connection) {
         self.shared().rests = Some(connection);
     }
 
-    /// Has the task ask; a probe that was not sent yet is replaced.
+    /// Requests a probe. Replaces a probe that was not sent yet.
     pub(super) fn wish(&self, seq: ProbeSeq, fresh: bool) {
         let mut shared = self.shared();
         let fresh = fresh || shared.probe.is_some_and(|(_, fresh)| fresh);
@@ -56,14 +56,14 @@ impl Slot {
         shared.wake();
     }
 
-    /// Has the task change the instance.
+    /// Queues a command that changes the instance.
     pub(super) fn order(&self, order: Order) {
         let mut shared = self.shared();
         shared.orders.push_back(order);
         shared.wake();
     }
 
-    /// For the task, before it waits: what is wanted of it. When that is nothing, it lets go of a connection that is at rest.
+    /// Returns the task's pending work. If there is none, an idle connection is moved into the slot.
     pub(super) fn poll(&self, cx: &Context<'_>, main: &mut Option<Connection>) -> Poll<TaskWork> {
         let mut shared = self.shared();
         let wanted = TaskWork { probe: shared.probe.take(), order: shared.orders.pop_front() };

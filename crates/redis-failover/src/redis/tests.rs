@@ -25,9 +25,9 @@ use real::Real;
 use script::{Keeps, SCRIPTS, Script, Step};
 use standing::{Names, Standing};
 
-/// What the model needs to settle: two turns of every server, and what they lead to.
+/// The time that the model needs to settle: two turns of every server, and their effects.
 const SETTLES_IN: Duration = Duration::from_millis(2_500);
-/// Between two looks at the real servers.
+/// The pause between two reads of the real servers.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longer than any script.
 const FOR_LONG: Duration = Duration::from_secs(3_600);
@@ -88,7 +88,7 @@ fn play(kind: ServerKind, script: &Script) {
     }
 }
 
-/// Asks the real servers until they report what is wanted; else what came nearest to it.
+/// Polls the real servers until they report the expected state. On failure, returns the closest state.
 fn settle(
     real: &mut Real,
     names: &Names,
@@ -112,7 +112,7 @@ fn settle(
     }
 }
 
-/// The same step on the stage. Returns the same as on real servers.
+/// Runs a step on the model. The result has the same meaning as on real servers.
 fn on_stage(stage: &mut Stage, step: Step, keeps: Keeps) -> Option<bool> {
     let addrs = stage.addrs();
     if let Some((who, command)) = step.command(&addrs) {

@@ -36,7 +36,7 @@ const HEAD_START: Duration = Duration::from_millis(300);
 const ELECTION: &str = "leader/";
 const CANDIDATES: &str = "candidates/";
 
-/// An etcd cluster, and the place in it.
+/// An etcd cluster and a key prefix in it.
 #[derive(Clone, Debug)]
 pub(crate) struct EtcdPlace {
     /// `host:port`, each.

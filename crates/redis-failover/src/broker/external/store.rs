@@ -164,7 +164,7 @@ impl StoreSession {
         }
     }
 
-    /// How long nobody else can lead, from the moment when an acknowledged renewal was sent.
+    /// How long no other node can lead, counted from when an acknowledged renewal was sent.
     pub(super) fn lease(&self) -> Duration {
         match self {
             Self::Zk(zk) => zk.lease(),

@@ -32,7 +32,7 @@ const DESC: &str = "RunTask";
 /// The beginning of the names of candidates, as in the original.
 const LOCK: &str = "candidates/lock-";
 
-/// A ZooKeeper ensemble, and the place in it.
+/// A ZooKeeper ensemble and a base path in it.
 #[derive(Clone, Debug)]
 pub(crate) struct ZkPlace {
     /// `host:port`, each.

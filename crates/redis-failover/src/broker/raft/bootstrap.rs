@@ -304,7 +304,7 @@ mod tests {
         Time::from_millis(1_000_000 + ms)
     }
 
-    /// What the first of three with store 1 does, that began at 0.
+    /// The next step of one of three nodes, with store number 1 and start time 0.
     fn decide(own: u16, heard: &[(u16, u64, LastAnswer)], now: u64) -> BootstrapStep {
         let (addr_own, list) = (addr(own), [1, 2, 3].map(addr));
         let newcomer =

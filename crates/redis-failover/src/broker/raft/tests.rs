@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::*;
 use crate::resolve::Resolver;
 
-/// How long something may take that takes milliseconds.
+/// The timeout for steps that normally take milliseconds.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A node, and what its driver would know.
@@ -30,11 +30,11 @@ struct Node {
     voters: Vec<NodeId>,
     /// How proposals of this node ended.
     ends: Vec<Event>,
-    /// Cuts its port, when it is dropped.
+    /// Dropping this closes the node's port.
     _port: oneshot::Sender<()>,
 }
 
-/// Addresses nobody listens on now.
+/// Addresses that are currently free.
 fn addrs(count: usize) -> Vec<Addr> {
     let bind = || std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let listeners: Vec<_> = (0..count).map(|_| bind()).collect();
@@ -65,7 +65,7 @@ where
 {
     let clock = Clock::start();
     let socket: SocketAddr = settings.addr.socket().expect("an IP address");
-    // Whoever listened there a moment ago may not be gone yet.
+    // The previous listener may not have closed yet.
     let listener = loop {
         match TcpListener::bind(socket).await {
             Ok(listener) => break listener,
@@ -93,7 +93,7 @@ where
 }
 
 impl Node {
-    /// Takes what was told.
+    /// Processes the pending events.
     fn gather(&mut self) {
         while let Ok(event) = self.events.try_recv() {
             match event {
@@ -145,8 +145,7 @@ async fn until(what: &str, nodes: &mut [Node], mut holds: impl FnMut(&[Node]) ->
     }
 }
 
-/// Has changes agreed, whoever leads. On a busy host a lease may run out over it, and what was not committed is proposed
-/// again.
+/// Commits changes through the current leader. Retries uncommitted changes, because a lease may expire on a busy host.
 async fn agree(nodes: &mut [Node], changes: &[Change]) {
     loop {
         until("one leads", nodes, |nodes| leader(nodes).is_some()).await;
@@ -168,7 +167,7 @@ fn leader(nodes: &[Node]) -> Option<usize> {
     nodes.iter().position(|node| node.leadership.token().is_some())
 }
 
-/// One leads, and the others follow it.
+/// Whether one node leads and the others follow it.
 fn settled(nodes: &[Node]) -> bool {
     let Some(leader) = leader(nodes) else { return false };
     let name = NodeId::new(&nodes[leader].addr().to_string());
@@ -280,7 +279,7 @@ async fn a_leader_without_a_majority_acts_on_nothing() {
 }
 
 impl Node {
-    /// What the end of a process is to the others: its port is closed, and its store free.
+    /// Simulates the end of the process: closes the port and releases the store.
     async fn end(self) {
         self.broker.stop().await;
     }
@@ -301,7 +300,7 @@ fn voters(nodes: &[&Node]) -> Vec<NodeId> {
     names
 }
 
-/// Everyone follows one leader, knows the same voters, and has so many groups.
+/// Whether all nodes follow one leader, know the same voters, and have this number of groups.
 fn whole(nodes: &[Node], groups: usize) -> bool {
     let names = voters(&nodes.iter().collect::<Vec<_>>());
     let knows = |node: &Node| {
@@ -378,7 +377,7 @@ async fn members_come_and_go() {
     let error = leading.remove(&addrs[4]).await.expect_err("no member");
     assert!(error.to_string().contains("is not a member"), "{error}");
 
-    // Its list has members in it, so that it waits to be taken in.
+    // The new node's list names existing members, so it waits to be added.
     nodes.push(start(settings(&addrs[3], &addrs[..3], &dir)).await);
     sleep(Duration::from_millis(300)).await;
     assert_eq!(leading.add(&addrs[3], None).await, Ok(()));
@@ -393,7 +392,7 @@ async fn members_come_and_go() {
         nodes[0].leadership == Leadership::None && nodes[0].broker.problem().is_some()
     })
     .await;
-    // Somebody else is elected now and then on a busy host, and again and again if it disturbed them.
+    // A busy host causes an occasional election. A disruptive node would cause them continuously.
     for second in 1.. {
         let term = leading.term();
         sleep(Duration::from_secs(1)).await;
@@ -453,7 +452,7 @@ async fn a_survivor_goes_on_with_the_record_and_without_the_others() {
     nodes.push(start(recovered(&addrs[3])).await);
     until("another is taken in", &mut nodes, |nodes| whole(nodes, 1)).await;
 
-    // One that was cut off comes back as it was: nobody hears it, and it hears nobody.
+    // A removed node returns with its old store. It and the cluster ignore each other's messages.
     let mut back = vec![start(settings(&addrs[1], &addrs[..3], &dir)).await];
     until("it is told", &mut back, |nodes| nodes[0].broker.problem().is_some()).await;
     assert!(back[0].broker.problem().is_some_and(|why| why.contains("belongs to the cluster")));

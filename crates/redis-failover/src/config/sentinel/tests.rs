@@ -1,4 +1,4 @@
-//! Files of real Sentinels and of people, and what becomes of them.
+//! Tests with files written by real Sentinels and by hand.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use secrecy::ExposeSecret as _;
 
 use crate::config::{Config, Draft, Given, Origin, Setting, Value};
 
-/// What Redis 7.0 made of a file that a person wrote.
+/// A hand-written file after Redis 7.0 rewrote it.
 const REWRITTEN: &str = "\
 # My Sentinel
 port 26379
@@ -111,7 +111,7 @@ fn three_files_never_make_three_clusters() {
     let error = load(announced, &[]).expect_err("others guard too");
     assert!(error.contains("-node_addr=10.0.0.1:12000\n"), "{error}");
 
-    // Also before they have found each other.
+    // This also applies before the Sentinels have discovered each other.
     let fresh = "sentinel monitor a 10.0.0.1 6379 2";
     let error = load(fresh, &[]).expect_err("a quorum of 2");
     assert!(error.starts_with("sentinel.conf:1:34: the quorum of the group a is 2"), "{error}");

@@ -1,4 +1,4 @@
-//! Each rule with answers made up, above all those that the servers of the integration tests cannot give.
+//! Tests each rule with invented replies, especially those that the servers of the integration tests cannot give.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::broker::{MemberView, Role as NodeRole};
 use crate::cluster::ClusterView;
 use crate::redis::{Frame, Mute, ServerInfo};
 
-/// A group with everything that rules look at, to be made worse.
+/// A group with all inputs of the rules. Tests add problems to it.
 struct Ward {
     group: GroupView,
     policy: Policy,
@@ -393,7 +393,7 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
             bulk("+@all"),
         ])
     };
-    // Of "pass".
+    // The hash of "pass".
     let hash = "d74ff0ee8da3b9806b18c877dbf29bbde50b5bd8e4dad7a3a725000feb82e8f1";
     let read = |frame: &Frame| Account::read(frame).expect("it is one");
     let (pass, other) = (SecretString::from("pass"), SecretString::from("other"));
@@ -413,7 +413,7 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
         answers.read_account("default", &account(&["on"], hash));
     }
     assert_eq!(ward.codes(), []);
-    // Without the right to read users the text decides.
+    // Without the permission to read users, the passwords are compared as text.
     for number in 0..3 {
         ward.answers(number).accounts.clear();
     }

@@ -1,10 +1,10 @@
-//! Bytes that no node sends, and nodes that go on meanwhile.
+//! Nodes keep working when they receive invalid bytes.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
 
-/// Stands between two nodes and does something to one frame of one direction, counted from the first one of the
+/// A proxy between two nodes that tampers with one frame in one direction. Frames are counted from the start of the
 /// connection; with a secret the first two are the handshake.
 struct Between {
     socket: SocketAddr,
@@ -90,7 +90,7 @@ async fn with_a_secret_no_frame_can_be_altered_repeated_left_out_or_moved() {
     for deed in [Deed::Alter, Deed::Repeat, Deed::LeaveOut, Deed::SwapWithNext] {
         for to in [To::Answerer, To::Caller] {
             let node = Node::start(Some(SECRET)).await;
-            // Hello and proof, or welcome and proof, then the first call or answer, then the one it is done to.
+            // The frames are hello or welcome, proof, the first call or answer, and then the tampered frame.
             let between = Between::start(node.socket(), to, 3, deed).await;
             let name = format!("node-b:{}", node.addr.port()).parse().expect("an address");
             let peers = peers_by_way_of(&name, between.socket, Some(SECRET));
@@ -167,7 +167,7 @@ async fn garbage_is_closed_and_disturbs_nobody() {
         &[0xff; 64],
         &zeros,
         &long_frame,
-        // A frame that is longer than a stranger's may be.
+        // A frame that exceeds the limit for unauthenticated peers.
         &[0, 0, 4, 1],
         &[0, 0, 0, 0],
     ] {
@@ -246,8 +246,8 @@ async fn a_flood_of_strangers_takes_nothing_from_nodes() {
             slowest = slowest.max(clock.now().since(started));
             let started = clock.now();
             let new = peers(secret);
-            // Where all processors are busy with the flood, one may be thrown out with the strangers: it says that
-            // nothing was sent, and comes again.
+            // If the flood keeps all processors busy, a real node may be dropped with the unauthenticated connections. Its
+            // call reports that nothing was sent, and is retried.
             while let Err(error) = say(&new, &node.addr, "new").await {
                 assert!(matches!(error, CallError::NotSent(_)), "{round}: {error:?}");
             }
@@ -268,7 +268,7 @@ async fn silent_strangers_have_a_small_room_and_are_thrown_out_of_it() {
     for _ in 0..500 {
         silent.push(TcpStream::connect(node.socket()).await.expect("it listens"));
     }
-    // The oldest went at once, the last ones go after a while.
+    // The oldest connections are closed at once, the newest after a timeout.
     for stream in silent.iter_mut().take(500 - STRANGERS_MAX) {
         timeout(Duration::from_secs(1), closed(stream)).await.expect("at once");
     }

@@ -69,7 +69,7 @@ async fn a_long_message_in_one_lane_does_not_delay_the_other() {
         sender.call(&to_send, Lane::Talk, vec![0; BODY_BYTES_MAX], PATIENCE).await
     });
     let (_talk, _) = accept_by_hand(&listener, None).await;
-    // Nobody reads it. The other lane is another connection.
+    // The peer does not read this call. The other lane uses a separate connection.
     let (sender, to_send) = (peers.clone(), to.clone());
     let short = tokio::spawn(async move {
         sender.call(&to_send, Lane::Raft, b"heartbeat".to_vec(), PATIENCE).await
@@ -111,7 +111,7 @@ async fn it_connects_again_after_the_other_node_was_started_again() {
     let peers = peers(None);
     assert_eq!(say(&peers, &to, "here").await, echo("here"));
     node.stop().await;
-    // It is noticed that it went, so that the next call does not end unknown.
+    // Let the caller notice the closed connection, so that the outcome of the next call is not unknown.
     tokio::time::sleep(Duration::from_millis(50)).await;
     not_sent(say(&peers, &to, "gone").await);
     for round in 0..3 {

@@ -34,7 +34,7 @@ async fn an_answer_that_takes_too_long_is_unknown() {
 async fn what_was_given_up_before_it_was_written_is_never_written() {
     let (listener, to) = listener().await;
     let peers = peers(None);
-    // It is connected, but does not say who it is yet.
+    // The connection is open, but the handshake is not complete.
     let limit = Duration::from_millis(30);
     let why = not_sent(peers.call(&to, Lane::Talk, b"early".to_vec(), limit).await);
     assert!(why.contains("was not reached"), "{why}");
@@ -114,7 +114,7 @@ async fn a_node_that_stands_still_holds_nobody_up() {
     assert!(full >= 99, "{full} were turned away");
     assert!(unanswered > 0, "some were written");
 
-    // What does not take a byte for a while is given up, and then another connection is tried.
+    // A connection that accepts no bytes for a while is closed, and a new one is tried.
     let again = tokio::spawn(async move { say(&peers, &to, "again").await });
     let (mut other, _) = timeout(PATIENCE, accept_by_hand(&listener, None)).await.expect("it is");
     other.reader.next().await.expect("a call").expect("a frame");
@@ -145,7 +145,7 @@ async fn answers_that_are_owed_are_bounded_on_the_calling_side() {
     all(1, PATIENCE).await;
     let why = not_sent(calls.join_next().await.expect("one ended").expect("no panic"));
     assert!(why.contains("owes 256 answers"), "{why}");
-    // Once nobody waits for them, others may be sent.
+    // Once these calls have timed out, others may be sent.
     while calls.len() > 1 {
         unknown(calls.join_next().await.expect("one ended").expect("no panic"));
     }

@@ -53,7 +53,7 @@ async fn earlier_answerer(listener: &TcpListener, secret: &SecretString) -> (Wir
     (wire, Seals { outgoing, incoming })
 }
 
-/// Stands between two nodes, changes the first frame of each side as it is told to, and writes everything down.
+/// A proxy between two nodes that can change the first frame of each side, and records all bytes.
 struct Between {
     socket: SocketAddr,
     seen: Arc<Mutex<Vec<u8>>>,
@@ -121,7 +121,7 @@ fn unchanged(frame: BytesMut) -> BytesMut {
     frame
 }
 
-/// What an earlier release would have said.
+/// The hello of a release without encryption.
 fn without_the_offer(frame: BytesMut) -> BytesMut {
     let mut hello = Hello::decode(&frame).expect("a hello");
     assert!(hello.offers_encryption());
@@ -129,7 +129,7 @@ fn without_the_offer(frame: BytesMut) -> BytesMut {
     hello.encode()
 }
 
-/// The same on the other side.
+/// The welcome of a release without encryption.
 fn welcome(_: BytesMut) -> BytesMut {
     HelloReply::Welcome { has_secret: true, nonce: [7; wire::NONCE_BYTES] }.encode()
 }

@@ -1,4 +1,4 @@
-//! Who may talk, and what is said when somebody may not.
+//! Authentication between nodes, and the messages when it fails.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use tracing_subscriber::fmt::MakeWriter;
 
 use super::*;
 
-/// What is logged on this thread while it lives; a test of one thread has all of it.
+/// Captures the log of this thread, which is the whole log of a single-threaded test.
 #[derive(Clone, Default)]
 pub(super) struct Log(Arc<Mutex<Vec<u8>>>);
 
@@ -101,7 +101,7 @@ async fn a_caller_trusts_no_node_that_only_says_it_has_the_secret() {
     wire.reader.next().await.expect("a hello").expect("a frame");
     let welcome = wire::HelloReply::Welcome { has_secret: true, nonce: [0; wire::NONCE_BYTES] };
     wire.writer.send(welcome.encode().freeze()).await.expect("it reads");
-    // What the caller proves with is of no use to prove anything to it.
+    // The caller must reject its own proof when it is sent back.
     let proof = wire.reader.next().await.expect("a proof").expect("a frame");
     wire.writer.send(proof.freeze()).await.expect("it reads");
     let why = not_sent(caller.await.expect("it ends"));

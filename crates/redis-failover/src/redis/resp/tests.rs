@@ -13,8 +13,8 @@ const SMALL: Limits = Limits {
 };
 
 impl Frame {
-    /// Writes the frame as it goes over the wire. What RESP2 can say is said in RESP2, which every client
-    /// understands: nothing is `$-1`, and an error is a line. Line ends within a line become spaces.
+    /// Encodes the frame, in RESP2 where possible because every client understands it: null is `$-1`, and an error is a
+    /// line. Line endings within a line become spaces.
     fn encode(&self, out: &mut BytesMut) {
         match self {
             Self::Simple(text) => put_line(out, b'+', text),
@@ -64,7 +64,7 @@ fn simple(text: &str) -> Frame {
     Frame::Simple(Bytes::copy_from_slice(text.as_bytes()))
 }
 
-/// Everything that comes out of `text`, and what is left of it.
+/// All frames in `text`, and the number of remaining bytes.
 fn decode_all(text: &[u8], limits: &Limits) -> Result<(Vec<Frame>, usize), ProtocolError> {
     decode_chunks([text], limits)
 }
@@ -233,7 +233,7 @@ fn an_announced_length_reserves_nothing() {
     assert_eq!(decoder.open[0].items.capacity(), 0);
 }
 
-/// Were the beginning looked at again with every piece, each of these would take minutes.
+/// Each of these would take minutes if the decoder started again with every piece.
 #[test]
 fn small_pieces_cost_no_more_than_one() {
     let many = format!("*16384\r\n{}", "$50\r\n".to_owned() + &"x".repeat(50) + "\r\n");

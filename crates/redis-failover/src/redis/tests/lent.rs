@@ -28,7 +28,7 @@ struct Loop {
     seq: ProbeSeq,
 }
 
-/// Who told something.
+/// The source of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum By {
     Task,
@@ -68,7 +68,7 @@ impl Loop {
                 tokio::select! {
                     Some(event) = self.lanes.urgent.recv() => return (event, By::Task),
                     Some(event) = self.lanes.routine.recv() => return (event, By::Task),
-                    // Half an answer is nothing to tell.
+                    // A partial reply produces no event.
                     () = poll_fn(|cx| self.instances.poll_hear(cx, &mut self.heard)) => {}
                 }
             }
@@ -76,7 +76,7 @@ impl Loop {
         tokio::time::timeout(PATIENCE, next).await.expect("something happens")
     }
 
-    /// Asks how the server is, and says who got the answer.
+    /// Probes the server, and returns whether the loop or the task received the reply.
     async fn ask(&mut self) -> By {
         self.seq += 1;
         self.instances.probe(&self.group, &self.addr, self.seq, false);
@@ -93,7 +93,7 @@ impl Loop {
         }
     }
 
-    /// Asks until the loop hears the answers itself: the task may have something to hear first.
+    /// Probes until the loop receives the replies itself. The task may have outstanding replies at first.
     async fn ask_until_lent(&mut self) {
         while self.ask().await != By::Loop {}
         for _ in 0..3 {

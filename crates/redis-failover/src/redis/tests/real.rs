@@ -25,13 +25,13 @@ use crate::resolve::Resolver;
 
 /// The smallest backlog that servers take.
 pub(super) const BACKLOG_BYTES: u64 = 16 * 1024;
-/// Servers that are not written to stay where they are: no keepalive comes in between.
+/// Long enough that no keepalive changes the offset of an idle server.
 pub(super) const PING_PERIOD_SECS: u32 = 3_600;
 /// What a client writes; the model counts about as much for a write.
 const VALUE_BYTES: usize = 64;
-/// Per key, in microseconds: a load that takes longer than anybody looks at it, and answers a few times a second.
+/// The delay per key in microseconds. Loading outlasts the check, and the server answers a few times a second.
 const LOAD_DELAY_US: u32 = 20_000;
-/// Per key, in microseconds: a copy that nobody waits for.
+/// The delay per key in microseconds, so that a full copy outlasts the test.
 const COPY_DELAY_US: u32 = 2_000_000;
 
 /// A client's connection, with the writes on it that have no answer yet.
@@ -46,13 +46,13 @@ struct Client {
 pub(super) struct Real {
     servers: Vec<Server>,
     keeps: Keeps,
-    /// Which are stopped.
+    /// Which servers are stopped.
     hung: Vec<bool>,
-    /// Which hold back writes until they are told otherwise.
+    /// Which servers have paused writes.
     pausing: Vec<bool>,
     clients: Vec<Client>,
     fates: Vec<Fate>,
-    /// What was written to stopped servers, kept open.
+    /// Open connections with commands for stopped servers.
     lying: Vec<TcpStream>,
     runtime: Runtime,
     clock: Clock,
@@ -206,7 +206,7 @@ impl Real {
             let result =
                 carry_out(&mut connection, command_and, &clock, &|| true, &mut answered).await;
             if matches!(command, Command::Promote { .. }) {
-                // That it was written down.
+                // The reply that confirms that the configuration was saved.
                 let reply = connection.receive().await.expect("it answers");
                 connection.dialogue.take(reply, clock.now()).expect("it answers");
             }
@@ -257,7 +257,7 @@ impl Real {
         }
     }
 
-    /// Reads what clients hear.
+    /// Reads the replies to the clients.
     fn hear(&mut self) {
         for client in &mut self.clients {
             let mut bytes = [0; 4096];
@@ -287,7 +287,7 @@ impl Real {
         self.save_in_background(who, "err");
     }
 
-    /// Puts back what was saved before.
+    /// Restores the previous dump file.
     fn mend(&self, who: usize) {
         let data = self.servers[who].dir().join("data");
         if fs::remove_dir(data.join("dump.rdb")).is_ok() {
@@ -324,7 +324,7 @@ impl Real {
         let interview = match begun {
             Ok(interview) => interview,
             Err(Mute::Refused) => return None,
-            // It was cut off, and will be asked again.
+            // The connection was closed; the caller retries.
             Err(Mute::Broken(_)) => return None,
             Err(mute) => panic!("{mute:?}"),
         };

@@ -25,13 +25,13 @@ pub(super) struct Script {
 /// One thing that is done to one server.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    /// It follows another, and its clients are cut off.
+    /// The server follows another one, and disconnects its clients.
     Follow(usize, usize),
-    /// It follows another, and nothing else.
+    /// The server follows another one, and keeps its clients.
     Demote(usize, usize),
-    /// It becomes a master; one that is stopped will, when it goes on.
+    /// The server becomes a master. A stopped server does so when it resumes.
     Promote(usize),
-    /// A client writes so often.
+    /// A client writes this many times.
     Write(usize, usize),
     Kill(usize),
     Start(usize),
@@ -55,9 +55,9 @@ pub(super) enum Step {
     /// Saving fails from now on.
     BreakDisk(usize),
     MendDisk(usize),
-    /// A copy for a replica takes longer than anybody waits.
+    /// A full copy for a replica outlasts the test.
     SlowCopies(usize),
-    /// It answers nothing with old data (`replica-serve-stale-data no`), which does not concern us.
+    /// The server refuses to serve stale data (`replica-serve-stale-data no`), which must not affect this program.
     HideStaleData(usize),
 }
 
@@ -113,14 +113,14 @@ use Step::{
     Wake, Write,
 };
 
-/// What is played.
+/// All scripts.
 pub(super) const SCRIPTS: &[Script] = &[
     Script {
         name: "promotions",
         servers: 3,
         keeps: Keeps::Saves,
         steps: &[
-            // A master that nobody ever followed counts nothing.
+            // A master that never had a replica does not advance its offset.
             Write(A, 5),
             Follow(B, A),
             Write(A, 5),
@@ -132,12 +132,12 @@ pub(super) const SCRIPTS: &[Script] = &[
             Kill(A),
             Promote(B),
             Write(B, 5),
-            // It goes on with the second history of its new master.
+            // C continues from the second history of its new master.
             Follow(C, B),
             Write(B, 5),
             Promote(C),
             Write(C, 6),
-            // Two masters: what B has more than their common history is lost with it.
+            // Two masters: B loses its writes after their common history.
             Write(B, 3),
             Follow(B, C),
             Write(C, 3),
@@ -169,11 +169,11 @@ pub(super) const SCRIPTS: &[Script] = &[
             Write(A, 20),
             Kill(B),
             Write(A, 10),
-            // It has its data and no history: everything is copied.
+            // B has its data but no history, so it needs a full copy.
             Start(B),
             Follow(C, B),
             Kill(A),
-            // It has its data, a new history, and counts from 0; its replica is told so.
+            // A has its data, a new history and offset 0. Its replica receives the new history.
             Start(A),
             Write(A, 5),
             Kill(A),
@@ -191,7 +191,7 @@ pub(super) const SCRIPTS: &[Script] = &[
         steps: &[
             Follow(B, A),
             Write(A, 20),
-            // A replica that keeps nothing has what it got with its last full copy.
+            // A replica that never saves restarts with the data of its last full copy.
             Kill(B),
             Start(B),
             Write(A, 5),
@@ -199,17 +199,17 @@ pub(super) const SCRIPTS: &[Script] = &[
             Write(A, 5),
             Kill(B),
             Write(A, 5),
-            // It goes on where it saved.
+            // B continues from its saved offset.
             Start(B),
             Save(A),
             Write(A, 10),
             Kill(A),
-            // It lost its tail, which its replica loses as well.
+            // A lost its last writes, and its replica loses them too.
             Start(A),
             Write(A, 5),
             Save(A),
             Kill(A),
-            // It lost nothing, and its replica goes on.
+            // A lost nothing, and its replica continues.
             Start(A),
             Write(A, 5),
             Kill(A),
@@ -232,11 +232,11 @@ pub(super) const SCRIPTS: &[Script] = &[
             Follow(C, A),
             Write(A, 10),
             Hang(B),
-            // It is attached as before, and gets everything when it goes on.
+            // B stays attached, and receives all writes when it resumes.
             Write(A, 10),
             Wake(B),
             Hang(A),
-            // It lies in its socket.
+            // The write waits in A's socket buffer.
             Write(A, 1),
             Promote(B),
             Follow(C, B),
@@ -245,7 +245,7 @@ pub(super) const SCRIPTS: &[Script] = &[
             Write(A, 5),
             Follow(A, B),
             Hang(C),
-            // It is executed when it goes on.
+            // C executes the command when it resumes.
             Promote(C),
             Wake(C),
             Write(C, 1),
@@ -262,7 +262,7 @@ pub(super) const SCRIPTS: &[Script] = &[
             Write(A, 30),
             Follow(C, A),
             SlowCopies(A),
-            // It has nothing yet.
+            // B has no data yet.
             Follow(B, A),
             Write(A, 5),
             Write(B, 1),
@@ -275,7 +275,7 @@ pub(super) const SCRIPTS: &[Script] = &[
             StartEmpty(A),
             Follow(A, C),
             Write(C, 5),
-            // A copy that is cut off does not cost it what it has.
+            // A replica keeps its data if a full copy is interrupted.
             Kill(C),
             Promote(B),
             Follow(A, B),
@@ -309,15 +309,15 @@ pub(super) const SCRIPTS: &[Script] = &[
             Pause(A, 60_000),
             Pause(A, 10),
             Write(A, 2),
-            // What was held back finds a replica.
+            // The paused writes resume on a server that is now a replica.
             Demote(A, B),
             Unpause(A),
-            // As a master it heeds what it was told as a replica.
+            // As a master, B applies the settings that it received as a replica.
             Promote(B),
             Write(B, 3),
             Fence(B, 0, 10),
             PauseAndWrite(B, 60_000),
-            // Whoever waits is cut off.
+            // Waiting clients are disconnected.
             Follow(B, A),
             Unpause(B),
             Promote(A),
@@ -366,7 +366,7 @@ pub(super) const SCRIPTS: &[Script] = &[
             Follow(B, A),
             Follow(C, B),
             Write(A, 10),
-            // The link of the last one is not concerned.
+            // The link of the last replica is not affected.
             Kill(A),
             Start(A),
             Write(A, 3),

@@ -19,9 +19,9 @@ pub(super) struct Reading {
 /// What a set of servers reports.
 #[derive(Clone, Debug)]
 pub(super) struct Standing {
-    /// `None` for one that refuses connections or is stopped.
+    /// `None` for a server that refuses connections or is stopped.
     pub(super) readings: Vec<Option<Reading>>,
-    /// What the clients heard of their writes.
+    /// The results of the clients' writes.
     pub(super) fates: Vec<Fate>,
 }
 
@@ -48,7 +48,7 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// The standing in words, and the names after it.
+    /// Returns the state as text, and the updated names.
     pub(super) fn put(mut self, standing: &Standing, addrs: &[Addr]) -> (Vec<String>, Self) {
         let mut lines = Vec::new();
         for (index, reading) in standing.readings.iter().enumerate() {
@@ -102,7 +102,7 @@ impl Names {
         let _ = write!(text, ", before {before}, priority {}", facts.priority);
         let _ = write!(text, ", ping period {:?}", facts.ping_period_secs);
         let _ = write!(text, ", pauses {}", facts.can_pause_writes);
-        // While it loads, what it has is a part of it, and the part grows.
+        // The number of keys keeps growing while the server loads.
         if health != "loading" {
             let _ = write!(text, ", {:?} keys", facts.keys);
         }
@@ -114,7 +114,7 @@ impl Names {
         text
     }
 
-    /// How each offset stands to what it was, and to those of the same history.
+    /// Compares each offset with its previous value, and with other offsets of the same history.
     fn relations(&self, standing: &Standing) -> Vec<String> {
         let mut lines = Vec::new();
         let facts = |index: usize| standing.readings[index].as_ref().map(|reading| &reading.facts);
@@ -137,7 +137,7 @@ impl Names {
     }
 }
 
-/// The number of an id; a new one is taken in.
+/// The number of an id. An unknown id is added.
 fn name(known: &mut Vec<String>, id: Option<&str>) -> String {
     let Some(id) = id else { return "none".to_owned() };
     let index = known.iter().position(|known| known == id).unwrap_or_else(|| {

@@ -4,7 +4,7 @@ fn addr(text: &str) -> Addr {
     text.parse().expect("an address")
 }
 
-/// What is told of these things, in a group with the master 10.0.0.1:1 and the replicas :2 and :3.
+/// The messages for these events, in a group with the master 10.0.0.1:1 and the replicas :2 and :3.
 fn told(happened: &[What]) -> Vec<String> {
     let name = GroupName::new("cache").expect("a name");
     let mut teller = Teller::default();

@@ -53,7 +53,7 @@ struct Shelf {
 }
 
 impl Shelf {
-    /// Writes, and gives what a watch would say of it.
+    /// Writes, and returns the updates that a watch would report.
     fn write(&mut self, ops: &[Op]) -> Written {
         self.index += 1;
         let mut updates = Vec::new();
@@ -100,7 +100,7 @@ fn load(groups: &mut StoredGroups, shelf: &Shelf) -> Vec<Event> {
     hear(groups, &all)
 }
 
-/// The leader's side: plans and writes, and hears of it as a follower would.
+/// Plans and writes as the leader, and returns the updates that a follower would receive.
 fn write(
     leader: &mut StoredGroups,
     shelf: &mut Shelf,
@@ -188,7 +188,7 @@ fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
         write(&mut leader, &mut shelf, &[change("a", revision, revision, None)]).expect("it fits");
     }
     load(&mut follower, &shelf);
-    // An older state, as after a backup was put back.
+    // An older state, as after a backup was restored.
     let (mut other, mut old) = (StoredGroups::default(), Shelf::default());
     load(&mut other, &old);
     write(&mut other, &mut old, &[change("a", 0, 7, None)]).expect("it fits");
@@ -205,7 +205,7 @@ fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
     assert_eq!(record, third.record());
 }
 
-/// What a node writes it knows at once, and hears of afterwards, perhaps when it has written more.
+/// A node applies its own writes at once. The watch reports them later, possibly after further writes.
 #[test]
 fn what_a_leader_hears_from_before_its_own_writes_changes_nothing() {
     let (mut leader, mut shelf) = (StoredGroups::default(), Shelf::default());

@@ -86,7 +86,7 @@ fn lock(state: &Mutex<RelayState>) -> MutexGuard<'_, RelayState> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The way to one server.
+/// The connection settings for one server.
 #[derive(Clone)]
 struct RelayRoute {
     server: String,
@@ -201,7 +201,7 @@ mod tests {
 
     use super::*;
 
-    /// Connects from this process and from another one, and says who was taken for this process.
+    /// Connects from this process and from another one, and checks which connection is recognised as ours.
     #[tokio::test]
     async fn only_connections_of_this_process_are_ours() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");

@@ -41,7 +41,7 @@ fn proposal(origin: Origin, number: u64, term: u64, changes: Vec<Change>) -> Pro
     Proposal { origin, number, token: Token(term), changes }
 }
 
-/// Begins to tell, and gives the record that this begins with.
+/// Starts sending events, and returns the initial record.
 fn go_live(machine: &Machine, applied: &Applied, told: &mut mpsc::Receiver<Event>) -> Record {
     applied.go_live(machine.told.try_reserve().expect("room"));
     match told.try_recv() {

@@ -110,7 +110,7 @@ async fn what_was_acknowledged_outlasts_a_kill() {
     for index in 0..50 {
         store.blocking_append([entry(index)]).await.expect("append");
     }
-    // What a killed process leaves is the file as it is now: not closed.
+    // A killed process leaves the file in its current state, without closing it.
     fs::copy(file(&dir), file(&after)).expect("copy");
     let Opened { mut store, .. } = open(after.path());
     assert_eq!(store.get_log_state().await.expect("state").last_log_id, Some(log_id(49)));
@@ -228,7 +228,7 @@ fn a_directory_that_cannot_be_made_is_named() {
     let why = refused(&below.join("data"));
     assert!(why.contains("a file/data cannot be created or written"), "{why}");
     assert!(why.contains("set raft_data_dir"), "{why}");
-    // Permissions do not bind root, which tests often are; this directory binds everybody.
+    // Tests often run as root, which ignores permissions. Even root cannot create this directory.
     let why = refused(Path::new("/proc/redis-failover"));
     assert!(why.contains("/proc/redis-failover cannot be created or written"), "{why}");
 }
@@ -245,7 +245,7 @@ async fn a_full_disk_is_the_end_and_says_so() {
     assert!(
         store.failure().get().is_some_and(|why| why.contains("check whether its disk is full"))
     );
-    // What the file holds now is not known, so that nothing else is tried.
+    // The content of the file is now unknown, so all further writes fail.
     assert!(store.save_vote(&Vote::new(9, 7.into())).await.is_err());
     assert_eq!(store.read_vote().await.expect("vote"), None);
 }
@@ -270,13 +270,13 @@ async fn a_leader_waits_for_its_disk_only_where_it_agrees_alone() {
     for (dir, voters, ahead) in [(&others, &[7, 8, 9][..], true), (&alone, &[7][..], false)] {
         let (store, _thread) = leading(dir, voters).await;
         assert_eq!(store.take([entry(1)]).expect("take").ahead, ahead, "{voters:?}");
-        // A follower has to have it on disk before it says so.
+        // A follower must have an entry on disk before it acknowledges the entry.
         let stranger = store.of(8.into());
         assert!(!stranger.take([entry(2)]).expect("take").ahead);
         let plain = Store { own: None, ..store };
         assert!(!plain.take([entry(3)]).expect("take").ahead);
     }
-    // One that is to stay alone, and does not yet.
+    // A member that will be the only voter once the membership change is complete.
     let dir = TempDir::new().expect("directory");
     let (store, _thread) = leading(&dir, &[7, 8]).await;
     let configs = vec![BTreeSet::from([7.into(), 8.into()]), BTreeSet::from([7.into()])];

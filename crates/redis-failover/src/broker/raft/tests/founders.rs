@@ -1,4 +1,4 @@
-//! Clusters whose founders end in the middle of it.
+//! Clusters whose founders stop during the bootstrap.
 
 use super::super::store::Opened;
 use super::*;

@@ -1,10 +1,10 @@
-//! Entries that keep a member busy for longer than it waits to hear its leader.
+//! Entries that keep a member busy for longer than its election timeout.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
 
-/// Longer than everything else that members say to each other here.
+/// Longer than all other messages in this test.
 const LONG_BYTES: usize = 100_000;
 const ELECTION_MS: u64 = 1200;
 const READING: Duration = Duration::from_millis(3 * ELECTION_MS);

@@ -1,13 +1,13 @@
-//! Who wants to lead while another does.
+//! Candidates that ask for votes while there is a leader.
 
 use super::super::network;
 use super::super::types::{Vote, VoteRequest};
 use super::*;
 
-/// So long that no busy host costs the leader its lease.
+/// Long enough that the leader keeps its lease on a busy host.
 const ELECTION_MS: u64 = 1200;
 
-/// What a node answers to another one that stands for the next term, and has everything that is agreed.
+/// Whether a node votes for a candidate for the next term that has all committed entries.
 async fn ask_for_vote(of: &Node, candidate: MemberId) -> bool {
     let running = of.broker.running().expect("runs");
     let term = of.broker.term().expect("has a term") + 1;

@@ -10,7 +10,7 @@ use super::super::store::Opened;
 use super::super::types::{Batch, Changes, Entry, LogId, Member, Proposal, Vote};
 use super::*;
 
-/// A store of a member of a cluster of five: the groups that were written, each in an entry, under which term by whom.
+/// Writes the store of one of five members. Each log entry is given as a group, a term and a leader.
 async fn write(
     addrs: &[Addr],
     own: usize,
@@ -54,8 +54,8 @@ async fn write(
 async fn what_was_never_agreed_does_not_outlast_what_was() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(5);
-    // The last leader agreed the third entry with others; the one before it gave another third one to one member only.
-    // Neither survivor was told how far that went.
+    // The last leader committed the third entry. The previous leader sent a different third entry to only one member.
+    // Neither survivor knows the latest commit index.
     write(&addrs, 0, &[("a", 1, 2), ("b", 1, 2), ("agreed", 3, 3)], 1, &dir).await;
     write(&addrs, 1, &[("a", 1, 2), ("b", 1, 2), ("lost", 2, 4), ("lost-too", 2, 4)], 2, &dir)
         .await;

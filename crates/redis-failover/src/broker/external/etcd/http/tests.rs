@@ -80,7 +80,7 @@ async fn a_login_that_is_out_of_date_is_made_again_once() {
     assert!(matches!(end, Err(RequestError::Refused(_))), "{end:?}");
 }
 
-/// People give the nodes a login first, and switch authentication on when all have it.
+/// Operators first configure a login on all nodes, and then enable authentication.
 #[tokio::test]
 async fn a_login_does_no_harm_where_there_are_no_users_yet() {
     let login = Some(("guard".to_owned(), SecretString::from("pw")));
