@@ -23,6 +23,8 @@ START_LIMIT_S = 120
 AGAIN_LIMIT_S = 30
 # Sentinel demotes the old master 10 s after the promotion at the earliest.
 DEMOTED_LIMIT_S = 60
+# With more failovers in a minute a group counts as flapping, and the next one is delayed on purpose.
+FAILOVERS_MAX = 3
 WARM_WRITES = 50
 # One and a half seconds at least: some libraries look for the master a second time.
 STEADY_WRITES = 300
@@ -68,14 +70,18 @@ def play(stage, fault, clients):
 def play_for(minutes, way, faults, libraries, binary):
     """All faults, again and again for this time, at least once. Stops at the first thing that cannot be."""
     ends_at = time.monotonic() + minutes * 60
-    with Stage(way, binary) as stage:
-        clients = start_all([name for name in libraries if name not in NOT_THROUGH_A_FRONT or way != "front"], stage)
-        took = 0
-        while not took or time.monotonic() + took < ends_at:
-            began = time.monotonic()
-            for fault in faults:
-                yield from play(stage, fault, clients)
-            took = time.monotonic() - began
+    libraries = [name for name in libraries if name not in NOT_THROUGH_A_FRONT or way != "front"]
+    failovers = sum(fault != "switchover" for fault in faults)
+    while True:
+        with Stage(way, binary) as stage:
+            clients = start_all(libraries, stage)
+            for _ in range(FAILOVERS_MAX // max(failovers, 1)):
+                began = time.monotonic()
+                for fault in faults:
+                    yield from play(stage, fault, clients)
+                took = time.monotonic() - began
+                if time.monotonic() + took >= ends_at:
+                    return
 
 
 def start_all(libraries, stage):
