@@ -22,16 +22,12 @@
 //! A switchover (`switchover.rs`) and a repair (`repair.rs`) go the same way: begun by one function, continued by another whenever
 //! the group is looked at, and told of the end of their commands by `commands.rs`.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
-use crate::fleet::Owners;
-use crate::node::{GroupName, Leadership, NodeId, Token};
+use crate::node::{GroupName, Leadership};
 use crate::notice::What;
 use crate::policy::Policy;
 use crate::record::{GroupEntry, Kind, Revision};
-use crate::schedule::rush_pause;
 use crate::time::{Time, first};
 use crate::watch::Watch;
 
@@ -39,6 +35,7 @@ mod brakes;
 mod commands;
 mod commits;
 mod conclusion;
+mod context;
 mod copies;
 mod corroborate;
 mod death;
@@ -80,6 +77,8 @@ mod work;
 use brakes::Brakes;
 use commands::Commands;
 use conclusion::Conclusion;
+pub use context::Context;
+use context::Leading;
 use copies::Copies;
 use death::Sighting;
 pub use diagnosis::Diagnosis;
@@ -94,38 +93,6 @@ use term::Term;
 use timing::Timing;
 pub(crate) use watches::Watches;
 use work::Work;
-
-/// What the fleet knows and a group needs when something happens.
-#[derive(Clone, Copy, Debug)]
-pub struct Context<'a> {
-    /// What time it is.
-    pub now: Time,
-    /// This node.
-    pub me: &'a NodeId,
-    /// Who acts.
-    pub leadership: &'a Leadership,
-    /// Whether a leader is known, or was a moment ago.
-    pub led: bool,
-    /// The voters of the committed membership.
-    pub voters: &'a [NodeId],
-    /// Those that are known not to be there.
-    pub absent: &'a [NodeId],
-    /// Which group an address or a history belongs to.
-    pub owners: &'a Owners,
-    /// How many instances of all groups are in trouble.
-    pub crowd: usize,
-    /// Whether many of them got into trouble a moment ago, so that whatever can wait has to.
-    pub rushes: bool,
-    /// Which groups are about to go because their server is another group's.
-    pub merging: &'a BTreeSet<GroupName>,
-}
-
-impl Context<'_> {
-    /// How much later than on other days an instance is asked.
-    fn rush_pause(&self, policy: &Policy) -> Duration {
-        if self.rushes { rush_pause(policy.check_interval) } else { Duration::ZERO }
-    }
-}
 
 /// One guarded group.
 ///
@@ -261,8 +228,8 @@ impl Group {
         self.conclusion.note_idle(None);
         self.drop_late_request(ctx);
         self.timing.sleep();
-        let because = match ctx.leadership.token() {
-            Some(token) => self.lead_on(ctx, token),
+        let because = match &ctx.leading() {
+            Some(ctx) => self.lead_on(ctx),
             None => Some(self.follow_leader(ctx)),
         };
         self.record_told(ctx);
@@ -287,39 +254,39 @@ impl Group {
     }
 
     /// Does the next thing, unless something forbids it or has to be answered first. The sentence says why nothing is done.
-    fn lead_on(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    fn lead_on(&mut self, ctx: &Leading<'_>) -> Option<String> {
         // A command of the fence that does not end is waited for no longer, whatever else is done.
         self.fence_is_on_its_way(ctx);
-        if self.lead.blocked().is_none() && self.drive_leaving(ctx, token) {
+        if self.lead.blocked().is_none() && self.drive_leaving(ctx) {
             return None;
         }
-        if let Some(why) = self.keep_halted(ctx, token) {
+        if let Some(why) = self.keep_halted(ctx) {
             return Some(why);
         }
         if let Some((_, why)) = self.lead.blocked() {
             return Some(why.clone());
         }
-        if let Some(why) = self.keep_paused(ctx, token) {
+        if let Some(why) = self.keep_paused(ctx) {
             return Some(why);
         }
         if self.awaits_answer(ctx) {
             return None;
         }
-        self.stop_second_masters(ctx, token);
+        self.stop_second_masters(ctx);
         match self.record.saga.as_ref().map(|saga| saga.history.kind) {
-            Some(kind) => self.go_on(ctx, token, kind),
-            None => self.begin(ctx, token),
+            Some(kind) => self.go_on(ctx, kind),
+            None => self.begin(ctx),
         }
     }
 
     /// Asks the open change for its next step.
-    fn go_on(&mut self, ctx: &Context<'_>, token: Token, kind: Kind) -> Option<String> {
+    fn go_on(&mut self, ctx: &Leading<'_>, kind: Kind) -> Option<String> {
         match kind {
-            Kind::Failover | Kind::ManualFailover => self.drive_failover(ctx, token),
-            Kind::Switchover => self.drive_switchover(ctx, token),
+            Kind::Failover | Kind::ManualFailover => self.drive_failover(ctx),
+            Kind::Switchover => self.drive_switchover(ctx),
             // The last two are done when they are decided, and never found here.
             Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent => {
-                self.drive_repair(ctx, token);
+                self.drive_repair(ctx);
             }
         }
         let waits = self.lead.work().doubt().is_some();
@@ -327,15 +294,15 @@ impl Group {
     }
 
     /// Begins a change, if one is needed.
-    fn begin(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    fn begin(&mut self, ctx: &Leading<'_>) -> Option<String> {
         if !self.record.confirmed {
-            self.register(ctx, token);
+            self.register(ctx);
             return Some(
                 "the master has never reported to be a master, so the members of the group are unknown"
                     .to_owned(),
             );
         }
-        if self.lead.request.is_open() && self.consider_request(ctx, token) {
+        if self.lead.request.is_open() && self.consider_request(ctx) {
             if let Some((doubt, until)) = self.lead.work().doubt().zip(self.request_due()) {
                 // The master is looked at again when the request is decided.
                 self.lead.work_mut().doubt_until(until.max(doubt.again_at));
@@ -347,52 +314,47 @@ impl Group {
             return Some("this node was paused; checking the master again".to_owned());
         }
         match self.sees_dead(ctx.now) {
-            Some(seen) => self.replace_master(ctx, token, &seen),
-            None => self.mend(ctx, token),
+            Some(seen) => self.replace_master(ctx, &seen),
+            None => self.mend(ctx),
         }
     }
 
     /// The master is dead for this node.
-    fn replace_master(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        seen: &Sighting,
-    ) -> Option<String> {
+    fn replace_master(&mut self, ctx: &Leading<'_>, seen: &Sighting) -> Option<String> {
         // What became of it since it was read last is learned from who follows it, and before anybody is elected: it may have
         // begun another history, and its replicas are the only ones left to tell.
-        if self.learn(ctx, token) {
+        if self.learn(ctx) {
             return Some(
                 "the replication history that the replicas report is recorded first".to_owned(),
             );
         }
-        let because = self.consider_failover(ctx, token, seen);
+        let because = self.consider_failover(ctx, seen);
         // Only this node is cut off from it: a second master that returns must not wait for that.
         if self.conclusion.veto().is_some()
             && self.reached_by(ctx.now, &self.record.master).is_some()
         {
-            self.consider_repair(ctx, token);
+            self.consider_repair(ctx);
         }
         because
     }
 
     /// The master is not dead: puts right what is wrong beside it, one thing at a time.
-    fn mend(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    fn mend(&mut self, ctx: &Leading<'_>) -> Option<String> {
         self.turn_to(Work::Idle);
         self.conclusion.end_veto();
         if self.watches.serving(&self.record.master).is_some() {
             self.brakes.release();
         }
-        if let Some(why) = self.consider_deposed(ctx, token) {
-            self.note_replicas(ctx, token);
+        if let Some(why) = self.consider_deposed(ctx) {
+            self.note_replicas(ctx);
             return Some(why).filter(|_| self.lead.work().is_idle());
         }
-        if self.lead.work().is_proposing() || self.learn(ctx, token) {
+        if self.lead.work().is_proposing() || self.learn(ctx) {
             return None;
         }
-        let because = self.consider_repair(ctx, token);
-        self.consider_fencing(ctx, token);
-        self.note_replicas(ctx, token);
+        let because = self.consider_repair(ctx);
+        self.consider_fencing(ctx);
+        self.note_replicas(ctx);
         because
     }
 

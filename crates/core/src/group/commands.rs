@@ -106,16 +106,16 @@ impl Group {
     }
 
     fn command_ended(&mut self, ctx: &Context<'_>, id: CommandId, result: CommandResult) {
-        let Some(token) = ctx.leadership.token() else { return };
+        let Some(ctx) = &ctx.leading() else { return };
         let Some(sent) = self.commands.0.remove(&id) else { return };
         self.learn_from_end(ctx.now, &sent, &result);
         let Sent { to, owner, .. } = &sent;
         match owner {
-            Owner::Promotion => self.promotion_ended(ctx, token, result),
+            Owner::Promotion => self.promotion_ended(ctx, result),
             Owner::Repointing => self.repoint_ended(ctx, to, result),
-            Owner::Repair => self.repair_ended(ctx, token, result),
+            Owner::Repair => self.repair_ended(ctx, result),
             Owner::Switchover(_) => self.switchover_heard(ctx, &sent, &result),
-            Owner::Fence(set) => self.fence_ended(ctx, token, (to, *set), &result),
+            Owner::Fence(set) => self.fence_ended(ctx, (to, *set), &result),
             Owner::Stop => self.stop_ended(ctx.now, to, &result),
             Owner::Relink => self.relink_ended(ctx.now, to, &result),
             Owner::Snapshot => self.snapshot_ended(ctx.now, &result),

@@ -121,7 +121,7 @@ impl Group {
         self.tell_hooks(ctx);
         self.follow_entry(ctx);
         let open = self.record.target().cloned();
-        if let Some(target) = open.filter(|_| ctx.leadership.token().is_some()) {
+        if let Some(target) = open.filter(|_| ctx.leads()) {
             self.record.note_step(ctx, "resumed_by", Some(&target), None);
         }
         self.standing_changed(ctx);

@@ -11,12 +11,11 @@ use super::elect::Contest;
 use super::identity::follows_recorded;
 use super::repair::Wrong;
 use super::restart::Restarted;
-use super::{Context, Group};
+use super::{Context, Group, Leading};
 use crate::action::{Command, Keep};
 use crate::addr::Addr;
 use crate::flavor::Manners;
 use crate::instance::{Facts, Flavor, Link, Role};
-use crate::node::Token;
 use crate::record::{FullCopy, GroupEntry, Kind, Phase};
 use crate::time::Time;
 use crate::watch::Watch;
@@ -275,18 +274,13 @@ impl Group {
     }
 
     /// Why an instance that is to take over a full copy cannot do that now.
-    pub(super) fn awaits_copy(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        addr: &Addr,
-    ) -> Option<String> {
+    pub(super) fn awaits_copy(&mut self, ctx: &Leading<'_>, addr: &Addr) -> Option<String> {
         if self.copy_decided(addr) != Some(FullCopy::Owed) {
             return None;
         }
         match self.is_copying(ctx.now, addr) {
             Some(other) => Some(format!("waiting until {other} has its copy")),
-            None => self.awaits_snapshot(ctx, token),
+            None => self.awaits_snapshot(ctx),
         }
     }
 
@@ -296,14 +290,13 @@ impl Group {
     /// A sentence, if the instance has changed since the decision.
     pub(super) fn command_to_return(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         addr: &Addr,
     ) -> Result<Option<Command>, String> {
         let master = self.record.master.clone();
         if self.copy_of(addr) != Some(FullCopy::Parted) {
             // Where another leader decided it, the copy is not there yet.
-            if let Some(why) = self.awaits_copy(ctx, token, addr) {
+            if let Some(why) = self.awaits_copy(ctx, addr) {
                 return if self.snapshot_is_begun() { Ok(None) } else { Err(why) };
             }
             self.copies.snapshot = None;

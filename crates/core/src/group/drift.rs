@@ -9,10 +9,10 @@ use super::elect::{Contest, judge_heir};
 use super::identity::same_process;
 use super::repair::Wrong;
 use super::restart::{EMPTY_SHARE, NOTHING_SHARE};
-use super::{Context, Diagnosis, Group};
+use super::{Diagnosis, Group, Leading};
 use crate::addr::Addr;
 use crate::instance::Facts;
-use crate::node::{NodeId, Token};
+use crate::node::NodeId;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Step};
 use crate::time::Time;
 use crate::view::State;
@@ -95,13 +95,13 @@ impl Group {
 
     /// The recorded master was made a replica by hand. The server that it follows is adopted if it is a master; else the
     /// recorded master is made the master again. The sentence says why neither is done yet; `None`: it is a master.
-    pub(super) fn consider_deposed(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    pub(super) fn consider_deposed(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let master = self.record.master.clone();
         let watch = self.watches.serving(&master)?;
         let facts = watch.facts().filter(|facts| facts.asked_at >= self.reign.since())?;
         let Some(of) = facts.follows().cloned() else {
             let refuses = facts.read_only;
-            return refuses.then(|| self.consider_refusing(ctx, token)).flatten();
+            return refuses.then(|| self.consider_refusing(ctx)).flatten();
         };
         if self.is_another_server(facts, &of) {
             return Some(format!(
@@ -139,7 +139,7 @@ impl Group {
             let (entry, history) =
                 self.adopt(ctx.now, ctx.me, &heir, Diagnosis::MasterBecameReplica);
             self.propose(
-                token,
+                ctx,
                 format!("{heir} is adopted as the master of {}", self.name),
                 entry,
                 Some(history),
@@ -185,7 +185,7 @@ impl Group {
                 Some(format!("{why}; asking every instance for its role"))
             }
             Wrong::Repair(kind, why) => {
-                self.repair_unless_failing(ctx, token, &master, kind, why, !restarted)
+                self.repair_unless_failing(ctx, &master, kind, why, !restarted)
             }
             Wrong::LeaveAlone(why) => Some(why),
             Wrong::Nothing | Wrong::Drift(..) => None,
@@ -193,13 +193,11 @@ impl Group {
     }
 
     /// The recorded master refuses writes, and not because of our switchover. This is undone like a manual change.
-    fn consider_refusing(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    fn consider_refusing(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let master = self.record.master.clone();
         let what = format!("{master} was made to refuse all writes");
         match self.judge_drift(ctx.now, &master, Kind::Repair, what) {
-            Wrong::Repair(kind, why) => {
-                self.repair_unless_failing(ctx, token, &master, kind, why, true)
-            }
+            Wrong::Repair(kind, why) => self.repair_unless_failing(ctx, &master, kind, why, true),
             Wrong::LeaveAlone(why) => Some(why),
             Wrong::Nothing | Wrong::Drift(..) => None,
         }

@@ -8,9 +8,8 @@
 //!
 //! What a step leaves behind for the next leader is in the record; a command that timed out is *unknown*, never *failed*.
 
-use super::{Context, Group};
+use super::{Group, Leading};
 use crate::addr::Addr;
-use crate::node::Token;
 use crate::notice::What;
 use crate::record::Phase;
 use crate::time::Time;
@@ -31,12 +30,12 @@ pub(super) use vet::Vetting;
 
 impl Group {
     /// Continues an open failover, including one that another leader began.
-    pub(super) fn drive_failover(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(super) fn drive_failover(&mut self, ctx: &Leading<'_>) {
         let Some(saga) = &self.record.saga else { return };
         match saga.phase {
-            Phase::Decided => self.drive_promotion(ctx, token),
-            Phase::Promoted => self.drive_repointing(ctx, token),
-            Phase::Demoting | Phase::Undoing => self.drive_switchover(ctx, token),
+            Phase::Decided => self.drive_promotion(ctx),
+            Phase::Promoted => self.drive_repointing(ctx),
+            Phase::Demoting | Phase::Undoing => self.drive_switchover(ctx),
         }
     }
 

@@ -12,11 +12,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Context, Group};
+use super::{Context, Group, Leading};
 use crate::addr::Addr;
 use crate::instance::{Facts, Fence, Link, MinReplicas, Role};
 use crate::mutation::Mutation;
-use crate::node::Token;
 use crate::policy::FENCE_REPLICAS;
 use crate::record::{Fenced, GroupEntry, HistoryEntry, Kept, Kind, Known, Outcome, Phase};
 use crate::time::Time;
@@ -93,7 +92,7 @@ const fn open(on: MinReplicas) -> MinReplicas {
 
 impl Group {
     /// Brings the instances' settings to what they should be, one command at a time.
-    pub(super) fn consider_fencing(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(super) fn consider_fencing(&mut self, ctx: &Leading<'_>) {
         let fence = self.policy.fence();
         let concerned = fence.is_some()
             || self.record.instances.values().any(|known| known.fenced.is_some())
@@ -111,14 +110,14 @@ impl Group {
         let may_be_lost = fence.is_some()
             && !self.policy.has(Mutation::FenceKept)
             && facts.fence.is_some_and(|actual| actual.set.is_on() && actual.online == 0);
-        let lost = if may_be_lost { self.last_replica_is_lost(ctx, token) } else { None };
+        let lost = if may_be_lost { self.last_replica_is_lost(ctx) } else { None };
         let entry = self.fenced_entry(ctx, lost.is_some());
         if entry != *self.record {
-            self.propose_fences(ctx, token, entry, lost);
+            self.propose_fences(ctx, entry, lost);
             return;
         }
         self.tell_unable(ctx.now);
-        self.send_fence(ctx, token);
+        self.send_fence(ctx);
     }
 
     /// The entry with the target setting of every instance that answers.
@@ -158,13 +157,7 @@ impl Group {
         entry
     }
 
-    fn propose_fences(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        mut entry: GroupEntry,
-        lost: Option<String>,
-    ) {
+    fn propose_fences(&mut self, ctx: &Leading<'_>, mut entry: GroupEntry, lost: Option<String>) {
         let what = format!("what min-replicas-to-write of the instances of {} is", self.name);
         let to_write = |entry: &GroupEntry| {
             let known = entry.instances.get(&entry.master);
@@ -188,11 +181,11 @@ impl Group {
             ..self.new_history((ctx.now, ctx.me), Kind::Repair, reason)
         });
         entry.history_next += u64::from(history.is_some());
-        self.propose(token, what, entry, history);
+        self.propose(ctx, what, entry, history);
     }
 
     /// Whether the master waits for replicas that are all lost, so that it would wait for ever; the sentence says why.
-    fn last_replica_is_lost(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    fn last_replica_is_lost(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let max_lag = Duration::from_secs(self.policy.fence()?.max_lag_secs.into());
         let at = self.replicas_lost_since(ctx)? + max_lag;
         if ctx.now < at {
@@ -209,7 +202,7 @@ impl Group {
             **addr != self.record.master && self.not_ours_because(ctx, addr).is_none()
         };
         let lost: Vec<Addr> = self.watches.keys().filter(is_replica).cloned().collect();
-        if !self.all_agree(ctx, token, at, &lost) {
+        if !self.all_agree(ctx, at, &lost) {
             return None;
         }
         let lost: Vec<String> = lost.iter().map(ToString::to_string).collect();
@@ -247,10 +240,10 @@ impl Group {
 
     /// Whether a quorum of the voters, asked since `since`, sees these replicas lost, and no voter sees one that could be
     /// promoted.
-    fn all_agree(&mut self, ctx: &Context<'_>, token: Token, since: Time, lost: &[Addr]) -> bool {
+    fn all_agree(&mut self, ctx: &Leading<'_>, since: Time, lost: &[Addr]) -> bool {
         let Ok(quorum) = self.policy.quorum_of(ctx.voters.len()) else { return false };
         let asked = since.max(self.term.since());
-        self.ask_peers(ctx, token, asked);
+        self.ask_peers(ctx, asked);
         let mut votes = usize::from(ctx.voters.contains(ctx.me));
         let (mut waits, mut denies) = (false, false);
         for node in ctx.voters.iter().filter(|node| *node != ctx.me) {
@@ -269,7 +262,7 @@ impl Group {
     }
 
     /// Sends the decided setting to the next instance that lacks it, the master last.
-    fn send_fence(&mut self, ctx: &Context<'_>, token: Token) {
+    fn send_fence(&mut self, ctx: &Leading<'_>) {
         let mut next: Option<(Addr, MinReplicas)> = None;
         let mut wakes = Vec::new();
         let mut undone = None;
@@ -304,7 +297,7 @@ impl Group {
             if let Some(found) = undone {
                 self.tell_undone(ctx.now, &addr, found, set);
             }
-            self.command_fence(ctx, token, &addr, set);
+            self.command_fence(ctx, &addr, set);
         } else if let Some(at) = wakes.into_iter().min() {
             self.timing.wake_at(at);
         }

@@ -10,7 +10,7 @@ impl Group {
     /// Delivery to a hook succeeded or was abandoned. Without a name, this applies to all subscribed hooks.
     pub fn told(&mut self, ctx: &Context<'_>, number: u64, hook: Option<String>) {
         let untold = &self.record.untold;
-        if ctx.leadership.token().is_some() && untold.iter().any(|news| news.number == number) {
+        if ctx.leads() && untold.iter().any(|news| news.number == number) {
             self.lead.told.note(number, hook);
             self.react(ctx);
         }
@@ -24,12 +24,12 @@ impl Group {
     /// Hands out the recorded occurrences that were not yet handed out under this leadership.
     pub(super) fn tell_hooks(&mut self, ctx: &Context<'_>) {
         self.lead.told.committed(&self.record);
-        let Some(token) = ctx.leadership.token() else { return };
+        let Some(ctx) = &ctx.leading() else { return };
         for occurrence in &self.record.untold {
             if self.lead.told.hand_out(occurrence.number) {
                 self.output.push(Action::Tell {
                     group: self.name.clone(),
-                    token,
+                    token: ctx.token,
                     occurrence: Box::new(occurrence.clone()),
                 });
             }
@@ -38,7 +38,7 @@ impl Group {
 
     /// Commits the completed deliveries when the group is idle. Otherwise the next decision includes them.
     pub(super) fn record_told(&mut self, ctx: &Context<'_>) {
-        let Some(token) = ctx.leadership.token() else { return };
+        let Some(ctx) = &ctx.leading() else { return };
         // This does not delay a failover that is on hold, or that waits for voters that see the master up.
         let is_held = self.brakes.hold_until().is_some() || self.conclusion.veto().is_some();
         let waits = self.lead.work().doubt().is_some() && is_held;
@@ -48,7 +48,7 @@ impl Group {
             && !self.lead.request.is_open();
         if idle && !self.lead.told.is_empty() {
             let what = format!("hooks were told of {}", self.name);
-            self.propose(token, what, self.record.draft(), None);
+            self.propose(ctx, what, self.record.draft(), None);
         }
     }
 

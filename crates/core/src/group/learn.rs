@@ -4,10 +4,9 @@ use std::collections::BTreeSet;
 
 use super::identity::{is_left_out, twins};
 use super::lineage::{is_anothers, newest_since};
-use super::{Context, Group};
+use super::{Context, Group, Leading};
 use crate::addr::Addr;
 use crate::instance::{Facts, Role};
-use crate::node::Token;
 use crate::policy::{INSTANCES_PER_GROUP_MAX, LINEAGE_MAX};
 use crate::record::{FullCopy, GroupEntry, Known};
 use crate::time::Time;
@@ -29,11 +28,11 @@ impl Group {
     }
 
     /// Finds out what a registered address is: a master, or a replica that leads to one.
-    pub(super) fn register(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(super) fn register(&mut self, ctx: &Leading<'_>) {
         let master = &self.record.master;
         let Some(watch) = self.watches.get(master) else { return };
         if watch.state() == State::Down {
-            self.register_dead(token);
+            self.register_dead(ctx);
             return;
         }
         let Some(facts) = watch.facts().filter(|_| watch.serves()) else { return };
@@ -75,12 +74,12 @@ impl Group {
                 }
             },
         };
-        self.propose(token, what, entry, None);
+        self.propose(ctx, what, entry, None);
     }
 
     /// A master that was dead before it was ever asked is confirmed by the replicas that the operator listed, when they
     /// follow it. An address that only led to it does not count: it may be the middle of a chain below a living master.
-    fn register_dead(&mut self, token: Token) {
+    fn register_dead(&mut self, ctx: &Leading<'_>) {
         let mut entry = self.record.draft();
         let mut followers = Vec::new();
         let mut histories = BTreeSet::new();
@@ -106,11 +105,11 @@ impl Group {
             }
         }
         let what = format!("{} is the dead master of its listed replicas", self.record.master);
-        self.propose(token, what, entry, None);
+        self.propose(ctx, what, entry, None);
     }
 
     /// Proposes what was learned since the last time. Returns whether there was anything.
-    pub(super) fn learn(&mut self, ctx: &Context<'_>, token: Token) -> bool {
+    pub(super) fn learn(&mut self, ctx: &Leading<'_>) -> bool {
         let mut entry = self.record.draft();
         while let Some((stays, goes)) = twins(&entry, &self.watches) {
             self.join(&mut entry, &stays, &goes);
@@ -126,7 +125,7 @@ impl Group {
         }
         let history = self.lost_for_good(ctx);
         entry.history_next += u64::from(history.is_some());
-        self.propose(token, format!("what was learned about {}", self.name), entry, history);
+        self.propose(ctx, format!("what was learned about {}", self.name), entry, history);
         true
     }
 

@@ -16,7 +16,7 @@ impl Group {
             self.record.instances.get(name).is_none_or(|known| known.aliases.contains(socket));
         let foreign = ctx.owners.of(socket).is_some_and(|owner| *owner != self.name);
         let busy = !self.lead.work().is_idle() || self.record.saga.is_some();
-        let Some(token) = ctx.leadership.token().filter(|_| !known && !foreign && !busy) else {
+        let Some(ctx) = &ctx.leading().filter(|_| !known && !foreign && !busy) else {
             return false;
         };
         let mut entry = self.record.draft();
@@ -30,7 +30,7 @@ impl Group {
                 entry.move_name(name, left.map(|left| &left.addr), socket);
             }
         }
-        self.propose(token, format!("{name} leads to {socket}"), entry, None);
+        self.propose(ctx, format!("{name} leads to {socket}"), entry, None);
         true
     }
 

@@ -5,14 +5,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::Group;
 use super::commands::{Owner, Sent};
 use super::copies::MADE_WITHIN;
 use super::work::Work;
+use super::{Group, Leading};
 use crate::action::{Action, Command};
 use crate::addr::Addr;
 use crate::event::{CommandId, ProposalId};
-use crate::node::{NodeId, Token};
+use crate::node::NodeId;
 use crate::notice::{Notice, What};
 use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Outcome};
 use crate::time::Time;
@@ -61,23 +61,23 @@ impl Group {
 
     pub(super) fn propose(
         &mut self,
-        token: Token,
+        ctx: &Leading<'_>,
         what: String,
         mut entry: GroupEntry,
         history: Option<HistoryEntry>,
     ) {
         self.open_candidate(&mut entry);
-        self.propose_change(token, what, Some(entry), history);
+        self.propose_change(ctx, what, Some(entry), history);
     }
 
     /// Proposes that the group leaves the record.
-    pub(super) fn propose_end(&mut self, token: Token, what: String) {
-        self.propose_change(token, what, None, None);
+    pub(super) fn propose_end(&mut self, ctx: &Leading<'_>, what: String) {
+        self.propose_change(ctx, what, None, None);
     }
 
     fn propose_change(
         &mut self,
-        token: Token,
+        ctx: &Leading<'_>,
         what: String,
         entry: Option<GroupEntry>,
         history: Option<HistoryEntry>,
@@ -86,7 +86,7 @@ impl Group {
         self.turn_to(Work::Proposing(id));
         self.output.push(Action::Propose {
             id: ProposalId::Group(self.name.clone(), id),
-            token,
+            token: ctx.token,
             changes: vec![Change {
                 group: self.name.clone(),
                 expect: self.record.revision(),
@@ -100,21 +100,19 @@ impl Group {
     /// Sends a command to an instance. The owner receives the result.
     pub(super) fn command(
         &mut self,
-        now: Time,
-        token: Token,
+        ctx: &Leading<'_>,
         addr: &Addr,
         command: Command,
         owner: Owner,
     ) {
-        let id = self.command_unheard(now, token, addr, command);
-        self.commands.note(id, Sent { to: addr.clone(), owner, at: now });
+        let id = self.command_unheard(ctx, addr, command);
+        self.commands.note(id, Sent { to: addr.clone(), owner, at: ctx.now });
     }
 
     /// Commands an instance. The result of the command is not awaited.
     pub(super) fn command_unheard(
         &mut self,
-        now: Time,
-        token: Token,
+        ctx: &Leading<'_>,
         addr: &Addr,
         command: Command,
     ) -> CommandId {
@@ -133,12 +131,12 @@ impl Group {
         self.output.push(Action::Command {
             group: self.name.clone(),
             id,
-            via: self.reached_by(now, addr).cloned(),
+            via: self.reached_by(ctx.now, addr).cloned(),
             addr: addr.clone(),
             run_id,
             command: Box::new(command),
-            token,
-            deadline: now + within,
+            token: ctx.token,
+            deadline: ctx.now + within,
         });
         id
     }

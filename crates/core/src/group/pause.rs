@@ -6,12 +6,11 @@
 //! adopted during the pause already, because clients ask here as well.
 
 use super::work::Work;
-use super::{Context, Group};
+use super::{Group, Leading};
 use crate::addr::Addr;
 use crate::event::RefusalCode;
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::node::Token;
 use crate::record::{GroupEntry, Status};
 use crate::time::Time;
 use crate::watch::Watch;
@@ -76,33 +75,33 @@ impl Group {
     }
 
     /// Does nothing to a halted group; the sentence says so, `None` that it is not halted.
-    pub(super) fn keep_halted(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    pub(super) fn keep_halted(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let Status::Halted { reason, .. } = &self.record.status else { return None };
         if self.policy.has(Mutation::HaltIgnored) {
             return None;
         }
         let why = format!("the group is halted until it is resumed: {reason}");
         if !self.lead.work().is_proposing() && self.lead.blocked().is_none() {
-            self.learn_meanwhile(ctx, token);
+            self.learn_meanwhile(ctx);
         }
         Some(why)
     }
 
     /// Keeps learning about the instances, so that a master that restarted meanwhile is recognised when the group is
     /// resumed.
-    fn learn_meanwhile(&mut self, ctx: &Context<'_>, token: Token) {
+    fn learn_meanwhile(&mut self, ctx: &Leading<'_>) {
         if !self.record.confirmed {
-            self.register(ctx, token);
+            self.register(ctx);
             return;
         }
-        if self.sees_dead(ctx.now).is_none() && !self.learn(ctx, token) {
-            self.note_replicas(ctx, token);
+        if self.sees_dead(ctx.now).is_none() && !self.learn(ctx) {
+            self.note_replicas(ctx);
         }
     }
 
     /// Keeps a pause, and ends it when its time is over; the sentence says why nothing is done, `None` that it is not
     /// paused.
-    pub(super) fn keep_paused(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    pub(super) fn keep_paused(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let over = match self.record.status {
             Status::Paused { .. } if self.policy.has(Mutation::PauseIgnored) => return None,
             Status::Active | Status::Halted { .. } => return None,
@@ -123,15 +122,15 @@ impl Group {
         self.turn_to(Work::Idle);
         self.conclusion.end_veto();
         if over {
-            self.end_pause(ctx, token);
-        } else if !self.adopt_meanwhile(ctx, token) {
-            self.learn_meanwhile(ctx, token);
+            self.end_pause(ctx);
+        } else if !self.adopt_meanwhile(ctx) {
+            self.learn_meanwhile(ctx);
         }
         Some(why)
     }
 
     /// Adopts a master that another program made, when it has been one for a while. Returns whether it did.
-    fn adopt_meanwhile(&mut self, ctx: &Context<'_>, token: Token) -> bool {
+    fn adopt_meanwhile(&mut self, ctx: &Leading<'_>) -> bool {
         if !matches!(self.record.status, Status::Paused { others_act: true, .. }) {
             return false;
         }
@@ -154,17 +153,12 @@ impl Group {
         }
         let Some(master) = self.made_by_hand(ctx.now, due) else { return false };
         let (entry, history) = self.adopt(ctx.now, ctx.me, &master, self.conclusion.diagnosis());
-        self.propose(
-            token,
-            format!("{master} is the master during the pause"),
-            entry,
-            Some(history),
-        );
+        self.propose(ctx, format!("{master} is the master during the pause"), entry, Some(history));
         true
     }
 
     /// Reads the current role of all instances, and then activates the group with its current master.
-    fn end_pause(&mut self, ctx: &Context<'_>, token: Token) {
+    fn end_pause(&mut self, ctx: &Leading<'_>) {
         let since = *self.lead.unpausing.0.get_or_insert(ctx.now);
         if !self.everyone_was_asked(ctx.now, since) {
             return;
@@ -179,6 +173,6 @@ impl Group {
             None => (self.record.draft(), None),
         };
         let entry = GroupEntry { status: Status::Active, ..entry };
-        self.propose(token, format!("the pause of {} ends", self.name), entry, history);
+        self.propose(ctx, format!("the pause of {} ends", self.name), entry, history);
     }
 }

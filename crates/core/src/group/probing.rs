@@ -76,7 +76,7 @@ impl Group {
         }
         if refused {
             // The leader has to see soon when an old master returns.
-            let leads = ctx.leadership.token().is_some();
+            let leads = ctx.leads();
             let rush = if leads { Duration::ZERO } else { ctx.rush_pause(&self.policy) };
             watch.make_room(ctx.now, ctx.crowd, rush, &self.policy);
         }
@@ -118,7 +118,7 @@ impl Group {
     pub fn ended(&mut self, ctx: &Context<'_>, addr: &Addr) {
         let Some(watch) = self.watches.get_mut(addr) else { return };
         watch.ended(ctx.now);
-        let may_wait = ctx.rushes && ctx.leadership.token().is_none();
+        let may_wait = ctx.rushes && !ctx.leads();
         if *addr == self.record.master && !may_wait {
             // Whatever the reason is, the replicas' word will be wanted in a moment.
             for (other, watch) in &mut self.watches {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::fencing::has_no_data;
-use super::{Context, Group};
+use super::{Context, Group, Leading};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Sight, Testimony};
@@ -276,7 +276,7 @@ impl Group {
 
     /// A follower suspects the master. Asks the master, and again every voter that did not see it down.
     pub fn hinted(&mut self, ctx: &Context<'_>) {
-        if ctx.leadership.token().is_none() {
+        if !ctx.leads() {
             return;
         }
         // During a rush, skip probes whose result is already known.
@@ -309,25 +309,24 @@ impl Group {
         let Some(since) = watch.trouble_since() else { return };
         let down = watch.state() == State::Down;
         let told = self.term.peers().told.filter(|told| told.since == since);
-        match ctx.leadership {
-            Leadership::Leader(token) if told.is_none() => self.ask_peers(ctx, *token, since),
-            Leadership::Follower { leader } if told.is_none_or(|told| down && !told.down) => {
-                let (leader, group) = (leader.clone(), self.name.clone());
-                self.output.push(Action::Hint { leader, group });
-            }
-            Leadership::Leader(_) | Leadership::Follower { .. } | Leadership::None => {}
+        if let Some(ctx) = &ctx.leading().filter(|_| told.is_none()) {
+            self.ask_peers(ctx, since);
+        } else if let Leadership::Follower { leader } = ctx.leadership
+            && told.is_none_or(|told| down && !told.down)
+        {
+            self.output.push(Action::Hint { leader: leader.clone(), group: self.name.clone() });
         }
         let down = down || told.is_some_and(|told| told.down);
         self.term.peers_mut().told = Some(Suspicion { since, down });
     }
 
     /// Counts the voters that see the master down since `sign`, and asks those that do not, or not any more.
-    pub(super) fn agreement(&mut self, ctx: &Context<'_>, token: Token, sign: Time) -> Agreement {
+    pub(super) fn agreement(&mut self, ctx: &Leading<'_>, sign: Time) -> Agreement {
         let quorum = match self.policy.quorum_of(ctx.voters.len()) {
             Ok(quorum) => quorum,
             Err(why) => return Agreement { missing: Some(why), silent: true, again_at: None },
         };
-        self.ask_peers(ctx, token, sign);
+        self.ask_peers(ctx, sign);
         let (mut votes, mut denials) = (0, 0);
         let mut others = Vec::new();
         let mut again_at: Option<Time> = None;
@@ -374,8 +373,7 @@ impl Group {
     /// is not counted: on busy machines no vote would ever be young enough.
     pub(super) fn votes_are_old(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         death: Death,
         sign: Time,
     ) -> Option<Time> {
@@ -403,9 +401,7 @@ impl Group {
         for node in old {
             let asked = self.term.peers().asked.get(node);
             if asked.is_none_or(|asked| asked.last + self.policy.testimony_timeout <= ctx.now) {
-                self.term.peers_mut().ask(node, ctx.now);
-                let (node, group) = (node.clone(), self.name.clone());
-                self.output.push(Action::AskPeer { node, group, token });
+                self.ask_peer(ctx, node);
             }
         }
         Some(ctx.now + self.policy.testimony_timeout)
@@ -417,7 +413,7 @@ impl Group {
 
     /// Asks the voters that did not say since `sign` that the master is down, each when its turn has come. All of them,
     /// when an instance can be reached only through one of them.
-    pub(super) fn ask_peers(&mut self, ctx: &Context<'_>, token: Token, sign: Time) {
+    pub(super) fn ask_peers(&mut self, ctx: &Leading<'_>, sign: Time) {
         let master = &self.record.master;
         let blind =
             self.watches.iter().any(|(addr, watch)| addr != master && watch.is_out_of_reach());
@@ -429,13 +425,14 @@ impl Group {
             if agrees && !blind || due > ctx.now {
                 continue;
             }
-            self.term.peers_mut().ask(node, ctx.now);
-            self.output.push(Action::AskPeer {
-                node: node.clone(),
-                group: self.name.clone(),
-                token,
-            });
+            self.ask_peer(ctx, node);
         }
+    }
+
+    fn ask_peer(&mut self, ctx: &Leading<'_>, node: &NodeId) {
+        self.term.peers_mut().ask(node, ctx.now);
+        let (node, group) = (node.clone(), self.name.clone());
+        self.output.push(Action::AskPeer { node, group, token: ctx.token });
     }
 
     /// The newest facts of an instance, from this node or from one that reaches it.

@@ -9,13 +9,12 @@ use super::commands::Owner;
 use super::second_master::clients_cut;
 use super::strangers::wrote_role;
 use super::work::Work;
-use super::{Context, Group};
+use super::{Context, Group, Leading};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::node::Token;
 use crate::record::{HistoryEntry, Kind, Outcome, Step};
 use crate::time::Time;
 use crate::view::How;
@@ -63,11 +62,11 @@ const REASONS_MAX: usize = 3;
 
 impl Group {
     /// Repairs one instance, if one needs it; the sentence says why one that looks wrong is left alone.
-    pub(super) fn consider_repair(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    pub(super) fn consider_repair(&mut self, ctx: &Leading<'_>) -> Option<String> {
         if let Some(why) = self.restart_in_doubt() {
             return Some(why);
         }
-        self.renew_old_copies(ctx, token);
+        self.renew_old_copies(ctx);
         let master_facts =
             self.facts_of(ctx.now, &self.record.master).filter(|facts| facts.is_master())?;
         let (master_serves, master_read_at) = (self.master_serves(ctx.now), master_facts.asked_at);
@@ -129,7 +128,7 @@ impl Group {
             {
                 because.push(format!("{why}; waiting until {other} has its copy"));
             } else if !self.is_to_be_stopped(&addr)
-                && let Some(wait) = self.awaits_copy(ctx, token, &addr)
+                && let Some(wait) = self.awaits_copy(ctx, &addr)
             {
                 because.push(format!("{why}; {wait}"));
             } else if chosen.is_none() || kind == Kind::Demotion {
@@ -159,17 +158,16 @@ impl Group {
             return Some(format!("{why}; checking the recorded master first"));
         }
         if kind == Kind::Demotion && self.is_to_be_stopped(&addr) {
-            self.stop_writes(ctx, token, &addr);
+            self.stop_writes(ctx, &addr);
             return Some(format!("{why}; its writes are stopped first"));
         }
-        self.begin_repair(ctx, token, &addr, kind, why, drift);
+        self.begin_repair(ctx, &addr, kind, why, drift);
         None
     }
 
     fn begin_repair(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         addr: &Addr,
         kind: Kind,
         why: String,
@@ -207,7 +205,7 @@ impl Group {
         if *addr == self.record.master && watch.is_some_and(Watch::lost_writes) {
             self.owe_copies_of(addr, &mut entry);
         }
-        self.propose(token, format!("repair in {}: {why}", self.name), entry, None);
+        self.propose(ctx, format!("repair in {}: {why}", self.name), entry, None);
     }
 
     /// Whether the recorded master answers this node, or one that reaches it.
@@ -217,27 +215,22 @@ impl Group {
     }
 
     /// Continues an open repair, including one that another leader began.
-    pub(super) fn drive_repair(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(super) fn drive_repair(&mut self, ctx: &Leading<'_>) {
         let Some(target) = self.record.target().cloned() else { return };
-        match self.next_of_repair(ctx, token, &target) {
+        match self.next_of_repair(ctx, &target) {
             Ok(Next::Wait) => {}
             Ok(Next::Command(command)) => {
                 let deadline = ctx.now + self.policy.command_timeout * 2;
                 self.turn_to(Work::Repairing(Repairing { deadline, unknown_at: None }));
-                self.command(ctx.now, token, &target, command, Owner::Repair);
+                self.command(ctx, &target, command, Owner::Repair);
             }
-            Ok(Next::Done) => self.end_repair(ctx, token, &target, Ok(Repaired::unheard())),
-            Err(why) => self.end_repair(ctx, token, &target, Err(why)),
+            Ok(Next::Done) => self.end_repair(ctx, &target, Ok(Repaired::unheard())),
+            Err(why) => self.end_repair(ctx, &target, Err(why)),
         }
     }
 
     /// What is next in the repair of an instance, or why it fails.
-    fn next_of_repair(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        target: &Addr,
-    ) -> Result<Next, String> {
+    fn next_of_repair(&mut self, ctx: &Leading<'_>, target: &Addr) -> Result<Next, String> {
         if self.sees_dead(ctx.now).is_some() && !self.master_serves(ctx.now) {
             // A dead master is replaced first: no instance is pointed at it.
             return Err("the recorded master died".to_owned());
@@ -269,7 +262,7 @@ impl Group {
         // Another leader may have decided the repair, based on facts that are now outdated.
         match *target == self.record.master {
             true => self.next_of_master(ctx),
-            false => self.next_of_replica(ctx, token, target),
+            false => self.next_of_replica(ctx, target),
         }
     }
 
@@ -293,12 +286,7 @@ impl Group {
     }
 
     /// What is next when an instance is pointed at the recorded master.
-    fn next_of_replica(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        target: &Addr,
-    ) -> Result<Next, String> {
+    fn next_of_replica(&mut self, ctx: &Leading<'_>, target: &Addr) -> Result<Next, String> {
         let Some(facts) = self.read_master(ctx.now) else { return Ok(Next::Wait) };
         if !facts.is_master() {
             let master = &self.record.master;
@@ -314,7 +302,7 @@ impl Group {
         if let Some(missed) = self.would_be_missed(target) {
             return Err(self.left_with_its_keys(target, missed));
         }
-        let command = self.command_to_return(ctx, token, target)?;
+        let command = self.command_to_return(ctx, target)?;
         Ok(command.map_or(Next::Wait, Next::Command))
     }
 
@@ -334,7 +322,7 @@ impl Group {
     }
 
     /// The command of a repair ended.
-    pub(super) fn repair_ended(&mut self, ctx: &Context<'_>, token: Token, result: CommandResult) {
+    pub(super) fn repair_ended(&mut self, ctx: &Leading<'_>, result: CommandResult) {
         let Some(target) = self.record.target().cloned() else { return };
         let cut = clients_cut(&result);
         let end = match result {
@@ -378,7 +366,7 @@ impl Group {
                 return;
             }
         };
-        self.end_repair(ctx, token, &target, end);
+        self.end_repair(ctx, &target, end);
     }
 
     /// Whether an instance was read since `since` and has the intended role.
@@ -399,13 +387,7 @@ impl Group {
         of == Some(&self.record.master)
     }
 
-    fn end_repair(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        target: &Addr,
-        end: Result<Repaired, String>,
-    ) {
+    fn end_repair(&mut self, ctx: &Leading<'_>, target: &Addr, end: Result<Repaired, String>) {
         let kind = self.record.saga.as_ref().map(|saga| saga.history.kind);
         let (outcome, taken) = match &end {
             Ok(followed) => {
@@ -463,7 +445,7 @@ impl Group {
             known.role_written = *target != self.record.master;
         }
         self.watches.ask(target, ctx.now, ctx.now);
-        self.propose(token, format!("repair in {} ended", self.name), entry, Some(history));
+        self.propose(ctx, format!("repair in {} ended", self.name), entry, Some(history));
     }
 }
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use super::elect::ago;
 use super::identity::follows_recorded;
-use super::{Context, Group};
+use super::{Group, Leading};
 use crate::addr::Addr;
 use crate::event::RefusalCode;
 use crate::instance::{Link, Role};
-use crate::node::{NodeId, Token};
+use crate::node::NodeId;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Trouble};
 use crate::time::Time;
 use crate::view::State;
@@ -22,7 +22,7 @@ const EVENT_PAUSE: Duration = Duration::from_secs(60);
 
 impl Group {
     /// Puts into the history that a replica went away, lost its link for long, or is back.
-    pub(super) fn note_replicas(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(super) fn note_replicas(&mut self, ctx: &Leading<'_>) {
         let master = self.watches.get(&self.record.master);
         let lives = master.is_some_and(|watch| watch.serves() && watch.trouble_since().is_none());
         if !lives || !self.lead.work().is_idle() || self.record.saga.is_some() {
@@ -65,7 +65,7 @@ impl Group {
         }
         let what = format!("a replica of {}: {reason}", self.name);
         let history = self.replica_event((ctx.now, ctx.me), &mut entry, &addr, reason);
-        self.propose(token, what, entry, Some(history));
+        self.propose(ctx, what, entry, Some(history));
     }
 
     /// What is wrong with a replica of the recorded master; `None` when the instance is not such a replica, or when that is

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
-use super::{Context, Group};
+use super::{Context, Group, Leading};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Answer, Refusal, RefusalCode, Replacement, RequestId, SWITCHOVER_TIMEOUTS};
-use crate::node::Token;
 use crate::record::{HistoryEntry, Kind, Status};
 use crate::time::{Time, first};
 use crate::watch::Watch;
@@ -149,7 +148,7 @@ impl Group {
     }
 
     /// Decides on the request once all instances have had time to answer. Returns whether other work must wait.
-    pub(super) fn consider_request(&mut self, ctx: &Context<'_>, token: Token) -> bool {
+    pub(super) fn consider_request(&mut self, ctx: &Leading<'_>) -> bool {
         let Some(wanted) = self.lead.request.undecided() else { return false };
         let asked = wanted.asked;
         let heard = |watch: &Watch| {
@@ -175,13 +174,13 @@ impl Group {
                 false
             }
             Ok(draft) => {
-                self.begin_request(ctx, token, wish, draft);
+                self.begin_request(ctx, wish, draft);
                 true
             }
         }
     }
 
-    fn begin_request(&mut self, ctx: &Context<'_>, token: Token, wish: Wish, draft: Draft) {
+    fn begin_request(&mut self, ctx: &Leading<'_>, wish: Wish, draft: Draft) {
         let Draft { target, election, reason, lost, plan, warnings } = draft;
         let (kind, deadline, forced) = match wish {
             Wish::Switchover { timeout } => (Kind::Switchover, Some(ctx.now + timeout), false),
@@ -206,7 +205,7 @@ impl Group {
         self.brakes.end_hold();
         self.conclusion.end_veto();
         let what = format!("a change of master of {} that was asked for", self.name);
-        self.propose(token, what, entry, None);
+        self.propose(ctx, what, entry, None);
     }
 
     fn answer_draft(&mut self, draft: Draft) {

@@ -17,10 +17,9 @@ use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::group::commands::{Owner, Sent};
 use crate::group::death::Sighting;
-use crate::group::{Context, Group};
+use crate::group::{Context, Group, Leading};
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::node::Token;
 use crate::record::{GroupEntry, Kind, Outcome, Phase, Saga, Status};
 use crate::time::Time;
 
@@ -172,7 +171,7 @@ impl Group {
     }
 
     /// Continues an open switchover, including one that another leader began.
-    pub(super) fn drive_switchover(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(super) fn drive_switchover(&mut self, ctx: &Leading<'_>) {
         let Some(saga) = &self.record.saga else { return };
         let (phase, target, epoch) = (saga.phase, saga.target.clone(), self.record.epoch);
         let known = self.lead.switchover.0.take().filter(|known| known.epoch == epoch);
@@ -189,14 +188,14 @@ impl Group {
         }
         match phase {
             Phase::Promoted => {
-                self.release(ctx, token, s);
-                self.drive_repointing(ctx, token);
+                self.release(ctx, s);
+                self.drive_repointing(ctx);
             }
             // First wait for the result of the pending command.
             Phase::Decided | Phase::Demoting | Phase::Undoing if self.awaits_switchover() => {}
-            Phase::Decided => self.drive_pause(ctx, token, s, &target),
-            Phase::Demoting => self.drive_demotion(ctx, token, s, &target),
-            Phase::Undoing => self.drive_undoing(ctx, token, s),
+            Phase::Decided => self.drive_pause(ctx, s, &target),
+            Phase::Demoting => self.drive_demotion(ctx, s, &target),
+            Phase::Undoing => self.drive_undoing(ctx, s),
         }
         let heartbeat = ctx.now + self.policy.promote_timeout / 10;
         s.wake = [s.retry_at, heartbeat]
@@ -213,38 +212,32 @@ impl Group {
     }
 
     /// Writes are paused and the candidate is waited for; nothing else was changed.
-    fn drive_pause(&mut self, ctx: &Context<'_>, token: Token, s: &mut Switching, target: &Addr) {
+    fn drive_pause(&mut self, ctx: &Leading<'_>, s: &mut Switching, target: &Addr) {
         if s.undo.is_none() && ctx.now < s.retry_at {
             return;
         }
-        match self.bridge(ctx, token, s, target) {
+        match self.bridge(ctx, s, target) {
             Bridge::Wait => {}
             Bridge::Ready => {
                 let Some(mut saga) = self.record.saga_so_far() else { return };
                 saga.phase = Phase::Demoting;
                 let what = format!("{} is demoted for {target}", self.record.master);
                 let entry = GroupEntry { saga: Some(saga), ..self.record.draft() };
-                self.propose(token, what, entry, None);
+                self.propose(ctx, what, entry, None);
             }
             Bridge::Doubt(why) => {
                 s.undo.get_or_insert(why);
-                if self.is_released(ctx, token, s) {
-                    self.close_undone(ctx, token, s, Outcome::Undone);
+                if self.is_released(ctx, s) {
+                    self.close_undone(ctx, s, Outcome::Undone);
                 }
             }
         }
     }
 
     /// Demotes the old master, and when that is known promotes the candidate.
-    fn drive_demotion(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        s: &mut Switching,
-        target: &Addr,
-    ) {
+    fn drive_demotion(&mut self, ctx: &Leading<'_>, s: &mut Switching, target: &Addr) {
         if let Some(why) = s.undo.clone() {
-            self.begin_undoing(ctx, token, s, why);
+            self.begin_undoing(ctx, s, why);
             return;
         }
         if ctx.now < s.retry_at {
@@ -259,7 +252,7 @@ impl Group {
             };
             match self.read_since(ctx, target, since) {
                 Some(facts) if facts.takes_writes() => {
-                    self.take_over(ctx, token, s, (&old, target), &facts);
+                    self.take_over(ctx, s, (&old, target), &facts);
                     return;
                 }
                 Some(_) if s.promotion == Fate::Known => {}
@@ -274,43 +267,37 @@ impl Group {
                         let why = format!(
                             "{target} became unreachable before it reported to be the master"
                         );
-                        self.begin_undoing(ctx, token, s, why);
+                        self.begin_undoing(ctx, s, why);
                     }
                     return;
                 }
             }
         }
-        if s.demoted.is_none() && !self.is_demoted(ctx, token, s, &old) {
+        if s.demoted.is_none() && !self.is_demoted(ctx, s, &old) {
             if s.demotion == Fate::Known && ctx.now >= s.retry_at {
-                match self.bridge(ctx, token, s, target) {
+                match self.bridge(ctx, s, target) {
                     Bridge::Wait => {}
-                    Bridge::Ready => self.send_demotion(ctx, token, target),
-                    Bridge::Doubt(why) => self.begin_undoing(ctx, token, s, why),
+                    Bridge::Ready => self.send_demotion(ctx, target),
+                    Bridge::Doubt(why) => self.begin_undoing(ctx, s, why),
                 }
             }
             return;
         }
-        self.drive_takeover(ctx, token, s, target);
+        self.drive_takeover(ctx, s, target);
     }
 
-    fn send_demotion(&mut self, ctx: &Context<'_>, token: Token, target: &Addr) {
+    fn send_demotion(&mut self, ctx: &Leading<'_>, target: &Addr) {
         let old = self.record.master.clone();
         let command = Command::Demote {
             master: target.clone(),
             master_run_id: self.run_id_of(ctx.now, target),
         };
-        self.order(ctx, token, (&old, Order::Demote), command);
+        self.order(ctx, (&old, Order::Demote), command);
     }
 
     /// Whether the old master has certainly stopped accepting writes. Reads its role after a demotion with an unknown
     /// outcome, or one that another leader may have sent.
-    fn is_demoted(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        s: &mut Switching,
-        old: &Addr,
-    ) -> bool {
+    fn is_demoted(&mut self, ctx: &Leading<'_>, s: &mut Switching, old: &Addr) -> bool {
         if self.policy.has(Mutation::SwitchoverUnfenced) {
             s.demoted.get_or_insert((ctx.now, s.offset.unwrap_or_default()));
             return true;
@@ -342,7 +329,7 @@ impl Group {
                 // No command is sent until the role of the old master is known.
                 s.demotion = Fate::Unknown(since);
                 let Some(Sighting { sign, .. }) = self.sees_dead(ctx.now) else { return false };
-                let agreement = self.agreement(ctx, token, sign);
+                let agreement = self.agreement(ctx, sign);
                 if let Some(at) = agreement.again_at {
                     s.retry_at = at;
                 }
@@ -443,14 +430,8 @@ impl Group {
         }
     }
 
-    fn order(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        (addr, order): (&Addr, Order),
-        command: Command,
-    ) {
-        self.command(ctx.now, token, addr, command, Owner::Switchover(order));
+    fn order(&mut self, ctx: &Leading<'_>, (addr, order): (&Addr, Order), command: Command) {
+        self.command(ctx, addr, command, Owner::Switchover(order));
     }
 
     /// The facts of an instance from a probe sent at or after `since`. Starts a probe if there are none yet.

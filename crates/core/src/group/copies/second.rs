@@ -9,10 +9,9 @@ use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::group::commands::Owner;
 use crate::group::repair::Wrong;
-use crate::group::{Context, Group};
+use crate::group::{Group, Leading};
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::node::Token;
 use crate::record::{Kind, Phase};
 use crate::time::Time;
 use crate::watch::Watch;
@@ -27,7 +26,7 @@ pub(super) struct Stopped {
 
 impl Group {
     /// Stops writes on every instance that came back as a second master, regardless of other work in progress.
-    pub(in crate::group) fn stop_second_masters(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(in crate::group) fn stop_second_masters(&mut self, ctx: &Leading<'_>) {
         let promotes = self.record.saga.as_ref().filter(|saga| saga.history.kind.promotes());
         let may = promotes.map_or(self.record.confirmed, |saga| saga.phase == Phase::Promoted);
         if self.manners().pause_ends
@@ -52,7 +51,7 @@ impl Group {
             !self.awaits_sizes(ctx.now, addr) && self.would_be_missed(addr).is_none()
         });
         for addr in returned {
-            self.stop_writes(ctx, token, &addr);
+            self.stop_writes(ctx, &addr);
         }
     }
 
@@ -70,7 +69,7 @@ impl Group {
     }
 
     /// Stops writes on a second master, once the recorded master has confirmed its role after the second master was seen.
-    pub(in crate::group) fn stop_writes(&mut self, ctx: &Context<'_>, token: Token, addr: &Addr) {
+    pub(in crate::group) fn stop_writes(&mut self, ctx: &Leading<'_>, addr: &Addr) {
         let Some(seen_at) = self.watches.get(addr).map(Watch::standing_since) else { return };
         let seen_at = seen_at.max(ctx.now - self.policy.testimony_age_max);
         let Some(master) = self.watches.get_mut(&self.record.master) else { return };
@@ -92,7 +91,7 @@ impl Group {
         if self.lead.work().is_repairing() && target == Some(addr) {
             return;
         }
-        self.command(ctx.now, token, addr, Command::Part, Owner::Stop);
+        self.command(ctx, addr, Command::Part, Owner::Stop);
         let until = ctx.now + self.policy.command_timeout * 2;
         self.copies.stopped.insert(addr.clone(), Stopped { until, failures });
     }

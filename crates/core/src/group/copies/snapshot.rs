@@ -7,8 +7,7 @@ use super::is_to_copy;
 use crate::action::Command;
 use crate::event::CommandResult;
 use crate::group::commands::Owner;
-use crate::group::{Context, Group};
-use crate::node::Token;
+use crate::group::{Group, Leading};
 use crate::record::FullCopy;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -38,7 +37,7 @@ enum Progress {
 impl Group {
     /// Why no replica can take a full copy of the recorded master's data now; `None` when one can. Requests the snapshot if
     /// needed.
-    pub(super) fn awaits_snapshot(&mut self, ctx: &Context<'_>, token: Token) -> Option<String> {
+    pub(super) fn awaits_snapshot(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let master = self.record.master.clone();
         let watch = self.watches.serving(&master);
         let Some((watch, facts)) = watch.and_then(|watch| Some((watch, watch.facts()?))) else {
@@ -62,7 +61,7 @@ impl Group {
             let failures = made.map_or(0, |snapshot| snapshot.failures);
             // Another master may still be making one.
             self.commands.forget(|owner| *owner == Owner::Snapshot);
-            self.command(ctx.now, token, &master, Command::Snapshot, Owner::Snapshot);
+            self.command(ctx, &master, Command::Snapshot, Owner::Snapshot);
             let state = Progress::Begun;
             self.copies.snapshot = Some(Snapshot { asked_at: ctx.now, state, failures });
         } else {
@@ -77,7 +76,7 @@ impl Group {
     /// A replica that gets an old copy, from which the log of its master does not continue, copies again and again. While
     /// it reads a copy it must not get any command, which may be nearly always. So the server that it follows is told to
     /// make a new copy, once.
-    pub(in crate::group) fn renew_old_copies(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(in crate::group) fn renew_old_copies(&mut self, ctx: &Leading<'_>) {
         let mut stuck = Vec::new();
         for (addr, watch) in self.watches.iter().filter(|(_, watch)| watch.serves()) {
             let reads = watch.facts().filter(|facts| facts.reads_copy());
@@ -96,7 +95,7 @@ impl Group {
         }
         for (addr, since, of) in stuck {
             if self.copies.renewed.insert(addr, since) != Some(since) {
-                self.command_unheard(ctx.now, token, &of, Command::Snapshot);
+                self.command_unheard(ctx, &of, Command::Snapshot);
             }
         }
     }

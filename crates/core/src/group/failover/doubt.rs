@@ -4,8 +4,7 @@ use super::super::conclusion::Veto;
 use crate::group::corroborate::{Hearing, Verdict, hear};
 use crate::group::death::Sighting;
 use crate::group::work::Work;
-use crate::group::{Context, Group};
-use crate::node::Token;
+use crate::group::{Group, Leading};
 use crate::time::Time;
 use crate::watch::{Death, Watch};
 
@@ -24,12 +23,11 @@ impl Group {
     /// The master is down for this node. Does the next step towards its replacement; the sentence says why there is none.
     pub(in crate::group) fn consider_failover(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         seen: &Sighting,
     ) -> Option<String> {
         let Sighting { death, sign, .. } = *seen;
-        let agreement = self.agreement(ctx, token, sign);
+        let agreement = self.agreement(ctx, sign);
         let known = self.lead.work().doubt();
         self.output.note_news(known.is_none());
         let noticed_at = known.map_or(ctx.now, |doubt| doubt.noticed_at);
@@ -68,7 +66,7 @@ impl Group {
             Verdict::Vetoed { why, again_at, silent } => {
                 doubt.again_at = again_at;
                 if agreement.missing.is_none() && ctx.now >= sign + self.policy.max_down_time {
-                    self.relink(ctx, token, sign, silent);
+                    self.relink(ctx, sign, silent);
                 }
                 let because = format!("the master may be alive: {why}");
                 self.conclusion.contradict(Veto::Contradicted(why));
@@ -86,7 +84,7 @@ impl Group {
                 None => {
                     self.conclusion.end_veto();
                     let Some((until, why)) = self.delay(ctx.now, seen, again_at) else {
-                        return self.elect_and_vet(ctx, token, seen, doubt);
+                        return self.elect_and_vet(ctx, seen, doubt);
                     };
                     doubt.again_at = again_at.min(until);
                     why

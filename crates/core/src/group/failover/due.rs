@@ -7,9 +7,8 @@ use crate::group::conclusion::Veto;
 use crate::group::death::Sighting;
 use crate::group::restart::Restarted;
 use crate::group::work::Work;
-use crate::group::{Context, Group};
+use crate::group::{Context, Group, Leading};
 use crate::mutation::Mutation;
-use crate::node::Token;
 use crate::record::{Kind, Outcome, Saga};
 use crate::time::Time;
 use crate::watch::{Death, Watch};
@@ -17,7 +16,7 @@ use crate::watch::{Death, Watch};
 impl Group {
     /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
     /// was slow, another leader made it, or this node was paused. So the master must still be dead now.
-    pub(super) fn master_is_still_dead(&mut self, ctx: &Context<'_>, token: Token) -> bool {
+    pub(super) fn master_is_still_dead(&mut self, ctx: &Leading<'_>) -> bool {
         let saga = self.record.saga.as_ref();
         if saga.is_some_and(|saga| saga.forced) || self.policy.has(Mutation::DecisionsKeep) {
             return true;
@@ -26,14 +25,14 @@ impl Group {
         let Some(Sighting { death, sign, .. }) = self.sees_dead(ctx.now) else {
             // First wait for the master's next answer, or for its timeout.
             self.lead.work_mut().doubt_until(ctx.now + self.policy.check_interval);
-            self.undo_when_master_answers(ctx, token);
+            self.undo_when_master_answers(ctx);
             return false;
         };
         if manual {
             // The operator's request replaces the votes of the other nodes.
             return true;
         }
-        let agreement = self.agreement(ctx, token, sign);
+        let agreement = self.agreement(ctx, sign);
         let noticed_at = self.lead.work().doubt().map_or(ctx.now, |doubt| doubt.noticed_at);
         // A voter that sees it down only by its silence needs this long.
         let until = noticed_at + self.policy.max_down_time + self.policy.corroboration_timeout;
@@ -42,12 +41,11 @@ impl Group {
             if ctx.now >= until && !self.is_best_still(ctx, sign) {
                 self.undo(
                     ctx,
-                    token,
                     "the other nodes agreed late, and another replica is more advanced now",
                 );
                 return false;
             }
-            let Some(again_at) = self.votes_are_old(ctx, token, death, sign) else { return true };
+            let Some(again_at) = self.votes_are_old(ctx, death, sign) else { return true };
             self.turn_to(Work::Doubting(Doubt { noticed_at, asked_at: ctx.now, again_at }));
             return false;
         };
@@ -57,7 +55,7 @@ impl Group {
         let may_wait = are_busy && self.record.saga_age(ctx.now) < self.policy.failover_timeout;
         if ctx.now >= until && !may_wait {
             // If the other nodes see the master alive, it accepts writes, and the most advanced replica may change.
-            self.undo(ctx, token, &missing);
+            self.undo(ctx, &missing);
             return false;
         }
         let later = if may_wait { ctx.now + self.policy.check_interval } else { until };
@@ -74,7 +72,7 @@ impl Group {
     }
 
     /// Undoes the decision if the master answers. If its state is unclear, the next probe decides.
-    fn undo_when_master_answers(&mut self, ctx: &Context<'_>, token: Token) {
+    fn undo_when_master_answers(&mut self, ctx: &Leading<'_>) {
         let master = &self.record.master;
         let watch = self.watches.serving(master);
         let Some(facts) = watch.and_then(Watch::facts) else { return };
@@ -85,7 +83,7 @@ impl Group {
                 return;
             }
             let why = format!("{master} answers as master again");
-            self.undo(ctx, token, &why);
+            self.undo(ctx, &why);
             return;
         };
         let why = format!("{master} answers again, as a replica of {of}");
@@ -99,8 +97,8 @@ impl Group {
         }
         // No instance is a master then, or a candidate was promoted and not seen as one.
         match saga.attempts.iter().any(|attempt| attempt.changed) {
-            true => self.fail(ctx, token, entry, saga, &why),
-            false => self.undo(ctx, token, &why),
+            true => self.fail(ctx, entry, saga, &why),
+            false => self.undo(ctx, &why),
         }
     }
 
@@ -116,7 +114,7 @@ impl Group {
     }
 
     /// The reason for a promotion is gone before it was sent.
-    fn undo(&mut self, ctx: &Context<'_>, token: Token, why: &str) {
+    fn undo(&mut self, ctx: &Leading<'_>, why: &str) {
         let Some((mut entry, mut history)) = self.record.close_saga(ctx.now, Outcome::Undone)
         else {
             return;
@@ -130,6 +128,6 @@ impl Group {
         }
         history.reason = format!("{}; but {why}", history.reason);
         let what = format!("the failover of {} is undone", self.name);
-        self.propose(token, what, entry, Some(history));
+        self.propose(ctx, what, entry, Some(history));
     }
 }

@@ -5,8 +5,7 @@ use std::time::Duration;
 use crate::group::copies::is_syncing;
 use crate::group::death::Sighting;
 use crate::group::elect::Election;
-use crate::group::{Context, Group};
-use crate::node::Token;
+use crate::group::{Group, Leading};
 use crate::time::Time;
 use crate::watch::{Death, Watch};
 
@@ -27,8 +26,7 @@ impl Group {
     /// Which answers are still missing when there is a candidate: when to look again, and what is being asked.
     pub(super) fn awaits_last_word(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         seen: &Sighting,
         election: &Election,
     ) -> Option<(Time, &'static str)> {
@@ -40,7 +38,7 @@ impl Group {
         if let Some(again_at) = self.awaits_end_of_copy(ctx.now, death, election) {
             return Some((again_at, "asking the replicas of the master how much data they have"));
         }
-        let again_at = self.votes_are_old(ctx, token, death, sign)?;
+        let again_at = self.votes_are_old(ctx, death, sign)?;
         Some((again_at, "asking the other nodes whether the master is still down"))
     }
 

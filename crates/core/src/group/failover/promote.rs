@@ -9,10 +9,9 @@ use crate::event::CommandResult;
 use crate::group::commands::Owner;
 use crate::group::switchover::writable_until_ms;
 use crate::group::work::Work;
-use crate::group::{Context, Group};
+use crate::group::{Group, Leading};
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::node::Token;
 use crate::policy::OnFailedFailover;
 use crate::record::{Attempt, GroupEntry, Outcome, Phase, Saga, Status};
 use crate::time::{Time, millis};
@@ -64,33 +63,33 @@ impl Promotion {
 
 impl Group {
     /// Sends the promotion, reads its outcome, and sends it again while that is safe.
-    pub(super) fn drive_promotion(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(super) fn drive_promotion(&mut self, ctx: &Leading<'_>) {
         let Some(target) = self.record.target().cloned() else { return };
-        if !self.is_resumed(ctx, token, &target) {
+        if !self.is_resumed(ctx, &target) {
             return;
         }
         let Some(Promotion::Told { since, unknown_at }) = self.lead.work().promotion() else {
-            if !self.master_is_still_dead(ctx, token) {
+            if !self.master_is_still_dead(ctx) {
                 return;
             }
             self.record.note_step(ctx, "promote_sent", Some(&target), None);
             let promotion = Promotion::Told { since: ctx.now, unknown_at: None };
             self.turn_to(Work::Promoting(promotion));
-            self.command_promote(ctx.now, token, &target);
+            self.command_promote(ctx, &target);
             return;
         };
         let over = ctx.now >= since + self.policy.promote_timeout;
         if let Some(unknown_at) = unknown_at {
-            match self.read_target(ctx, token, &target, unknown_at) {
+            match self.read_target(ctx, &target, unknown_at) {
                 Some(facts) if facts.takes_writes() => {
-                    self.promoted(ctx, token, &target, &facts);
+                    self.promoted(ctx, &target, &facts);
                     return;
                 }
                 Some(_) if !self.promotion_is_sent() && !over => {
                     // The candidate was still a replica after the command, so resending is safe and necessary.
                     let promotion = Promotion::Told { since, unknown_at: Some(ctx.now) };
                     self.turn_to(Work::Promoting(promotion));
-                    self.command_promote(ctx.now, token, &target);
+                    self.command_promote(ctx, &target);
                     return;
                 }
                 Some(_) | None => {}
@@ -106,7 +105,7 @@ impl Group {
                 "it did not confirm within {} ms that it is the master",
                 self.policy.promote_timeout.as_millis()
             );
-            self.abandon(ctx, token, &target, true, why);
+            self.abandon(ctx, &target, true, why);
         }
     }
 
@@ -137,7 +136,7 @@ impl Group {
 
     /// A promotion that this leadership did not begin may have happened already, or may be about to: the role of the
     /// candidate is read before anything is sent. Returns whether that is settled.
-    fn is_resumed(&mut self, ctx: &Context<'_>, token: Token, target: &Addr) -> bool {
+    fn is_resumed(&mut self, ctx: &Leading<'_>, target: &Addr) -> bool {
         let epoch = self.record.epoch;
         let candidate = &self.lead.candidate;
         if candidate.is_untold(epoch) || candidate.reread_in == Some(epoch) {
@@ -152,9 +151,9 @@ impl Group {
                 ctx.now
             }
         };
-        match self.read_target(ctx, token, target, since) {
+        match self.read_target(ctx, target, since) {
             Some(facts) if facts.takes_writes() || self.policy.has(Mutation::ResumedBlindly) => {
-                self.promoted(ctx, token, target, &facts);
+                self.promoted(ctx, target, &facts);
             }
             Some(_) => {
                 self.lead.candidate.reread_in = Some(epoch);
@@ -170,7 +169,7 @@ impl Group {
                     "another leader may have promoted it, and it did not answer within {} ms",
                     self.policy.promote_timeout.as_millis()
                 );
-                self.abandon(ctx, token, target, true, why);
+                self.abandon(ctx, target, true, why);
             }
         }
         false
@@ -179,8 +178,7 @@ impl Group {
     /// The facts of the candidate from a probe sent at or after the given time. Starts a probe if there are none yet.
     pub(super) fn read_target(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         target: &Addr,
         since: Time,
     ) -> Option<Facts> {
@@ -188,19 +186,19 @@ impl Group {
         if facts.is_none() {
             self.watches.ask(target, ctx.now, since);
             if self.watches.get(target).is_some_and(Watch::away) {
-                self.ask_peers(ctx, token, since);
+                self.ask_peers(ctx, since);
             }
         }
         facts
     }
 
-    fn command_promote(&mut self, now: Time, token: Token, target: &Addr) {
+    fn command_promote(&mut self, ctx: &Leading<'_>, target: &Addr) {
         let elected = self.record.target_process().cloned();
         let run_id = elected.filter(|_| !self.policy.has(Mutation::AnyProcess));
         let fence = self.promoted_fence(target);
         let at_least = self.offset_of_nameless(&run_id, self.offset_elected(target));
         let promote = Command::Promote { run_id, at_least, fence };
-        self.command(now, token, target, promote, Owner::Promotion);
+        self.command(ctx, target, promote, Owner::Promotion);
     }
 
     /// The offset that identifies an instance without a run id.
@@ -219,12 +217,7 @@ impl Group {
     }
 
     /// The command of a promotion ended.
-    pub(in crate::group) fn promotion_ended(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        result: CommandResult,
-    ) {
+    pub(in crate::group) fn promotion_ended(&mut self, ctx: &Leading<'_>, result: CommandResult) {
         let Some(target) = self.record.target().cloned() else { return };
         match result {
             CommandResult::Done { facts, warnings } => {
@@ -233,15 +226,15 @@ impl Group {
                 // Facts from before this node was paused are outdated, so the candidate is read again.
                 let is_news = ctx.now.since(facts.asked_at) <= self.policy.testimony_age_max;
                 if facts.takes_writes() && is_news {
-                    self.promoted(ctx, token, &target, &facts);
+                    self.promoted(ctx, &target, &facts);
                 }
             }
             CommandResult::Unknown(why) if self.policy.has(Mutation::UnknownIsRefused) => {
-                self.abandon(ctx, token, &target, false, why);
+                self.abandon(ctx, &target, false, why);
             }
             CommandResult::Unknown(_) if self.policy.has(Mutation::UnknownIsDone) => {
                 if let Some(facts) = self.facts_of(ctx.now, &target).cloned() {
-                    self.promoted(ctx, token, &target, &facts);
+                    self.promoted(ctx, &target, &facts);
                 }
             }
             CommandResult::Unknown(_) => self.promotion_may_be_done(ctx.now),
@@ -255,7 +248,7 @@ impl Group {
                 // This command changed nothing, but an earlier command of the same promotion may have happened: unknown, or
                 // done and not recorded, or sent by another leader.
                 let changed = !self.lead.candidate.is_untold(self.record.epoch);
-                self.abandon(ctx, token, &target, changed, why);
+                self.abandon(ctx, &target, changed, why);
             }
         }
     }
@@ -269,18 +262,12 @@ impl Group {
     }
 
     /// The candidate was seen to be master: record it.
-    pub(in crate::group) fn promoted(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        target: &Addr,
-        facts: &Facts,
-    ) {
+    pub(in crate::group) fn promoted(&mut self, ctx: &Leading<'_>, target: &Addr, facts: &Facts) {
         let elected = self.record.target_process().cloned();
         let any = self.policy.has(Mutation::AnyProcess);
         if elected.is_some() && elected != facts.run_id && !any {
             let why = "it restarted after it was elected, and may have lost its data".to_owned();
-            self.abandon(ctx, token, target, true, why);
+            self.abandon(ctx, target, true, why);
             return;
         }
         if let Some(elected_at) = self.offset_elected(target).filter(|at| goes_back(facts, *at)) {
@@ -289,7 +276,7 @@ impl Group {
                  promotion",
                 facts.offset
             );
-            self.abandon(ctx, token, target, true, why);
+            self.abandon(ctx, target, true, why);
             return;
         }
         self.record.note_step(
@@ -318,7 +305,7 @@ impl Group {
             known.abandoned = None;
         }
         let what = format!("{target} was promoted in {} under epoch {}", self.name, entry.epoch);
-        self.propose(token, what, entry, None);
+        self.propose(ctx, what, entry, None);
     }
 
     /// The offset of a candidate when it was elected.
@@ -328,14 +315,7 @@ impl Group {
     }
 
     /// Gives the candidate up, and decides for the next one under a new epoch, or ends the failover.
-    fn abandon(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        target: &Addr,
-        changed: bool,
-        why: String,
-    ) {
+    fn abandon(&mut self, ctx: &Leading<'_>, target: &Addr, changed: bool, why: String) {
         let Some(mut saga) = self.record.saga.clone() else { return };
         let mut entry = self.record.draft();
         self.note_attempt(&mut entry, &mut saga, changed, why.clone());
@@ -373,10 +353,10 @@ impl Group {
             entry.saga = Some(saga);
             let what =
                 format!("{next} instead of {target} in {} under epoch {}", self.name, entry.epoch);
-            self.propose(token, what, entry, None);
+            self.propose(ctx, what, entry, None);
             return;
         }
-        self.fail(ctx, token, entry, saga, &format!("{target}: {why}"));
+        self.fail(ctx, entry, saga, &format!("{target}: {why}"));
     }
 
     /// Records that the candidate was abandoned. If it may have become a master, it is demoted as soon as it is seen.
@@ -405,14 +385,7 @@ impl Group {
     }
 
     /// Every candidate was tried: the group is halted when anything may have been changed.
-    pub(super) fn fail(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        mut entry: GroupEntry,
-        saga: Saga,
-        why: &str,
-    ) {
+    pub(super) fn fail(&mut self, ctx: &Leading<'_>, mut entry: GroupEntry, saga: Saga, why: &str) {
         let changed = saga.attempts.iter().any(|attempt| attempt.changed);
         let mut history = saga.history;
         history.outcome = Outcome::Failed;
@@ -444,7 +417,7 @@ impl Group {
             );
             self.brakes.hold(ctx.now + wait, why, saga.attempts);
         }
-        self.propose(token, format!("the failover of {} failed", self.name), entry, Some(history));
+        self.propose(ctx, format!("the failover of {} failed", self.name), entry, Some(history));
     }
 }
 

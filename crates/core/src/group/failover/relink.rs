@@ -9,8 +9,7 @@ use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::group::commands::Owner;
-use crate::group::{Context, Group};
-use crate::node::Token;
+use crate::group::{Group, Leading};
 use crate::time::Time;
 
 /// By then a replica has its link again if its master can be reached. Older servers try once a second.
@@ -34,19 +33,13 @@ impl Relink {
 
 impl Group {
     /// Tells these replicas to reconnect, each once.
-    pub(super) fn relink(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        sign: Time,
-        replicas: Vec<Addr>,
-    ) {
+    pub(super) fn relink(&mut self, ctx: &Leading<'_>, sign: Time, replicas: Vec<Addr>) {
         for addr in replicas {
             // This command is never sent through another node, which may run an older release.
             let reaches = self.watches.get(&addr).is_some_and(|watch| watch.serves());
             let is_told = self.members.relink(&addr).is_some_and(|relink| relink.sign == sign);
             if reaches && !is_told {
-                self.command(ctx.now, token, &addr, Command::Relink, Owner::Relink);
+                self.command(ctx, &addr, Command::Relink, Owner::Relink);
                 self.members.note_relink(&addr, Relink { sign, done_at: None });
             }
         }

@@ -9,9 +9,8 @@ use crate::group::commands::Owner;
 use crate::group::second_master::{SecondMaster, clients_cut};
 use crate::group::strangers::wrote_role;
 use crate::group::work::Work;
-use crate::group::{Context, Group};
+use crate::group::{Context, Group, Leading};
 use crate::instance::Facts;
-use crate::node::Token;
 use crate::notice::What;
 use crate::policy::Policy;
 use crate::record::Outcome;
@@ -77,27 +76,26 @@ impl Repointing {
 
 impl Group {
     /// Points the other replicas at the new master, `parallel_syncs` at a time, and verifies each.
-    pub(in crate::group) fn drive_repointing(&mut self, ctx: &Context<'_>, token: Token) {
+    pub(in crate::group) fn drive_repointing(&mut self, ctx: &Leading<'_>) {
         let down =
             self.watches.get(&self.record.master).is_some_and(|watch| watch.state() == State::Down);
         if down && self.reached_by(ctx.now, &self.record.master).is_none() {
             self.finish_failover(
                 ctx,
-                token,
                 Some("the new master died while its replicas were repointed"),
             );
             return;
         }
         if let Some(why) = self.restart_in_doubt() {
             // A replica that is pointed at it now loses its data.
-            self.finish_failover(ctx, token, Some(&why));
+            self.finish_failover(ctx, Some(&why));
             return;
         }
         let master = self.record.master.clone();
         let certain = self.term.since().max(self.reign.since());
         let read = self.facts_of(ctx.now, &master);
         if read.is_some_and(|facts| !facts.is_master() && facts.asked_at >= certain) {
-            self.finish_failover(ctx, token, Some("the new master became a replica"));
+            self.finish_failover(ctx, Some("the new master became a replica"));
             return;
         }
         if !matches!(self.lead.work(), Work::Repointing(_)) {
@@ -106,7 +104,7 @@ impl Group {
             if !read.is_some_and(is_master) {
                 // Another leader promoted it, and it may have died together with that leader. No instance is demoted for a
                 // dead master.
-                self.read_target(ctx, token, &master, certain);
+                self.read_target(ctx, &master, certain);
                 return;
             }
             let mut waiting: Vec<Addr> = self
@@ -159,8 +157,8 @@ impl Group {
             }));
         }
         self.verify_links(ctx);
-        self.call_returned(ctx, token);
-        self.start_repoints(ctx, token);
+        self.call_returned(ctx);
+        self.start_repoints(ctx);
         let Work::Repointing(work) = self.lead.work_mut() else { return };
         work.again_at = ctx.now + link_pause(&self.policy, ctx.now.since(work.since));
         let over = ctx.now >= work.since + self.policy.failover_timeout;
@@ -171,7 +169,7 @@ impl Group {
                 return;
             }
             let note = over.then_some("failover_timeout passed before every replica was verified");
-            self.finish_failover(ctx, token, note);
+            self.finish_failover(ctx, note);
         }
     }
 
@@ -221,7 +219,7 @@ impl Group {
         }
     }
 
-    fn start_repoints(&mut self, ctx: &Context<'_>, token: Token) {
+    fn start_repoints(&mut self, ctx: &Leading<'_>) {
         loop {
             let Work::Repointing(work) = self.lead.work_mut() else { return };
             if work.active.len() >= self.policy.parallel_syncs {
@@ -233,7 +231,7 @@ impl Group {
             }
             let Work::Repointing(work) = self.lead.work_mut() else { return };
             let Some(addr) = work.waiting.pop() else { return };
-            self.repoint(ctx, token, addr);
+            self.repoint(ctx, addr);
         }
     }
 
@@ -245,7 +243,7 @@ impl Group {
 
     /// An instance that comes back as a master while others are repointed is told at once: it accepts writes, and a full
     /// sync of another one may take long.
-    fn call_returned(&mut self, ctx: &Context<'_>, token: Token) {
+    fn call_returned(&mut self, ctx: &Leading<'_>) {
         let master = &self.record.master;
         let is_master =
             |watch: &Watch| watch.serves() && watch.facts().is_some_and(Facts::takes_writes);
@@ -293,12 +291,12 @@ impl Group {
         for addr in returned {
             let note = self.members.second_master(&addr).map(SecondMaster::beginning);
             self.record.note_step(ctx, "returned", Some(&addr), note);
-            self.repoint(ctx, token, addr);
+            self.repoint(ctx, addr);
         }
     }
 
-    fn repoint(&mut self, ctx: &Context<'_>, token: Token, addr: Addr) {
-        self.command(ctx.now, token, &addr, self.follow(&addr), Owner::Repointing);
+    fn repoint(&mut self, ctx: &Leading<'_>, addr: Addr) {
+        self.command(ctx, &addr, self.follow(&addr), Owner::Repointing);
         if let Work::Repointing(work) = self.lead.work_mut() {
             work.active.insert(addr, Active { is_heard: false, since: ctx.now, unknown: None });
         }
@@ -375,7 +373,7 @@ impl Group {
     }
 
     /// The promotion holds; what is left over is repaired later.
-    fn finish_failover(&mut self, ctx: &Context<'_>, token: Token, note: Option<&str>) {
+    fn finish_failover(&mut self, ctx: &Leading<'_>, note: Option<&str>) {
         let mut told = BTreeMap::new();
         if let Work::Repointing(work) = self.lead.work_mut() {
             told = std::mem::take(&mut work.told);
@@ -397,7 +395,7 @@ impl Group {
             history.reason = format!("{}; {why}", history.reason);
         }
         self.propose(
-            token,
+            ctx,
             format!("the change of master of {} is finished", self.name),
             entry,
             Some(history),

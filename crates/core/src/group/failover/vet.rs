@@ -10,8 +10,7 @@ use crate::group::death::Sighting;
 use crate::group::diagnose::death_in_words;
 use crate::group::elect::{Contest, Election, elect};
 use crate::group::work::Work;
-use crate::group::{Context, Diagnosis, Group};
-use crate::node::Token;
+use crate::group::{Context, Diagnosis, Group, Leading};
 use crate::record::{
     Attempt, GroupEntry, HistoryEntry, Kind, Outcome, RankedCandidate, Revision, Step,
 };
@@ -45,8 +44,7 @@ impl Group {
     /// that is not done yet.
     pub(super) fn elect_and_vet(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         seen: &Sighting,
         mut doubt: Doubt,
     ) -> Option<String> {
@@ -60,7 +58,7 @@ impl Group {
         let Some(candidate) = election.chosen.clone() else {
             return Some(self.no_candidate_in_words(&election));
         };
-        if let Some((again_at, why)) = self.awaits_last_word(ctx, token, seen, &election) {
+        if let Some((again_at, why)) = self.awaits_last_word(ctx, seen, &election) {
             self.lead.work_mut().doubt_until(again_at);
             return Some(why.to_owned());
         }
@@ -196,7 +194,7 @@ impl Group {
 
     /// The hooks answered: propose the failover, or record their veto.
     fn vetting_ended(&mut self, ctx: &Context<'_>, id: CommandId, veto: Option<String>) {
-        let Some(token) = ctx.leadership.token() else { return };
+        let Some(ctx) = &ctx.leading() else { return };
         let is_asked = |vetting: &Vetting| vetting.id == id;
         let Some(Vetting { plan, made_from, .. }) = self.lead.take_vetting(is_asked) else {
             return;
@@ -234,7 +232,7 @@ impl Group {
                     "failover of {} from {} to {} under epoch {}",
                     self.name, self.record.master, saga.target, plan.epoch
                 );
-                self.propose(token, what, plan, None);
+                self.propose(ctx, what, plan, None);
             }
             Some(reason) => {
                 let mut history = saga.history.clone();
@@ -249,7 +247,7 @@ impl Group {
                 );
                 self.brakes.hold(ctx.now + wait, why, Vec::new());
                 let entry = GroupEntry { history_next: plan.history_next, ..self.record.draft() };
-                self.propose(token, format!("veto in {}", self.name), entry, Some(history));
+                self.propose(ctx, format!("veto in {}", self.name), entry, Some(history));
             }
         }
     }

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use crate::addr::Addr;
 use crate::group::work::Work;
-use crate::group::{Context, Group};
-use crate::node::Token;
+use crate::group::{Group, Leading};
 use crate::notice::What;
 use crate::record::{GroupEntry, Kept};
 use crate::time::Time;
@@ -34,7 +33,7 @@ impl Group {
 
     /// Restores the changed settings, one command at a time, and removes the group. Returns whether the group is being
     /// removed.
-    pub(in crate::group) fn drive_leaving(&mut self, ctx: &Context<'_>, token: Token) -> bool {
+    pub(in crate::group) fn drive_leaving(&mut self, ctx: &Leading<'_>) -> bool {
         if self.record.leaving.is_none() {
             self.lead.fences.leaving_since = None;
             self.lead.fences.restored.clear();
@@ -69,7 +68,7 @@ impl Group {
             }
         }
         if let Some((addr, set)) = next {
-            self.command_fence(ctx, token, &addr, set);
+            self.command_fence(ctx, &addr, set);
             return true;
         }
         if waits {
@@ -82,7 +81,7 @@ impl Group {
             self.warn_left(ctx.now, &addr, fenced.former.to_write);
         }
         let what = format!("{} is no longer monitored", self.name);
-        self.propose_end(token, what);
+        self.propose_end(ctx, what);
         true
     }
 

@@ -6,9 +6,8 @@ use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::group::commands::Owner;
-use crate::group::{Context, Group};
+use crate::group::{Context, Group, Leading};
 use crate::instance::MinReplicas;
-use crate::node::Token;
 use crate::notice::What;
 use crate::record::{GroupEntry, Kept};
 use crate::time::Time;
@@ -17,14 +16,8 @@ use crate::time::Time;
 const FORGIVEN_AFTER: Duration = Duration::from_secs(3600);
 
 impl Group {
-    pub(super) fn command_fence(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        addr: &Addr,
-        set: MinReplicas,
-    ) {
-        self.command(ctx.now, token, addr, Command::Fence { set }, Owner::Fence(set));
+    pub(super) fn command_fence(&mut self, ctx: &Leading<'_>, addr: &Addr, set: MinReplicas) {
+        self.command(ctx, addr, Command::Fence { set }, Owner::Fence(set));
     }
 
     /// The deadline of the command in flight.
@@ -44,8 +37,7 @@ impl Group {
     /// Handles the result of a fencing command.
     pub(in crate::group) fn fence_ended(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         (addr, set): (&Addr, MinReplicas),
         result: &CommandResult,
     ) {
@@ -55,7 +47,7 @@ impl Group {
                     [] => Kept::Written,
                     [..] => Kept::Lost { why: warnings.join("; ") },
                 };
-                self.fence_is_set(ctx, token, (addr, set), kept);
+                self.fence_is_set(ctx, (addr, set), kept);
             }
             CommandResult::NotSent(why) => self.put_off(ctx.now, why),
             CommandResult::Refused(why) | CommandResult::Unknown(why) => {
@@ -66,13 +58,7 @@ impl Group {
     }
 
     /// The instance applied the setting. Records whether it persisted it.
-    fn fence_is_set(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        (addr, set): (&Addr, MinReplicas),
-        kept: Kept,
-    ) {
+    fn fence_is_set(&mut self, ctx: &Leading<'_>, (addr, set): (&Addr, MinReplicas), kept: Kept) {
         let mut entry = self.record.draft();
         let known = entry.instances.get_mut(addr).and_then(|known| known.fenced.as_mut());
         // Something else was decided meanwhile.
@@ -116,7 +102,7 @@ impl Group {
         let idle = self.lead.work().is_idle() && self.record.saga.is_none();
         if idle && self.record.leaving.is_none() {
             let what = format!("{addr} was fenced as decided");
-            self.propose(token, what, entry, None);
+            self.propose(ctx, what, entry, None);
         }
     }
 

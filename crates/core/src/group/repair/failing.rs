@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use crate::addr::Addr;
-use crate::group::{Context, Group};
-use crate::node::Token;
+use crate::group::{Group, Leading};
 use crate::record::Kind;
 use crate::time::Time;
 
@@ -29,8 +28,7 @@ impl Group {
     /// Begins a repair, or says why not yet.
     pub(in crate::group) fn repair_unless_failing(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         addr: &Addr,
         kind: Kind,
         why: String,
@@ -39,7 +37,7 @@ impl Group {
         if self.is_failing(ctx.now, addr, kind) {
             return Some(waits_after_failure(addr, &why));
         }
-        self.begin_repair(ctx, token, addr, kind, why, drift);
+        self.begin_repair(ctx, addr, kind, why, drift);
         None
     }
 

@@ -3,10 +3,9 @@
 use super::{Order, Switching};
 use crate::action::Command;
 use crate::addr::Addr;
-use crate::group::{Context, Group};
+use crate::group::{Context, Group, Leading};
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::node::Token;
 use crate::watch::Watch;
 
 /// Whether the old master may be demoted.
@@ -22,13 +21,7 @@ pub(super) enum Bridge {
 
 impl Group {
     /// Pauses the writes, once under each leadership, and waits until the candidate has all writes of the master.
-    pub(super) fn bridge(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        s: &mut Switching,
-        target: &Addr,
-    ) -> Bridge {
+    pub(super) fn bridge(&mut self, ctx: &Leading<'_>, s: &mut Switching, target: &Addr) -> Bridge {
         if let Some(why) = s.undo.clone().or_else(|| self.doubt(ctx, s, target)) {
             return Bridge::Doubt(why);
         }
@@ -39,7 +32,7 @@ impl Group {
             let left = s.deadline.since(ctx.now);
             s.paused_until = Some(s.deadline);
             let ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-            self.order(ctx, token, (&old, Order::Pause), Command::Pause { ms });
+            self.order(ctx, (&old, Order::Pause), Command::Pause { ms });
             return Bridge::Wait;
         }
         if s.offset.is_none() && !pauses {

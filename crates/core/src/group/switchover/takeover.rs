@@ -3,21 +3,14 @@
 use super::{Fate, Order, Switching};
 use crate::action::Command;
 use crate::addr::Addr;
-use crate::group::{Context, Group};
+use crate::group::{Group, Leading};
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::node::Token;
 use crate::watch::Watch;
 
 impl Group {
     /// The old master is a replica: the candidate becomes master, once it has the last byte.
-    pub(super) fn drive_takeover(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        s: &mut Switching,
-        target: &Addr,
-    ) {
+    pub(super) fn drive_takeover(&mut self, ctx: &Leading<'_>, s: &mut Switching, target: &Addr) {
         let Some((since, offset)) = s.demoted else { return };
         let elected = self.record.target_process().cloned();
         let watch = self.watches.get(target);
@@ -39,7 +32,7 @@ impl Group {
             (None, _) | (_, None) => Some(format!("{target} is not known any more")),
         };
         if let Some(why) = doubt {
-            self.begin_undoing(ctx, token, s, why);
+            self.begin_undoing(ctx, s, why);
             return;
         }
         let rushed = self.policy.has(Mutation::SwitchoverRushed);
@@ -51,14 +44,13 @@ impl Group {
         let at_least = self.offset_of_nameless(&elected, Some(offset));
         let fence = self.promoted_fence(target);
         let promote = Command::Promote { run_id: elected, at_least, fence };
-        self.order(ctx, token, (target, Order::Promote), promote);
+        self.order(ctx, (target, Order::Promote), promote);
     }
 
     /// Records the candidate as master, as soon as the old master is no longer a master.
     pub(super) fn take_over(
         &mut self,
-        ctx: &Context<'_>,
-        token: Token,
+        ctx: &Leading<'_>,
         s: &mut Switching,
         (old, target): (&Addr, &Addr),
         facts: &Facts,
@@ -66,16 +58,16 @@ impl Group {
         let elected = self.record.target_process().cloned();
         if facts.run_id != elected {
             let why = format!("{target} restarted as a master, and may have lost its data");
-            self.begin_undoing(ctx, token, s, why);
+            self.begin_undoing(ctx, s, why);
             return;
         }
         let waited = ctx.now >= s.since + self.policy.promote_timeout;
-        if s.demoted.is_none() && !self.is_demoted(ctx, token, s, old) && !waited {
+        if s.demoted.is_none() && !self.is_demoted(ctx, s, old) && !waited {
             if s.demotion == Fate::Known && ctx.now >= s.retry_at {
-                self.send_demotion(ctx, token, target);
+                self.send_demotion(ctx, target);
             }
             return;
         }
-        self.promoted(ctx, token, target, facts);
+        self.promoted(ctx, target, facts);
     }
 }

@@ -2,22 +2,15 @@
 
 use super::{Order, Outcome, Phase, Status, Switching};
 use crate::action::Command;
-use crate::group::{Context, Group};
+use crate::group::{Group, Leading};
 use crate::instance::Facts;
-use crate::node::Token;
 use crate::view::How;
 use crate::watch::Watch;
 
 impl Group {
     /// Decides that the old master is made a master again. The candidate has certainly not become one. If a promotion may
     /// still be queued in its socket, it is demoted as soon as it is seen.
-    pub(super) fn begin_undoing(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        s: &mut Switching,
-        why: String,
-    ) {
+    pub(super) fn begin_undoing(&mut self, ctx: &Leading<'_>, s: &mut Switching, why: String) {
         let Some(target) = self.record.target().cloned() else { return };
         self.record.note_step(ctx, "failed", Some(&target), Some(why.clone()));
         let Some(mut saga) = self.record.saga_so_far() else { return };
@@ -37,20 +30,20 @@ impl Group {
         }
         entry.saga = Some(saga);
         let what = format!("the switchover of {} is undone", self.name);
-        self.propose(token, what, entry, None);
+        self.propose(ctx, what, entry, None);
     }
 
     /// Makes the old master a master again, whatever its role: a demotion may still be in flight.
-    pub(super) fn drive_undoing(&mut self, ctx: &Context<'_>, token: Token, s: &mut Switching) {
+    pub(super) fn drive_undoing(&mut self, ctx: &Leading<'_>, s: &mut Switching) {
         let old = self.record.master.clone();
         if self.is_gone(&old) {
             s.undo.get_or_insert(format!("{old} died as well"));
-            self.close_undone(ctx, token, s, Outcome::Failed);
+            self.close_undone(ctx, s, Outcome::Failed);
             return;
         }
         if s.restored {
-            if self.is_released(ctx, token, s) {
-                self.close_undone(ctx, token, s, Outcome::Undone);
+            if self.is_released(ctx, s) {
+                self.close_undone(ctx, s, Outcome::Undone);
             }
             return;
         }
@@ -61,16 +54,16 @@ impl Group {
         }
         if ctx.now >= s.deadline + self.policy.failover_timeout {
             s.undo.get_or_insert(format!("{old} could not be made a master again"));
-            self.close_undone(ctx, token, s, Outcome::Failed);
+            self.close_undone(ctx, s, Outcome::Failed);
             return;
         }
         let fence = self.promoted_fence(&old);
         let promote = Command::Promote { run_id: None, at_least: None, fence };
-        self.order(ctx, token, (&old, Order::Restore), promote);
+        self.order(ctx, (&old, Order::Restore), promote);
     }
 
     /// Ends the pause, without retries: the pause expires by itself, and clients are redirected anyway.
-    pub(super) fn release(&mut self, ctx: &Context<'_>, token: Token, s: &mut Switching) {
+    pub(super) fn release(&mut self, ctx: &Leading<'_>, s: &mut Switching) {
         let Some(old) = self.switched_from().cloned() else { return };
         let facts = self.watches.facts(&old);
         // A pause that does not expire keeps the old master from acting as a second master. It ends when the old master
@@ -78,17 +71,12 @@ impl Group {
         let pauses = |facts: &Facts| facts.can_pause_writes && facts.flavor.manners().pause_ends;
         if !self.awaits_switchover() && !s.unpaused && facts.is_some_and(pauses) {
             s.unpaused = true;
-            self.order(ctx, token, (&old, Order::Unpause), Command::Unpause);
+            self.order(ctx, (&old, Order::Unpause), Command::Unpause);
         }
     }
 
     /// Whether writes are unblocked. Retries ending the pause until that succeeds or the pause expires.
-    pub(super) fn is_released(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        s: &mut Switching,
-    ) -> bool {
+    pub(super) fn is_released(&mut self, ctx: &Leading<'_>, s: &mut Switching) -> bool {
         let old = self.record.master.clone();
         let watch = self.watches.get(&old);
         let facts = watch.and_then(Watch::facts);
@@ -100,19 +88,13 @@ impl Group {
             return true;
         }
         if !self.awaits_switchover() && ctx.now >= s.retry_at {
-            self.order(ctx, token, (&old, Order::Unpause), Command::Unpause);
+            self.order(ctx, (&old, Order::Unpause), Command::Unpause);
         }
         false
     }
 
     /// Closes the switchover with the old master still the recorded one.
-    pub(super) fn close_undone(
-        &mut self,
-        ctx: &Context<'_>,
-        token: Token,
-        s: &Switching,
-        outcome: Outcome,
-    ) {
+    pub(super) fn close_undone(&mut self, ctx: &Leading<'_>, s: &Switching, outcome: Outcome) {
         let undone_as_decided = outcome == Outcome::Undone;
         let name = if undone_as_decided { "undone" } else { "failed" };
         let old = self.record.master.clone();
@@ -136,6 +118,6 @@ impl Group {
             };
         }
         let what = format!("the switchover of {} ended without a new master", self.name);
-        self.propose(token, what, entry, Some(history));
+        self.propose(ctx, what, entry, Some(history));
     }
 }

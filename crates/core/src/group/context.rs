@@ -1,0 +1,66 @@
+//! What a group needs to know about the rest of the node when it decides.
+
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::time::Duration;
+
+use crate::fleet::Owners;
+use crate::node::{GroupName, Leadership, NodeId, Token};
+use crate::policy::Policy;
+use crate::schedule::rush_pause;
+use crate::time::Time;
+
+/// What the fleet knows and a group needs when something happens.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'a> {
+    /// What time it is.
+    pub now: Time,
+    /// This node.
+    pub me: &'a NodeId,
+    /// Who acts.
+    pub leadership: &'a Leadership,
+    /// Whether a leader is known, or was a moment ago.
+    pub led: bool,
+    /// The voters of the committed membership.
+    pub voters: &'a [NodeId],
+    /// Those that are known not to be there.
+    pub absent: &'a [NodeId],
+    /// Which group an address or a history belongs to.
+    pub owners: &'a Owners,
+    /// How many instances of all groups are in trouble.
+    pub crowd: usize,
+    /// Whether many of them got into trouble a moment ago, so that whatever can wait has to.
+    pub rushes: bool,
+    /// Which groups are about to go because their server is another group's.
+    pub merging: &'a BTreeSet<GroupName>,
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn leads(&self) -> bool {
+        self.leadership.token().is_some()
+    }
+
+    /// The same context with the right to act; `None` unless this node is the leader.
+    pub(super) fn leading(&self) -> Option<Leading<'a>> {
+        Some(Leading { context: *self, token: self.leadership.token()? })
+    }
+
+    /// How long probes that can wait are delayed.
+    pub(super) fn rush_pause(&self, policy: &Policy) -> Duration {
+        if self.rushes { rush_pause(policy.check_interval) } else { Duration::ZERO }
+    }
+}
+
+/// The context of the leader. Only a function that has one can propose a change or command a server.
+pub(super) struct Leading<'a> {
+    context: Context<'a>,
+    pub(super) token: Token,
+}
+
+impl<'a> Deref for Leading<'a> {
+    type Target = Context<'a>;
+
+    fn deref(&self) -> &Context<'a> {
+        &self.context
+    }
+}
