@@ -207,6 +207,11 @@ impl Group {
         first([self.probe_timeout(), self.work_timeout()])
     }
 
+    /// What this node sees of the recorded master.
+    fn master(&self) -> Option<&Watch> {
+        self.watches.get(&self.record.master)
+    }
+
     /// Something happened.
     fn react(&mut self, ctx: &Context<'_>) {
         self.timing.note_news(ctx.now);

@@ -216,6 +216,16 @@ impl Watch {
             && matches!(self.how, How::Replied | How::Misconf)
     }
 
+    /// The last facts, if the instance still [serves](Self::serves).
+    pub(crate) fn current(&self) -> Option<&Facts> {
+        self.facts().filter(|_| self.serves())
+    }
+
+    /// Whether the instance answers now, as a master that accepts writes.
+    pub(crate) fn takes_writes(&self) -> bool {
+        self.current().is_some_and(Facts::takes_writes)
+    }
+
     /// Since when it has been in trouble, or loading after a restart.
     pub fn lost_since(&self) -> Option<Time> {
         self.trouble_since().or(self.loading_since())

@@ -148,7 +148,7 @@ impl Group {
     /// Whether an instance and the new master, promoted at this offset, both have data from before the old master's data
     /// loss, or both from after it. True if there was no loss.
     fn is_as_old(&self, addr: &Addr, at: u64) -> bool {
-        let master = self.watches.get(&self.record.master).filter(|watch| watch.lost_writes());
+        let master = self.master().filter(|watch| watch.lost_writes());
         let Some(master) = master.and_then(Watch::facts) else { return true };
         self.survivors().any(|other| other == addr) == (at > master.offset)
     }
@@ -223,7 +223,7 @@ impl Group {
     pub(super) fn survivors(&self) -> impl Iterator<Item = &Addr> {
         let found = matches!(self.reign.restarted(), Some(Restarted::Emptied | Restarted::Held(_)));
         self.watches.iter().filter_map(move |(addr, watch)| {
-            let facts = watch.facts().filter(|_| watch.serves())?;
+            let facts = watch.current()?;
             let attached = self.record.is_attached(addr);
             let whole = attached && self.copy_of(addr).is_none();
             let follows = follows_recorded(&self.record, &self.watches, addr, facts);
@@ -235,8 +235,7 @@ impl Group {
     /// Whether a replica that was told to load a full copy has it. Its link is also reported as up just before the copy
     /// begins, so it must stay up for a while.
     fn is_copied(&self, addr: &Addr, watch: &Watch, facts: &Facts) -> bool {
-        let master = self.watches.serving(&self.record.master);
-        let master = master.and_then(Watch::facts).filter(|facts| facts.is_master());
+        let master = self.watches.current_master(&self.record.master);
         let told = self.copies.told.get(addr).copied().unwrap_or(self.term.since());
         let since = watch.standing_since().max(told);
         facts.link_up()

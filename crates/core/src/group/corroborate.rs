@@ -90,7 +90,7 @@ pub(crate) fn hear(hearing: &Hearing<'_>) -> Verdict {
         .and_then(|facts| facts.ping_period_secs)
         .map_or(policy.ping_period, |secs| Duration::from_secs(secs.into()));
     let cut_off = watches.get(&entry.master).is_some_and(Watch::unreached);
-    for (addr, watch) in watches.iter().filter(|(addr, _)| **addr != entry.master) {
+    for (addr, watch) in watches.except(&entry.master) {
         let borrowed = peers.facts(now, policy, addr).filter(|_| watch.is_out_of_reach());
         if let Some((node, facts)) = borrowed {
             // What the other node read before the master was seen down cannot be used to elect. Without a newer reading

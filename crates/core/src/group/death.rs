@@ -24,7 +24,7 @@ pub(super) struct Sighting {
 impl Group {
     /// Whether the recorded master is dead for this node.
     pub(super) fn sees_dead(&self, now: Time) -> Option<Sighting> {
-        let watch = self.watches.get(&self.record.master)?;
+        let watch = self.master()?;
         let policy = &self.policy;
         if let Some(death) = watch.death() {
             let sign = watch.trouble_since().unwrap_or(watch.since());
@@ -46,6 +46,6 @@ impl Group {
 
     /// Whether the state of the master is unknown until its next answer, because this node was paused.
     pub(super) fn master_is_asked_again(&self) -> bool {
-        self.watches.get(&self.record.master).is_some_and(Watch::is_asked_anew)
+        self.master().is_some_and(Watch::is_asked_anew)
     }
 }

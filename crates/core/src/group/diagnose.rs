@@ -57,8 +57,7 @@ impl<'a> Picture<'a> {
     }
 
     fn others(&self) -> impl Iterator<Item = (&'a Addr, &'a Watch)> {
-        let master = &self.entry.master;
-        self.watches.iter().filter(move |(addr, _)| *addr != master)
+        self.watches.except(&self.entry.master)
     }
 
     fn contest(&self) -> Contest<'a> {

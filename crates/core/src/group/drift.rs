@@ -220,9 +220,9 @@ impl Group {
             let followed = followed == Some(addr) && !self.follows_by_old_file();
             facts.takes_writes() && (heir || followed) && !forgot(watch, facts)
         };
-        let mut others = self.watches.iter().filter(|(addr, _)| **addr != self.record.master);
+        let mut others = self.watches.except(&self.record.master);
         let rival = others.find(|(addr, watch)| {
-            watch.serves() && watch.facts().is_some_and(|facts| is_rival(addr, watch, facts))
+            watch.current().is_some_and(|facts| is_rival(addr, watch, facts))
         });
         rival.map(|(addr, _)| addr)
     }
@@ -282,7 +282,7 @@ impl Group {
         if **addr == self.record.master {
             return None;
         }
-        let recorded = self.watches.get(&self.record.master)?;
+        let recorded = self.master()?;
         let recorded_facts = read(recorded);
         // The recorded master cannot lose data that it has already replicated, directly or through another server.
         let taken_over = recorded_facts.as_ref().is_some_and(|facts| {

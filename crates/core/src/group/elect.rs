@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::Group;
 use super::copies::{is_on_its_way, is_parted, judge_copy};
+use super::fencing::has_no_data;
 use super::identity::same_process;
 use super::lineage::{extent_in, history_age, is_unsettled, lineage};
 use super::quorum::Peers;
@@ -234,11 +235,7 @@ pub(crate) fn judge<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts,
         judge_rescuer(contest, addr, facts)?;
         return Ok(facts);
     }
-    let unfinished = matches!(
-        facts.role,
-        Role::Replica { link: Link::Syncing | Link::Down { since_secs: None }, .. }
-    );
-    if unfinished && policy.has(Mutation::UnfinishedSync) {
+    if has_no_data(facts) && policy.has(Mutation::UnfinishedSync) {
         return Ok(facts);
     }
     // Check the link first: while it copies its master's data, a replica reports a self-generated replication id.
@@ -333,10 +330,10 @@ pub(crate) fn judge_heir(contest: &Contest<'_>, facts: &Facts) -> Result<(), Str
 fn whole_replicas<'a>(contest: &Contest<'a>) -> impl Iterator<Item = &'a Facts> {
     let Contest { entry, watches, .. } = *contest;
     watches.iter().filter_map(|(addr, watch)| {
-        let facts = watch.facts().filter(|_| watch.serves())?;
+        let facts = watch.current()?;
         let known = entry.instances.get(addr)?;
         let whole = known.attached && known.copy.is_none();
-        (whole && entry.followed_by(facts) == Some(&entry.master)).then_some(facts)
+        (whole && entry.follows_master(facts)).then_some(facts)
     })
 }
 
@@ -384,7 +381,7 @@ fn read_its_own_disk(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool 
     else {
         return false;
     };
-    let follows = entry.followed_by(facts) == Some(&entry.master);
+    let follows = entry.follows_master(facts);
     let attached = entry.is_attached(addr);
     follows && attached && !facts.link_up() && has_nothing_beside(nothing, held)
 }
@@ -396,7 +393,7 @@ fn judge_history(contest: &Contest<'_>, facts: &Facts) -> Result<(), String> {
     }
     let entry = contest.entry;
     let lineage = lineage(contest);
-    let follows_recorded = entry.followed_by(facts) == Some(&entry.master);
+    let follows_recorded = entry.follows_master(facts);
     let Some(own) = &facts.replication_id else {
         return if follows_recorded {
             Ok(())

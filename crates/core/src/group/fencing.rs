@@ -20,7 +20,6 @@ use crate::policy::FENCE_REPLICAS;
 use crate::record::{Fenced, GroupEntry, HistoryEntry, Kept, Kind, Known, Outcome, Phase};
 use crate::time::Time;
 use crate::view::{FencingView, State};
-use crate::watch::Watch;
 
 mod leaving;
 mod tell;
@@ -97,13 +96,12 @@ impl Group {
         let concerned = fence.is_some()
             || self.record.instances.values().any(|known| known.fenced.is_some())
             || self.watches.keys().any(|addr| self.is_stranded(addr));
-        let is_idle = self.lead.work().is_idle() && self.record.saga.is_none();
+
         let forgets = self.policy.has(Mutation::FenceForgotten);
-        if forgets || !concerned || !is_idle || self.fence_is_on_its_way(ctx) {
+        if forgets || !concerned || !self.is_idle() || self.fence_is_on_its_way(ctx) {
             return;
         }
-        let master = self.watches.serving(&self.record.master);
-        let Some(facts) = master.and_then(Watch::facts).filter(|facts| facts.is_master()) else {
+        let Some(facts) = self.watches.current_master(&self.record.master) else {
             return;
         };
         // The state of the replicas is unknown until it is known which instances belong to the master.
@@ -219,14 +217,14 @@ impl Group {
 
     /// Since when no instance but the master could be promoted; `None` when one could, or may be able to.
     fn replicas_lost_since(&self, ctx: &Context<'_>) -> Option<Time> {
-        let master = self.watches.get(&self.record.master)?;
+        let master = self.master()?;
         let Role::Master { replicas } = &master.facts()?.role else { return None };
         if replicas.iter().any(|addr| self.record.instance_of(addr).is_none()) {
             return None;
         }
         let mut since = Time::ZERO;
-        for (addr, watch) in self.watches.iter().filter(|(addr, _)| **addr != self.record.master) {
-            let facts = watch.facts().filter(|_| watch.serves());
+        for (addr, watch) in self.watches.except(&self.record.master) {
+            let facts = watch.current();
             since = since.max(match watch.state() {
                 State::Down => watch.since(),
                 // A server that does not belong to the group is not a replica of this master.
@@ -346,7 +344,7 @@ impl Group {
 
     /// The fence as an instance reports it, unless the server belongs to another group.
     fn fence_of(&self, ctx: &Context<'_>, addr: &Addr) -> Option<Fence> {
-        let facts = self.watches.serving(addr)?.facts()?;
+        let facts = self.watches.current(addr)?;
         // An instance that seems to hold more data than this group ever had is asked and judged first.
         let is_doubted = || {
             let is_second = facts.is_master() && *addr != self.record.master;
@@ -386,11 +384,7 @@ impl Group {
             .instances
             .iter()
             .filter(|(addr, known)| known.attached && *addr != old && *addr != master)
-            .filter(|(addr, _)| {
-                let facts = self.watches.facts(addr);
-                let of = facts.and_then(|facts| self.record.followed_by(facts));
-                of != Some(master)
-            })
+            .filter(|(addr, _)| !self.follows(addr, Time::ZERO))
             .map(|(addr, _)| addr.to_string())
             .collect();
         (!missing.is_empty()).then(|| {

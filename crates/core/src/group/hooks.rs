@@ -4,7 +4,6 @@ use super::{Context, Group};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::record::GroupEntry;
-use crate::view::State;
 
 impl Group {
     /// Delivery to a hook succeeded or was abandoned. Without a name, this applies to all subscribed hooks.
@@ -55,7 +54,7 @@ impl Group {
     /// The recorded master and the reason of the diagnosis, when it is down for this node.
     pub fn master_down(&self) -> Option<(&Addr, &str)> {
         let master = &self.record.master;
-        let down = self.watches.get(master).is_some_and(|watch| watch.state() == State::Down);
-        (down && self.record.confirmed).then_some((master, self.conclusion.reason()))
+        (self.watches.is_down(master) && self.record.confirmed)
+            .then_some((master, self.conclusion.reason()))
     }
 }

@@ -32,6 +32,24 @@ impl GroupEntry {
         self.called(facts.follows()?)
     }
 
+    /// Whether a replica follows the recorded master, under a name that the record knows.
+    pub(super) fn follows_master(&self, facts: &Facts) -> bool {
+        self.followed_by(facts) == Some(&self.master)
+    }
+
+    /// Whether a master lists this instance among its replicas.
+    pub(super) fn is_listed_by(&self, master: &Facts, addr: &Addr) -> bool {
+        let Role::Master { replicas } = &master.role else { return false };
+        replicas.iter().any(|replica| self.instance_of(replica) == Some(addr))
+    }
+
+    /// Records that an instance belongs to the group.
+    pub(super) fn attach(&mut self, addr: &Addr) {
+        if let Some(known) = self.instances.get_mut(addr) {
+            known.attached = true;
+        }
+    }
+
     /// The address by which one instance can be told of another. A loopback address leads to the host that uses it, so it
     /// is never told to an instance on another host; `None` when no other address is known.
     pub(super) fn address_for(&self, told: &Addr, of: &Addr) -> Option<Addr> {
@@ -79,12 +97,7 @@ pub(crate) fn follows_recorded(
         return *of == entry.master;
     }
     let master = watches.facts(&entry.master);
-    let listed = master.is_some_and(|master| match &master.role {
-        Role::Master { replicas } => {
-            replicas.iter().any(|replica| entry.instance_of(replica) == Some(addr))
-        }
-        Role::Replica { .. } => false,
-    });
+    let listed = master.is_some_and(|master| entry.is_listed_by(master, addr));
     let attached = entry.is_attached(addr);
     // A master keeps listing the address of a replica that was cut off, even when another server has it.
     let fits = facts.replication_id.as_ref().is_none_or(|id| {
@@ -133,7 +146,7 @@ pub(crate) fn same_process(a: &Facts, b: &Facts) -> bool {
 pub(crate) fn twins(entry: &GroupEntry, watches: &Watches) -> Option<(Addr, Addr)> {
     let mut seen: BTreeMap<&str, &Addr> = BTreeMap::new();
     for (addr, watch) in watches.iter().filter(|(addr, _)| entry.instances.contains_key(*addr)) {
-        let Some(facts) = watch.facts().filter(|_| watch.serves()) else { continue };
+        let Some(facts) = watch.current() else { continue };
         let Some(run_id) = facts.run_id.as_deref() else { continue };
         if let Some(other) = seen.insert(run_id, addr) {
             // Keep the master's address, because clients are given it.

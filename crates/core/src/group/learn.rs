@@ -16,8 +16,7 @@ use crate::watch::Watch;
 impl Group {
     /// The server that a registered address leads to, when it is a replica.
     pub(crate) fn leads_to(&self) -> Option<&Addr> {
-        let watch = self.watches.serving(&self.record.master)?;
-        watch.facts()?.follows()
+        self.watches.current(&self.record.master)?.follows()
     }
 
     /// Ignores earlier answers from an unconfirmed address until it has answered again.
@@ -35,7 +34,7 @@ impl Group {
             self.register_dead(ctx);
             return;
         }
-        let Some(facts) = watch.facts().filter(|_| watch.serves()) else { return };
+        let Some(facts) = watch.current() else { return };
         if facts.asked_at < self.term.since() {
             // The server may belong to another group under another name. Its answer reveals that, and only a leader can
             // merge two groups.
@@ -51,9 +50,7 @@ impl Group {
             None => {
                 entry.confirmed = true;
                 entry.flavor = Some(facts.flavor);
-                if let Some(known) = entry.instances.get_mut(master) {
-                    known.attached = true;
-                }
+                entry.attach(master);
                 format!("{master} is a master")
             }
             Some(of) if ctx.owners.of(of).is_some_and(|owner| *owner != self.name) => return,
@@ -65,8 +62,7 @@ impl Group {
                 }
                 // A ring of replicas must not be followed for ever: a known one has to be a master.
                 Some(of) => {
-                    let of_watch = self.watches.serving(of);
-                    if !of_watch.and_then(Watch::facts).is_some_and(Facts::is_master) {
+                    if !self.watches.current(of).is_some_and(Facts::is_master) {
                         return;
                     }
                     entry.master = of.clone();
@@ -84,9 +80,8 @@ impl Group {
         let mut followers = Vec::new();
         let mut histories = BTreeSet::new();
         for (addr, known) in self.record.instances.iter().filter(|(_, known)| known.listed) {
-            let watch = self.watches.serving(addr);
-            let Some(facts) = watch.and_then(Watch::facts) else { continue };
-            if entry.followed_by(facts) == Some(&entry.master) && !known.attached {
+            let Some(facts) = self.watches.current(addr) else { continue };
+            if entry.follows_master(facts) && !known.attached {
                 followers.push(addr.clone());
                 histories.extend(facts.replication_id.clone().filter(|_| facts.was_linked()));
             }
@@ -100,9 +95,7 @@ impl Group {
             entry.begin_history(id);
         }
         for addr in followers.iter().chain([&self.record.master]) {
-            if let Some(known) = entry.instances.get_mut(addr) {
-                known.attached = true;
-            }
+            entry.attach(addr);
         }
         let what = format!("{} is the dead master of its listed replicas", self.record.master);
         self.propose(ctx, what, entry, None);
@@ -132,7 +125,7 @@ impl Group {
     /// Returns whether the master names a replica that another group owns.
     fn learn_from_master(&self, ctx: &Context<'_>, entry: &mut GroupEntry) -> bool {
         let mut stranger = false;
-        let Some(facts) = self.watches.serving(&entry.master).and_then(Watch::facts) else {
+        let Some(facts) = self.watches.current(&entry.master) else {
             return false;
         };
         let Role::Master { replicas } = &facts.role else { return false };
@@ -155,13 +148,8 @@ impl Group {
             known.trouble = None;
         }
         for addr in replicas {
-            let known = entry.instance_of(addr).cloned();
-            match known {
-                Some(addr) => {
-                    if let Some(known) = entry.instances.get_mut(&addr) {
-                        known.attached = true;
-                    }
-                }
+            match entry.instance_of(addr).cloned() {
+                Some(addr) => entry.attach(&addr),
                 None => {
                     let foreign = ctx.owners.of(addr).is_some_and(|owner| *owner != self.name);
                     stranger |= foreign;
@@ -178,9 +166,7 @@ impl Group {
     /// A replica that the master lists follows it by some name. That may be a host name from a configuration file, which
     /// leads to the same server long after another one has become the master.
     fn learn_names(&self, entry: &mut GroupEntry) {
-        let recorded = self.watches.serving(&entry.master);
-        let Some(master) = recorded.and_then(Watch::facts) else { return };
-        let Role::Master { replicas } = &master.role else { return };
+        let Some(master) = self.watches.current_master(&entry.master) else { return };
         for (addr, watch) in &self.watches {
             let Some(facts) = watch.facts().filter(|facts| watch.serves() && facts.link_up())
             else {
@@ -191,8 +177,7 @@ impl Group {
             };
             // Its previous master may still list it for a moment.
             let since = master.asked_at >= watch.standing_since();
-            let listed = || replicas.iter().any(|replica| entry.instance_of(replica) == Some(addr));
-            if listed() {
+            if entry.is_listed_by(master, addr) {
                 if since && facts.replication_id == master.replication_id {
                     entry.call_master(name);
                 }
@@ -207,11 +192,11 @@ impl Group {
 
     fn learn_from_replicas(&self, entry: &mut GroupEntry) {
         let master = self.watches.get(&entry.master);
-        let master_says = master.filter(|watch| watch.serves()).and_then(Watch::facts);
+        let master_says = master.and_then(Watch::current);
         let mut settled = Vec::new();
-        for (addr, watch) in self.watches.iter().filter(|(addr, _)| **addr != entry.master) {
-            let Some(facts) = watch.facts().filter(|_| watch.serves()) else { continue };
-            if entry.followed_by(facts) == Some(&entry.master) {
+        for (addr, watch) in self.watches.except(&entry.master) {
+            let Some(facts) = watch.current() else { continue };
+            if entry.follows_master(facts) {
                 // A replica that hung first answers old probes, and reports a link whose loss it has not detected yet.
                 let is_back = facts.asked_at >= watch.answers_since();
                 let history = facts.replication_id.clone().filter(|_| facts.link_up() && is_back);

@@ -76,7 +76,7 @@ fn whole_copy<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
     let most = watches.values().filter_map(counted).max()?;
     let of_copy = |watch: &'a Watch| {
         let facts = watch.facts().filter(|facts| !facts.is_master())?;
-        let follows = entry.followed_by(facts) == Some(&entry.master);
+        let follows = entry.follows_master(facts);
         let id = facts.replication_id.as_ref().filter(|id| !entry.lineage.contains(id))?;
         let went_on = facts.second_replication_id.as_ref();
         let is_other = !went_on.is_some_and(|id| entry.lineage.contains(id));
@@ -105,7 +105,7 @@ pub(super) fn newest_since(entry: &GroupEntry, watches: &Watches) -> Option<Time
 /// Whether an instance other than the recorded master called a history its own. A replica of the recorded master that has
 /// it got it through that master, which is a replica by now and does not say so.
 pub(super) fn is_anothers(entry: &GroupEntry, watches: &Watches, id: &ReplicationId) -> bool {
-    watches.iter().filter(|(addr, _)| **addr != entry.master).any(|(_, watch)| {
+    watches.except(&entry.master).any(|(_, watch)| {
         let facts = watch.facts().filter(|facts| facts.is_master());
         facts.is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
     })

@@ -15,7 +15,7 @@ impl Group {
         let known =
             self.record.instances.get(name).is_none_or(|known| known.aliases.contains(socket));
         let foreign = ctx.owners.of(socket).is_some_and(|owner| *owner != self.name);
-        let busy = !self.lead.work().is_idle() || self.record.saga.is_some();
+        let busy = !self.is_idle();
         let Some(ctx) = &ctx.leading().filter(|_| !known && !foreign && !busy) else {
             return false;
         };
@@ -75,11 +75,9 @@ impl Group {
 
     /// Whether the master of another group is this one's, and answers as a master to both.
     pub(crate) fn has_master_of(&self, other: &Self) -> bool {
-        let master = |group: &Self| {
-            let watch = group.watches.serving(&group.record.master)?;
-            watch.facts().filter(|facts| facts.is_master()).cloned()
-        };
-        master(self).zip(master(other)).is_some_and(|(a, b)| same_process(&a, &b))
+        let [ours, theirs] =
+            [self, other].map(|group| group.watches.current_master(&group.record.master));
+        ours.zip(theirs).is_some_and(|(a, b)| same_process(a, b))
     }
 
     /// Whether the server at an address of the group is the recorded master under another address.

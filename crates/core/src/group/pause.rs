@@ -8,8 +8,7 @@
 use super::work::Work;
 use super::{Group, Leading};
 use crate::addr::Addr;
-use crate::event::RefusalCode;
-use crate::instance::Facts;
+use crate::event::{Refusal, RefusalCode};
 use crate::mutation::Mutation;
 use crate::record::{GroupEntry, Status};
 use crate::time::Time;
@@ -40,7 +39,7 @@ impl Group {
         reason: Option<String>,
         until: Option<Time>,
         others_act: bool,
-    ) -> Result<GroupEntry, (RefusalCode, String)> {
+    ) -> Result<GroupEntry, Refusal> {
         let name = &self.name;
         if self.record.saga.is_some() {
             let why =
@@ -134,11 +133,8 @@ impl Group {
         if !matches!(self.record.status, Status::Paused { others_act: true, .. }) {
             return false;
         }
-        let is_other = |(addr, watch): &(&Addr, &Watch)| {
-            **addr != self.record.master
-                && watch.serves()
-                && watch.facts().is_some_and(Facts::takes_writes)
-        };
+        let is_other =
+            |(addr, watch): &(&Addr, &Watch)| **addr != self.record.master && watch.takes_writes();
         let others = self.watches.iter().filter(is_other);
         let Some(since) = others.map(|(_, watch)| watch.standing_since()).max() else {
             return false;

@@ -183,12 +183,12 @@ impl Group {
 
     /// The election for a successor to the master, which is already dead or is assumed to die now.
     fn contest_now(&self, now: Time) -> Contest<'_> {
-        let dead_since = self.watches.get(&self.record.master).and_then(Watch::lost_since);
+        let dead_since = self.master().and_then(Watch::lost_since);
         Contest { dead_since: dead_since.unwrap_or(now), ..self.contest_at(now) }
     }
 
     fn severity(&self, status: StatusView) -> Severity {
-        let master = self.watches.get(&self.record.master);
+        let master = self.master();
         let is_down = |watch: &Watch| watch.state() == State::Down;
         let severity = match status {
             StatusView::Halted => Severity::Error,

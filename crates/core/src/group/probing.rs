@@ -121,11 +121,7 @@ impl Group {
         let may_wait = ctx.rushes && !ctx.leads();
         if *addr == self.record.master && !may_wait {
             // Whatever the reason is, the replicas' word will be wanted in a moment.
-            for (other, watch) in &mut self.watches {
-                if *other != self.record.master {
-                    watch.ask(ctx.now, ctx.now);
-                }
-            }
+            self.ask_replicas(ctx.now, ctx.now);
         }
         self.handle_timeout(ctx);
     }
@@ -178,8 +174,7 @@ impl Group {
 
     fn is_calm(&self) -> bool {
         self.conclusion.diagnosis() == Diagnosis::Healthy
-            && self.lead.work().is_idle()
-            && self.record.saga.is_none()
+            && self.is_idle()
             && !self.reign.names_stranger()
             && self.reign.restarted().is_none()
             && !self.lead.request.is_open()

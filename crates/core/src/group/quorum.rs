@@ -205,7 +205,7 @@ impl Group {
             .iter()
             .map(|(addr, watch)| {
                 let heard = watch.last_reply().unwrap_or(watch.since());
-                let facts = watch.facts().filter(|_| watch.serves()).map(|facts| {
+                let facts = watch.current().map(|facts| {
                     let age = ctx.now.since(facts.asked_at).as_micros();
                     (Box::new(facts.clone()), u64::try_from(age).unwrap_or(u64::MAX))
                 });
@@ -226,7 +226,7 @@ impl Group {
         }
         // During a rush only the master is probed, for this node's vote. If the leader has that vote and asks again, it
         // cannot reach a replica.
-        let trouble = self.watches.get(&self.record.master).and_then(Watch::trouble_since);
+        let trouble = self.master().and_then(Watch::trouble_since);
         let testified = trouble.filter(|_| dead.is_some());
         let asks_again = testified.is_some() && self.term.peers().testified == testified;
         self.term.peers_mut().testified = testified;
@@ -280,7 +280,7 @@ impl Group {
             return;
         }
         // During a rush, skip probes whose result is already known.
-        let master = self.watches.get(&self.record.master);
+        let master = self.master();
         let in_trouble = master.is_some_and(|watch| watch.trouble_since().is_some());
         if ctx.rushes
             && in_trouble
@@ -304,7 +304,7 @@ impl Group {
     /// sees the master down: the leader, whose own silence may have ended earlier, then asks for its vote at once and not at
     /// the next turn.
     pub(super) fn tell_suspicion(&mut self, ctx: &Context<'_>) {
-        let watch = self.watches.get(&self.record.master).filter(|watch| watch.away());
+        let watch = self.master().filter(|watch| watch.away());
         let Some(watch) = watch else { return };
         let Some(since) = watch.trouble_since() else { return };
         let down = watch.state() == State::Down;

@@ -152,9 +152,7 @@ impl Group {
         let seen_at = seen_at.max(ctx.now - self.policy.testimony_age_max);
         let seen_at = if drift { seen_at.max(self.ripe_since(&addr)) } else { seen_at };
         if master_read_at < seen_at {
-            if let Some(master) = self.watches.get_mut(&self.record.master) {
-                master.ask(ctx.now, seen_at);
-            }
+            self.watches.ask(&self.record.master, ctx.now, seen_at);
             return Some(format!("{why}; checking the recorded master first"));
         }
         if kind == Kind::Demotion && self.is_to_be_stopped(&addr) {
@@ -381,10 +379,7 @@ impl Group {
     /// Whether an instance was read since `since` and follows the recorded master.
     pub(super) fn follows(&self, addr: &Addr, since: Time) -> bool {
         let facts = self.watches.facts(addr);
-        let of = facts
-            .filter(|facts| facts.asked_at >= since)
-            .and_then(|facts| self.record.followed_by(facts));
-        of == Some(&self.record.master)
+        facts.is_some_and(|facts| facts.asked_at >= since && self.record.follows_master(facts))
     }
 
     fn end_repair(&mut self, ctx: &Leading<'_>, target: &Addr, end: Result<Repaired, String>) {

@@ -9,7 +9,7 @@ use super::elect::ago;
 use super::identity::follows_recorded;
 use super::{Group, Leading};
 use crate::addr::Addr;
-use crate::event::RefusalCode;
+use crate::event::{Refusal, RefusalCode};
 use crate::instance::{Link, Role};
 use crate::node::NodeId;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Trouble};
@@ -23,13 +23,13 @@ const EVENT_PAUSE: Duration = Duration::from_secs(60);
 impl Group {
     /// Puts into the history that a replica went away, lost its link for long, or is back.
     pub(super) fn note_replicas(&mut self, ctx: &Leading<'_>) {
-        let master = self.watches.get(&self.record.master);
+        let master = self.master();
         let lives = master.is_some_and(|watch| watch.serves() && watch.trouble_since().is_none());
-        if !lives || !self.lead.work().is_idle() || self.record.saga.is_some() {
+        if !lives || !self.is_idle() {
             return;
         }
         let mut news = None;
-        for (addr, watch) in self.watches.iter().filter(|(addr, _)| **addr != self.record.master) {
+        for (addr, watch) in self.watches.except(&self.record.master) {
             let Some(known) = self.record.instances.get(addr) else { continue };
             let Some(now_in) = self.trouble_of(ctx.now, addr, watch) else { continue };
             if now_in == known.trouble {
@@ -120,7 +120,7 @@ impl Group {
         now: Time,
         me: &NodeId,
         addr: &Addr,
-    ) -> Result<(GroupEntry, HistoryEntry), (RefusalCode, String)> {
+    ) -> Result<(GroupEntry, HistoryEntry), Refusal> {
         let (name, master) = (&self.name, &self.record.master);
         let Some(addr) = self.record.instance_of(addr) else {
             let why = format!("{addr} is not an instance of the group {name}");
@@ -138,15 +138,10 @@ impl Group {
             );
             return Err((RefusalCode::Busy, why));
         }
-        let serving = |addr: &Addr| self.watches.serving(addr).and_then(Watch::facts);
-        let listed = serving(master).is_some_and(|facts| match &facts.role {
-            Role::Master { replicas } => {
-                replicas.iter().any(|replica| self.record.instance_of(replica) == Some(addr))
-            }
-            Role::Replica { .. } => false,
-        });
-        let attached = serving(addr).filter(|facts| facts.link_up());
-        let attached = attached.and_then(|facts| self.record.followed_by(facts)) == Some(master);
+        let listed =
+            self.watches.current(master).is_some_and(|of| self.record.is_listed_by(of, addr));
+        let linked = self.watches.current(addr).filter(|facts| facts.link_up());
+        let attached = linked.is_some_and(|facts| self.record.follows_master(facts));
         if listed || attached {
             let why = format!(
                 "{addr} is attached to the master {master} and would be found again at once: shut it down or point it \

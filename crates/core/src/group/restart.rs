@@ -137,7 +137,7 @@ impl Group {
         let mut lost_all = keys == Some(0) || misses(watch.keys_before(Time::ZERO));
         let mut absent = Vec::new();
         let mut held = None;
-        for (addr, other) in self.watches.iter().filter(|(addr, _)| *addr != master) {
+        for (addr, other) in self.watches.except(master) {
             if !self.has_a_say(ctx, addr) {
                 continue;
             }
@@ -270,7 +270,7 @@ impl Group {
     /// moment.
     fn without_data(&self, now: Time, asked_again: bool) -> Restarted {
         let pause = self.policy.corroboration_timeout;
-        let master = self.watches.get(&self.record.master);
+        let master = self.master();
         let said_at = master.and_then(Watch::last_reply);
         let until = match self.reign.restarted() {
             Some(Restarted::Emptied) => None,
@@ -293,7 +293,7 @@ impl Group {
     /// together with the recorded one.
     fn has_another_master(&self, now: Time) -> bool {
         let by_old_file = self.follows_by_old_file();
-        let mut others = self.watches.iter().filter(|(addr, _)| **addr != self.record.master);
+        let mut others = self.watches.except(&self.record.master);
         others.any(|(_, watch)| {
             let heir = || watch.facts().is_some_and(|facts| self.is_heir(now, facts));
             watch.serves() && watch.is_master() && (!by_old_file || heir())
@@ -303,7 +303,7 @@ impl Group {
     /// An instance of the group that has so many keys that the intended master has less than this fraction of them.
     pub(super) fn holder_of_more(&self, master: &Addr, share: u64) -> Option<(&Addr, u64)> {
         let held = self.watches.get(master).and_then(Watch::keys_now)?;
-        self.watches.iter().filter(|(addr, _)| *addr != master).find_map(|(addr, watch)| {
+        self.watches.except(master).find_map(|(addr, watch)| {
             let attached = self.record.is_attached(addr);
             let keys = watch.keys_now().filter(|keys| is_less(held, *keys, share))?;
             (attached && watch.serves()).then_some((addr, keys))
@@ -352,7 +352,7 @@ impl Group {
     }
 
     /// Whether the recorded master was counted before an instance was.
-    fn is_counted_before(&self, addr: &Addr) -> bool {
+    pub(super) fn is_counted_before(&self, addr: &Addr) -> bool {
         let counted = |addr: &Addr| self.watches.get(addr).and_then(Watch::keys_counted_at);
         counted(&self.record.master) < counted(addr)
     }

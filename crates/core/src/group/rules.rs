@@ -7,7 +7,7 @@
 use super::Group;
 use super::elect::Contest;
 use crate::addr::Addr;
-use crate::event::RefusalCode;
+use crate::event::{Refusal, RefusalCode};
 use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::policy::{AcrossLocations, InstancePolicy, Policy};
@@ -111,11 +111,7 @@ impl Group {
     ///
     /// # Errors
     /// When the group has no such instance.
-    pub fn ruled_entry(
-        &self,
-        addr: &Addr,
-        rule: Option<GivenRule>,
-    ) -> Result<GroupEntry, (RefusalCode, String)> {
+    pub fn ruled_entry(&self, addr: &Addr, rule: Option<GivenRule>) -> Result<GroupEntry, Refusal> {
         let unknown = || {
             let why = format!("{addr} is not an instance of the group {}", self.name);
             (RefusalCode::UnknownInstance, why)

@@ -9,7 +9,6 @@ use crate::event::CommandResult;
 use crate::flavor::Manners;
 use crate::instance::{Facts, ReplicationId};
 use crate::time::{Time, millis};
-use crate::view::State;
 use crate::watch::Watch;
 
 /// The period, so far, during which an instance is a second master.
@@ -145,7 +144,7 @@ impl Group {
     /// Records each second master as soon as it is seen.
     pub(super) fn note_second_masters(&mut self) {
         for (addr, watch) in &self.watches {
-            let Some(facts) = watch.facts().filter(|_| watch.serves()) else { continue };
+            let Some(facts) = watch.current() else { continue };
             if *addr == self.record.master {
                 self.members.end_second_master(addr);
             } else if facts.takes_writes() {
@@ -162,8 +161,7 @@ impl Group {
                 self.members.end_second_master(addr);
             }
         }
-        let master = self.watches.get(&self.record.master);
-        if master.is_some_and(|master| master.state() == State::Down) {
+        if self.watches.is_down(&self.record.master) {
             self.members.second_masters_mut().for_each(|second| second.alone = true);
         }
     }

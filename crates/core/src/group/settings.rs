@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Context, Group};
-use crate::event::{RefusalCode, Tunable};
+use crate::event::{Refusal, RefusalCode, Tunable};
 use crate::policy::Policy;
 use crate::record::{GivenSettings, GroupEntry};
 use crate::view::GroupView;
@@ -85,7 +85,7 @@ impl Group {
         &self,
         voters: usize,
         changes: &[(Tunable, Option<u64>)],
-    ) -> Result<GroupEntry, (RefusalCode, String)> {
+    ) -> Result<GroupEntry, Refusal> {
         let mut entry = self.record.draft();
         for (setting, value) in changes {
             entry.settings.set(*setting, *value);

@@ -67,9 +67,8 @@ impl Group {
             )),
             Role::Master { .. } if self.adds_nothing(facts) => None,
             Role::Master { .. } if known.may_return_as_master() => {
-                let (keys, most) = self
-                    .holds_more_than_ever(addr)
-                    .filter(|_| self.is_master_counted_since(addr))?;
+                let (keys, most) =
+                    self.holds_more_than_ever(addr).filter(|_| !self.is_counted_before(addr))?;
                 Some(format!(
                     "{addr} was a master of this group and has {keys} {holds} now, but there were never more than {most}: \
                      following {master} would delete its data. Forget it if it is a different server now. If not, keep its \
@@ -97,7 +96,7 @@ impl Group {
     /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that
     /// loaded an append-only file cannot be identified in any other way.
     pub(super) fn holds_more_than_ever(&self, addr: &Addr) -> Option<(u64, u64)> {
-        let (watch, master) = (self.watches.get(addr)?, self.watches.get(&self.record.master)?);
+        let (watch, master) = (self.watches.get(addr)?, self.master()?);
         let most = master.keys_most().max(watch.keys_before(Time::ZERO).unwrap_or_default());
         let keys = watch.keys_now().filter(|keys| *keys >= DOUBTED_KEYS_MIN)?;
         is_less(most, keys, EMPTY_SHARE).then_some((keys, most))
@@ -109,7 +108,7 @@ impl Group {
         if self.awaits_count(now, addr) {
             return true;
         }
-        if self.holds_more_than_ever(addr).is_none() || self.is_master_counted_since(addr) {
+        if self.holds_more_than_ever(addr).is_none() || !self.is_counted_before(addr) {
             return false;
         }
         let counted_at = self.watches.get(addr).and_then(Watch::keys_counted_at).unwrap_or(now);
@@ -126,11 +125,6 @@ impl Group {
         }
         self.timing.wake_at(again_at.max(now + pause));
         true
-    }
-
-    fn is_master_counted_since(&self, addr: &Addr) -> bool {
-        let counted = |addr: &Addr| self.watches.get(addr).and_then(Watch::keys_counted_at);
-        counted(&self.record.master) >= counted(addr)
     }
 
     /// Whether the replica that this node finds at the address of the recorded master is another server than the recorded one,

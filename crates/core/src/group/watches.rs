@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::time::Time;
+use crate::view::State;
 use crate::watch::Watch;
 
 /// A replica whose offset does not advance for this long, while its master is ahead, receives no data from that master.
@@ -60,6 +61,28 @@ impl Watches {
     /// The watch of an instance, if it currently replies and is healthy.
     pub(crate) fn serving(&self, addr: &Addr) -> Option<&Watch> {
         self.get(addr).filter(|watch| watch.serves())
+    }
+
+    /// See [`Watch::current`].
+    pub(crate) fn current(&self, addr: &Addr) -> Option<&Facts> {
+        self.get(addr)?.current()
+    }
+
+    /// The facts of an instance that answers as a master now.
+    pub(crate) fn current_master(&self, addr: &Addr) -> Option<&Facts> {
+        self.current(addr).filter(|facts| facts.is_master())
+    }
+
+    pub(crate) fn is_down(&self, addr: &Addr) -> bool {
+        self.get(addr).is_some_and(|watch| watch.state() == State::Down)
+    }
+
+    /// All instances but one.
+    pub(crate) fn except<'a>(
+        &'a self,
+        one: &Addr,
+    ) -> impl DoubleEndedIterator<Item = (&'a Addr, &'a Watch)> {
+        self.iter().filter(move |(addr, _)| *addr != one)
     }
 
     /// See [`Watch::ask`].
@@ -126,8 +149,7 @@ impl Watches {
 
     /// Records which replicas have a link and are behind the master.
     pub(crate) fn note_lacks(&mut self, master: &Addr) {
-        let of = self.get(master).filter(|of| of.serves() && of.is_master());
-        let Some(of) = of.and_then(Watch::facts) else { return self.lacks.clear() };
+        let Some(of) = self.current_master(master) else { return self.lacks.clear() };
         let lacks = self.iter().filter_map(|(addr, watch)| {
             let facts =
                 watch.facts().filter(|facts| facts.link_up() && facts.offset < of.offset)?;

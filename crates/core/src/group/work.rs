@@ -76,6 +76,11 @@ impl Work {
 }
 
 impl Group {
+    /// Whether no operation is in progress, on this node or in the record.
+    pub(super) fn is_idle(&self) -> bool {
+        self.lead.work().is_idle() && self.record.saga.is_none()
+    }
+
     /// This node was paused. Silence during that time proves nothing.
     pub fn discard(&mut self, now: Time, stalled: Duration) {
         for watch in self.watches.values_mut() {

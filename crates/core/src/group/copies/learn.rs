@@ -52,7 +52,7 @@ impl Group {
         entry: &mut GroupEntry,
         candidate: &Addr,
     ) {
-        let Some(master) = self.watches.get(&self.record.master) else { return };
+        let Some(master) = self.master() else { return };
         let elected = self.watches.facts(candidate);
         let Some(elected) = elected.filter(|_| !self.manners().finds_common) else { return };
         let others = entry.instances.iter_mut().filter(|(addr, _)| *addr != candidate);
@@ -60,7 +60,7 @@ impl Group {
             let read = self.watches.facts(addr);
             // The master keeps accepting writes. A replica with as much data as the elected one has received none of them.
             let is_fed = read.is_some_and(|theirs| {
-                let follows = self.record.followed_by(theirs) == Some(&self.record.master);
+                let follows = self.record.follows_master(theirs);
                 let since = theirs.asked_at > master.process_since();
                 follows && since && theirs.link_up() && theirs.offset < elected.offset
             });
@@ -95,8 +95,7 @@ impl Group {
                 Some(FullCopy::Told) => self.copies.told.get(addr).is_some_and(|at| *at < lost_at),
                 Some(FullCopy::Parted) => true,
                 None => {
-                    let watch = self.watches.serving(addr);
-                    let read = watch.and_then(Watch::facts);
+                    let read = self.watches.current(addr);
                     flushed_at.is_some()
                         || read.filter(|theirs| theirs.asked_at > lost_at).is_some_and(|theirs| {
                             let of = self.record.followed_by(theirs);

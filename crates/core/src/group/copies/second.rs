@@ -10,7 +10,6 @@ use crate::event::CommandResult;
 use crate::group::commands::Owner;
 use crate::group::repair::Wrong;
 use crate::group::{Group, Leading};
-use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::record::{Kind, Phase};
 use crate::time::Time;
@@ -63,9 +62,7 @@ impl Group {
     }
 
     fn takes_writes_beside(&self, addr: &Addr, watch: &Watch) -> bool {
-        *addr != self.record.master
-            && watch.serves()
-            && watch.facts().is_some_and(Facts::takes_writes)
+        *addr != self.record.master && watch.takes_writes()
     }
 
     /// Stops writes on a second master, once the recorded master has confirmed its role after the second master was seen.

@@ -36,7 +36,7 @@ impl Group {
         let timeout = self.policy.corroboration_timeout;
         // Replicas that were not asked again yet, when the master's host was first heard to refuse, get the time to answer.
         // While something else delayed the group none was asked, however long ago the host refused.
-        let refused = self.watches.get(&self.record.master).and_then(Watch::refused_since);
+        let refused = self.master().and_then(Watch::refused_since);
         let waited = refused.map_or(asked_at, |refused| asked_at.max(refused)).max(noticed_at);
         let patient_until = waited + timeout;
         let again_at = match ctx.now < patient_until {
@@ -117,7 +117,7 @@ impl Group {
             Death::Emptied => (timeout / 4 + self.slowest_answer()).min(timeout * 2),
             Death::Refusing | Death::Hung | Death::Unreachable | Death::Loading => timeout * 2,
         };
-        let master = self.watches.get(&self.record.master);
+        let master = self.master();
         // A network path that has recovered may have been down for the replicas too, and they may have caught up since.
         let missed = master.and_then(Watch::reached_at).is_some_and(|reached| reached > asked_at);
         let asked_at = if missed || now > asked_at + age_max { now } else { asked_at };
@@ -128,7 +128,7 @@ impl Group {
     }
 
     /// Probes all instances except the master at `at`, unless they were probed since `since`.
-    pub(super) fn ask_replicas(&mut self, at: Time, since: Time) {
+    pub(in crate::group) fn ask_replicas(&mut self, at: Time, since: Time) {
         for (addr, watch) in &mut self.watches {
             if *addr != self.record.master {
                 watch.ask(at, since);

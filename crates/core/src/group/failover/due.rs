@@ -11,7 +11,7 @@ use crate::group::{Context, Group, Leading};
 use crate::mutation::Mutation;
 use crate::record::{Kind, Outcome, Saga};
 use crate::time::Time;
-use crate::watch::{Death, Watch};
+use crate::watch::Death;
 
 impl Group {
     /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
@@ -74,8 +74,7 @@ impl Group {
     /// Undoes the decision if the master answers. If its state is unclear, the next probe decides.
     fn undo_when_master_answers(&mut self, ctx: &Leading<'_>) {
         let master = &self.record.master;
-        let watch = self.watches.serving(master);
-        let Some(facts) = watch.and_then(Watch::facts) else { return };
+        let Some(facts) = self.watches.current(master) else { return };
         let Some(of) = facts.follows() else {
             if matches!(self.reign.restarted(), Some(Restarted::Asking { .. })) {
                 // If it came back without its data, the failover goes on: to decide it again would take longer than its replicas

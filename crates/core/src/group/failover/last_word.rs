@@ -15,9 +15,9 @@ const LATER: Duration = Duration::from_micros(1);
 impl Group {
     /// The longest response time among the last probes of all instances except the master.
     pub(super) fn slowest_answer(&self) -> Duration {
-        let others = self.watches.iter().filter(|(addr, _)| **addr != self.record.master);
+        let others = self.watches.except(&self.record.master);
         let took = others.filter_map(|(_, watch)| {
-            let facts = watch.facts().filter(|_| watch.serves())?;
+            let facts = watch.current()?;
             Some(watch.last_reply()?.since(facts.asked_at))
         });
         took.max().unwrap_or_default()
@@ -66,7 +66,7 @@ impl Group {
         }
         let chosen =
             election.ranking.iter().find(|place| Some(&place.addr) == election.chosen.as_ref())?;
-        let refused = self.watches.get(&self.record.master).and_then(Watch::refused_since);
+        let refused = self.master().and_then(Watch::refused_since);
         let read = self.watches.facts(&chosen.addr).map(|facts| facts.asked_at);
         let found_dead = refused.or(read)?;
         let timeout = self.policy.corroboration_timeout;

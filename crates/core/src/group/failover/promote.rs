@@ -377,11 +377,7 @@ impl Group {
     /// A recorded master that came back while its candidates failed is verified: no other instance is promoted, and any that
     /// was already promoted is demoted.
     fn recorded_serves(&self) -> bool {
-        !self.reign.is_emptied()
-            && self
-                .watches
-                .get(&self.record.master)
-                .is_some_and(|watch| watch.serves() && watch.facts().is_some_and(Facts::is_master))
+        !self.reign.is_emptied() && self.watches.current_master(&self.record.master).is_some()
     }
 
     /// Every candidate was tried: the group is halted when anything may have been changed.

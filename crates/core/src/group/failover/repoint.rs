@@ -77,8 +77,7 @@ impl Repointing {
 impl Group {
     /// Points the other replicas at the new master, `parallel_syncs` at a time, and verifies each.
     pub(in crate::group) fn drive_repointing(&mut self, ctx: &Leading<'_>) {
-        let down =
-            self.watches.get(&self.record.master).is_some_and(|watch| watch.state() == State::Down);
+        let down = self.watches.is_down(&self.record.master);
         if down && self.reached_by(ctx.now, &self.record.master).is_none() {
             self.finish_failover(
                 ctx,
@@ -109,8 +108,7 @@ impl Group {
             }
             let mut waiting: Vec<Addr> = self
                 .watches
-                .iter()
-                .filter(|(addr, _)| **addr != self.record.master)
+                .except(&self.record.master)
                 .filter(|(_, watch)| watch.shown_state() != State::Down)
                 .filter(|(_, watch)| watch.last_reply().is_some())
                 .filter(|(_, watch)| !watch.facts().is_some_and(Facts::reads_copy))
@@ -245,8 +243,7 @@ impl Group {
     /// sync of another one may take long.
     fn call_returned(&mut self, ctx: &Leading<'_>) {
         let master = &self.record.master;
-        let is_master =
-            |watch: &Watch| watch.serves() && watch.facts().is_some_and(Facts::takes_writes);
+        let is_master = |watch: &Watch| watch.takes_writes();
         let Work::Repointing(work) = self.lead.work() else { return };
         // Servers that can be made read-only separately have already been stopped.
         if !self.manners().pause_ends {

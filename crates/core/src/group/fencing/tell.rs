@@ -99,8 +99,7 @@ impl Group {
             ),
         };
         self.publish(ctx.now, what, sentence);
-        let idle = self.lead.work().is_idle() && self.record.saga.is_none();
-        if idle && self.record.leaving.is_none() {
+        if self.is_idle() && self.record.leaving.is_none() {
             let what = format!("{addr} was fenced as decided");
             self.propose(ctx, what, entry, None);
         }

@@ -125,12 +125,7 @@ impl Group {
                              forget it if it is a different server now, or point it at {master}"
                         ))
                     } else if self.members.settled(addr).is_some() {
-                        Wrong::Drift(
-                            Kind::Repair,
-                            format!(
-                                "{addr} was pointed at {of} by hand, which does not belong to this group"
-                            ),
-                        )
+                        pointed_away(addr, of)
                     } else {
                         Wrong::LeaveAlone(format!(
                             "{addr} follows {of}, which does not belong to this group, and may be a different server now: \
@@ -169,7 +164,7 @@ impl Group {
     /// Whether a replica has had no link for so long that its configured master address is not expected to work.
     fn is_without_link(&self, watch: &Watch, facts: &Facts) -> bool {
         let patience = self.policy.link_timeout;
-        let master = self.watches.get(&self.record.master);
+        let master = self.master();
         !facts.link_up()
             && !matches!(facts.role, Role::Replica { link: Link::Syncing, .. })
             && watch.standing_since() + patience <= facts.asked_at

@@ -10,7 +10,6 @@ use crate::group::elect::{
 };
 use crate::group::{Context, Group};
 use crate::time::Time;
-use crate::watch::Watch;
 
 /// What would be done.
 pub(super) struct Draft {
@@ -33,7 +32,7 @@ impl Group {
     ) -> Result<Draft, Refusal> {
         let old = &self.record.master;
         let refused = |why: String| Err((RefusalCode::Refused, why));
-        let master = self.watches.serving(old).and_then(Watch::facts);
+        let master = self.watches.current(old);
         let Some(master) = master.filter(|facts| facts.is_master()) else {
             return refused(format!(
                 "{old} does not answer as a master: a switchover needs a healthy master, a failover does not"
@@ -44,7 +43,7 @@ impl Group {
         }
         let election = elect(&self.contest(ctx, None));
         let linked = |addr: &Addr| {
-            let facts = self.watches.serving(addr).and_then(Watch::facts);
+            let facts = self.watches.current(addr);
             facts
                 .is_some_and(|facts| facts.link_up() && self.record.followed_by(facts) == Some(old))
         };
@@ -238,7 +237,7 @@ impl Group {
 
     /// Whether the instance answers and belongs to the group. That is enough if the operator forces this instance.
     pub(in crate::group) fn could_serve(&self, addr: &Addr) -> bool {
-        self.watches.get(addr).is_some_and(|watch| watch.serves() && watch.facts().is_some())
+        self.watches.get(addr).is_some_and(|watch| watch.current().is_some())
             && self.record.is_attached(addr)
     }
 

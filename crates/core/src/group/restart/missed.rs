@@ -32,7 +32,7 @@ impl Group {
     /// The key count of an instance, if almost all keys would be lost when it follows the recorded master. If the master's
     /// current process once held as many keys, its users deleted them, and copies on other instances are outdated.
     pub(super) fn keys_missed(&self, addr: &Addr) -> Option<u64> {
-        let master = self.watches.get(&self.record.master)?;
+        let master = self.master()?;
         let other = self.watches.get(addr)?;
         let (held, keys) = (master.keys_now()?, other.keys_now()?);
         let missed = has_nothing_beside(held.max(master.keys_most()), keys)
@@ -53,9 +53,8 @@ impl Group {
     /// Whether an instance is a second master, and stays one because it cannot copy the data of the recorded master: its
     /// writes have to be stopped in another way.
     pub(in crate::group) fn is_stranded(&self, addr: &Addr) -> bool {
-        let watch = self.watches.serving(addr);
         let is_second = *addr != self.record.master
-            && watch.and_then(Watch::facts).is_some_and(Facts::is_master)
+            && self.watches.current(addr).is_some_and(Facts::is_master)
             && self.record.is_attached(addr);
         is_second && self.cannot_copy(addr)
     }

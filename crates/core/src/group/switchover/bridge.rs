@@ -6,7 +6,6 @@ use crate::addr::Addr;
 use crate::group::{Context, Group, Leading};
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::watch::Watch;
 
 /// Whether the old master may be demoted.
 #[derive(Debug)]
@@ -66,11 +65,7 @@ impl Group {
 
     fn doubt(&self, ctx: &Context<'_>, s: &Switching, target: &Addr) -> Option<String> {
         let master = &self.record.master;
-        let standing = |addr: &Addr| {
-            let watch = self.watches.serving(addr);
-            watch.and_then(Watch::facts)
-        };
-        match standing(master) {
+        match self.watches.current(master) {
             None => return Some(format!("{master} does not answer any more")),
             Some(facts) if !facts.is_master() => {
                 return Some(format!("{master} is not a master any more"));
@@ -80,7 +75,7 @@ impl Group {
         if ctx.now + self.policy.command_timeout >= s.deadline {
             return Some(format!("{target} did not catch up in time"));
         }
-        let Some(facts) = standing(target) else {
+        let Some(facts) = self.watches.current(target) else {
             return Some(format!("{target} does not answer any more"));
         };
         let elected = self.record.target_process();
