@@ -31,6 +31,7 @@ use crate::record::{GroupEntry, Kind, Revision};
 use crate::time::{Time, first};
 use crate::watch::Watch;
 
+mod backoff;
 mod brakes;
 mod commands;
 mod commits;

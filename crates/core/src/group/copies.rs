@@ -5,8 +5,6 @@
 //! the copy stays in force and would repeat the copy whenever the link is lost. To end it, the replica is disconnected from
 //! its master for a moment, as a master that refuses writes, and then follows again.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::elect::Contest;
 use super::identity::follows_recorded;
 use super::repair::Wrong;
@@ -24,56 +22,12 @@ mod learn;
 mod second;
 mod snapshot;
 
-use second::Stopped;
-pub(super) use snapshot::MADE_WITHIN;
-use snapshot::Snapshot;
+pub(super) use learn::Copies;
+pub(super) use second::Stops;
+pub(super) use snapshot::{MADE_WITHIN, Snapshot};
 
 /// The step of a repair after which its instance follows no master.
 const PARTED: &str = "parted";
-
-/// The state of full copies that is not in the record, including those in progress.
-#[derive(Debug, Default)]
-pub(super) struct Copies {
-    /// When instances were told to load a full copy, by this leadership.
-    told: BTreeMap<Addr, Time>,
-    /// Instances that copy, or copied, the master's data from after its data loss, and when.
-    begun_anew: BTreeMap<Addr, Time>,
-    /// Instances that accepted writes as a second master and have not loaded a full copy since, for servers that do not
-    /// detect this.
-    strays: BTreeSet<Addr>,
-    /// The copy that the recorded master gives to replicas.
-    snapshot: Option<Snapshot>,
-    /// Replicas that were given a new snapshot because they kept loading an old one, and since when each followed that
-    /// server.
-    renewed: BTreeMap<Addr, Time>,
-    /// Second masters that were told to refuse writes.
-    stopped: BTreeMap<Addr, Stopped>,
-    /// The replica that was repaired last, and when: it may be taking over a full copy.
-    repaired: Option<(Addr, Time)>,
-}
-
-impl Copies {
-    /// Forgets the operations in progress, which belonged to the previous leadership.
-    pub(super) fn leadership_changed(&mut self) {
-        self.told.clear();
-        self.snapshot = None;
-        self.stopped.clear();
-    }
-
-    /// A replica was pointed at the recorded master, and may take over a full copy of it.
-    pub(super) fn note_repaired(&mut self, addr: &Addr, now: Time) {
-        self.repaired = Some((addr.clone(), now));
-    }
-
-    /// Forgets state that applied to a previous master or is now in the record.
-    pub(super) fn committed(&mut self, before: &GroupEntry, entry: &GroupEntry) {
-        if entry.master != before.master {
-            self.strays.clear();
-        }
-        self.strays
-            .retain(|addr| entry.instances.get(addr).is_some_and(|known| !is_to_copy(known.copy)));
-    }
-}
 
 impl Group {
     /// How the servers of this group behave. The record knows it once a master answered; before that any instance that
@@ -236,7 +190,7 @@ impl Group {
     /// begins, so it must stay up for a while.
     fn is_copied(&self, addr: &Addr, watch: &Watch, facts: &Facts) -> bool {
         let master = self.watches.current_master(&self.record.master);
-        let told = self.copies.told.get(addr).copied().unwrap_or(self.term.since());
+        let told = self.copies.told_at(addr).unwrap_or(self.term.since());
         let since = watch.standing_since().max(told);
         facts.link_up()
             && facts.asked_at >= since + self.policy.copied_after
@@ -296,9 +250,9 @@ impl Group {
         if self.copy_of(addr) != Some(FullCopy::Parted) {
             // Where another leader decided it, the copy is not there yet.
             if let Some(why) = self.awaits_copy(ctx, addr) {
-                return if self.snapshot_is_begun() { Ok(None) } else { Err(why) };
+                return if self.lead.snapshot.is_begun() { Ok(None) } else { Err(why) };
             }
-            self.copies.snapshot = None;
+            self.lead.snapshot.forget();
             return Ok(Some(self.follow(addr)));
         }
         let Some(watch) = self.watches.get_mut(addr) else { return Ok(None) };
@@ -346,20 +300,6 @@ impl Group {
         self.copy_of(addr) == Some(FullCopy::Parted) && !parted
     }
 
-    /// Notes that instances follow as they were told to.
-    pub(super) fn note_copies(&mut self, now: Time, entry: &mut GroupEntry, followed: &[Addr]) {
-        for addr in followed {
-            let Some(known) = entry.instances.get_mut(addr) else { continue };
-            known.copy = match known.copy {
-                Some(FullCopy::Owed | FullCopy::Told) => {
-                    self.copies.told.insert(addr.clone(), now);
-                    Some(FullCopy::Told)
-                }
-                Some(FullCopy::Parted) | None => None,
-            };
-        }
-    }
-
     /// Whether an instance has to be told to take over a full copy.
     pub(super) fn owes_copy(&self, addr: &Addr) -> bool {
         self.copy_of(addr) == Some(FullCopy::Owed)
@@ -371,10 +311,9 @@ impl Group {
         // Since when it copies, as far as that is known. Where histories are compared, it may be the instance that was
         // repaired last.
         let since = |addr: &Addr, watch: &Watch| {
-            let repaired =
-                self.copies.repaired.as_ref().filter(|(last, _)| finds_common && last == addr);
+            let repaired = self.copies.repaired().filter(|(last, _)| finds_common && last == addr);
             let linked = watch.facts().is_some_and(Facts::link_up);
-            let told = || self.copies.told.get(addr).copied().unwrap_or(self.term.since());
+            let told = || self.copies.told_at(addr).unwrap_or(self.term.since());
             match repaired {
                 Some((_, at)) => Some(*at).filter(|_| !linked),
                 None => (self.copy_of(addr) == Some(FullCopy::Told)).then(told),

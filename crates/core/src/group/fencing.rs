@@ -9,7 +9,6 @@
 //! what the instance reports, and commands the difference. So nothing is lost when a leader dies between the two, and
 //! nothing is done twice.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{Context, Group, Leading};
@@ -22,27 +21,10 @@ use crate::time::Time;
 use crate::view::{FencingView, State};
 
 mod leaving;
-mod tell;
+mod send;
 
-pub(super) use tell::not_durable;
-
-/// The leader's fencing state that is not in the record.
-#[derive(Debug, Default)]
-pub(super) struct Fences {
-    /// When the command to an instance may be retried, and the number of consecutive failures.
-    pauses: BTreeMap<Addr, (Time, u32)>,
-    /// The same for instances that applied the setting but could not persist it. This does not delay a different setting.
-    unwritten: BTreeMap<Addr, (Time, u32)>,
-    /// When an instance whose setting was changed by another program is set again at the earliest, and how often that
-    /// happened.
-    undone: BTreeMap<Addr, (Time, u32)>,
-    /// Instances that were already reported as impossible to fence.
-    unable: BTreeSet<Addr>,
-    /// Since when this leader has been restoring the settings of a group that is being removed.
-    leaving_since: Option<Time>,
-    /// Instances of such a group whose settings are restored.
-    restored: BTreeSet<Addr>,
-}
+pub(super) use leaving::Removal;
+pub(super) use send::{Fences, not_durable};
 
 /// More replicas than any server has: a master with this setting accepts no writes.
 const NEVER_ENOUGH: u32 = 1_000_000;
@@ -257,48 +239,6 @@ impl Group {
             return false;
         }
         true
-    }
-
-    /// Sends the decided setting to the next instance that lacks it, the master last.
-    fn send_fence(&mut self, ctx: &Leading<'_>) {
-        let mut next: Option<(Addr, MinReplicas)> = None;
-        let mut wakes = Vec::new();
-        let mut undone = None;
-        for (addr, known) in &self.record.instances {
-            let Some(fenced) = &known.fenced else { continue };
-            let Some(actual) = self.fence_of(ctx, addr) else { continue };
-            let is_set = actual.set == fenced.set;
-            if is_set && fenced.kept == Kept::Written {
-                continue;
-            }
-            // Another program changed it since, or it restarted without it.
-            let is_undone = !is_set && fenced.kept != Kept::Unknown;
-            let pauses =
-                if is_undone { &self.lead.fences.undone } else { &self.lead.fences.pauses };
-            let unwritten = self.lead.fences.unwritten.get(addr).filter(|_| is_set);
-            let until =
-                pauses.get(addr).into_iter().chain(unwritten).map(|(until, _)| *until).max();
-            if let Some(until) = until.filter(|until| ctx.now < *until) {
-                wakes.push(until);
-                continue;
-            }
-            let is_master = *addr == self.record.master;
-            if next.is_none() || !is_master {
-                undone = is_undone.then_some(actual.set.to_write);
-                next = Some((addr.clone(), fenced.set));
-            }
-            if !is_master {
-                break;
-            }
-        }
-        if let Some((addr, set)) = next {
-            if let Some(found) = undone {
-                self.tell_undone(ctx.now, &addr, found, set);
-            }
-            self.command_fence(ctx, &addr, set);
-        } else if let Some(at) = wakes.into_iter().min() {
-            self.timing.wake_at(at);
-        }
     }
 
     /// Lifts the fence of the next master in the decision that elects it, because its replicas attach only after the

@@ -2,9 +2,10 @@
 //! under another token: the next leader finds in the record where to continue, and simply does the rest again.
 
 use super::Group;
+use super::copies::{Snapshot, Stops};
 use super::drift::Drifts;
 use super::failover::{Candidate, Vetting};
-use super::fencing::Fences;
+use super::fencing::{Fences, Removal};
 use super::pause::Unpausing;
 use super::request::OpenRequest;
 use super::switchover::Switchover;
@@ -27,6 +28,12 @@ pub(super) struct Lead {
     pub(super) request: OpenRequest,
     /// The fencing in progress, which keeps old masters from accepting writes.
     pub(super) fences: Fences,
+    /// The restoring of settings before the group is removed.
+    pub(super) removal: Removal,
+    /// Second masters that are made read-only.
+    pub(super) stops: Stops,
+    /// The copy that the recorded master gives to replicas.
+    pub(super) snapshot: Snapshot,
     /// Roles that were changed by hand.
     pub(super) drifts: Drifts,
     /// A pause that ends.

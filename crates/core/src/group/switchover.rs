@@ -23,11 +23,11 @@ use crate::mutation::Mutation;
 use crate::record::{GroupEntry, Kind, Outcome, Phase, Saga, Status};
 use crate::time::Time;
 
-mod bridge;
+mod catch_up;
 mod takeover;
 mod undo;
 
-use bridge::Bridge;
+use catch_up::{CatchUp, WritePause};
 
 /// How often the pause between two attempts to give the old master its clients back doubles: 50 ms become 1.6 s.
 const UNDO_DOUBLINGS_MAX: u32 = 5;
@@ -48,7 +48,7 @@ impl Switchover {
 }
 
 /// What the leader that drives a switchover knows of it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Switching {
     epoch: u64,
     /// Decided here, under this leadership, so that no other node sent anything.
@@ -63,31 +63,19 @@ struct Switching {
     failures: u32,
     /// When to look again without a new event.
     wake: Time,
-    /// Until when writes are paused, at most.
-    paused_until: Option<Time>,
-    unpaused: bool,
-    /// The offset of the old master when it stopped accepting writes.
-    offset: Option<u64>,
-    equal: bool,
+    pause: WritePause,
     /// Why it is undone.
     undo: Option<String>,
-    demotion: Fate,
+    /// Since when the demotion may have happened. Only a role that was read later tells.
+    demotion_unknown: Option<Time>,
     /// The time and offset at which the old master was demoted.
     demoted: Option<(Time, u64)>,
-    promotion: Fate,
+    /// Since when the promotion may have happened.
+    promotion_unknown: Option<Time>,
     /// A promotion of the candidate may still happen.
     may_promote: bool,
     /// The old master was made a master again.
     restored: bool,
-}
-
-/// What is known of a command whose result was not received.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    /// No outcome is pending.
-    Known,
-    /// It may have happened, or may happen; only a role that was read later tells.
-    Unknown(Time),
 }
 
 /// What a command of a switchover is for.
@@ -116,19 +104,20 @@ impl Switching {
             since: now,
             deadline: now + span.saturating_sub(age),
             retry_at: now,
-            failures: 0,
             wake: now,
-            paused_until: None,
-            unpaused: false,
-            offset: None,
-            equal: false,
-            undo: None,
-            demotion: Fate::Known,
-            demoted: None,
-            promotion: Fate::Known,
             may_promote: !mine,
-            restored: false,
+            ..Self::default()
         }
+    }
+
+    /// Marks the switchover to be undone. The first reason is kept.
+    fn abort(&mut self, why: String) {
+        self.undo.get_or_insert(why);
+    }
+
+    /// Keeps this state valid when the undoing takes a new epoch.
+    fn continue_under(&mut self, epoch: u64) {
+        self.epoch = epoch;
     }
 }
 
@@ -216,17 +205,17 @@ impl Group {
         if s.undo.is_none() && ctx.now < s.retry_at {
             return;
         }
-        match self.bridge(ctx, s, target) {
-            Bridge::Wait => {}
-            Bridge::Ready => {
+        match self.catch_up(ctx, s, target) {
+            CatchUp::Wait => {}
+            CatchUp::Ready => {
                 let Some(mut saga) = self.record.saga_so_far() else { return };
                 saga.phase = Phase::Demoting;
                 let what = format!("{} is demoted for {target}", self.record.master);
                 let entry = GroupEntry { saga: Some(saga), ..self.record.draft() };
                 self.propose(ctx, what, entry, None);
             }
-            Bridge::Doubt(why) => {
-                s.undo.get_or_insert(why);
+            CatchUp::Abort(why) => {
+                s.abort(why);
                 if self.is_released(ctx, s) {
                     self.close_undone(ctx, s, Outcome::Undone);
                 }
@@ -244,21 +233,18 @@ impl Group {
             return;
         }
         let old = self.record.master.clone();
-        if !s.mine || s.promotion != Fate::Known {
+        if !s.mine || s.promotion_unknown.is_some() {
             // Another leader may have promoted it already.
-            let since = match s.promotion {
-                Fate::Known => s.since,
-                Fate::Unknown(since) => since,
-            };
+            let since = s.promotion_unknown.unwrap_or(s.since);
             match self.read_since(ctx, target, since) {
                 Some(facts) if facts.takes_writes() => {
                     self.take_over(ctx, s, (&old, target), &facts);
                     return;
                 }
-                Some(_) if s.promotion == Fate::Known => {}
+                Some(_) if s.promotion_unknown.is_none() => {}
                 Some(_) => {
                     // The candidate was still a replica after the command, so resending is safe and necessary.
-                    s.promotion = Fate::Known;
+                    s.promotion_unknown = None;
                     s.retry_at = ctx.now + self.policy.corroboration_interval * 10;
                     return;
                 }
@@ -274,11 +260,11 @@ impl Group {
             }
         }
         if s.demoted.is_none() && !self.is_demoted(ctx, s, &old) {
-            if s.demotion == Fate::Known && ctx.now >= s.retry_at {
-                match self.bridge(ctx, s, target) {
-                    Bridge::Wait => {}
-                    Bridge::Ready => self.send_demotion(ctx, target),
-                    Bridge::Doubt(why) => self.begin_undoing(ctx, s, why),
+            if s.demotion_unknown.is_none() && ctx.now >= s.retry_at {
+                match self.catch_up(ctx, s, target) {
+                    CatchUp::Wait => {}
+                    CatchUp::Ready => self.send_demotion(ctx, target),
+                    CatchUp::Abort(why) => self.begin_undoing(ctx, s, why),
                 }
             }
             return;
@@ -299,35 +285,28 @@ impl Group {
     /// outcome, or one that another leader may have sent.
     fn is_demoted(&mut self, ctx: &Leading<'_>, s: &mut Switching, old: &Addr) -> bool {
         if self.policy.has(Mutation::SwitchoverUnfenced) {
-            s.demoted.get_or_insert((ctx.now, s.offset.unwrap_or_default()));
+            s.demoted.get_or_insert((ctx.now, s.pause.offset()));
             return true;
         }
-        let since = match s.demotion {
-            Fate::Known if s.mine => return false,
-            Fate::Known => s.since,
-            Fate::Unknown(since) => since,
-        };
+        if s.mine && s.demotion_unknown.is_none() {
+            return false;
+        }
+        let since = s.demotion_unknown.unwrap_or(s.since);
         match self.read_since(ctx, old, since) {
             Some(facts) => {
                 if facts.takes_writes() {
-                    if s.demotion != Fate::Known {
+                    if s.demotion_unknown.is_some() {
                         s.retry_at = ctx.now + self.policy.corroboration_interval * 10;
                     }
-                    s.demotion = Fate::Known;
+                    s.demotion_unknown = None;
                     return false;
                 }
-                self.record.note_step(
-                    ctx,
-                    "demoted",
-                    Some(old),
-                    Some(format!("at offset {}", facts.offset)),
-                );
-                s.demoted = Some((ctx.now, facts.offset));
+                self.note_demoted(ctx, s, old, facts.offset);
                 true
             }
             None => {
                 // No command is sent until the role of the old master is known.
-                s.demotion = Fate::Unknown(since);
+                s.demotion_unknown = Some(since);
                 let Some(Sighting { sign, .. }) = self.sees_dead(ctx.now) else { return false };
                 let agreement = self.agreement(ctx, sign);
                 if let Some(at) = agreement.again_at {
@@ -335,11 +314,16 @@ impl Group {
                 }
                 if agreement.missing.is_none() {
                     // The old master is dead, demoted or not. The candidate caught up with it while writes were paused.
-                    s.demoted = Some((ctx.now, s.offset.unwrap_or_default()));
+                    s.demoted = Some((ctx.now, s.pause.offset()));
                 }
                 s.demoted.is_some()
             }
         }
+    }
+
+    fn note_demoted(&mut self, ctx: &Context<'_>, s: &mut Switching, old: &Addr, offset: u64) {
+        self.record.note_step(ctx, "demoted", Some(old), Some(format!("at offset {offset}")));
+        s.demoted = Some((ctx.now, offset));
     }
 
     /// A command of the switchover ended.
@@ -365,61 +349,42 @@ impl Group {
         let pause = self.policy.corroboration_interval * 50;
         let later = ctx.now + pause;
         match (order, result) {
-            (Order::Pause, CommandResult::Done { facts, .. }) => {
-                let note = format!("at offset {}", facts.offset);
-                self.record.note_step(ctx, "write_paused", Some(addr), Some(note));
-                s.offset = Some(facts.offset);
-            }
-            (Order::Pause, CommandResult::Refused(why)) => {
-                // An earlier leader may still have paused the writes.
-                s.unpaused = s.mine;
-                s.undo.get_or_insert(format!("the writes on {addr} could not be paused: {why}"));
-            }
-            (Order::Pause, CommandResult::Unknown(why)) => {
-                s.undo.get_or_insert(format!(
-                    "it is unknown whether the writes on {addr} are paused: {why}"
-                ));
+            (Order::Pause, _) => {
+                self.pause_ended(ctx, s, addr, result);
+                if let CommandResult::NotSent(_) = result {
+                    s.retry_at = later;
+                }
             }
             (Order::Demote, CommandResult::Done { facts, .. }) if !facts.takes_writes() => {
-                self.record.note_step(
-                    ctx,
-                    "demoted",
-                    Some(addr),
-                    Some(format!("at offset {}", facts.offset)),
-                );
-                s.demoted = Some((ctx.now, facts.offset));
+                self.note_demoted(ctx, s, addr, facts.offset);
             }
             (Order::Demote, CommandResult::Done { .. } | CommandResult::Unknown(_)) => {
-                s.demotion = Fate::Unknown(ctx.now);
+                s.demotion_unknown = Some(ctx.now);
             }
             (Order::Demote, CommandResult::Refused(why)) => {
-                s.undo.get_or_insert(format!("{addr} could not be demoted: {why}"));
+                s.abort(format!("{addr} could not be demoted: {why}"));
             }
             (Order::Promote, CommandResult::Done { warnings, .. }) => {
                 // Use the role that was read with the command, unless this node was paused since.
                 let lately = ctx.now - self.policy.testimony_age_max;
-                s.promotion = Fate::Unknown(sent.at.max(lately));
+                s.promotion_unknown = Some(sent.at.max(lately));
                 s.may_promote = true;
                 self.warn(ctx.now, addr, warnings);
             }
             (Order::Promote, CommandResult::Unknown(_)) => {
-                s.promotion = Fate::Unknown(ctx.now);
+                s.promotion_unknown = Some(ctx.now);
                 s.may_promote = true;
             }
             (Order::Promote, CommandResult::Refused(why)) => {
-                s.undo.get_or_insert(format!("{addr} could not be promoted: {why}"));
+                s.abort(format!("{addr} could not be promoted: {why}"));
             }
             (Order::Restore, CommandResult::Done { facts, .. }) if facts.takes_writes() => {
                 s.restored = true;
                 s.failures = 0;
             }
             (Order::Unpause, CommandResult::Done { .. }) => {
-                s.unpaused = true;
+                s.pause.note_released();
                 self.record.note_step(ctx, "write_resumed", Some(addr), None);
-            }
-            (Order::Pause, CommandResult::NotSent(_)) => {
-                s.paused_until = None;
-                s.retry_at = later;
             }
             (Order::Demote | Order::Promote, CommandResult::NotSent(_)) => s.retry_at = later,
             (Order::Restore | Order::Unpause, _) => {

@@ -56,13 +56,6 @@ impl Work {
         if let Self::Promoting(promotion) = self { Some(*promotion) } else { None }
     }
 
-    /// Postpones the next check of a master that is down for this node.
-    pub(super) fn doubt_until(&mut self, at: Time) {
-        if let Self::Doubting(doubt) = self {
-            doubt.again_at = at;
-        }
-    }
-
     /// This node was paused: that time does not count.
     fn stood_still(&mut self, now: Time, stalled: Duration) {
         match self {

@@ -1,6 +1,8 @@
 //! Finds instances that need a full copy because of external events: a server accepted its own writes, lost its order to
 //! copy, or its master's data was replaced.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::is_to_copy;
 use crate::addr::Addr;
 use crate::group::Group;
@@ -9,7 +11,79 @@ use crate::record::{FullCopy, GroupEntry};
 use crate::time::Time;
 use crate::watch::Watch;
 
+/// The state of full copies that is not in the record, including those in progress.
+#[derive(Debug, Default)]
+pub(in crate::group) struct Copies {
+    /// When instances were told to load a full copy, by this leadership.
+    told: BTreeMap<Addr, Time>,
+    /// Instances that copy, or copied, the master's data from after its data loss, and when.
+    begun_anew: BTreeMap<Addr, Time>,
+    /// Instances that accepted writes as a second master and have not loaded a full copy since, for servers that do not
+    /// detect this.
+    strays: BTreeSet<Addr>,
+    /// Replicas that were given a new snapshot because they kept loading an old one, and since when each followed that
+    /// server.
+    renewed: BTreeMap<Addr, Time>,
+    /// The replica that was repaired last, and when: it may be taking over a full copy.
+    repaired: Option<(Addr, Time)>,
+}
+
+impl Copies {
+    /// Forgets the operations in progress, which belonged to the previous leadership.
+    pub(in crate::group) fn leadership_changed(&mut self) {
+        self.told.clear();
+    }
+
+    /// A replica was pointed at the recorded master, and may take over a full copy of it.
+    pub(in crate::group) fn note_repaired(&mut self, addr: &Addr, now: Time) {
+        self.repaired = Some((addr.clone(), now));
+    }
+
+    /// Forgets state that applied to a previous master or is now in the record.
+    pub(in crate::group) fn committed(&mut self, before: &GroupEntry, entry: &GroupEntry) {
+        if entry.master != before.master {
+            self.strays.clear();
+        }
+        self.strays
+            .retain(|addr| entry.instances.get(addr).is_some_and(|known| !is_to_copy(known.copy)));
+    }
+
+    /// The replica that was repaired last, and when.
+    pub(super) fn repaired(&self) -> Option<&(Addr, Time)> {
+        self.repaired.as_ref()
+    }
+
+    /// When this leader told an instance to load a full copy.
+    pub(super) fn told_at(&self, addr: &Addr) -> Option<Time> {
+        self.told.get(addr).copied()
+    }
+
+    /// Records a new snapshot for a replica that follows its master since `since`. Returns false if it had one already.
+    pub(super) fn note_renewed(&mut self, addr: Addr, since: Time) -> bool {
+        self.renewed.insert(addr, since) != Some(since)
+    }
+}
+
 impl Group {
+    /// Notes that instances follow as they were told to.
+    pub(in crate::group) fn note_copies(
+        &mut self,
+        now: Time,
+        entry: &mut GroupEntry,
+        followed: &[Addr],
+    ) {
+        for addr in followed {
+            let Some(known) = entry.instances.get_mut(addr) else { continue };
+            known.copy = match known.copy {
+                Some(FullCopy::Owed | FullCopy::Told) => {
+                    self.copies.told.insert(addr.clone(), now);
+                    Some(FullCopy::Told)
+                }
+                Some(FullCopy::Parted) | None => None,
+            };
+        }
+    }
+
     /// Records an instance that accepts writes as a second master, even if there is no leader to repair it. After a restart
     /// it may be a replica again and continue from its diverged data.
     pub(in crate::group) fn note_stray(&mut self, addr: &Addr) {

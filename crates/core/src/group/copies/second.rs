@@ -4,9 +4,12 @@
 //! No decision is needed for that: the decision which made another instance the master already means that this one accepts
 //! no writes.
 
+use std::collections::BTreeMap;
+
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
+use crate::group::backoff::Backoff;
 use crate::group::commands::Owner;
 use crate::group::repair::Wrong;
 use crate::group::{Group, Leading};
@@ -15,13 +18,9 @@ use crate::record::{Kind, Phase};
 use crate::time::Time;
 use crate::watch::Watch;
 
-/// A second master that was told to refuse writes.
-#[derive(Debug)]
-pub(super) struct Stopped {
-    /// The command is not repeated before this time.
-    until: Time,
-    failures: u32,
-}
+/// The second masters that were told to refuse writes, and have not confirmed it.
+#[derive(Debug, Default)]
+pub(in crate::group) struct Stops(BTreeMap<Addr, Backoff>);
 
 impl Group {
     /// Stops writes on every instance that came back as a second master, regardless of other work in progress.
@@ -77,9 +76,7 @@ impl Group {
             master.ask(ctx.now, seen_at);
             return;
         }
-        let told = self.copies.stopped.get(addr);
-        let (until, failures) = told.map_or((Time::ZERO, 0), |told| (told.until, told.failures));
-        if ctx.now < until {
+        if let Some(until) = self.lead.stops.0.get(addr).and_then(|last| last.waits(ctx.now)) {
             self.timing.wake_at(until);
             return;
         }
@@ -90,17 +87,15 @@ impl Group {
         }
         self.command(ctx, addr, Command::Part, Owner::Stop);
         let until = ctx.now + self.policy.command_timeout * 2;
-        self.copies.stopped.insert(addr.clone(), Stopped { until, failures });
+        self.lead.stops.0.entry(addr.clone()).or_default().hold(until);
     }
 
     /// Handles the result of the command that stops writes on a second master.
     pub(in crate::group) fn stop_ended(&mut self, now: Time, addr: &Addr, result: &CommandResult) {
         if let CommandResult::Done { .. } = result {
-            self.copies.stopped.remove(addr);
-        } else if let Some(told) = self.copies.stopped.get_mut(addr) {
-            told.failures += 1;
-            let pause = self.policy.pause_after(told.failures).min(self.policy.repair_interval);
-            told.until = now + pause;
+            self.lead.stops.0.remove(addr);
+        } else if let Some(backoff) = self.lead.stops.0.get_mut(addr) {
+            backoff.fail(now, &self.policy, self.policy.repair_interval);
         }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::is_to_copy;
 use crate::action::Command;
 use crate::event::CommandResult;
+use crate::group::backoff::Backoff;
 use crate::group::commands::Owner;
 use crate::group::{Group, Leading};
 use crate::record::FullCopy;
@@ -15,23 +16,36 @@ use crate::watch::Watch;
 /// How long a master may take to write a snapshot of all its data.
 pub(in crate::group) const MADE_WITHIN: Duration = Duration::from_secs(60 * 60);
 
-/// A copy that the recorded master was told to make.
-#[derive(Debug)]
-pub(super) struct Snapshot {
+/// The copy that this leader told the recorded master to make.
+#[derive(Debug, Default)]
+pub(in crate::group) struct Snapshot {
     asked_at: Time,
     state: Progress,
-    /// How often in a row it could not be made.
-    failures: u32,
+    backoff: Backoff,
 }
 
-#[derive(Debug)]
+impl Snapshot {
+    /// Whether the recorded master is making the copy.
+    pub(super) fn is_begun(&self) -> bool {
+        matches!(self.state, Progress::Begun)
+    }
+
+    /// Forgets the copy, so that the next replica gets a new one.
+    pub(super) fn forget(&mut self) {
+        *self = Self::default();
+    }
+}
+
+#[derive(Debug, Default)]
 enum Progress {
+    #[default]
+    NotAsked,
     /// The master writes it.
     Begun,
     /// Replicas that take a full copy get this one.
     Made,
-    /// There is none: why, and when it is tried again.
-    Failed(String, Time),
+    /// It could not be made, for this reason.
+    Failed(String),
 }
 
 impl Group {
@@ -49,28 +63,29 @@ impl Group {
             ));
         }
         let has_its_data_since = self.reign.since().max(watch.data_since());
-        let made = self.copies.snapshot.as_ref();
-        let made = made.filter(|snapshot| snapshot.asked_at >= has_its_data_since);
-        let (until, why) = match made.map(|snapshot| (&snapshot.state, snapshot.asked_at)) {
-            Some((Progress::Made, _)) => return None,
-            Some((Progress::Begun, asked_at)) => (asked_at + MADE_WITHIN, None),
-            Some((Progress::Failed(why, until), _)) => (*until, Some(why.clone())),
-            None => (Time::ZERO, None),
+        let snapshot = &mut self.lead.snapshot;
+        if snapshot.asked_at < has_its_data_since {
+            snapshot.forget();
+        }
+        let why = match &snapshot.state {
+            Progress::Made => return None,
+            Progress::NotAsked | Progress::Begun => {
+                format!("{master} makes a new copy of its data")
+            }
+            Progress::Failed(why) => {
+                format!("{master} could not make a new copy of its data: {why}")
+            }
         };
-        if until <= ctx.now {
-            let failures = made.map_or(0, |snapshot| snapshot.failures);
+        if let Some(until) = snapshot.backoff.waits(ctx.now) {
+            self.timing.wake_at(until);
+        } else {
+            (snapshot.asked_at, snapshot.state) = (ctx.now, Progress::Begun);
+            snapshot.backoff.hold(ctx.now + MADE_WITHIN);
             // Another master may still be making one.
             self.commands.forget(|owner| *owner == Owner::Snapshot);
             self.command(ctx, &master, Command::Snapshot, Owner::Snapshot);
-            let state = Progress::Begun;
-            self.copies.snapshot = Some(Snapshot { asked_at: ctx.now, state, failures });
-        } else {
-            self.timing.wake_at(until);
         }
-        Some(match why {
-            Some(why) => format!("{master} could not make a new copy of its data: {why}"),
-            None => format!("{master} makes a new copy of its data"),
-        })
+        Some(why)
     }
 
     /// A replica that gets an old copy, from which the log of its master does not continue, copies again and again. While
@@ -94,27 +109,25 @@ impl Group {
             }
         }
         for (addr, since, of) in stuck {
-            if self.copies.renewed.insert(addr, since) != Some(since) {
+            if self.copies.note_renewed(addr, since) {
                 self.command_unheard(ctx, &of, Command::Snapshot);
             }
         }
     }
 
-    /// Whether the recorded master is making a copy.
-    pub(super) fn snapshot_is_begun(&self) -> bool {
-        self.copies.snapshot.as_ref().is_some_and(|made| matches!(made.state, Progress::Begun))
-    }
-
     /// Handles the result of a snapshot command.
     pub(in crate::group) fn snapshot_ended(&mut self, now: Time, result: &CommandResult) {
-        let Some(snapshot) = self.copies.snapshot.as_mut() else { return };
+        let snapshot = &mut self.lead.snapshot;
+        if !snapshot.is_begun() {
+            return;
+        }
         snapshot.state = match result {
             CommandResult::Done { .. } => Progress::Made,
             CommandResult::Refused(why)
             | CommandResult::NotSent(why)
             | CommandResult::Unknown(why) => {
-                snapshot.failures += 1;
-                Progress::Failed(why.clone(), now + self.policy.pause_after(snapshot.failures))
+                snapshot.backoff.fail(now, &self.policy, Duration::MAX);
+                Progress::Failed(why.clone())
             }
         };
     }

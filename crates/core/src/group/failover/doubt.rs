@@ -19,6 +19,15 @@ pub(in crate::group) struct Doubt {
     pub(in crate::group) again_at: Time,
 }
 
+impl Work {
+    /// Postpones the next check of a master that is down for this node.
+    pub(in crate::group) fn doubt_until(&mut self, at: Time) {
+        if let Self::Doubting(doubt) = self {
+            doubt.again_at = at;
+        }
+    }
+}
+
 impl Group {
     /// The master is down for this node. Does the next step towards its replacement; the sentence says why there is none.
     pub(in crate::group) fn consider_failover(

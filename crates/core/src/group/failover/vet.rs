@@ -46,12 +46,12 @@ impl Group {
         &mut self,
         ctx: &Leading<'_>,
         seen: &Sighting,
-        mut doubt: Doubt,
+        doubt: Doubt,
     ) -> Option<String> {
         let Sighting { death, sign, .. } = *seen;
         let election = self.elect(ctx, sign, Some(doubt.asked_at), self.brakes.tried());
-        doubt.again_at = ctx.now + self.policy.check_interval;
-        self.turn_to(Work::Doubting(doubt));
+        let again_at = ctx.now + self.policy.check_interval;
+        self.turn_to(Work::Doubting(Doubt { again_at, ..doubt }));
         if let Some(why) = self.brakes.forbids(election.chosen.is_some()) {
             return Some(why.to_owned());
         }

@@ -1,6 +1,7 @@
 //! When a group is removed, the original settings of its servers are restored, and then it leaves the record. No other
 //! action is taken on it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::addr::Addr;
@@ -10,6 +11,20 @@ use crate::notice::What;
 use crate::record::{GroupEntry, Kept};
 use crate::time::Time;
 use crate::view::State;
+
+/// How far this leader is with a group that is being removed.
+#[derive(Debug, Default)]
+pub(in crate::group) struct Removal {
+    since: Option<Time>,
+    /// The instances that have their original settings again.
+    restored: BTreeSet<Addr>,
+}
+
+impl Removal {
+    pub(super) fn note_restored(&mut self, addr: &Addr) {
+        self.restored.insert(addr.clone());
+    }
+}
 
 impl Group {
     /// The entry to commit for a request to remove the group; `None`: it is removed at once, because no setting has to be
@@ -35,11 +50,10 @@ impl Group {
     /// removed.
     pub(in crate::group) fn drive_leaving(&mut self, ctx: &Leading<'_>) -> bool {
         if self.record.leaving.is_none() {
-            self.lead.fences.leaving_since = None;
-            self.lead.fences.restored.clear();
+            self.lead.removal = Removal::default();
             return false;
         }
-        let since = *self.lead.fences.leaving_since.get_or_insert(ctx.now);
+        let since = *self.lead.removal.since.get_or_insert(ctx.now);
         let deadline = since + self.policy.removal_timeout;
         if self.lead.work().is_proposing() {
             return true;
@@ -53,11 +67,10 @@ impl Group {
         let mut next = None;
         for (addr, known) in &self.record.instances {
             let Some(fenced) = &known.fenced else { continue };
-            if self.lead.fences.restored.contains(addr) {
+            if self.lead.removal.restored.contains(addr) {
                 continue;
             }
-            let paused =
-                self.lead.fences.pauses.get(addr).is_some_and(|(until, _)| ctx.now < *until);
+            let paused = self.lead.fences.waiting(ctx.now).any(|(other, _)| other == addr);
             let down = self.watches.get(addr).is_none_or(|watch| watch.state() == State::Down);
             if self.fence_of(ctx, addr).is_some() && !paused && ctx.now < deadline {
                 next.get_or_insert((addr.clone(), fenced.set));
@@ -72,8 +85,7 @@ impl Group {
             return true;
         }
         if waits {
-            let at = self.lead.fences.pauses.values().map(|(until, _)| *until);
-            let at = at.filter(|at| *at > ctx.now).min().unwrap_or(deadline).min(deadline);
+            let at = self.lead.fences.waiting(ctx.now).fold(deadline, |at, (_, end)| at.min(end));
             self.timing.wake_at(at.max(ctx.now + Duration::from_millis(1)));
             return true;
         }

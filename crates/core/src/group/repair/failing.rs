@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::addr::Addr;
+use crate::group::backoff::Backoff;
 use crate::group::{Group, Leading};
 use crate::record::Kind;
 use crate::time::Time;
@@ -12,17 +13,16 @@ use crate::time::Time;
 pub(in crate::group) struct Failing {
     /// The kind of the last failed repair.
     kind: Kind,
-    /// The same repair is not retried before this time.
-    until: Time,
-    /// The number of consecutive failures.
-    failures: u32,
+    backoff: Backoff,
 }
 
 impl Group {
     /// Whether the same kind of repair failed recently on an instance. Other kinds do not count: an instance whose full copy
     /// failed can still be demoted.
     pub(super) fn is_failing(&self, now: Time, addr: &Addr, kind: Kind) -> bool {
-        self.members.failing(addr).is_some_and(|last| last.kind == kind && now < last.until)
+        self.members
+            .failing(addr)
+            .is_some_and(|last| last.kind == kind && last.backoff.waits(now).is_some())
     }
 
     /// Begins a repair, or says why not yet.
@@ -44,13 +44,13 @@ impl Group {
     /// A repair failed. Its pauses grow, but those of a second master stay short: the writes that it accepts meanwhile will
     /// be lost.
     pub(super) fn note_failure(&mut self, now: Time, addr: &Addr, kind: Kind) {
-        let failures = 1 + self.members.failing(addr).map_or(0, |before| before.failures);
+        let mut backoff = self.members.failing(addr).map(|last| last.backoff).unwrap_or_default();
         let longest = match kind == Kind::Demotion {
             true => self.policy.repair_interval,
             false => Duration::MAX,
         };
-        let until = now + self.policy.pause_after(failures).min(longest);
-        self.members.note_failing(addr, Failing { kind, until, failures });
+        backoff.fail(now, &self.policy, longest);
+        self.members.note_failing(addr, Failing { kind, backoff });
     }
 }
 

@@ -1,6 +1,6 @@
 //! After the demotion: promotes the candidate, or establishes that it was not promoted.
 
-use super::{Fate, Order, Switching};
+use super::{Order, Switching};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::group::{Group, Leading};
@@ -63,7 +63,7 @@ impl Group {
         }
         let waited = ctx.now >= s.since + self.policy.promote_timeout;
         if s.demoted.is_none() && !self.is_demoted(ctx, s, old) && !waited {
-            if s.demotion == Fate::Known && ctx.now >= s.retry_at {
+            if s.demotion_unknown.is_none() && ctx.now >= s.retry_at {
                 self.send_demotion(ctx, target);
             }
             return;

@@ -3,9 +3,7 @@
 use super::{Order, Outcome, Phase, Status, Switching};
 use crate::action::Command;
 use crate::group::{Group, Leading};
-use crate::instance::Facts;
 use crate::view::How;
-use crate::watch::Watch;
 
 impl Group {
     /// Decides that the old master is made a master again. The candidate has certainly not become one. If a promotion may
@@ -21,7 +19,7 @@ impl Group {
             // Under one epoch there is one promotion at most, and the candidate's may happen yet.
             entry.epoch += 1;
             saga.history.epoch = entry.epoch;
-            s.epoch = entry.epoch;
+            s.continue_under(entry.epoch);
             // If this proposal is lost, the result of the commands under the old epoch has to be read again.
             self.lead.candidate.note_told();
             if let Some(known) = entry.instances.get_mut(&target) {
@@ -37,7 +35,7 @@ impl Group {
     pub(super) fn drive_undoing(&mut self, ctx: &Leading<'_>, s: &mut Switching) {
         let old = self.record.master.clone();
         if self.is_gone(&old) {
-            s.undo.get_or_insert(format!("{old} died as well"));
+            s.abort(format!("{old} died as well"));
             self.close_undone(ctx, s, Outcome::Failed);
             return;
         }
@@ -53,44 +51,13 @@ impl Group {
             return;
         }
         if ctx.now >= s.deadline + self.policy.failover_timeout {
-            s.undo.get_or_insert(format!("{old} could not be made a master again"));
+            s.abort(format!("{old} could not be made a master again"));
             self.close_undone(ctx, s, Outcome::Failed);
             return;
         }
         let fence = self.promoted_fence(&old);
         let promote = Command::Promote { run_id: None, at_least: None, fence };
         self.order(ctx, (&old, Order::Restore), promote);
-    }
-
-    /// Ends the pause, without retries: the pause expires by itself, and clients are redirected anyway.
-    pub(super) fn release(&mut self, ctx: &Leading<'_>, s: &mut Switching) {
-        let Some(old) = self.switched_from().cloned() else { return };
-        let facts = self.watches.facts(&old);
-        // A pause that does not expire keeps the old master from acting as a second master. It ends when the old master
-        // follows.
-        let pauses = |facts: &Facts| facts.can_pause_writes && facts.flavor.manners().pause_ends;
-        if !self.awaits_switchover() && !s.unpaused && facts.is_some_and(pauses) {
-            s.unpaused = true;
-            self.order(ctx, (&old, Order::Unpause), Command::Unpause);
-        }
-    }
-
-    /// Whether writes are unblocked. Retries ending the pause until that succeeds or the pause expires.
-    pub(super) fn is_released(&mut self, ctx: &Leading<'_>, s: &mut Switching) -> bool {
-        let old = self.record.master.clone();
-        let watch = self.watches.get(&old);
-        let facts = watch.and_then(Watch::facts);
-        let pauses = facts.is_some_and(|facts| facts.can_pause_writes);
-        let ends = facts.is_some_and(|facts| facts.flavor.manners().pause_ends);
-        let never = s.mine && s.paused_until.is_none();
-        let gone = self.is_gone(&old);
-        if s.unpaused || never || gone || !pauses || ends && ctx.now >= s.deadline {
-            return true;
-        }
-        if !self.awaits_switchover() && ctx.now >= s.retry_at {
-            self.order(ctx, (&old, Order::Unpause), Command::Unpause);
-        }
-        false
     }
 
     /// Closes the switchover with the old master still the recorded one.

@@ -1,10 +1,12 @@
 //! Fencing commands, their results, and the messages for operators.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
+use crate::group::backoff::Backoff;
 use crate::group::commands::Owner;
 use crate::group::{Context, Group, Leading};
 use crate::instance::MinReplicas;
@@ -15,7 +17,67 @@ use crate::time::Time;
 /// After this long without a change by another program, an instance is set again at once the next time.
 const FORGIVEN_AFTER: Duration = Duration::from_secs(3600);
 
+/// When the leader may send each instance its setting again.
+#[derive(Debug, Default)]
+pub(in crate::group) struct Fences {
+    /// The command failed.
+    failed: BTreeMap<Addr, Backoff>,
+    /// The setting was applied but not persisted. This does not delay a different setting.
+    unwritten: BTreeMap<Addr, Backoff>,
+    /// Another program changed the setting.
+    undone: BTreeMap<Addr, Backoff>,
+    /// Instances that were already reported as impossible to fence.
+    unable: BTreeSet<Addr>,
+}
+
+impl Fences {
+    /// The instances whose last command failed, and until when each gets no other.
+    pub(super) fn waiting(&self, now: Time) -> impl Iterator<Item = (&Addr, Time)> {
+        self.failed.iter().filter_map(move |(addr, backoff)| Some((addr, backoff.waits(now)?)))
+    }
+}
+
 impl Group {
+    /// Sends the decided setting to the next instance that lacks it, the master last.
+    pub(super) fn send_fence(&mut self, ctx: &Leading<'_>) {
+        let mut next: Option<(Addr, MinReplicas)> = None;
+        let mut wakes = Vec::new();
+        let mut undone = None;
+        for (addr, known) in &self.record.instances {
+            let Some(fenced) = &known.fenced else { continue };
+            let Some(actual) = self.fence_of(ctx, addr) else { continue };
+            let is_set = actual.set == fenced.set;
+            if is_set && fenced.kept == Kept::Written {
+                continue;
+            }
+            // Another program changed it since, or it restarted without it.
+            let is_undone = !is_set && fenced.kept != Kept::Unknown;
+            let fences = &self.lead.fences;
+            let backoffs = if is_undone { &fences.undone } else { &fences.failed };
+            let backoffs = [backoffs.get(addr), fences.unwritten.get(addr).filter(|_| is_set)];
+            if let Some(until) = backoffs.iter().flatten().filter_map(|b| b.waits(ctx.now)).max() {
+                wakes.push(until);
+                continue;
+            }
+            let is_master = *addr == self.record.master;
+            if next.is_none() || !is_master {
+                undone = is_undone.then_some(actual.set.to_write);
+                next = Some((addr.clone(), fenced.set));
+            }
+            if !is_master {
+                break;
+            }
+        }
+        if let Some((addr, set)) = next {
+            if let Some(found) = undone {
+                self.tell_undone(ctx.now, &addr, found, set);
+            }
+            self.command_fence(ctx, &addr, set);
+        } else if let Some(at) = wakes.into_iter().min() {
+            self.timing.wake_at(at);
+        }
+    }
+
     pub(super) fn command_fence(&mut self, ctx: &Leading<'_>, addr: &Addr, set: MinReplicas) {
         self.command(ctx, addr, Command::Fence { set }, Owner::Fence(set));
     }
@@ -68,14 +130,13 @@ impl Group {
                 self.lead.fences.unwritten.remove(addr);
             }
             Kept::Lost { .. } => {
-                let before = self.lead.fences.unwritten.get(addr);
-                let (again, _) = self.told_in_vain(ctx.now, before);
-                self.lead.fences.unwritten.insert(addr.clone(), again);
+                let backoff = self.lead.fences.unwritten.entry(addr.clone()).or_default();
+                backoff.fail(ctx.now, &self.policy, Duration::MAX);
             }
         }
-        self.lead.fences.pauses.remove(addr);
+        self.lead.fences.failed.remove(addr);
         if self.record.leaving.is_some() {
-            self.lead.fences.restored.insert(addr.clone());
+            self.lead.removal.note_restored(addr);
         }
         let news = fenced.kept != kept;
         let MinReplicas { to_write, max_lag_secs } = set;
@@ -106,8 +167,8 @@ impl Group {
     }
 
     fn fence_failed(&mut self, ctx: &Context<'_>, addr: &Addr, why: &str) {
-        let (again, pause) = self.told_in_vain(ctx.now, self.lead.fences.pauses.get(addr));
-        self.lead.fences.pauses.insert(addr.clone(), again);
+        let backoff = self.lead.fences.failed.entry(addr.clone()).or_default();
+        let pause = backoff.fail(ctx.now, &self.policy, Duration::MAX);
         let sentence = format!(
             "min-replicas-to-write of {addr} could not be set: {why}; next attempt in {} s (the user of redis-failover \
              needs the permission for CONFIG SET)",
@@ -116,21 +177,15 @@ impl Group {
         self.publish(ctx.now, What::Warned { addr: Some(addr.clone()) }, sentence);
     }
 
-    /// When a failed command may be retried, given any earlier failures.
-    fn told_in_vain(&self, now: Time, before: Option<&(Time, u32)>) -> ((Time, u32), Duration) {
-        let failures = before.map_or(1, |(_, failures)| failures + 1);
-        let pause = self.policy.pause_after(failures);
-        ((now + pause, failures), pause)
-    }
-
     /// Another program changed the setting. It is set again, with a longer pause each time.
-    pub(super) fn tell_undone(&mut self, now: Time, addr: &Addr, found: u32, set: MinReplicas) {
-        let times = match self.lead.fences.undone.get(addr) {
-            Some((until, times)) if now < *until + FORGIVEN_AFTER => times + 1,
-            Some(_) | None => 1,
-        };
-        let again_at = now + self.policy.pause_after(times + 1);
-        self.lead.fences.undone.insert(addr.clone(), (again_at, times));
+    fn tell_undone(&mut self, now: Time, addr: &Addr, found: u32, set: MinReplicas) {
+        let backoff = self.lead.fences.undone.entry(addr.clone()).or_default();
+        if backoff.waits(now - FORGIVEN_AFTER).is_none() {
+            // Skip the first, short pause: the other program may answer at once.
+            *backoff = Backoff::default();
+            backoff.fail(now, &self.policy, Duration::MAX);
+        }
+        backoff.fail(now, &self.policy, Duration::MAX);
         let sentence = format!(
             "min-replicas-to-write or min-replicas-max-lag of {addr} was changed by another program, or lost in a restart \
              (min-replicas-to-write is {found}); it is set to {} again, as long as fencing is on",
