@@ -26,13 +26,14 @@ mod hooks;
 mod merge;
 mod owners;
 mod policies;
+mod proposals;
 mod requests;
 mod seat;
 
 pub(crate) use owners::Owners;
 pub use policies::Policies;
-use requests::Pending;
-use seat::Seat;
+use proposals::{Pending, Proposals};
+use seat::{Seat, Timers};
 
 /// All groups of one node.
 #[derive(Debug)]
@@ -53,13 +54,11 @@ pub struct Fleet {
     groups: BTreeMap<GroupName, Box<Seat>>,
     owners: Owners,
     rounds: Rounds,
-    timers: BTreeSet<(Time, GroupName)>,
+    timers: Timers,
     /// Room for those whose timers are due, used again each time.
     due: Vec<GroupName>,
     starts: StartQueue,
-    pending: BTreeMap<u64, Pending>,
-    merging: BTreeSet<GroupName>,
-    next_proposal: u64,
+    proposals: Proposals,
     actions: VecDeque<Action>,
     changed: BTreeSet<GroupName>,
     /// When something was handed in for the last time.
@@ -86,9 +85,7 @@ impl Fleet {
             timers: BTreeSet::new(),
             due: Vec::new(),
             starts: StartQueue::default(),
-            pending: BTreeMap::new(),
-            merging: BTreeSet::new(),
-            next_proposal: 0,
+            proposals: Proposals::default(),
             actions: VecDeque::new(),
             changed: BTreeSet::new(),
             awake: Time::ZERO,
@@ -276,7 +273,7 @@ impl Fleet {
             owners: &self.owners,
             crowd: self.crowd.size(),
             rushes: self.crowd.rushes(now),
-            merging: &self.merging,
+            merging: self.proposals.merging(),
         }
     }
 
@@ -312,22 +309,10 @@ impl Fleet {
         name: &GroupName,
         act: impl FnOnce(&mut Group, &Context<'_>),
     ) {
-        let Self {
-            groups,
-            timers,
-            rounds,
-            starts,
-            owners,
-            leadership,
-            voters,
-            absent,
-            me,
-            led,
-            actions,
-            merging,
-            ..
-        } = self;
-        let (led, crowd, rushes) = (*led, self.crowd.size(), self.crowd.rushes(now));
+        let Self { groups, timers, rounds, starts, actions, .. } = self;
+        let (me, leadership, owners) = (&self.me, &self.leadership, &self.owners);
+        let (voters, absent, merging) = (&self.voters, &self.absent, self.proposals.merging());
+        let (led, crowd, rushes) = (self.led, self.crowd.size(), self.crowd.rushes(now));
         let Some(seat) = groups.get_mut(name) else { return };
         seat.leave(rounds);
         let group = &mut seat.group;
@@ -336,26 +321,14 @@ impl Fleet {
             Context { now, me, leadership, led, voters, absent, owners, crowd, rushes, merging };
         act(group, &ctx);
         group.exchange_actions(actions);
-        let in_trouble = group.in_trouble();
-        let counted = std::mem::replace(&mut seat.in_trouble, in_trouble);
-        self.crowd.recount(now, counted, in_trouble);
         if group.take_changed() {
             self.changed.insert(name.clone());
         }
-        let at = seat.enter(name, rounds);
-        let before = std::mem::replace(&mut seat.armed, at);
+        seat.recount(now, &mut self.crowd);
+        seat.enter(now, name, rounds, timers);
         let group = &seat.group;
         let is_confirmed = group.entry().confirmed;
         let has_twin = group.entry().lineage.first().is_some_and(|id| owners.is_shared(id));
-        // One that is due may have been taken from the timers.
-        if before != at || before <= Some(now) {
-            if let Some(before) = before {
-                timers.remove(&(before, name.clone()));
-            }
-            if let Some(at) = at {
-                timers.insert((at, name.clone()));
-            }
-        }
         if starts.is_starting(name) && group.is_known() {
             starts.release(name);
         }
@@ -363,6 +336,17 @@ impl Fleet {
             self.check_merge(name);
         } else if has_twin {
             self.check_twin(name);
+        }
+    }
+
+    /// The configuration was read again.
+    fn configured(&mut self, now: Time, policies: Policies) {
+        self.common = Arc::new(policies.default.clone());
+        self.policies = policies;
+        let names: Vec<GroupName> = self.groups.keys().cloned().collect();
+        for name in names {
+            let policy = self.policy_of(&name);
+            self.with_group(now, &name, |group, ctx| group.configure(ctx, policy));
         }
     }
 
@@ -433,21 +417,17 @@ impl Fleet {
 
     fn drop_group(&mut self, name: &GroupName) -> bool {
         self.changed.insert(name.clone());
-        self.merging.remove(name);
+        self.proposals.end_merge(name);
         self.starts.release(name);
         let Some(mut seat) = self.groups.remove(name) else { return false };
         seat.leave(&mut self.rounds);
-        let Seat { mut group, armed, in_trouble, .. } = *seat;
+        let mut group = seat.vacate(self.awake, name, &mut self.crowd, &mut self.timers);
         group.exchange_actions(&mut self.actions);
         group.request_removed();
         group.exchange_actions(&mut self.actions);
         for addr in group.entry().instances.keys() {
             self.actions.push_back(Action::Forget { addr: addr.clone() });
         }
-        if let Some(at) = armed {
-            self.timers.remove(&(at, name.clone()));
-        }
-        self.crowd.recount(self.awake, in_trouble, 0);
         true
     }
 
@@ -465,10 +445,5 @@ impl Fleet {
     fn publish(&mut self, at: Time, group: &GroupName, what: What, sentence: &str) {
         let notice = Notice { at, group: group.clone(), what, sentence: sentence.to_owned() };
         self.actions.push_back(Action::Publish(Box::new(notice)));
-    }
-
-    fn take_proposal(&mut self) -> u64 {
-        self.next_proposal += 1;
-        self.next_proposal
     }
 }

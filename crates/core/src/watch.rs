@@ -19,7 +19,7 @@ pub use comeback::Comeback;
 use home::Home;
 use keys::Keys;
 pub(crate) use pulse::Pulse;
-use trouble::{Loading, Outage, down_at};
+use trouble::Outage;
 
 mod comeback;
 mod home;
@@ -27,6 +27,7 @@ mod keys;
 mod past;
 mod probes;
 mod pulse;
+mod query;
 mod trouble;
 
 /// A host that goes without a word, so that no connection to it ends, is back after this time at the earliest.
@@ -55,8 +56,6 @@ pub struct Watch {
     /// When the process that it is now was first read, or read its data last.
     process_since: Time,
     keys: Keys,
-    /// How far it was, when it has less since.
-    lost_writes: Option<u64>,
     /// The latest moment at which it provably had news from its master.
     heard_master: Option<Time>,
     past: past::Past,
@@ -68,8 +67,15 @@ pub struct Watch {
     doubted_at: Time,
     schedule: Schedule,
     /// Where it was reached last, when it is known by a name.
-    pub(crate) socket: Option<Arc<Addr>>,
+    socket: Option<Arc<Addr>>,
     home: Home,
+}
+
+/// An instance is loading its data from disk.
+#[derive(Clone, Copy, Debug)]
+struct Loading {
+    since: Time,
+    restarted: bool,
 }
 
 impl Watch {
@@ -90,7 +96,7 @@ impl Watch {
             role_since: now,
             process_since: now,
             keys: Keys::default(),
-            lost_writes: None,
+
             heard_master: None,
             past: past::Past::default(),
             history_since: now,
@@ -102,143 +108,11 @@ impl Watch {
         }
     }
 
-    /// The facts it last reported.
-    pub fn facts(&self) -> Option<&Facts> {
-        self.facts.as_ref()
-    }
-
-    /// How its state is known.
-    pub fn how(&self) -> How {
-        self.how
-    }
-
-    /// What was said, for people.
-    pub fn detail(&self) -> Option<&str> {
-        self.detail.as_deref()
-    }
-
-    /// Whether it is up; as of the last call that took the time. Whatever is decided goes by this.
-    pub fn state(&self) -> State {
-        if self.is_asked_anew() { State::Unknown } else { self.state }
-    }
-
-    /// The same for people: what was down before this node was paused is down until something else is known.
-    pub fn shown_state(&self) -> State {
-        self.state
-    }
-
-    /// Since when the state is this one.
-    pub fn since(&self) -> Time {
-        self.since
-    }
-
-    /// When it last gave a valid reply.
-    pub fn last_reply(&self) -> Option<Time> {
-        self.last_reply
-    }
-
-    /// When the present trouble began.
-    pub fn trouble_since(&self) -> Option<Time> {
-        self.trouble.map(|trouble| trouble.since)
-    }
-
-    /// When it was first read as a master, or as a replica of its present master, without a gap since.
-    pub fn follows_since(&self) -> Time {
-        self.role_since
-    }
-
-    /// Since when its host refuses connections, in the present trouble.
-    pub fn refused_since(&self) -> Option<Time> {
-        self.trouble.and_then(|trouble| trouble.refused)
-    }
-
-    /// Since when it answers without trouble; what it was asked before may have been answered before a command that lay
-    /// in its socket was executed.
-    pub fn answers_since(&self) -> Time {
-        self.answers_since
-    }
-
-    /// When there was last a sign that its process may be another one: its connection ended, connections were refused, or it
-    /// was silent for so long that its host may have restarted. One that is only slow to answer gives none.
-    pub fn doubted_at(&self) -> Time {
-        self.doubted_at
-    }
-
-    /// Whether it is away now: it refuses, or let a question go unanswered past its deadline.
-    pub fn away(&self) -> bool {
-        self.trouble.is_some_and(|trouble| trouble.away)
-    }
-
-    /// Whether the last attempt to reach it got no answer from its host.
-    pub fn unreached(&self) -> bool {
-        self.trouble.is_some_and(|trouble| trouble.unreached)
-    }
-
-    /// When its host accepted a connection again, in the present trouble, after some had got no answer.
-    pub fn reached_at(&self) -> Option<Time> {
-        self.trouble.and_then(|trouble| trouble.reached)
-    }
-
-    /// Whether it was away since it was last seen as a replica.
-    pub fn returned(&self) -> bool {
-        self.returned
-    }
-
-    /// How it came back when it was away last.
-    pub fn comeback(&self) -> Option<Comeback> {
-        self.absence.comeback()
-    }
-
-    /// When it was first read in the role that it has now, without a gap since.
-    pub fn standing_since(&self) -> Time {
-        self.standing_since
-    }
-
-    /// When the process that it is now was first read, or read its data last: what it holds is counted from there on.
-    pub fn process_since(&self) -> Time {
-        self.process_since
-    }
-
-    /// The latest moment at which it provably had news from its master.
-    pub fn heard_master(&self) -> Option<Time> {
-        self.heard_master
-    }
-
-    /// Whether it was last read as a master.
-    pub fn is_master(&self) -> bool {
-        self.facts.as_ref().is_some_and(Facts::is_master)
-    }
-
-    /// Whether it replies now, and well.
-    pub fn serves(&self) -> bool {
-        self.trouble.is_none()
-            && self.last_reply.is_some()
-            && matches!(self.how, How::Replied | How::Misconf)
-    }
-
-    /// The last facts, if the instance still [serves](Self::serves).
-    pub(crate) fn current(&self) -> Option<&Facts> {
-        self.facts().filter(|_| self.serves())
-    }
-
-    /// Whether the instance answers now, as a master that accepts writes.
-    pub(crate) fn takes_writes(&self) -> bool {
-        self.current().is_some_and(Facts::takes_writes)
-    }
-
-    /// Since when it has been in trouble, or loading after a restart.
-    pub fn lost_since(&self) -> Option<Time> {
-        self.trouble_since().or(self.loading_since())
-    }
-
-    /// Since when it has been loading after a restart.
-    pub fn loading_since(&self) -> Option<Time> {
-        self.loading.filter(|loading| loading.restarted).map(|loading| loading.since)
-    }
-
     /// Takes the outcome of a probe. Returns whether more than an age may have changed by it.
     pub fn probed(&mut self, now: Time, seq: ProbeSeq, outcome: Probed, policy: &Policy) -> bool {
         let asked_at = self.schedule.probe_ended(seq).unwrap_or(now);
+        self.socket =
+            if let Probed::Replied { socket, .. } = &outcome { socket.clone() } else { None };
         match outcome {
             Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
             Probed::Replied { health, facts, socket } => {
@@ -249,14 +123,8 @@ impl Watch {
             }
             Probed::Refused => {
                 self.doubted_at = now;
-                let trouble = self.begin_trouble(asked_at);
-                // Only its age: a dead instance refuses many times a second.
-                let known = trouble.refused.is_some() && !trouble.unproven && trouble.away;
-                trouble.refused.get_or_insert(now);
-                trouble.unproven = false;
-                trouble.away = true;
-                trouble.tried_fresh = true;
-                let changed = !known || self.how != How::Refusing || self.detail.is_some();
+                let is_new = self.begin_trouble(asked_at).note_refused(now);
+                let changed = is_new || self.how != How::Refusing || self.detail.is_some();
                 self.how = How::Refusing;
                 self.detail = None;
                 self.absence.idle(asked_at);
@@ -266,32 +134,30 @@ impl Watch {
             Probed::Ended => {
                 self.doubted_at = now;
                 let before = self.signs();
-                let trouble = self.begin_trouble(asked_at);
-                trouble.refused = None;
-                trouble.accepted = true;
-                trouble.tried_fresh = true;
+                self.begin_trouble(asked_at).note_failed(&outcome);
                 self.how = How::Silent;
                 self.schedule.closed(now, self.condition(), policy);
                 before != self.signs()
-            }
-            Probed::Garbage(what) => {
-                let accepted = |trouble: &mut Outage| trouble.accepted = true;
-                self.schedule.back_off(now, self.condition(), policy);
-                self.fail(asked_at, How::Garbage, what, accepted)
             }
             Probed::NotAsked(why) => {
                 self.schedule.not_sent(now, policy);
                 self.detail = Some(why);
                 true
             }
-            Probed::Unreachable(why) => {
-                let unreached = |trouble: &mut Outage| trouble.unreached = true;
+            Probed::Garbage(ref why)
+            | Probed::Unreachable(ref why)
+            | Probed::Unresolved(ref why) => {
                 self.schedule.back_off(now, self.condition(), policy);
-                self.fail(asked_at, How::Silent, why, unreached)
-            }
-            Probed::Unresolved(why) => {
-                self.schedule.back_off(now, self.condition(), policy);
-                self.fail(asked_at, How::Unresolved, why, |_| {})
+                let before = self.signs();
+                self.begin_trouble(asked_at).note_failed(&outcome);
+                self.how = if let Probed::Garbage(_) = outcome {
+                    How::Garbage
+                } else if let Probed::Unresolved(_) = outcome {
+                    How::Unresolved
+                } else {
+                    How::Silent
+                };
+                self.detail.replace(why.clone()).as_ref() != Some(why) || before != self.signs()
             }
         }
     }
@@ -301,15 +167,7 @@ impl Watch {
     pub fn accepted(&mut self, now: Time, policy: &Policy) -> bool {
         let before = self.signs();
         if let Some(trouble) = &mut self.trouble {
-            let news = !trouble.accepted || trouble.refused.is_some();
-            if news && self.state == State::Down {
-                trouble.not_before = trouble.not_before.max(now + policy.corroboration_timeout);
-            }
-            trouble.accepted = true;
-            if std::mem::take(&mut trouble.unreached) {
-                trouble.reached = Some(now);
-            }
-            trouble.refused = None;
+            trouble.note_accepted(now, self.state == State::Down, policy);
             if self.how == How::Refusing {
                 self.how = How::Silent;
             }
@@ -331,15 +189,15 @@ impl Watch {
             && now >= asked_at + reply_deadline(policy)
         {
             changed = true;
-            let trouble = self.begin_trouble(asked_at);
-            trouble.away = true;
+            self.begin_trouble(asked_at).note_overdue();
             self.how = How::Silent;
             self.detail = None;
             self.schedule.reconnect_now(now);
         }
         let state = match self.trouble {
-            Some(trouble) if down_at(&trouble, policy).is_some_and(|at| now >= at) => {
-                changed |= self.answer_missed();
+            Some(trouble) if trouble.down_at(policy).is_some_and(|at| now >= at) => {
+                changed |= self.is_asked_anew();
+                self.begin_trouble(now).note_proven();
                 State::Down
             }
             Some(_) if self.is_asked_anew() => self.state,
@@ -353,10 +211,7 @@ impl Watch {
             return changed;
         }
         self.state = state;
-        self.since = match (state, self.trouble) {
-            (State::Down, Some(trouble)) => trouble.since,
-            (State::Up | State::Down | State::Unknown, _) => now,
-        };
+        self.since = self.trouble_since().filter(|_| state == State::Down).unwrap_or(now);
         true
     }
 
@@ -365,7 +220,7 @@ impl Watch {
     pub fn due(&mut self, now: Time, policy: &Policy) -> Option<(ProbeSeq, bool)> {
         let probe = self.schedule.take_due(now, self.condition(), policy)?;
         if let Some(trouble) = &mut self.trouble {
-            trouble.tried_fresh = true;
+            trouble.note_probe();
         }
         Some(probe)
     }
@@ -377,7 +232,7 @@ impl Watch {
             at = at.min(asked_at + reply_deadline(policy));
         }
         if self.state() != State::Down
-            && let Some(down) = self.trouble.and_then(|trouble| down_at(&trouble, policy))
+            && let Some(down) = self.trouble.and_then(|trouble| trouble.down_at(policy))
         {
             at = at.min(down);
         }
@@ -392,12 +247,12 @@ impl Watch {
         facts: Option<Box<Facts>>,
         policy: &Policy,
     ) -> bool {
-        let trouble = self.trouble.take();
-        let was_away = trouble.is_some_and(|trouble| trouble.away);
+        let (trouble, was_away) = (self.trouble_since(), self.away());
+        self.trouble = None;
         let mut changed = trouble.is_some() || self.last_reply.is_none();
-        if let Some(trouble) = trouble {
+        if let Some(since) = trouble {
             self.answers_since = now;
-            if now.since(trouble.since) >= GONE_MIN {
+            if now.since(since) >= GONE_MIN {
                 self.doubted_at = now;
             }
         }
@@ -436,8 +291,7 @@ impl Watch {
         let returned = was_away || restarted || self.state == State::Down;
         self.returned |= returned;
         if let Some(after) = facts.as_ref().filter(|_| returned || loaded || self.facts.is_none()) {
-            let since = trouble.map(|trouble| trouble.since);
-            self.absence.end(now, since, self.facts.as_ref().filter(|_| !loaded), after);
+            self.absence.end(now, trouble, self.facts.as_ref().filter(|_| !loaded), after);
         }
         if trouble.is_some() {
             (self.standing_since, self.role_since) = (now, now);
@@ -460,9 +314,11 @@ impl Watch {
         if !facts.is_master() && facts.asked_at >= self.answers_since {
             self.returned = false;
         }
-        self.hear_master(&facts);
+        self.heard_master = self.heard_master.max(facts.news_of_master(self.facts()));
         self.see_copied(&facts);
-        self.see_history(&facts);
+        if self.facts().is_none_or(|before| before.replication_id != facts.replication_id) {
+            self.history_since = facts.asked_at;
+        }
         let lost = self.see_loss(&facts);
         let before = self.facts.as_ref();
         let another = before.is_none_or(|before| before.run_id != facts.run_id) || lost;
@@ -479,6 +335,39 @@ impl Watch {
         }
         self.facts = Some(facts);
         changed || lost
+    }
+
+    /// This node was paused for `stalled`. Silence during that time proves nothing, and an earlier failure may be over: a failing
+    /// instance is probed again, and is not down until it has had the time to answer.
+    pub fn discard(&mut self, stalled: Duration, now: Time, policy: &Policy) {
+        self.absence.awake(now);
+        self.schedule.discard(now, stalled);
+        if let Some(loading) = &mut self.loading {
+            loading.since = (loading.since + stalled).min(now);
+        }
+        let was_down = self.state == State::Down;
+        if let Some(trouble) = &mut self.trouble
+            && trouble.discard((now, stalled), was_down, self.absence.idle_at(), policy)
+        {
+            self.schedule.reconnect_now(now);
+        }
+    }
+
+    /// Takes over what a [`Pulse`] has seen meanwhile.
+    pub(crate) fn resume(&mut self, pulse: Pulse) {
+        self.schedule.resume(&pulse.turn);
+        self.last_reply = Some(pulse.last_reply());
+        let (facts, heard_master) = pulse.into_reading();
+        (self.facts, self.heard_master) = (Some(facts), heard_master);
+    }
+
+    /// What is wrong, without times.
+    fn signs(&self) -> (How, Option<Outage>) {
+        (self.how, self.trouble.map(Outage::without_times))
+    }
+
+    fn begin_trouble(&mut self, since: Time) -> &mut Outage {
+        self.trouble.get_or_insert(Outage::begin(since))
     }
 
     /// When the oldest unanswered probe was sent, unless the instance is already known to be away.

@@ -3,9 +3,8 @@
 use std::cmp::Reverse;
 
 use super::{Fleet, Pending};
-use crate::action::Action;
 use crate::addr::Addr;
-use crate::event::{Probed, ProposalId};
+use crate::event::Probed;
 use crate::node::GroupName;
 use crate::record::Change;
 use crate::time::Time;
@@ -71,7 +70,7 @@ impl Fleet {
     fn remove_for(&mut self, name: &GroupName, owner: &GroupName) {
         let idle = self.record.entry(name).is_some_and(|entry| entry.saga.is_none());
         let Some(token) = self.leadership.token().filter(|_| idle) else { return };
-        if !self.merging.insert(name.clone()) {
+        if self.proposals.merging().contains(name) {
             return;
         }
         let change = Change {
@@ -81,18 +80,13 @@ impl Fleet {
             entry: None,
             history: None,
         };
-        let id = self.take_proposal();
-        self.pending.insert(id, Pending::Merge(name.clone()));
-        self.actions.push_back(Action::Propose {
-            id: ProposalId::Fleet(id),
-            token,
-            changes: vec![change],
-        });
+        let pending = Pending::Merge(name.clone());
+        self.actions.push_back(self.proposals.open(token, pending, vec![change]));
     }
 
     /// Its server's next answer says again whose it is.
     pub(super) fn not_merged(&mut self, now: Time, name: &GroupName) {
-        self.merging.remove(name);
+        self.proposals.end_merge(name);
         if let Some(seat) = self.groups.get_mut(name) {
             seat.group.distrust(now);
         }

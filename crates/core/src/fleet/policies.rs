@@ -10,7 +10,6 @@ use super::Fleet;
 use crate::node::GroupName;
 use crate::policy::{Policy, Room};
 use crate::record::{GivenSettings, HookEvent};
-use crate::time::Time;
 use crate::view::GroupView;
 
 /// The rules for all groups: those that have their own by name, the default for the others.
@@ -44,17 +43,6 @@ impl Policies {
 }
 
 impl Fleet {
-    /// The configuration was read again.
-    pub(super) fn configured(&mut self, now: Time, policies: Policies) {
-        self.common = Arc::new(policies.default.clone());
-        self.policies = policies;
-        let names: Vec<GroupName> = self.groups.keys().cloned().collect();
-        for name in names {
-            let policy = self.policy_of(&name);
-            self.with_group(now, &name, |group, ctx| group.configure(ctx, policy));
-        }
-    }
-
     /// The configured rules of a group. All groups without rules of their own share one copy.
     pub(super) fn policy_of(&self, name: &GroupName) -> Arc<Policy> {
         let own = self.policies.by_group.get(name).cloned().map(Arc::new);

@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Fleet;
+use super::{Fleet, Pending};
 use crate::action::Action;
 use crate::addr::Addr;
-use crate::event::{
-    Answer, GroupSpec, ProposalId, Refusal, RefusalCode, Request, RequestId, Tunable,
-};
+use crate::event::{Answer, GroupSpec, Refusal, RefusalCode, Request, RequestId, Tunable};
 use crate::group::{Group, Wish};
 use crate::node::GroupName;
 use crate::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
@@ -17,15 +15,6 @@ use crate::time::Time;
 
 /// How often a request is tried again when a group changes under its hands.
 const TRIES_MAX: u32 = 5;
-
-/// A proposal of the fleet that is with the broker.
-#[derive(Debug)]
-pub(super) enum Pending {
-    /// A request that a client waits for.
-    Request { id: RequestId, request: Request, tries: u32 },
-    /// A registered group that turned out to be part of another.
-    Merge(GroupName),
-}
 
 impl Fleet {
     pub(super) fn request(&mut self, now: Time, id: RequestId, request: Request) {
@@ -79,13 +68,8 @@ impl Fleet {
             Err((code, message)) => self.answer(id, Answer::Refused { code, message }),
             Ok(changes) if changes.is_empty() => self.answer(id, Answer::Done),
             Ok(changes) => {
-                let proposal = self.take_proposal();
-                self.pending.insert(proposal, Pending::Request { id, request, tries });
-                self.actions.push_back(Action::Propose {
-                    id: ProposalId::Fleet(proposal),
-                    token,
-                    changes,
-                });
+                let pending = Pending::Request { id, request, tries };
+                self.actions.push_back(self.proposals.open(token, pending, changes));
             }
         }
     }
@@ -98,23 +82,21 @@ impl Fleet {
         name: &GroupName,
         (wish, to, dry_run, by): (Wish, Option<Addr>, bool, Option<String>),
     ) {
-        if self.guarded(name).is_some() {
-            self.with_group(now, name, |group, ctx| group.want(ctx, id, (wish, to, by), dry_run));
-        } else {
-            let message = format!("there is no group named {name}");
-            self.answer(id, Answer::Refused { code: RefusalCode::UnknownGroup, message });
+        if let Err((code, message)) = self.named(name) {
+            return self.answer(id, Answer::Refused { code, message });
         }
+        self.with_group(now, name, |group, ctx| group.want(ctx, id, (wish, to, by), dry_run));
     }
 
     pub(super) fn request_committed(&mut self, proposal: u64) {
-        match self.pending.remove(&proposal) {
+        match self.proposals.close(proposal) {
             Some(Pending::Request { id, .. }) => self.answer(id, Answer::Done),
             Some(Pending::Merge(_)) | None => {}
         }
     }
 
     pub(super) fn request_not_committed(&mut self, now: Time, proposal: u64, why: &str) {
-        match self.pending.remove(&proposal) {
+        match self.proposals.close(proposal) {
             Some(Pending::Request { id, request, tries }) if tries < TRIES_MAX => {
                 self.try_request(now, id, request, tries + 1);
             }
@@ -129,7 +111,7 @@ impl Fleet {
     }
 
     pub(super) fn request_unsettled(&mut self, now: Time, proposal: u64, why: &str) {
-        match self.pending.remove(&proposal) {
+        match self.proposals.close(proposal) {
             Some(Pending::Request { id, .. }) => {
                 let message = format!(
                     "the outcome is unknown ({why}), and the change may still happen: check the group and its history"
@@ -346,7 +328,7 @@ impl Fleet {
 
     fn resume(&self, name: Option<&GroupName>) -> Result<Vec<Change>, Refusal> {
         let mut changes = Vec::new();
-        for (name, group) in self.wanted(name)? {
+        for (name, group) in self.selected(name)? {
             let Some(entry) = group.resumed_entry() else { continue };
             changes.push(changed(name, group, format!("{name} is resumed"), entry));
         }
@@ -362,7 +344,7 @@ impl Fleet {
         others_act: bool,
     ) -> Result<Vec<Change>, Refusal> {
         let mut changes = Vec::new();
-        for (which, group) in self.wanted(name)? {
+        for (which, group) in self.selected(name)? {
             let halted = matches!(group.entry().status, Status::Halted { .. });
             if name.is_none() && halted {
                 continue;
@@ -374,16 +356,10 @@ impl Fleet {
     }
 
     fn forget(&self, now: Time, name: &GroupName, addr: &Addr) -> Result<Vec<Change>, Refusal> {
-        let mut changes = Vec::new();
-        for (name, group) in self.wanted(Some(name))? {
-            let (entry, history) = group.forgotten_entry(now, &self.me, addr)?;
-            let what = history.reason.clone();
-            changes.push(Change {
-                history: Some(history.into()),
-                ..changed(name, group, what, entry)
-            });
-        }
-        Ok(changes)
+        let group = self.named(name)?;
+        let (entry, history) = group.forgotten_entry(now, &self.me, addr)?;
+        let what = history.reason.clone();
+        Ok(vec![Change { history: Some(history.into()), ..changed(name, group, what, entry) }])
     }
 
     fn rule(
@@ -392,18 +368,13 @@ impl Fleet {
         addr: &Addr,
         rule: Option<GivenRule>,
     ) -> Result<Vec<Change>, Refusal> {
-        let mut changes = Vec::new();
-        for (name, group) in self.wanted(Some(name))? {
-            let entry = group.ruled_entry(addr, rule)?;
-            let what = match rule {
-                Some(given) => format!("{addr} has the rule {}", given.rule.name()),
-                None => format!("{addr} has no rule set on request"),
-            };
-            if entry != *group.entry() {
-                changes.push(changed(name, group, what, entry));
-            }
-        }
-        Ok(changes)
+        let group = self.named(name)?;
+        let entry = group.ruled_entry(addr, rule)?;
+        let what = match rule {
+            Some(given) => format!("{addr} has the rule {}", given.rule.name()),
+            None => format!("{addr} has no rule set on request"),
+        };
+        Ok(if_changed(name, group, what, entry))
     }
 
     fn tune(
@@ -411,33 +382,39 @@ impl Fleet {
         name: &GroupName,
         settings: &[(Tunable, Option<u64>)],
     ) -> Result<Vec<Change>, Refusal> {
-        let mut changes = Vec::new();
-        for (name, group) in self.wanted(Some(name))? {
-            let entry = group.tuned_entry(self.voters.len(), settings)?;
-            let set = |(setting, value): &(Tunable, Option<u64>)| match value {
-                Some(value) => format!("{} is {value}", setting.name()),
-                None => format!("{} is as configured", setting.name()),
-            };
-            let what = settings.iter().map(set).collect::<Vec<_>>().join(", ");
-            if entry != *group.entry() {
-                changes.push(changed(name, group, format!("{what} in {name}"), entry));
-            }
-        }
-        Ok(changes)
+        let group = self.named(name)?;
+        let entry = group.tuned_entry(self.voters.len(), settings)?;
+        let set = |(setting, value): &(Tunable, Option<u64>)| match value {
+            Some(value) => format!("{} is {value}", setting.name()),
+            None => format!("{} is as configured", setting.name()),
+        };
+        let what = settings.iter().map(set).collect::<Vec<_>>().join(", ");
+        Ok(if_changed(name, group, format!("{what} in {name}"), entry))
     }
 
     /// The group of that name, or all.
-    fn wanted(&self, name: Option<&GroupName>) -> Result<Vec<(&GroupName, &Group)>, Refusal> {
-        let Some(name) = name else { return Ok(self.all_guarded().collect()) };
-        let group = self.all_guarded().find(|(known, _)| *known == name).ok_or_else(|| {
-            (RefusalCode::UnknownGroup, format!("there is no group named {name}"))
-        })?;
-        Ok(vec![group])
+    fn selected<'a>(
+        &'a self,
+        name: Option<&'a GroupName>,
+    ) -> Result<Vec<(&'a GroupName, &'a Group)>, Refusal> {
+        match name {
+            Some(name) => Ok(vec![(name, self.named(name)?)]),
+            None => Ok(self.all_guarded().collect()),
+        }
+    }
+
+    fn named(&self, name: &GroupName) -> Result<&Group, Refusal> {
+        let unknown = || (RefusalCode::UnknownGroup, format!("there is no group named {name}"));
+        self.guarded(name).ok_or_else(unknown)
     }
 
     fn owner_of(&self, addr: &Addr, going: &BTreeSet<GroupName>) -> Option<GroupName> {
         self.owners.of(addr).filter(|name| !going.contains(*name)).cloned()
     }
+}
+
+fn if_changed(name: &GroupName, group: &Group, what: String, entry: GroupEntry) -> Vec<Change> {
+    if entry == *group.entry() { Vec::new() } else { vec![changed(name, group, what, entry)] }
 }
 
 fn changed(name: &GroupName, group: &Group, what: String, entry: GroupEntry) -> Change {

@@ -1,9 +1,14 @@
 //! A group, with what the fleet knows of its place.
 
+use std::collections::BTreeSet;
+
 use crate::group::Group;
 use crate::node::GroupName;
-use crate::schedule::Rounds;
+use crate::schedule::{Crowd, Rounds};
 use crate::time::Time;
+
+/// The next timeout of each group, earliest first.
+pub(super) type Timers = BTreeSet<(Time, GroupName)>;
 
 /// One group of the fleet.
 #[derive(Debug)]
@@ -12,9 +17,9 @@ pub(super) struct Seat {
     /// Whether its instances are asked and heard by the rounds.
     in_rounds: bool,
     /// When time is let pass for it next.
-    pub(super) armed: Option<Time>,
+    armed: Option<Time>,
     /// How many of its instances were in trouble when they were counted last.
-    pub(super) in_trouble: usize,
+    in_trouble: usize,
 }
 
 impl Seat {
@@ -22,12 +27,52 @@ impl Seat {
         Self { group, in_rounds: false, armed: None, in_trouble: 0 }
     }
 
-    /// Hands the instances to the rounds if the group is calm. Returns the next time-out of the group itself.
-    pub(super) fn enter(&mut self, name: &GroupName, rounds: &mut Rounds) -> Option<Time> {
-        let Some(pulses) = self.group.pulses() else { return self.group.poll_timeout() };
-        self.in_rounds = true;
-        rounds.enter(name, pulses);
-        self.group.work_timeout()
+    /// Hands the instances to the rounds if the group is calm, and sets the timer of the group.
+    pub(super) fn enter(
+        &mut self,
+        now: Time,
+        name: &GroupName,
+        rounds: &mut Rounds,
+        timers: &mut Timers,
+    ) {
+        let at = match self.group.pulses() {
+            None => self.group.poll_timeout(),
+            Some(pulses) => {
+                self.in_rounds = true;
+                rounds.enter(name, pulses);
+                self.group.work_timeout()
+            }
+        };
+        // A timer that is due may have been taken from the set.
+        if self.armed != at || self.armed <= Some(now) {
+            self.arm(at, name, timers);
+        }
+    }
+
+    fn arm(&mut self, at: Option<Time>, name: &GroupName, timers: &mut Timers) {
+        if let Some(before) = std::mem::replace(&mut self.armed, at) {
+            timers.remove(&(before, name.clone()));
+        }
+        timers.extend(at.map(|at| (at, name.clone())));
+    }
+
+    /// Updates the number of failing instances.
+    pub(super) fn recount(&mut self, now: Time, crowd: &mut Crowd) {
+        let counted = std::mem::replace(&mut self.in_trouble, self.group.in_trouble());
+        crowd.recount(now, counted, self.in_trouble);
+    }
+
+    /// Takes a removed group out of the timers and the count of failing instances.
+    pub(super) fn vacate(
+        mut self,
+        now: Time,
+        name: &GroupName,
+        crowd: &mut Crowd,
+        timers: &mut Timers,
+    ) -> Group {
+        self.arm(None, name, timers);
+        crowd.recount(now, self.in_trouble, 0);
+        self.group
     }
 
     /// Takes the instances back from the rounds.

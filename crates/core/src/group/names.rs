@@ -63,14 +63,13 @@ impl Group {
         let mut known = known.filter(|addr| addr.socket().is_some());
         let before = left
             .map(|left| &left.addr)
-            .or_else(|| known.find(|addr| watch.socket.as_deref() != Some(*addr)))?;
+            .or_else(|| known.find(|addr| watch.socket() != Some(*addr)))?;
         (entry.instance_of(before) != Some(other)).then(|| before.clone())
     }
 
     /// Whether an instance is at this address now. An instance that is known by a name may have been there once.
     fn is_at(&self, addr: &Addr, socket: &Addr) -> bool {
-        addr == socket
-            || self.watches.get(addr).is_some_and(|watch| watch.socket.as_deref() == Some(socket))
+        addr == socket || self.watches.get(addr).is_some_and(|watch| watch.socket() == Some(socket))
     }
 
     /// Whether the master of another group is this one's, and answers as a master to both.
@@ -88,7 +87,7 @@ impl Group {
             return false;
         };
         let same = watch.facts().zip(recorded.facts()).is_some_and(|(a, b)| same_process(a, b));
-        same || watch.socket.as_deref().is_some_and(|socket| self.is_at(master, socket))
+        same || watch.socket().is_some_and(|socket| self.is_at(master, socket))
     }
 }
 

@@ -81,7 +81,7 @@ impl Group {
             watch.make_room(ctx.now, ctx.crowd, rush, &self.policy);
         }
         let awaited = watch.take_awaited();
-        watch.socket.clone_from(&socket);
+
         if (watch.shown_state(), watch.since()) != before {
             self.tell_state(ctx.now, addr, before);
         }
@@ -154,7 +154,7 @@ impl Group {
         let known = |addr: &Addr, watch: &Watch| {
             let Some(known) = self.record.instances.get(addr) else { return false };
             let is_name = |socket: &Addr| socket == addr || known.aliases.contains(socket);
-            known.abandoned.is_none() && watch.socket.as_deref().is_none_or(is_name)
+            known.abandoned.is_none() && watch.socket().is_none_or(is_name)
         };
         let pulse = |(addr, watch): (&Addr, &Watch)| {
             let pulse = watch.pulse(&self.policy).filter(|_| known(addr, watch))?;

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use crate::addr::Addr;
 use crate::time::Time;
-use crate::view::How;
 use crate::watch::Watch;
 
 /// The addresses at which an instance that is known by a name answered.
@@ -39,11 +38,6 @@ impl Home {
 }
 
 impl Watch {
-    /// Whether another node has to be asked about it: it is away for this one, or does not let this one in.
-    pub fn is_out_of_reach(&self) -> bool {
-        self.away() || self.how == How::Auth
-    }
-
     /// Where its name led before it led to where it is now.
     pub(crate) fn left(&self) -> Option<&Left> {
         self.home.left()

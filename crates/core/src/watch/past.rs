@@ -41,6 +41,8 @@ pub(super) struct Past {
     ended_at: Option<Box<Place>>,
     /// Whether the present process was a master when it was first read.
     began_as_master: bool,
+    /// The offset that the instance had before it lost writes.
+    lost_writes: Option<u64>,
     /// When the same process was first read with less than it had: its users emptied it.
     flushed_at: Option<Time>,
 }
@@ -79,7 +81,7 @@ impl Watch {
 
     /// Whether it has less than the same address had, and no run id to tell why.
     pub fn lost_writes(&self) -> bool {
-        self.lost_writes.is_some()
+        self.past.lost_writes.is_some()
     }
 
     /// When its users emptied it, if they did since it is a master. It counts its writes from there on.
@@ -102,10 +104,10 @@ impl Watch {
         } else if lost || !stayed_master {
             self.past.flushed_at = None;
         }
-        let had = Some(before.offset).filter(|_| lost).max(self.lost_writes);
+        let had = Some(before.offset).filter(|_| lost).max(self.past.lost_writes);
         let same_role = before.is_master() == facts.is_master();
         let lacks = |had: &u64| facts.is_master() || facts.offset < *had;
-        self.lost_writes = had.filter(|had| lost || same_role && lacks(had));
+        self.past.lost_writes = had.filter(|had| lost || same_role && lacks(had));
         lost
     }
 
@@ -137,17 +139,6 @@ impl Watch {
     /// When it was first read on the history that it has now.
     pub(crate) fn history_since(&self) -> Time {
         self.history_since
-    }
-
-    pub(super) fn see_history(&mut self, facts: &Facts) {
-        let before = self.facts.as_ref().map(|before| &before.replication_id);
-        if before != Some(&facts.replication_id) {
-            self.history_since = facts.asked_at;
-        }
-    }
-
-    pub(super) fn hear_master(&mut self, facts: &Facts) {
-        self.heard_master = self.heard_master.max(facts.news_of_master(self.facts.as_ref()));
     }
 }
 

@@ -18,16 +18,6 @@ impl Watch {
         }
     }
 
-    /// Whether it was asked for the first time, and had no time to answer yet.
-    pub fn is_unheard(&self) -> bool {
-        self.last_reply.is_none() && self.trouble.is_none()
-    }
-
-    /// Whether it answers, but cannot be used: it refuses the login, is busy, or is loading its data.
-    pub fn says_nothing(&self) -> bool {
-        self.last_reply.is_some() && self.trouble.is_none() && !self.serves()
-    }
-
     /// Asks for a probe by `at`, unless one that was sent at `since` or later is on its way.
     pub fn ask(&mut self, at: Time, since: Time) {
         let no_facts_at = self.last_reply.filter(|_| matches!(self.how, How::Busy | How::Auth));

@@ -33,7 +33,7 @@ impl Watch {
             && self.state == State::Up
             && self.how == How::Replied
             && self.loading.is_none()
-            && self.lost_writes.is_none()
+            && !self.lost_writes()
             && self.keys_asked().is_none();
         let facts = self.facts.as_ref().filter(|_| is_well)?;
         if facts.run_id.is_none() || facts.writes_counted().is_some() {
@@ -50,19 +50,16 @@ impl Watch {
             facts: facts.clone(),
         })
     }
-
-    /// Goes on from there.
-    pub(crate) fn resume(&mut self, pulse: Pulse) {
-        self.schedule.resume(&pulse.turn);
-        self.last_reply = Some(pulse.last_reply);
-        self.heard_master = pulse.heard_master;
-        self.facts = Some(pulse.facts);
-    }
 }
 
 impl Pulse {
     pub(crate) fn last_reply(&self) -> Time {
         self.last_reply
+    }
+
+    /// The last facts, and when the replica last heard from its master.
+    pub(super) fn into_reading(self) -> (Facts, Option<Time>) {
+        (self.facts, self.heard_master)
     }
 
     /// Takes an answer that says what the last one said. Any other one is given back.

@@ -1,38 +1,43 @@
-//! What is wrong with an instance for the moment, and when that becomes *down*.
+//! The current failure of an instance, and when it makes the instance count as *down*.
 
 use std::time::Duration;
 
 use super::Watch;
+use crate::event::Probed;
 use crate::mutation::Mutation;
 use crate::policy::Policy;
 use crate::time::Time;
-use crate::view::{Death, How, State};
+use crate::view::{Death, State};
 
 /// Something is wrong since a moment, and no valid reply came after it.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Outage {
     /// The end of the connection, the refusal, or the sending of the first unanswered probe.
-    pub(super) since: Time,
+    since: Time,
     /// Its host refuses connections since then.
-    pub(super) refused: Option<Time>,
+    refused: Option<Time>,
     /// A fresh connection was accepted since it began.
-    pub(super) accepted: bool,
+    accepted: bool,
     /// The last one that was tried got no answer at all.
-    pub(super) unreached: bool,
+    unreached: bool,
     /// When one was accepted again after some had got no answer.
-    pub(super) reached: Option<Time>,
+    reached: Option<Time>,
     /// A fresh connection was tried since it began.
-    pub(super) tried_fresh: bool,
+    tried_fresh: bool,
     /// A probe went unanswered past its deadline, or was refused: more than an ended connection.
-    pub(super) away: bool,
+    away: bool,
     /// Silence does not count before this moment.
-    pub(super) not_before: Time,
+    not_before: Time,
     /// This node was paused: a refusal does not count until there is another one.
-    pub(super) unproven: bool,
+    unproven: bool,
 }
 
 impl Outage {
-    /// The same trouble, whenever it began: two that differ are not the same news.
+    pub(super) fn begin(since: Time) -> Self {
+        Self { since, ..Self::default() }
+    }
+
+    /// The same failure without its times, to see whether a probe showed anything new.
     pub(super) fn without_times(self) -> Self {
         let none = Time::ZERO;
         Self {
@@ -43,53 +48,113 @@ impl Outage {
             ..self
         }
     }
+
+    /// The host refused a connection. Returns whether that is new.
+    pub(super) fn note_refused(&mut self, now: Time) -> bool {
+        let known = self.refused.is_some() && !self.unproven && self.away;
+        self.refused.get_or_insert(now);
+        (self.unproven, self.away, self.tried_fresh) = (false, true, true);
+        !known
+    }
+
+    /// A probe failed in another way than by a refusal.
+    pub(super) fn note_failed(&mut self, outcome: &Probed) {
+        (self.refused, self.tried_fresh) = (None, true);
+        self.away |= !matches!(outcome, Probed::Ended);
+        self.accepted |= matches!(outcome, Probed::Ended | Probed::Garbage(_));
+        self.unreached |= matches!(outcome, Probed::Unreachable(_));
+    }
+
+    /// The host accepted a connection. An instance that was down in another way gets the time to answer on it.
+    pub(super) fn note_accepted(&mut self, now: Time, is_down: bool, policy: &Policy) {
+        if is_down && (!self.accepted || self.refused.is_some()) {
+            self.not_before = self.not_before.max(now + policy.corroboration_timeout);
+        }
+        (self.accepted, self.refused) = (true, None);
+        if std::mem::take(&mut self.unreached) {
+            self.reached = Some(now);
+        }
+    }
+
+    /// A probe got no answer by its deadline.
+    pub(super) fn note_overdue(&mut self) {
+        self.away = true;
+    }
+
+    /// A probe was sent on a new connection.
+    pub(super) fn note_probe(&mut self) {
+        self.tried_fresh = true;
+    }
+
+    /// The instance had the time to answer and did not, which proves as much as another refusal.
+    pub(super) fn note_proven(&mut self) {
+        self.unproven = false;
+    }
+
+    /// This node was paused for `stalled`. Returns whether the instance has to be probed again: not if it was down and refused
+    /// a connection a moment ago.
+    pub(super) fn discard(
+        &mut self,
+        (now, stalled): (Time, Duration),
+        was_down: bool,
+        refused_at: Option<Time>,
+        policy: &Policy,
+    ) -> bool {
+        self.not_before = now + policy.corroboration_timeout;
+        let is_recent = refused_at.is_some_and(|at| now.since(at) <= policy.dead_interval);
+        if was_down && self.refused.is_some() && is_recent {
+            return false;
+        }
+        // An instance that was down has to fail once more, but not for the whole down time again.
+        if !was_down {
+            self.since = (self.since + stalled).min(now);
+            self.refused = self.refused.map(|at| (at + stalled).min(now));
+        }
+        self.unproven = true;
+        true
+    }
+
+    /// When the instance counts as down.
+    pub(super) fn down_at(self, policy: &Policy) -> Option<Time> {
+        let lasts = match policy.has(Mutation::Hasty) {
+            true => policy.max_down_time / 10,
+            false => policy.max_down_time,
+        };
+        let silent = self.tried_fresh.then_some((self.since + lasts).max(self.not_before));
+        match self.refused.filter(|_| !self.unproven) {
+            Some(since) => {
+                let refused = since + policy.crash_down_time;
+                Some(silent.map_or(refused, |silent| silent.min(refused)))
+            }
+            None => silent,
+        }
+    }
 }
 
 impl Watch {
-    /// It cannot be asked, or does not answer as a server does. Returns whether that says more than was known.
-    pub(super) fn fail(
-        &mut self,
-        since: Time,
-        how: How,
-        detail: String,
-        note: impl FnOnce(&mut Outage),
-    ) -> bool {
-        let before = self.signs();
-        self.how = how;
-        let trouble = self.begin_trouble(since);
-        trouble.refused = None;
-        trouble.away = true;
-        trouble.tried_fresh = true;
-        note(trouble);
-        let is_new = self.detail.as_ref() != Some(&detail);
-        self.detail = Some(detail);
-        is_new || before != self.signs()
+    /// When the present trouble began.
+    pub fn trouble_since(&self) -> Option<Time> {
+        self.trouble.map(|trouble| trouble.since)
     }
 
-    /// Silence of a time in which this node itself was paused proves nothing, and what was known before it may be over:
-    /// whatever is in trouble is looked at again, and is not down until that had time to be answered.
-    pub fn discard(&mut self, stalled: Duration, now: Time, policy: &Policy) {
-        self.absence.awake(now);
-        self.schedule.discard(now, stalled);
-        if let Some(loading) = &mut self.loading {
-            loading.since = (loading.since + stalled).min(now);
-        }
-        let was_down = self.state == State::Down;
-        let refused_at = self.absence.idle_at();
-        let Some(trouble) = &mut self.trouble else { return };
-        trouble.not_before = now + policy.corroboration_timeout;
-        let is_young = refused_at.is_some_and(|at| now.since(at) <= policy.dead_interval);
-        if was_down && trouble.refused.is_some() && is_young {
-            // That is no older than what is known of it on any day.
-            return;
-        }
-        // One that was found down has to refuse, or be silent, once more, and not for as long as it took to find that.
-        if !was_down {
-            trouble.since = (trouble.since + stalled).min(now);
-            trouble.refused = trouble.refused.map(|at| (at + stalled).min(now));
-        }
-        trouble.unproven = true;
-        self.schedule.reconnect_now(now);
+    /// Since when its host refuses connections, in the present trouble.
+    pub fn refused_since(&self) -> Option<Time> {
+        self.trouble.and_then(|trouble| trouble.refused)
+    }
+
+    /// Whether it is away now: it refuses, or let a question go unanswered past its deadline.
+    pub fn away(&self) -> bool {
+        self.trouble.is_some_and(|trouble| trouble.away)
+    }
+
+    /// Whether the last attempt to reach it got no answer from its host.
+    pub fn unreached(&self) -> bool {
+        self.trouble.is_some_and(|trouble| trouble.unreached)
+    }
+
+    /// When its host accepted a connection again, in the present trouble, after some had got no answer.
+    pub fn reached_at(&self) -> Option<Time> {
+        self.trouble.and_then(|trouble| trouble.reached)
     }
 
     /// Whether it was down before this node was paused, and was neither heard to refuse since nor had the time to answer: until
@@ -98,59 +163,6 @@ impl Watch {
         self.state == State::Down && self.trouble.is_some_and(|trouble| trouble.unproven)
     }
 
-    /// It had the time to answer and did not, which proves as much as another refusal. Returns whether it was waited for.
-    pub(super) fn answer_missed(&mut self) -> bool {
-        let asked = self.is_asked_anew();
-        if let Some(trouble) = &mut self.trouble {
-            trouble.unproven = false;
-        }
-        asked
-    }
-
-    /// What is wrong, without times.
-    pub(super) fn signs(&self) -> (How, Option<Outage>) {
-        (self.how, self.trouble.map(Outage::without_times))
-    }
-
-    pub(super) fn begin_trouble(&mut self, since: Time) -> &mut Outage {
-        self.trouble.get_or_insert(Outage {
-            since,
-            refused: None,
-            accepted: false,
-            unreached: false,
-            reached: None,
-            tried_fresh: false,
-            away: false,
-            not_before: Time::ZERO,
-            unproven: false,
-        })
-    }
-}
-
-/// It is reading its data from disk.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Loading {
-    pub(super) since: Time,
-    pub(super) restarted: bool,
-}
-
-/// When trouble becomes down.
-pub(super) fn down_at(trouble: &Outage, policy: &Policy) -> Option<Time> {
-    let lasts = match policy.has(Mutation::Hasty) {
-        true => policy.max_down_time / 10,
-        false => policy.max_down_time,
-    };
-    let silent = trouble.tried_fresh.then_some((trouble.since + lasts).max(trouble.not_before));
-    match trouble.refused.filter(|_| !trouble.unproven) {
-        Some(since) => {
-            let refused = since + policy.crash_down_time;
-            Some(silent.map_or(refused, |silent| silent.min(refused)))
-        }
-        None => silent,
-    }
-}
-
-impl Watch {
     /// How it is dead, when it is down.
     pub fn death(&self) -> Option<Death> {
         let trouble = self.trouble.filter(|_| self.state() == State::Down)?;
