@@ -31,49 +31,58 @@ use crate::record::{GroupEntry, Kind, Revision};
 use crate::time::{Time, first};
 use crate::watch::Watch;
 
+// The state of a group: each file owns one type.
 mod backoff;
 mod brakes;
 mod commands;
-mod commits;
 mod conclusion;
 mod context;
-mod copies;
-mod corroborate;
-mod death;
-mod diagnose;
-mod diagnosis;
-mod drift;
-mod elect;
-mod failover;
-mod fencing;
-mod hooks;
-mod identity;
 mod lead;
-mod learn;
-mod lineage;
 mod member;
-mod names;
-mod notices;
 mod output;
-mod pause;
-mod picture;
-mod probing;
-mod quorum;
 mod record;
 mod reign;
-mod repair;
-mod replicas;
-mod request;
-mod restart;
-mod rules;
-mod second_master;
 mod settings;
-mod strangers;
-mod switchover;
 mod term;
 mod timing;
 mod watches;
 mod work;
+
+// Events that arrive.
+mod commits;
+mod probing;
+mod request;
+
+// What is true of the servers.
+mod corroborate;
+mod death;
+mod elect;
+mod identity;
+mod learn;
+mod lineage;
+mod names;
+mod quorum;
+mod restart;
+mod rules;
+mod second_master;
+mod strangers;
+
+// What the leader does about it.
+mod copies;
+mod drift;
+mod failover;
+mod fencing;
+mod pause;
+mod repair;
+mod switchover;
+
+// What people and hooks are told.
+mod diagnose;
+mod diagnosis;
+mod hooks;
+mod notices;
+mod replicas;
+mod view;
 
 use brakes::Brakes;
 use commands::Commands;
@@ -88,8 +97,8 @@ use member::Members;
 use output::Output;
 use record::RecordedGroup;
 use reign::Reign;
-pub(crate) use request::Wish;
-use settings::Rules;
+pub(crate) use request::Operation;
+use settings::Settings;
 use term::Term;
 use timing::Timing;
 pub(crate) use watches::Watches;
@@ -102,7 +111,7 @@ use work::Work;
 pub struct Group {
     name: GroupName,
     /// The rules that count: those of the configuration, with what was changed on request.
-    policy: Rules,
+    policy: Settings,
     /// What the nodes agree on.
     record: RecordedGroup,
     /// What this node sees of each instance.
@@ -145,7 +154,7 @@ impl Group {
             .collect();
         Self {
             name,
-            policy: Rules::new(policy, &entry),
+            policy: Settings::new(policy, &entry),
             record: RecordedGroup::new(now, entry, revision),
             watches,
             members: Members::default(),
@@ -192,7 +201,7 @@ impl Group {
             }
         }
         for (addr, before) in turned {
-            self.tell_state(ctx.now, &addr, before);
+            self.announce_state(ctx.now, &addr, before);
         }
         self.output.note_news(changed);
         if changed {
@@ -225,21 +234,21 @@ impl Group {
         self.brakes.expire(ctx.now);
         self.lead.unblock(ctx.now);
         if !self.manners().finds_common {
-            self.watches.note_lacks(&self.record.master);
+            self.watches.note_standstills(&self.record.master);
         }
         self.note_settled();
-        self.look_into_restart(ctx);
+        self.check_restart(ctx);
         self.note_second_masters();
-        self.tell_suspicion(ctx);
+        self.share_suspicion(ctx);
         self.conclusion.note_idle(None);
         self.drop_late_request(ctx);
         self.timing.sleep();
         let because = match &ctx.leading() {
-            Some(ctx) => self.lead_on(ctx),
+            Some(ctx) => self.act(ctx),
             None => Some(self.follow_leader(ctx)),
         };
         self.record_told(ctx);
-        if !self.roles_move() && self.record.leaving.is_none() {
+        if !self.roles_are_changing() && self.record.leaving.is_none() {
             self.conclude(ctx);
         }
         self.conclude_idle(ctx.now, because);
@@ -260,9 +269,9 @@ impl Group {
     }
 
     /// Does the next thing, unless something forbids it or has to be answered first. The sentence says why nothing is done.
-    fn lead_on(&mut self, ctx: &Leading<'_>) -> Option<String> {
+    fn act(&mut self, ctx: &Leading<'_>) -> Option<String> {
         // A command of the fence that does not end is waited for no longer, whatever else is done.
-        self.fence_is_on_its_way(ctx);
+        self.fence_in_flight(ctx);
         if self.lead.blocked().is_none() && self.drive_leaving(ctx) {
             return None;
         }
@@ -280,13 +289,13 @@ impl Group {
         }
         self.stop_second_masters(ctx);
         match self.record.saga.as_ref().map(|saga| saga.history.kind) {
-            Some(kind) => self.go_on(ctx, kind),
+            Some(kind) => self.continue_change(ctx, kind),
             None => self.begin(ctx),
         }
     }
 
     /// Asks the open change for its next step.
-    fn go_on(&mut self, ctx: &Leading<'_>, kind: Kind) -> Option<String> {
+    fn continue_change(&mut self, ctx: &Leading<'_>, kind: Kind) -> Option<String> {
         match kind {
             Kind::Failover | Kind::ManualFailover => self.drive_failover(ctx),
             Kind::Switchover => self.drive_switchover(ctx),
@@ -321,7 +330,7 @@ impl Group {
         }
         match self.sees_dead(ctx.now) {
             Some(seen) => self.replace_master(ctx, &seen),
-            None => self.mend(ctx),
+            None => self.maintain(ctx),
         }
     }
 
@@ -345,7 +354,7 @@ impl Group {
     }
 
     /// The master is not dead: puts right what is wrong beside it, one thing at a time.
-    fn mend(&mut self, ctx: &Leading<'_>) -> Option<String> {
+    fn maintain(&mut self, ctx: &Leading<'_>) -> Option<String> {
         self.turn_to(Work::Idle);
         self.conclusion.end_veto();
         if self.watches.serving(&self.record.master).is_some() {
@@ -373,7 +382,7 @@ impl Group {
         let work = self.lead.work();
         let is_idle = (work.is_idle() || work.doubt().is_some()) && self.record.saga.is_none();
         let by_itself = || diagnosis.why_idle().filter(|_| is_idle).map(str::to_owned);
-        let flapping = || self.brakes.flapping_in_words(now, &self.policy).filter(|_| is_idle);
+        let flapping = || self.brakes.describe_flapping(now, &self.policy).filter(|_| is_idle);
         let because = because.or_else(by_itself).or_else(flapping);
         self.conclusion.note_idle(because);
     }
@@ -383,8 +392,8 @@ impl Group {
         if self.master_is_asked_again() {
             return;
         }
-        let picture = self.picture(ctx);
-        let finding = diagnose::diagnose(&picture);
+        let symptoms = self.symptoms(ctx);
+        let finding = diagnose::diagnose(&symptoms);
         let diagnosis = finding.diagnosis;
         if diagnosis == self.conclusion.diagnosis() {
             return;

@@ -16,18 +16,18 @@ pub use crate::view::Death;
 use crate::view::{How, State};
 use comeback::Absence;
 pub use comeback::Comeback;
-use home::Home;
 use keys::Keys;
 pub(crate) use pulse::Pulse;
+use resolution::Resolution;
 use trouble::Outage;
 
 mod comeback;
-mod home;
 mod keys;
 mod past;
 mod probes;
 mod pulse;
 mod query;
+mod resolution;
 mod trouble;
 
 /// A host that goes without a word, so that no connection to it ends, is back after this time at the earliest.
@@ -68,7 +68,7 @@ pub struct Watch {
     schedule: Schedule,
     /// Where it was reached last, when it is known by a name.
     socket: Option<Arc<Addr>>,
-    home: Home,
+    resolution: Resolution,
 }
 
 /// An instance is loading its data from disk.
@@ -104,7 +104,7 @@ impl Watch {
             doubted_at: now,
             schedule: Schedule::new(now, addr, policy),
             socket: None,
-            home: Home::default(),
+            resolution: Resolution::default(),
         }
     }
 
@@ -117,7 +117,7 @@ impl Watch {
             Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
             Probed::Replied { health, facts, socket } => {
                 if let Some(socket) = &socket {
-                    self.home.answered(socket, self.last_reply);
+                    self.resolution.answered(socket, self.last_reply);
                 }
                 self.replied(now, asked_at, health, facts, policy)
             }

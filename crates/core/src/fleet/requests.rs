@@ -7,7 +7,7 @@ use super::{Fleet, Pending};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Answer, GroupSpec, Refusal, RefusalCode, Request, RequestId, Tunable};
-use crate::group::{Group, Wish};
+use crate::group::{Group, Operation};
 use crate::node::GroupName;
 use crate::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
 use crate::record::{Change, GivenRule, GroupEntry, Known, Status};
@@ -35,21 +35,21 @@ impl Fleet {
             Request::Replace(specs) => self.replace(now, specs),
             Request::Remove(which) => self.remove(now, which),
             Request::Switchover { group, to, timeout, dry_run, by } => {
-                let wish = Wish::Switchover { timeout: *timeout };
+                let operation = Operation::Switchover { timeout: *timeout };
                 return self.replace_master(
                     now,
                     id,
                     group,
-                    (wish, to.clone(), *dry_run, by.clone()),
+                    (operation, to.clone(), *dry_run, by.clone()),
                 );
             }
             Request::Failover { group, to, force, dry_run, by } => {
-                let wish = Wish::Failover { force: *force };
+                let operation = Operation::Failover { force: *force };
                 return self.replace_master(
                     now,
                     id,
                     group,
-                    (wish, to.clone(), *dry_run, by.clone()),
+                    (operation, to.clone(), *dry_run, by.clone()),
                 );
             }
             Request::Resume(name) => self.resume(Some(name)),
@@ -80,12 +80,14 @@ impl Fleet {
         now: Time,
         id: RequestId,
         name: &GroupName,
-        (wish, to, dry_run, by): (Wish, Option<Addr>, bool, Option<String>),
+        (operation, to, dry_run, by): (Operation, Option<Addr>, bool, Option<String>),
     ) {
         if let Err((code, message)) = self.named(name) {
             return self.answer(id, Answer::Refused { code, message });
         }
-        self.with_group(now, name, |group, ctx| group.want(ctx, id, (wish, to, by), dry_run));
+        self.with_group(now, name, |group, ctx| {
+            group.accept_request(ctx, id, (operation, to, by), dry_run)
+        });
     }
 
     pub(super) fn request_committed(&mut self, proposal: u64) {

@@ -145,7 +145,7 @@ impl Brakes {
     }
 
     /// Why a group that is flapping is treated with care, in one sentence.
-    pub(super) fn flapping_in_words(&self, now: Time, policy: &Policy) -> Option<String> {
+    pub(super) fn describe_flapping(&self, now: Time, policy: &Policy) -> Option<String> {
         let until = self.flapping_until(now, policy)?;
         Some(format!(
             "until {until} a dead master is only replaced after {} s (max_down_time), because there were \
@@ -169,7 +169,7 @@ impl Brakes {
         }
         let patient = sign + policy.max_down_time;
         if now < patient
-            && let Some(why) = self.flapping_in_words(now, policy)
+            && let Some(why) = self.describe_flapping(now, policy)
         {
             return Some((patient, why));
         }

@@ -114,7 +114,7 @@ impl Group {
             Owner::Promotion => self.promotion_ended(ctx, result),
             Owner::Repointing => self.repoint_ended(ctx, to, result),
             Owner::Repair => self.repair_ended(ctx, result),
-            Owner::Switchover(_) => self.switchover_heard(ctx, &sent, &result),
+            Owner::Switchover(_) => self.switchover_ended(ctx, &sent, &result),
             Owner::Fence(set) => self.fence_ended(ctx, (to, *set), &result),
             Owner::Stop => self.stop_ended(ctx.now, to, &result),
             Owner::Relink => self.relink_ended(ctx.now, to, &result),

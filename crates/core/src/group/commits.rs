@@ -63,7 +63,7 @@ impl Group {
         self.follow_entry(ctx);
         // Hook events are handed out first, so that a program that stops after the other notices can rely on them.
         self.tell_hooks(ctx);
-        self.tell_commit(ctx.now, &before, history);
+        self.announce_commit(ctx.now, &before, history);
         self.answer_request(history);
         self.request_overtaken();
         self.record.forget_beginning();
@@ -105,7 +105,7 @@ impl Group {
         if self.record.master != before.master {
             self.members.forget_settled();
             self.reign.succeed(ctx.now);
-            self.tell_master(ctx.now, &before);
+            self.announce_master(ctx.now, &before);
         }
         self.leadership_changed(ctx);
     }
@@ -129,7 +129,7 @@ impl Group {
 
     /// The membership changed. Operations in progress continue.
     pub fn standing_changed(&mut self, ctx: &Context<'_>) {
-        self.forget_strangers(ctx);
+        self.forget_former_voters(ctx);
         self.output.note_news(true);
         self.react(ctx);
     }

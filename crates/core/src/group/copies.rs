@@ -7,7 +7,7 @@
 
 use super::elect::Contest;
 use super::identity::follows_recorded;
-use super::repair::Wrong;
+use super::repair::Problem;
 use super::restart::Restarted;
 use super::{Context, Group, Leading};
 use crate::action::{Command, Keep};
@@ -68,8 +68,8 @@ impl Group {
         // copy.
         let from = facts.backlog_from.unwrap_or(0);
         for (addr, known) in &mut entry.instances {
-            let begins_alike = promoted_at.is_some_and(|at| self.begins_alike(addr, from, at));
-            let fits = *addr == entry.master || begins_alike;
+            let has_prefix = promoted_at.is_some_and(|at| self.has_prefix(addr, from, at));
+            let fits = *addr == entry.master || has_prefix;
             known.copy = (!fits).then_some(FullCopy::Owed);
         }
     }
@@ -86,7 +86,7 @@ impl Group {
     }
 
     /// Whether an instance has the data of the previous master, up to an offset between `from` and `at`.
-    fn begins_alike(&self, addr: &Addr, from: u64, at: u64) -> bool {
+    fn has_prefix(&self, addr: &Addr, from: u64, at: u64) -> bool {
         let watch = self.watches.serving(addr);
         let fits = |facts: &&Facts| (from..=at).contains(&facts.offset);
         let Some(facts) = watch.and_then(Watch::facts).filter(fits) else { return false };
@@ -108,15 +108,20 @@ impl Group {
     }
 
     /// A problem with the data of an instance that is repaired by a full copy, or after one.
-    pub(super) fn wrong_copy(&self, addr: &Addr, watch: &Watch, facts: &Facts) -> Option<Wrong> {
+    pub(super) fn copy_problem(
+        &self,
+        addr: &Addr,
+        watch: &Watch,
+        facts: &Facts,
+    ) -> Option<Problem> {
         let master = &self.record.master;
         let follows = follows_recorded(&self.record, &self.watches, addr, facts);
         if facts.reads_copy() {
             return Some(match facts.follows().filter(|_| !follows) {
-                Some(of) => Wrong::LeaveAlone(format!(
+                Some(of) => Problem::LeaveAlone(format!(
                     "{addr} is loading a full copy of {of}, and any command would end its process"
                 )),
-                None => Wrong::Nothing,
+                None => Problem::Nothing,
             });
         }
         match self.copy_of(addr) {
@@ -125,7 +130,7 @@ impl Group {
                 && !self.manners().finds_common
                 && (self.is_beyond(watch, facts) || self.lead.drifts.stands(addr)) =>
             {
-                Some(Wrong::Drift(
+                Some(Problem::Drift(
                     Kind::Repair,
                     format!(
                         "{addr} had more data than its master {master}, or followed another master (it is at {} {}): its \
@@ -137,17 +142,17 @@ impl Group {
             }
             // This also applies during a copy that the replica started itself, because that copy is old.
             Some(FullCopy::Owed) if follows => {
-                Some(Wrong::Repair(Kind::Repair, owing(addr, master)))
+                Some(Problem::Repair(Kind::Repair, owing(addr, master)))
             }
             Some(FullCopy::Told) if follows => Some(if self.is_copied(addr, watch, facts) {
-                Wrong::Repair(Kind::Repair, parting(addr, master))
+                Problem::Repair(Kind::Repair, parting(addr, master))
             } else if self.has_not_copied(watch, facts) {
-                Wrong::Repair(Kind::Repair, owing(addr, master))
+                Problem::Repair(Kind::Repair, owing(addr, master))
             } else {
-                Wrong::Nothing
+                Problem::Nothing
             }),
             Some(FullCopy::Parted) if follows || is_parted(&self.record, addr, facts) => {
-                Some(Wrong::Repair(Kind::Repair, parting(addr, master)))
+                Some(Problem::Repair(Kind::Repair, parting(addr, master)))
             }
             None | Some(FullCopy::Owed | FullCopy::Told | FullCopy::Parted) => None,
         }
@@ -343,7 +348,7 @@ pub(super) fn is_parted(entry: &GroupEntry, addr: &Addr, facts: &Facts) -> bool 
 
 /// Whether an instance is a master because it was elected, and the record does not say so yet. It follows no master any
 /// more, and has no history by which it could be recognised.
-pub(super) fn is_on_its_way(entry: &GroupEntry, addr: &Addr, facts: &Facts) -> bool {
+pub(super) fn is_being_promoted(entry: &GroupEntry, addr: &Addr, facts: &Facts) -> bool {
     let saga = entry.saga.as_ref().filter(|saga| saga.target == *addr);
     let elected = saga.is_some_and(|saga| saga.history.kind.promotes());
     elected && facts.is_master() && !facts.flavor.manners().finds_common

@@ -47,7 +47,7 @@ pub(crate) struct Question {
 }
 
 /// What a verdict is made from.
-pub(crate) struct Hearing<'a> {
+pub(crate) struct Evidence<'a> {
     pub(crate) entry: &'a GroupEntry,
     pub(crate) watches: &'a Watches,
     pub(crate) policy: &'a Policy,
@@ -72,12 +72,12 @@ pub(crate) struct Hearing<'a> {
 /// master also becomes unreachable, a replica that has heard from it since then has a veto. *Emptied*: no confirmation is
 /// needed, because the master reported it itself. *Unreachable*, or a refusal that a replica contradicts for a long time: a
 /// replica with its link up has a veto while it hears from the master, and an idle master may be silent for one ping period.
-pub(crate) fn hear(hearing: &Hearing<'_>) -> Verdict {
-    let Hearing { entry, watches, policy, peers, death, sign, down, patient_until, now, .. } =
-        *hearing;
+pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
+    let Evidence { entry, watches, policy, peers, death, sign, down, patient_until, now, .. } =
+        *evidence;
     if death == Death::Hung && was_never_heard(entry, watches) {
         // The master may be serving other clients: it may require TLS, or this is the port of another program.
-        return hear(&Hearing { death: Death::Unreachable, ..*hearing });
+        return corroborate(&Evidence { death: Death::Unreachable, ..*evidence });
     }
     if policy.has(Mutation::ReplicasUnheard) {
         return Verdict::Dead;
@@ -112,7 +112,7 @@ pub(crate) fn hear(hearing: &Hearing<'_>) -> Verdict {
                 }
                 Death::Hung | Death::Refusing | Death::Unreachable => {
                     let by = format!("{addr}, which {node} reaches,");
-                    if let Some(news) = news(hearing, facts, ping_period, &by, heard) {
+                    if let Some(news) = news(evidence, facts, ping_period, &by, heard) {
                         veto.get_or_insert(news);
                     }
                 }
@@ -140,7 +140,7 @@ pub(crate) fn hear(hearing: &Hearing<'_>) -> Verdict {
             }
             continue;
         };
-        if let Some(at) = hearing.members.relink(addr).and_then(|relink| relink.settled_at(sign))
+        if let Some(at) = evidence.members.relink(addr).and_then(|relink| relink.settled_at(sign))
             && facts.asked_at < at
         {
             ask.push(Question { addr: addr.clone(), at, since: at });
@@ -168,7 +168,7 @@ pub(crate) fn hear(hearing: &Hearing<'_>) -> Verdict {
             }
             Death::Hung | Death::Refusing | Death::Unreachable => {
                 let heard = watch.heard_master();
-                if let Some(news) = news(hearing, facts, ping_period, &addr.to_string(), heard) {
+                if let Some(news) = news(evidence, facts, ping_period, &addr.to_string(), heard) {
                     veto.get_or_insert(news);
                     if heard.is_none_or(|at| at <= sign) {
                         silent.push(addr.clone());
@@ -192,13 +192,13 @@ pub(super) fn was_never_heard(entry: &GroupEntry, watches: &Watches) -> bool {
 
 /// The evidence that the master is alive, from a replica whose link is up, and when to check again.
 fn news(
-    hearing: &Hearing<'_>,
+    evidence: &Evidence<'_>,
     facts: &Facts,
     ping_period: Duration,
     replica: &str,
     heard: Option<Time>,
 ) -> Option<(String, Time)> {
-    let Hearing { policy, death, sign, now, .. } = *hearing;
+    let Evidence { policy, death, sign, now, .. } = *evidence;
     // Evidence expires: a master that was heard after this node lost contact may have died since.
     let fresh = heard.filter(|at| *at > sign && now < *at + ping_period + PING_MARGIN);
     if let Some(heard) = fresh {

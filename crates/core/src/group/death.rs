@@ -2,7 +2,7 @@
 //!
 //! 1. What does this node see itself? [`Group::sees_dead`] is all that it tells other nodes when they ask.
 //! 2. Do enough voters see the same? [`Group::agreement`] counts them, and asks those that did not say so yet.
-//! 3. Do the replicas know better? [`hear`](super::corroborate::hear) judges what they say of their links.
+//! 3. Do the replicas know better? [`corroborate`](super::corroborate::corroborate) judges what they say of their links.
 //!
 //! A failover is decided after all three (`failover/doubt.rs`). Right before the promotion is sent the first two are asked
 //! again (`failover/due.rs`), as they are when a master falls silent in the middle of a switchover.

@@ -10,7 +10,7 @@ use crate::group::elect::{Contest, Drawback, ago, drawbacks, judge};
 use crate::group::fencing::not_durable;
 use crate::group::identity::{follows_recorded, same_process};
 use crate::group::quorum::Peers;
-use crate::group::restart::{Restarted, keys_in_words};
+use crate::group::restart::{Restarted, describe_keys};
 use crate::instance::{Link, Role};
 use crate::node::NodeId;
 use crate::policy::Policy;
@@ -19,9 +19,9 @@ use crate::time::Time;
 use crate::view::{How, State};
 use crate::watch::{Death, Watch};
 
-mod misfit;
+mod misconfigured;
 
-use misfit::misconfigured;
+use misconfigured::misconfigured;
 
 /// How long a replica may wait for its first copy: a master begins it 5 s after the first request, for all replicas that
 /// have asked by then (`repl-diskless-sync-delay`), and the link is down meanwhile.
@@ -29,7 +29,7 @@ const FIRST_COPY_WITHIN: Duration = Duration::from_secs(10);
 
 /// What a diagnosis is made from.
 #[derive(Clone, Copy)]
-pub(crate) struct Picture<'a> {
+pub(crate) struct Symptoms<'a> {
     pub(crate) entry: &'a GroupEntry,
     pub(crate) watches: &'a Watches,
     pub(crate) policy: &'a Policy,
@@ -51,7 +51,7 @@ pub(crate) struct Picture<'a> {
     pub(crate) restarted: Option<&'a Restarted>,
 }
 
-impl<'a> Picture<'a> {
+impl<'a> Symptoms<'a> {
     fn watch(&self, addr: &Addr) -> Option<&'a Watch> {
         self.watches.get(addr)
     }
@@ -112,53 +112,53 @@ impl<'a> Finding<'a> {
 }
 
 /// Returns the diagnosis and its reason.
-pub(crate) fn diagnose<'a>(picture: &'a Picture<'a>) -> Finding<'a> {
-    let Picture { entry, now, .. } = *picture;
+pub(crate) fn diagnose<'a>(symptoms: &'a Symptoms<'a>) -> Finding<'a> {
+    let Symptoms { entry, now, .. } = *symptoms;
     let master = &entry.master;
-    let Some(watch) = picture.watch(master) else {
+    let Some(watch) = symptoms.watch(master) else {
         return Finding::new(Diagnosis::NotYetSeen, move || {
             format!("{master} is not monitored yet")
         });
     };
-    if !picture.led {
+    if !symptoms.led {
         return Finding::new(Diagnosis::QuorumLost, || {
             "no leader is known, so no node acts on any group; this node continues to monitor"
                 .to_owned()
         });
     }
     if watch.state() != State::Down
-        && let Some(finding) = too_few_voters(picture)
+        && let Some(finding) = too_few_voters(symptoms)
     {
         return finding;
     }
     match watch.state() {
-        State::Down => dead(picture, watch),
+        State::Down => dead(symptoms, watch),
         State::Unknown if watch.how() == How::Auth => auth(master, watch),
         State::Unknown => Finding::new(Diagnosis::NotYetSeen, move || {
-            format!("{master} has not answered yet{}", said(watch))
+            format!("{master} has not answered yet{}", detail(watch))
         }),
         State::Up => match watch.how() {
             How::Auth => auth(master, watch),
             How::Busy => Finding::new(Diagnosis::MasterBusy, move || {
-                format!("the master {master} answers, but serves no clients{}", said(watch))
+                format!("the master {master} answers, but serves no clients{}", detail(watch))
             }),
             How::Misconf => Finding::new(Diagnosis::MasterMisconfigured, move || {
-                format!("the master {master} refuses writes{}", said(watch))
+                format!("the master {master} refuses writes{}", detail(watch))
             }),
             How::Loading => Finding::new(Diagnosis::MasterLoading, move || {
                 let since = ago(now, watch.since());
                 format!("the master {master} has been loading its data for {since}")
             }),
             How::Replied | How::Refusing | How::Silent | How::Garbage | How::Unresolved => {
-                alive(picture, watch)
+                alive(symptoms, watch)
             }
         },
     }
 }
 
 /// Too few voters to agree that the master is dead, while it is not.
-fn too_few_voters<'a>(picture: &'a Picture<'a>) -> Option<Finding<'a>> {
-    let Picture { voters, absent, policy, .. } = *picture;
+fn too_few_voters<'a>(symptoms: &'a Symptoms<'a>) -> Option<Finding<'a>> {
+    let Symptoms { voters, absent, policy, .. } = *symptoms;
     if absent.is_empty() {
         return None;
     }
@@ -181,18 +181,18 @@ fn auth<'a>(master: &'a Addr, watch: &'a Watch) -> Finding<'a> {
     Finding::new(Diagnosis::AuthenticationFailed, move || {
         format!(
             "the master {master} refuses the login{}; check redis_user, redis_password and the permissions of the user",
-            said(watch)
+            detail(watch)
         )
     })
 }
 
 /// The error text from the server or the system, to be appended to a message.
-pub(crate) fn said(watch: &Watch) -> String {
+pub(crate) fn detail(watch: &Watch) -> String {
     watch.detail().map(|detail| format!(" ({detail})")).unwrap_or_default()
 }
 
 /// Describes how the master failed.
-pub(crate) fn death_in_words(master: &Addr, death: Death, watch: &Watch, now: Time) -> String {
+pub(crate) fn describe_death(master: &Addr, death: Death, watch: &Watch, now: Time) -> String {
     let since = watch.lost_since().unwrap_or(now);
     let since = ago(now, since);
     match death {
@@ -202,14 +202,14 @@ pub(crate) fn death_in_words(master: &Addr, death: Death, watch: &Watch, now: Ti
         Death::Hung if watch.last_reply().is_none() => format!(
             "the master {master} accepts connections, but has never sent this node a valid reply: it hangs, only one side \
              uses TLS, or another program uses the port{}",
-            said(watch)
+            detail(watch)
         ),
         Death::Hung => format!(
             "the master {master} hangs: it accepts connections, but has not sent a valid reply for {since}{}",
-            said(watch)
+            detail(watch)
         ),
         Death::Unreachable => {
-            format!("the master {master} has been unreachable for {since}{}", said(watch))
+            format!("the master {master} has been unreachable for {since}{}", detail(watch))
         }
         Death::Loading => {
             format!("the master {master} restarted and has been loading its data for {since}")
@@ -217,28 +217,28 @@ pub(crate) fn death_in_words(master: &Addr, death: Death, watch: &Watch, now: Ti
         Death::Emptied => format!(
             "the master {master} restarted {} ago without its data or with older data: it has {}, and other instances have more",
             ago(now, watch.process_since()),
-            keys_in_words(watch)
+            describe_keys(watch)
         ),
     }
 }
 
-fn dead<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Finding<'a> {
-    let Picture { entry, peers, now, policy, veto, .. } = *picture;
+fn dead<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Finding<'a> {
+    let Symptoms { entry, peers, now, policy, veto, .. } = *symptoms;
     let master = &entry.master;
     let Some(death) = watch.death() else {
         return Finding::new(Diagnosis::NotYetSeen, move || {
             format!("the state of {master} is not known yet")
         });
     };
-    let words = move || death_in_words(master, death, watch, now);
-    let answering = picture.others().any(|(addr, watch)| {
+    let words = move || describe_death(master, death, watch, now);
+    let answering = symptoms.others().any(|(addr, watch)| {
         watch.state() == State::Up || peers.facts(now, policy, addr).is_some()
     });
     // The others may see the group, and this node is the one that is cut off.
     let contradicted = matches!(veto, Some(Veto::Contradicted(_)));
     if !answering && !contradicted {
         return Finding::new(Diagnosis::WholeGroupUnreachable, move || {
-            match picture.others().count() {
+            match symptoms.others().count() {
                 0 => format!("{}; no other instance of the group is known", words()),
                 others => format!(
                     "{}; none of the other {others} instances of the group answers either",
@@ -254,14 +254,14 @@ fn dead<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Finding<'a> {
         };
         return Finding::new(diagnosis, move || format!("{}, but {}", words(), veto.why()));
     }
-    if !picture.candidate() {
+    if !symptoms.candidate() {
         return Finding::new(Diagnosis::NoEligibleReplica, move || {
-            let reasons = picture.not_eligible();
+            let reasons = symptoms.not_eligible();
             format!("{}, and no replica can take over: {reasons}", words())
         });
     }
     let sign = watch.trouble_since().unwrap_or(watch.since());
-    if let Some(until) = picture.flapping
+    if let Some(until) = symptoms.flapping
         && now < sign + policy.max_down_time
     {
         return Finding::new(Diagnosis::Flapping, move || {
@@ -274,14 +274,14 @@ fn dead<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Finding<'a> {
     Finding::new(Diagnosis::of_death(death), words)
 }
 
-fn alive<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Finding<'a> {
-    let Picture { entry, now, .. } = *picture;
+fn alive<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Finding<'a> {
+    let Symptoms { entry, now, .. } = *symptoms;
     let master = &entry.master;
-    match picture.restarted {
+    match symptoms.restarted {
         Some(Restarted::Emptied) => {
             return Finding::new(Diagnosis::MasterRestartedEmpty, move || {
-                let words = death_in_words(master, Death::Emptied, watch, now);
-                match picture.veto {
+                let words = describe_death(master, Death::Emptied, watch, now);
+                match symptoms.veto {
                     Some(veto) => format!("{words}, but {}", veto.why()),
                     None => words,
                 }
@@ -293,7 +293,7 @@ fn alive<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Finding<'a> {
         Some(Restarted::Asking { .. } | Restarted::Kept) | None => {}
     }
     let follows = watch.facts().and_then(|facts| Some((facts.asked_at, facts.follows()?)));
-    if let Some((_, of)) = follows.filter(|(asked_at, _)| *asked_at >= picture.master_since) {
+    if let Some((_, of)) = follows.filter(|(asked_at, _)| *asked_at >= symptoms.master_since) {
         return Finding::new(Diagnosis::MasterBecameReplica, move || {
             format!("the recorded master {master} reports to be a replica of {of}")
         });
@@ -312,17 +312,17 @@ fn alive<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Finding<'a> {
             format!("{master} was promoted, and has not answered since")
         });
     }
-    let Following { up, broken } = match following(picture, watch) {
+    let Following { up, broken } = match following(symptoms, watch) {
         Ok(following) => following,
         Err(wrong) => return wrong,
     };
-    if let Some(unheard) = unheard(picture, watch) {
+    if let Some(unheard) = unheard(symptoms, watch) {
         return Finding::new(Diagnosis::NotYetSeen, move || {
             let who = unheard.map_or("its replicas".to_owned(), Addr::to_string);
             format!("the master {master} answers; waiting for the first answer of {who}")
         });
     }
-    if picture.others().next().is_none() {
+    if symptoms.others().next().is_none() {
         return Finding::new(Diagnosis::NoReplicas, move || {
             format!("the master {master} answers, but has no replica that could replace it")
         });
@@ -335,14 +335,14 @@ fn alive<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Finding<'a> {
             ),
         });
     }
-    if !picture.candidate() {
+    if !symptoms.candidate() {
         return Finding::new(Diagnosis::NoEligibleReplica, move || {
-            let reasons = picture.not_eligible();
+            let reasons = symptoms.not_eligible();
             format!("the master {master} answers, but no replica could replace it: {reasons}")
         });
     }
-    let reason = move || well(picture, watch, up);
-    if let Some(until) = picture.flapping {
+    let reason = move || describe_healthy(symptoms, watch, up);
+    if let Some(until) = symptoms.flapping {
         return Finding::new(Diagnosis::Flapping, move || {
             format!(
                 "{}, but the masters before it died shortly after each other; this is watched until {until}",
@@ -368,11 +368,14 @@ struct Following<'a> {
 }
 
 /// The replicas that follow the master; or what is wrong with one that does not.
-fn following<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Result<Following<'a>, Finding<'a>> {
-    let Picture { entry, policy, now, watches, .. } = *picture;
+fn following<'a>(
+    symptoms: &'a Symptoms<'a>,
+    watch: &'a Watch,
+) -> Result<Following<'a>, Finding<'a>> {
+    let Symptoms { entry, policy, now, watches, .. } = *symptoms;
     let master = &entry.master;
     let others =
-        || picture.others().filter_map(|(addr, watch)| Some((addr, watch, watch.facts()?)));
+        || symptoms.others().filter_map(|(addr, watch)| Some((addr, watch, watch.facts()?)));
     let second = others().find(|(_, other, facts)| {
         let itself = watch.facts().is_some_and(|master| same_process(master, facts));
         other.serves() && facts.takes_writes() && !itself
@@ -410,7 +413,7 @@ fn following<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Result<Following
 
 /// An instance that has not answered yet and is new enough to wait for. `Some(None)`: the master lists replicas that are not
 /// in the record.
-fn unheard<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Option<Option<&'a Addr>> {
+fn unheard<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Option<Option<&'a Addr>> {
     let attached = match watch.facts().map(|facts| &facts.role) {
         Some(Role::Master { replicas }) => replicas.len(),
         Some(Role::Replica { .. }) | None => 0,
@@ -418,32 +421,32 @@ fn unheard<'a>(picture: &'a Picture<'a>, watch: &'a Watch) -> Option<Option<&'a 
     let young = |watch: &Watch| {
         watch.state() == State::Unknown
             && watch.last_reply().is_none()
-            && picture.now.since(watch.since()) < picture.policy.max_down_time
+            && symptoms.now.since(watch.since()) < symptoms.policy.max_down_time
     };
-    let named = picture.others().find(|(_, watch)| young(watch)).map(|(addr, _)| Some(addr));
-    named.or_else(|| (picture.others().next().is_none() && attached > 0).then_some(None))
+    let named = symptoms.others().find(|(_, watch)| young(watch)).map(|(addr, _)| Some(addr));
+    named.or_else(|| (symptoms.others().next().is_none() && attached > 0).then_some(None))
 }
 
 /// The description of a group that can be failed over.
-fn well(picture: &Picture<'_>, watch: &Watch, up: usize) -> String {
-    let master = &picture.entry.master;
+fn describe_healthy(symptoms: &Symptoms<'_>, watch: &Watch, up: usize) -> String {
+    let master = &symptoms.entry.master;
     if let Some(since) = watch.trouble_since() {
-        return format!("the master {master} has been in doubt for {}", ago(picture.now, since));
+        return format!("the master {master} has been in doubt for {}", ago(symptoms.now, since));
     }
-    let down: Vec<String> = picture
+    let down: Vec<String> = symptoms
         .others()
         .filter(|(_, watch)| watch.state() == State::Down)
         .map(|(addr, watch)| format!("{addr} has been down since {}", watch.since()))
         .collect();
     let mut reason = format!("the master {master} answers and {up} of its replicas follow it");
-    let contest = picture.contest();
-    let poor = picture.others().filter_map(|(addr, _)| {
+    let contest = symptoms.contest();
+    let poor = symptoms.others().filter_map(|(addr, _)| {
         let facts = judge(&contest, addr).ok()?;
         let against = drawbacks(&contest, addr, facts);
         Some((addr, against)).filter(|(_, against)| !against.is_empty())
     });
     for (addr, against) in poor {
-        let against: Vec<String> = against.iter().map(Drawback::in_words).collect();
+        let against: Vec<String> = against.iter().map(Drawback::describe).collect();
         reason = format!("{reason}; {addr} {}", against.join(", and "));
     }
     if down.is_empty() { reason } else { format!("{reason}; {}", down.join(", ")) }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::elect::{Contest, judge_heir};
 use super::identity::same_process;
-use super::repair::Wrong;
+use super::repair::Problem;
 use super::restart::{EMPTY_SHARE, NOTHING_SHARE};
 use super::{Diagnosis, Group, Leading};
 use crate::addr::Addr;
@@ -51,30 +51,36 @@ impl Drifts {
 
 impl Group {
     /// Decides how to handle a manual change: leave it for a while, or permanently if it was undone too often.
-    pub(super) fn judge_drift(&mut self, now: Time, addr: &Addr, kind: Kind, why: String) -> Wrong {
+    pub(super) fn judge_drift(
+        &mut self,
+        now: Time,
+        addr: &Addr,
+        kind: Kind,
+        why: String,
+    ) -> Problem {
         // Record the start of the change, even while nothing is undone.
         self.lead.drifts.note(addr, now);
         if let Some(until) = self.drift_limit(now) {
             self.timing.wake_at(until);
-            return Wrong::LeaveAlone(format!(
+            return Problem::LeaveAlone(format!(
                 "{why}; manual changes were undone {DRIFTS_MAX} times within an hour, and are only reported until {until}: \
                  stop the program or person that makes them, or pause the group"
             ));
         }
-        self.let_stand(now, addr, kind, why)
+        self.tolerate_drift(now, addr, kind, why)
     }
 
     /// Leaves a possibly intentional change in place for a while.
-    fn let_stand(&mut self, now: Time, addr: &Addr, kind: Kind, why: String) -> Wrong {
+    fn tolerate_drift(&mut self, now: Time, addr: &Addr, kind: Kind, why: String) -> Problem {
         let since = self.lead.drifts.note(addr, now);
         let at = since + self.policy.drift_wait;
         if now < at {
             self.timing.wake_at(at);
-            return Wrong::LeaveAlone(format!(
+            return Problem::LeaveAlone(format!(
                 "{why}; this is undone at {at}, unless it has changed by then"
             ));
         }
-        Wrong::Repair(kind, format!("{why}; this lasted {} s", now.since(since).as_secs()))
+        Problem::Repair(kind, format!("{why}; this lasted {} s", now.since(since).as_secs()))
     }
 
     /// Until when manual changes are no longer undone.
@@ -168,27 +174,27 @@ impl Group {
             ));
         }
         let by_old_file = restarted && self.record.called(&of).is_some();
-        let wrong = match restarted {
+        let problem = match restarted {
             // A ring of replicas without a master is never wanted.
             true if by_old_file => {
-                Wrong::Repair(Kind::Repair, format!("{what}, and there is no master"))
+                Problem::Repair(Kind::Repair, format!("{what}, and there is no master"))
             }
             // Its configuration file has a name that is unknown here. Repeated restarts do not count as a conflict with an
             // operator.
-            true => self.let_stand(ctx.now, &master, Kind::Repair, what),
+            true => self.tolerate_drift(ctx.now, &master, Kind::Repair, what),
             false => self.judge_drift(ctx.now, &master, Kind::Repair, what),
         };
-        match wrong {
-            Wrong::Repair(_, why)
-                if !by_old_file && !self.everyone_was_asked(ctx.now, self.ripe_since(&master)) =>
+        match problem {
+            Problem::Repair(_, why)
+                if !by_old_file && !self.everyone_was_asked(ctx.now, self.undo_due_at(&master)) =>
             {
                 Some(format!("{why}; asking every instance for its role"))
             }
-            Wrong::Repair(kind, why) => {
+            Problem::Repair(kind, why) => {
                 self.repair_unless_failing(ctx, &master, kind, why, !restarted)
             }
-            Wrong::LeaveAlone(why) => Some(why),
-            Wrong::Nothing | Wrong::Drift(..) => None,
+            Problem::LeaveAlone(why) => Some(why),
+            Problem::Nothing | Problem::Drift(..) => None,
         }
     }
 
@@ -197,9 +203,9 @@ impl Group {
         let master = self.record.master.clone();
         let what = format!("{master} was made to refuse all writes");
         match self.judge_drift(ctx.now, &master, Kind::Repair, what) {
-            Wrong::Repair(kind, why) => self.repair_unless_failing(ctx, &master, kind, why, true),
-            Wrong::LeaveAlone(why) => Some(why),
-            Wrong::Nothing | Wrong::Drift(..) => None,
+            Problem::Repair(kind, why) => self.repair_unless_failing(ctx, &master, kind, why, true),
+            Problem::LeaveAlone(why) => Some(why),
+            Problem::Nothing | Problem::Drift(..) => None,
         }
     }
 
@@ -240,7 +246,7 @@ impl Group {
     }
 
     /// The time from which a manual change is old enough to be undone. Earlier readings may show an incomplete change.
-    pub(super) fn ripe_since(&self, addr: &Addr) -> Time {
+    pub(super) fn undo_due_at(&self, addr: &Addr) -> Time {
         let since = self.lead.drifts.0.get(addr);
         since.map_or(Time::ZERO, |since| *since + self.policy.drift_wait)
     }

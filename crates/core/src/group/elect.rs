@@ -6,12 +6,12 @@ use std::fmt;
 use std::time::Duration;
 
 use super::Group;
-use super::copies::{is_on_its_way, is_parted, judge_copy};
+use super::copies::{is_being_promoted, is_parted, judge_copy};
 use super::fencing::has_no_data;
 use super::identity::same_process;
 use super::lineage::{extent_in, history_age, is_unsettled, lineage};
 use super::quorum::Peers;
-use super::restart::{has_nothing_beside, is_copy};
+use super::restart::{is_copy, is_negligible};
 use super::rules::{judge_rules, preference, priority_of};
 use crate::addr::Addr;
 use crate::group::Watches;
@@ -94,7 +94,7 @@ pub(crate) enum Ineligible {
 impl fmt::Display for Ineligible {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Down(since) => write!(f, "has been down for {}", in_words(*since)),
+            Self::Down(since) => write!(f, "has been down for {}", describe_age(*since)),
             Self::Other(why) => f.write_str(why),
         }
     }
@@ -147,10 +147,10 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
         false => extent_in(&lineage, facts),
     };
     eligible.sort_by_key(|(addr, facts)| {
-        let wish = (preference(contest, addr), priority(addr, facts));
+        let preferred = (preference(contest, addr), priority(addr, facts));
         let held = Reverse((extent(addr, facts), facts.offset));
-        let poorness = drawbacks::poorness(contest, addr, facts);
-        (age(facts), poorness, wish, held, facts.run_id.as_deref(), *addr)
+        let penalty = drawbacks::penalty(contest, addr, facts);
+        (age(facts), penalty, preferred, held, facts.run_id.as_deref(), *addr)
     });
     // If two instances left the group's history at the same offset, one of them may have later writes.
     let place =
@@ -177,7 +177,7 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
     };
     let against = chosen.map(|(addr, facts)| (addr, drawbacks(contest, addr, facts)));
     let poor = against.filter(|(_, against)| !against.is_empty()).map(|(addr, against)| {
-        let against: Vec<String> = against.iter().map(Drawback::in_words).collect();
+        let against: Vec<String> = against.iter().map(Drawback::describe).collect();
         format!("{addr} {}, but no better replica is as advanced", against.join(", and "))
     });
     let note = match (note, poor) {
@@ -240,7 +240,7 @@ pub(crate) fn judge<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts,
     }
     // Check the link first: while it copies its master's data, a replica reports a self-generated replication id.
     judge_link(policy, dead_since, now, facts)?;
-    if !is_parted(contest.entry, addr, facts) && !is_on_its_way(contest.entry, addr, facts) {
+    if !is_parted(contest.entry, addr, facts) && !is_being_promoted(contest.entry, addr, facts) {
         judge_history(contest, facts)?;
     }
     if policy.max_lag_bytes > 0
@@ -383,7 +383,7 @@ fn read_its_own_disk(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool 
     };
     let follows = entry.follows_master(facts);
     let attached = entry.is_attached(addr);
-    follows && attached && !facts.link_up() && has_nothing_beside(nothing, held)
+    follows && attached && !facts.link_up() && is_negligible(nothing, held)
 }
 
 /// Its data must be of this group's history; the replication id decides, the address only where there is none.
@@ -469,10 +469,10 @@ pub(crate) fn short(id: &str) -> &str {
 
 /// How long ago something was, for sentences.
 pub(crate) fn ago(now: Time, then: Time) -> String {
-    in_words(now.since(then))
+    describe_age(now.since(then))
 }
 
-fn in_words(since: Duration) -> String {
+fn describe_age(since: Duration) -> String {
     if since.as_secs() >= 10 {
         format!("{} s", since.as_secs())
     } else {

@@ -16,8 +16,8 @@ use crate::time::Time;
 
 mod doubt;
 mod due;
-mod last_word;
 mod promote;
+mod recheck;
 mod relink;
 mod repoint;
 mod vet;

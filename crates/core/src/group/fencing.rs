@@ -80,7 +80,7 @@ impl Group {
             || self.watches.keys().any(|addr| self.is_stranded(addr));
 
         let forgets = self.policy.has(Mutation::FenceForgotten);
-        if forgets || !concerned || !self.is_idle() || self.fence_is_on_its_way(ctx) {
+        if forgets || !concerned || !self.is_idle() || self.fence_in_flight(ctx) {
             return;
         }
         let Some(facts) = self.watches.current_master(&self.record.master) else {
@@ -96,7 +96,7 @@ impl Group {
             self.propose_fences(ctx, entry, lost);
             return;
         }
-        self.tell_unable(ctx.now);
+        self.warn_unable(ctx.now);
         self.send_fence(ctx);
     }
 

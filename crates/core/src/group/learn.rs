@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::identity::{is_left_out, twins};
-use super::lineage::{is_anothers, newest_since};
+use super::lineage::{is_foreign_history, newest_since};
 use super::{Context, Group, Leading};
 use crate::addr::Addr;
 use crate::instance::{Facts, Role};
@@ -116,7 +116,7 @@ impl Group {
         if entry == *self.record {
             return false;
         }
-        let history = self.lost_for_good(ctx);
+        let history = self.record_of_loss(ctx);
         entry.history_next += u64::from(history.is_some());
         self.propose(ctx, format!("what was learned about {}", self.name), entry, history);
         true
@@ -222,7 +222,7 @@ impl Group {
             // what a replica that just heard of it reported since then.
             if let Some((id, is_newest)) =
                 history.filter(|(id, _)| !entry.lineage.contains(id) && judged)
-                && !is_anothers(entry, &self.watches, &id)
+                && !is_foreign_history(entry, &self.watches, &id)
             {
                 let place = if is_newest { 0 } else { entry.lineage.len().min(1) };
                 entry.lineage.insert(place, id);

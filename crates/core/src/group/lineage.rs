@@ -60,7 +60,7 @@ fn copied<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
         })
         .max_by_key(|copied| copied.at)?;
     let fits = !contest.entry.lineage.contains(&newest.id)
-        && !is_anothers(contest.entry, contest.watches, &newest.id);
+        && !is_foreign_history(contest.entry, contest.watches, &newest.id);
     fits.then_some(&newest.id)
 }
 
@@ -82,7 +82,7 @@ fn whole_copy<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
         let is_other = !went_on.is_some_and(|id| entry.lineage.contains(id));
         let is_whole = !is_less(watch.keys_now()?, most, EMPTY_SHARE);
         let fits = follows && facts.was_linked() && is_other && is_whole;
-        let is_its = was_fed(watch, facts) && !is_anothers(entry, watches, id);
+        let is_its = was_fed(watch, facts) && !is_foreign_history(entry, watches, id);
         // The record drops old histories, and an instance that was down during several failovers comes back with such a
         // history.
         let is_newer =
@@ -104,7 +104,11 @@ pub(super) fn newest_since(entry: &GroupEntry, watches: &Watches) -> Option<Time
 
 /// Whether an instance other than the recorded master called a history its own. A replica of the recorded master that has
 /// it got it through that master, which is a replica by now and does not say so.
-pub(super) fn is_anothers(entry: &GroupEntry, watches: &Watches, id: &ReplicationId) -> bool {
+pub(super) fn is_foreign_history(
+    entry: &GroupEntry,
+    watches: &Watches,
+    id: &ReplicationId,
+) -> bool {
     watches.except(&entry.master).any(|(_, watch)| {
         let facts = watch.facts().filter(|facts| facts.is_master());
         facts.is_some_and(|facts| facts.replication_id.as_ref() == Some(id))

@@ -1,7 +1,7 @@
 //! The notices for observations and commits. Every node publishes commits, so that subscribers on any node receive them.
 
 use super::Group;
-use super::diagnose::said;
+use super::diagnose::detail;
 use crate::addr::Addr;
 use crate::notice::What;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Phase, Saga, Status};
@@ -10,7 +10,7 @@ use crate::view::{How, State};
 
 impl Group {
     /// Announces that an instance went down or came (back) up.
-    pub(super) fn tell_state(&mut self, now: Time, addr: &Addr, before: (State, Time)) {
+    pub(super) fn announce_state(&mut self, now: Time, addr: &Addr, before: (State, Time)) {
         let Some(watch) = self.watches.get(addr) else { return };
         let (was, since) = before;
         let role = if *addr == self.record.master { "master" } else { "instance" };
@@ -30,7 +30,7 @@ impl Group {
                 let first = millis(now.since(watch.since()));
                 let sentence = format!(
                     "the {role} {addr} is down: {how}{}; first sign {first:.1} ms ago",
-                    said(watch)
+                    detail(watch)
                 );
                 self.publish(now, What::InstanceDown { addr: addr.clone() }, sentence);
             }
@@ -54,22 +54,22 @@ impl Group {
     }
 
     /// Publishes the notices for a committed change.
-    pub(super) fn tell_commit(
+    pub(super) fn announce_commit(
         &mut self,
         now: Time,
         before: &GroupEntry,
         history: Option<&HistoryEntry>,
     ) {
-        self.tell_new_instances(now, before);
-        self.tell_saga(now, before);
+        self.announce_instances(now, before);
+        self.announce_saga(now, before);
         if self.record.master != before.master {
             match history.is_some_and(|history| history.kind == Kind::Adoption) {
-                true => self.tell_adoption(now, before),
-                false => self.tell_master(now, before),
+                true => self.announce_adoption(now, before),
+                false => self.announce_master(now, before),
             }
         }
         if let Some(history) = history {
-            self.tell_end(now, history);
+            self.announce_end(now, history);
         }
         if before.status == self.record.status {
             return;
@@ -89,7 +89,7 @@ impl Group {
             Status::Paused { .. } => {
                 let sentence = format!(
                     "{}; it is monitored, but not changed",
-                    self.pause_in_words().unwrap_or_default()
+                    self.describe_pause().unwrap_or_default()
                 );
                 self.publish(now, What::Paused, sentence);
             }
@@ -97,7 +97,7 @@ impl Group {
         }
     }
 
-    fn tell_new_instances(&mut self, now: Time, before: &GroupEntry) {
+    fn announce_instances(&mut self, now: Time, before: &GroupEntry) {
         let found: Vec<Addr> = self
             .record
             .instances
@@ -111,11 +111,11 @@ impl Group {
         }
     }
 
-    fn tell_saga(&mut self, now: Time, before: &GroupEntry) {
+    fn announce_saga(&mut self, now: Time, before: &GroupEntry) {
         let Some(saga) = self.record.saga.clone() else { return };
         match saga.history.kind {
             Kind::Failover | Kind::ManualFailover => {}
-            Kind::Switchover => return self.tell_switchover(now, before, &saga),
+            Kind::Switchover => return self.announce_switchover(now, before, &saga),
             Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent => return,
         }
         if saga.phase != Phase::Decided {
@@ -152,7 +152,7 @@ impl Group {
         }
     }
 
-    fn tell_switchover(&mut self, now: Time, before: &GroupEntry, saga: &Saga) {
+    fn announce_switchover(&mut self, now: Time, before: &GroupEntry, saga: &Saga) {
         if before.epoch == self.record.epoch {
             return;
         }
@@ -168,7 +168,7 @@ impl Group {
         self.publish(now, what, sentence);
     }
 
-    pub(super) fn tell_master(&mut self, now: Time, before: &GroupEntry) {
+    pub(super) fn announce_master(&mut self, now: Time, before: &GroupEntry) {
         let master = self.record.master.clone();
         let promoted = |saga: &Saga| saga.phase == Phase::Promoted;
         let fresh = self.record.saga.as_ref().is_some_and(promoted);
@@ -196,7 +196,7 @@ impl Group {
         self.publish(now, what, sentence);
     }
 
-    fn tell_adoption(&mut self, now: Time, before: &GroupEntry) {
+    fn announce_adoption(&mut self, now: Time, before: &GroupEntry) {
         let (old_master, new_master) = (before.master.clone(), self.record.master.clone());
         let epoch = self.record.epoch;
         let sentence = format!(
@@ -205,7 +205,7 @@ impl Group {
         self.publish(now, What::MasterChanged { old_master, new_master, epoch }, sentence);
     }
 
-    fn tell_end(&mut self, now: Time, history: &HistoryEntry) {
+    fn announce_end(&mut self, now: Time, history: &HistoryEntry) {
         let took = millis(self.record.saga_age(now));
         let target = history.new_master.clone().unwrap_or_else(|| history.old_master.clone());
         let (what, sentence) = match (history.kind, history.outcome) {

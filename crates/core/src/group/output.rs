@@ -105,12 +105,12 @@ impl Group {
         command: Command,
         owner: Owner,
     ) {
-        let id = self.command_unheard(ctx, addr, command);
+        let id = self.command_untracked(ctx, addr, command);
         self.commands.note(id, Sent { to: addr.clone(), owner, at: ctx.now });
     }
 
     /// Commands an instance. The result of the command is not awaited.
-    pub(super) fn command_unheard(
+    pub(super) fn command_untracked(
         &mut self,
         ctx: &Leading<'_>,
         addr: &Addr,

@@ -63,7 +63,7 @@ impl Group {
     }
 
     /// Why, since when and until when it is paused, in one sentence.
-    pub(super) fn pause_in_words(&self) -> Option<String> {
+    pub(super) fn describe_pause(&self) -> Option<String> {
         let Status::Paused { reason, until, at, .. } = &self.record.status else { return None };
         let until = match until {
             Some(until) => format!("until {until}"),
@@ -112,7 +112,7 @@ impl Group {
                 until.is_some_and(|until| until <= ctx.now)
             }
         };
-        let why = self.pause_in_words().unwrap_or_else(|| "the pause of the group ends".to_owned());
+        let why = self.describe_pause().unwrap_or_else(|| "the pause of the group ends".to_owned());
         if self.lead.work().is_proposing() {
             return Some(why);
         }

@@ -83,7 +83,7 @@ impl Group {
         let awaited = watch.take_awaited();
 
         if (watch.shown_state(), watch.since()) != before {
-            self.tell_state(ctx.now, addr, before);
+            self.announce_state(ctx.now, addr, before);
         }
         if self.policy.max_lag_bytes > 0 {
             self.watches.note_lag(&self.record.master, addr);
@@ -107,7 +107,7 @@ impl Group {
         // An instance that was down by a refusal is not any more: its host accepts connections.
         let before = (watch.shown_state(), watch.since());
         changed |= watch.update(ctx.now, &self.policy);
-        self.tell_state(ctx.now, addr, before);
+        self.announce_state(ctx.now, addr, before);
         if changed {
             self.output.note_news(true);
             self.react(ctx);

@@ -21,9 +21,9 @@ use crate::watch::{Death, Watch};
 /// The other nodes' views of one group, as known to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
-    heard: BTreeMap<NodeId, Heard>,
+    heard: BTreeMap<NodeId, PeerReport>,
     /// Questions without an answer.
-    asked: BTreeMap<NodeId, Asked>,
+    asked: BTreeMap<NodeId, OpenQuestion>,
     /// The master failure that this node has announced: as leader to all nodes, so that they probe; as follower with a hint.
     told: Option<Suspicion>,
     /// The master's trouble for which this node told the leader that it is down.
@@ -32,7 +32,7 @@ pub(crate) struct Peers {
 
 /// Questions to one node that it has not answered.
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct OpenQuestion {
     first: Time,
     last: Time,
 }
@@ -48,7 +48,7 @@ struct Suspicion {
 
 /// The last answer of one node.
 #[derive(Debug)]
-struct Heard {
+struct PeerReport {
     /// When it was asked.
     asked_at: Time,
     /// When it answered.
@@ -59,7 +59,7 @@ struct Heard {
     sights: BTreeMap<Addr, Sight>,
 }
 
-impl Heard {
+impl PeerReport {
     /// The displayed part of the answer, without its age.
     fn shown(&self) -> Vec<(Addr, State, How)> {
         let sights = self.sights.values();
@@ -160,7 +160,7 @@ impl Peers {
 
     /// Notes a question.
     fn ask(&mut self, node: &NodeId, now: Time) {
-        self.asked.entry(node.clone()).or_insert(Asked { first: now, last: now }).last = now;
+        self.asked.entry(node.clone()).or_insert(OpenQuestion { first: now, last: now }).last = now;
     }
 
     /// Whether a node was asked, and had no time to answer yet.
@@ -267,7 +267,7 @@ impl Group {
                 (sight.addr.clone(), sight)
             })
             .collect();
-        let heard = Heard { asked_at, at: ctx.now, master, dead, sights };
+        let heard = PeerReport { asked_at, at: ctx.now, master, dead, sights };
         let shown = heard.shown();
         let before = self.term.peers_mut().heard.insert(node, heard);
         self.output.note_news(before.is_none_or(|before| before.shown() != shown));
@@ -303,7 +303,7 @@ impl Group {
     /// from about the same moment as its own. A follower hints the leader, once when it begins to suspect and once when it
     /// sees the master down: the leader, whose own silence may have ended earlier, then asks for its vote at once and not at
     /// the next turn.
-    pub(super) fn tell_suspicion(&mut self, ctx: &Context<'_>) {
+    pub(super) fn share_suspicion(&mut self, ctx: &Context<'_>) {
         let watch = self.master().filter(|watch| watch.away());
         let Some(watch) = watch else { return };
         let Some(since) = watch.trouble_since() else { return };
@@ -378,7 +378,7 @@ impl Group {
         sign: Time,
     ) -> Option<Time> {
         let since =
-            |heard: &Heard| if death == Death::Refusing { heard.at } else { heard.asked_at };
+            |heard: &PeerReport| if death == Death::Refusing { heard.at } else { heard.asked_at };
         let quorum = self.policy.quorum_of(ctx.voters.len()).ok()?;
         let old: Vec<&NodeId> = ctx
             .voters
@@ -461,7 +461,7 @@ impl Group {
     }
 
     /// Forgets the answers of nodes that are no longer voters after a membership change.
-    pub(super) fn forget_strangers(&mut self, ctx: &Context<'_>) {
+    pub(super) fn forget_former_voters(&mut self, ctx: &Context<'_>) {
         self.term.peers_mut().heard.retain(|node, _| ctx.voters.contains(node));
         self.term.peers_mut().asked.retain(|node, _| ctx.voters.contains(node));
     }

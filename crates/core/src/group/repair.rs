@@ -21,13 +21,13 @@ use crate::view::How;
 use crate::watch::Watch;
 
 mod failing;
+mod problem;
 mod settled;
-mod wrong;
 
 pub(super) use failing::Failing;
 use failing::waits_after_failure;
+pub(super) use problem::Problem;
 pub(super) use settled::Settled;
-pub(super) use wrong::Wrong;
 
 /// A repair whose command is in flight, or has an unknown outcome.
 #[derive(Clone, Copy, Debug)]
@@ -43,13 +43,13 @@ impl Repairing {
     }
 
     /// Excludes the time during which this node was paused.
-    pub(super) fn stood_still(&mut self, stalled: Duration) {
+    pub(super) fn exclude_pause(&mut self, stalled: Duration) {
         self.deadline = self.deadline + stalled;
     }
 }
 
 /// What is next in a repair.
-enum Next {
+enum RepairStep {
     /// Something has to be answered first.
     Wait,
     Command(Command),
@@ -70,33 +70,35 @@ impl Group {
         let master_facts =
             self.facts_of(ctx.now, &self.record.master).filter(|facts| facts.is_master())?;
         let (master_serves, master_read_at) = (self.master_serves(ctx.now), master_facts.asked_at);
-        let wrongs: Vec<(Addr, Wrong)> = self
+        let problems: Vec<(Addr, Problem)> = self
             .watches
             .iter()
             .filter(|(addr, watch)| **addr != self.record.master && watch.serves())
             .filter_map(|(addr, watch)| {
-                Some((addr.clone(), self.wrong_with(ctx, addr, watch, watch.facts()?)))
+                Some((addr.clone(), self.problem_of(ctx, addr, watch, watch.facts()?)))
             })
             .collect();
         let drifts = |addr: &Addr| {
-            wrongs.iter().any(|(other, wrong)| other == addr && matches!(wrong, Wrong::Drift(..)))
+            problems
+                .iter()
+                .any(|(other, problem)| other == addr && matches!(problem, Problem::Drift(..)))
         };
         self.lead.drifts.retain(drifts);
         let mut because: Vec<String> = Vec::new();
         let mut chosen: Option<(Addr, Kind, String, bool)> = None;
-        for (addr, wrong) in wrongs {
-            let drift = matches!(wrong, Wrong::Drift(..));
-            let wrong = match wrong {
-                Wrong::Drift(kind, why) => self.judge_drift(ctx.now, &addr, kind, why),
-                Wrong::Nothing | Wrong::LeaveAlone(_) | Wrong::Repair(..) => wrong,
+        for (addr, problem) in problems {
+            let drift = matches!(problem, Problem::Drift(..));
+            let problem = match problem {
+                Problem::Drift(kind, why) => self.judge_drift(ctx.now, &addr, kind, why),
+                Problem::Nothing | Problem::LeaveAlone(_) | Problem::Repair(..) => problem,
             };
-            let (kind, why) = match wrong {
-                Wrong::Nothing => continue,
-                Wrong::LeaveAlone(why) | Wrong::Drift(_, why) => {
+            let (kind, why) = match problem {
+                Problem::Nothing => continue,
+                Problem::LeaveAlone(why) | Problem::Drift(_, why) => {
                     because.push(why);
                     continue;
                 }
-                Wrong::Repair(kind, why) => (kind, why),
+                Problem::Repair(kind, why) => (kind, why),
             };
             if self.record.address_for(&addr, &self.record.master).is_none() {
                 because.push(format!(
@@ -110,8 +112,8 @@ impl Group {
                 because.push(format!("{why}; asking it and the master how much data they have"));
                 continue;
             }
-            if let Some(keys) = self.would_be_missed(&addr) {
-                because.push(self.left_with_its_keys(&addr, keys));
+            if let Some(keys) = self.data_at_risk(&addr) {
+                because.push(self.describe_risk(&addr, keys));
                 continue;
             }
             let left = match kind == Kind::Demotion {
@@ -150,7 +152,7 @@ impl Group {
         // it must have been asked a moment ago: a delayed answer does not show the current state.
         let seen_at = self.watches.get(&addr).map(Watch::standing_since)?;
         let seen_at = seen_at.max(ctx.now - self.policy.testimony_age_max);
-        let seen_at = if drift { seen_at.max(self.ripe_since(&addr)) } else { seen_at };
+        let seen_at = if drift { seen_at.max(self.undo_due_at(&addr)) } else { seen_at };
         if master_read_at < seen_at {
             self.watches.ask(&self.record.master, ctx.now, seen_at);
             return Some(format!("{why}; checking the recorded master first"));
@@ -216,19 +218,19 @@ impl Group {
     pub(super) fn drive_repair(&mut self, ctx: &Leading<'_>) {
         let Some(target) = self.record.target().cloned() else { return };
         match self.next_of_repair(ctx, &target) {
-            Ok(Next::Wait) => {}
-            Ok(Next::Command(command)) => {
+            Ok(RepairStep::Wait) => {}
+            Ok(RepairStep::Command(command)) => {
                 let deadline = ctx.now + self.policy.command_timeout * 2;
                 self.turn_to(Work::Repairing(Repairing { deadline, unknown_at: None }));
                 self.command(ctx, &target, command, Owner::Repair);
             }
-            Ok(Next::Done) => self.end_repair(ctx, &target, Ok(Repaired::unheard())),
+            Ok(RepairStep::Done) => self.end_repair(ctx, &target, Ok(Repaired::unheard())),
             Err(why) => self.end_repair(ctx, &target, Err(why)),
         }
     }
 
     /// What is next in the repair of an instance, or why it fails.
-    fn next_of_repair(&mut self, ctx: &Leading<'_>, target: &Addr) -> Result<Next, String> {
+    fn next_of_repair(&mut self, ctx: &Leading<'_>, target: &Addr) -> Result<RepairStep, String> {
         if self.sees_dead(ctx.now).is_some() && !self.master_serves(ctx.now) {
             // A dead master is replaced first: no instance is pointed at it.
             return Err("the recorded master died".to_owned());
@@ -236,8 +238,8 @@ impl Group {
         if let Work::Repairing(repairing) = self.lead.work() {
             let Repairing { deadline, unknown_at } = *repairing;
             return match unknown_at {
-                Some(since) if self.is_repaired(target, since) => Ok(Next::Done),
-                Some(_) | None if ctx.now < deadline => Ok(Next::Wait),
+                Some(since) if self.is_repaired(target, since) => Ok(RepairStep::Done),
+                Some(_) | None if ctx.now < deadline => Ok(RepairStep::Wait),
                 Some(_) => Err(format!(
                     "there was no confirmation within {} ms",
                     self.policy.promote_timeout.as_millis()
@@ -265,27 +267,27 @@ impl Group {
     }
 
     /// The next step in restoring the role of the recorded master.
-    fn next_of_master(&mut self, ctx: &Context<'_>) -> Result<Next, String> {
+    fn next_of_master(&mut self, ctx: &Context<'_>) -> Result<RepairStep, String> {
         if !self.everyone_was_asked(ctx.now, self.term.since()) {
-            return Ok(Next::Wait);
+            return Ok(RepairStep::Wait);
         }
         if let Some(other) = self.rival(ctx.now) {
             return Err(format!("{other} became a master meanwhile"));
         }
-        let Some(facts) = self.read_master(ctx.now) else { return Ok(Next::Wait) };
+        let Some(facts) = self.read_master(ctx.now) else { return Ok(RepairStep::Wait) };
         // A master that refuses writes still needs the repair.
         if facts.takes_writes() {
-            return Ok(Next::Done);
+            return Ok(RepairStep::Done);
         }
         let (run_id, offset) = (facts.run_id.clone(), facts.offset);
         let fence = self.promoted_fence(&self.record.master);
-        let at_least = self.offset_of_nameless(&run_id, Some(offset));
-        Ok(Next::Command(Command::Promote { run_id, at_least, fence }))
+        let at_least = self.identifying_offset(&run_id, Some(offset));
+        Ok(RepairStep::Command(Command::Promote { run_id, at_least, fence }))
     }
 
     /// What is next when an instance is pointed at the recorded master.
-    fn next_of_replica(&mut self, ctx: &Leading<'_>, target: &Addr) -> Result<Next, String> {
-        let Some(facts) = self.read_master(ctx.now) else { return Ok(Next::Wait) };
+    fn next_of_replica(&mut self, ctx: &Leading<'_>, target: &Addr) -> Result<RepairStep, String> {
+        let Some(facts) = self.read_master(ctx.now) else { return Ok(RepairStep::Wait) };
         if !facts.is_master() {
             let master = &self.record.master;
             return Err(format!("the recorded master {master} reports to be a replica"));
@@ -295,13 +297,13 @@ impl Group {
             return Err(format!("{target} is loading its data"));
         }
         if self.awaits_sizes(ctx.now, target) {
-            return Ok(Next::Wait);
+            return Ok(RepairStep::Wait);
         }
-        if let Some(missed) = self.would_be_missed(target) {
-            return Err(self.left_with_its_keys(target, missed));
+        if let Some(missed) = self.data_at_risk(target) {
+            return Err(self.describe_risk(target, missed));
         }
         let command = self.command_to_return(ctx, target)?;
-        Ok(command.map_or(Next::Wait, Next::Command))
+        Ok(command.map_or(RepairStep::Wait, RepairStep::Command))
     }
 
     /// What the recorded master reported under this leadership; asks when there is nothing yet.

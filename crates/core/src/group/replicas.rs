@@ -44,7 +44,7 @@ impl Group {
                 Some(at) => self.timing.wake_at(at),
                 None => {
                     news = news.or_else(|| {
-                        let reason = self.trouble_in_words(ctx.now, addr, watch, now_in);
+                        let reason = self.describe_trouble(ctx.now, addr, watch, now_in);
                         Some((addr.clone(), now_in, reason))
                     });
                 }
@@ -90,7 +90,7 @@ impl Group {
         }
     }
 
-    fn trouble_in_words(
+    fn describe_trouble(
         &self,
         now: Time,
         addr: &Addr,

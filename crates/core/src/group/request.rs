@@ -13,11 +13,11 @@ use crate::watch::Watch;
 
 mod draft;
 
-use draft::Draft;
+use draft::ChangePlan;
 
 /// The requested operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum Operation {
     /// To replace a healthy master, in this time.
     Switchover { timeout: Duration },
     /// To replace a dead master or, with `force`, a master that may be alive.
@@ -26,7 +26,7 @@ pub(crate) enum Wish {
 
 /// The request that a client waits for, if there is one.
 #[derive(Debug, Default)]
-pub(super) struct OpenRequest(Option<Wanted>);
+pub(super) struct OpenRequest(Option<PendingRequest>);
 
 impl OpenRequest {
     pub(super) fn is_open(&self) -> bool {
@@ -34,8 +34,8 @@ impl OpenRequest {
     }
 
     /// The request, while nothing was decided for it.
-    fn undecided(&self) -> Option<&Wanted> {
-        self.0.as_ref().filter(|wanted| wanted.begun.is_none())
+    fn undecided(&self) -> Option<&PendingRequest> {
+        self.0.as_ref().filter(|request| request.decision.is_none())
     }
 
     /// Whether something was decided for it.
@@ -46,9 +46,9 @@ impl OpenRequest {
 
 /// A request that has not been answered yet.
 #[derive(Debug)]
-struct Wanted {
+struct PendingRequest {
     id: RequestId,
-    wish: Wish,
+    operation: Operation,
     to: Option<Addr>,
     /// The name of the client, for the history.
     by: Option<String>,
@@ -57,11 +57,11 @@ struct Wanted {
     /// The next timeout: the end of the wait for instances that do not answer, or of the wait for other work.
     look_at: Time,
     /// The decision for the request, which is reported in the answer.
-    begun: Option<Begun>,
+    decision: Option<Decision>,
 }
 
 #[derive(Debug)]
-struct Begun {
+struct Decision {
     history_id: String,
     plan: Vec<String>,
     warnings: Vec<String>,
@@ -70,43 +70,43 @@ struct Begun {
 impl Group {
     /// When a request that has not been started is checked again.
     pub(super) fn request_due(&self) -> Option<Time> {
-        self.lead.request.undecided().map(|wanted| wanted.look_at)
+        self.lead.request.undecided().map(|request| request.look_at)
     }
 
     /// The next timeout of a request.
     pub(super) fn request_timeout(&self) -> Option<Time> {
-        let wanted = self.request_due();
+        let request = self.request_due();
         let is_idle = self.lead.work().is_idle() && self.lead.blocked().is_none();
-        first([wanted, self.lead.switchover.wake().filter(|_| is_idle)])
+        first([request, self.lead.switchover.wake().filter(|_| is_idle)])
     }
 
     /// Accepts a request. Its answer comes as an action.
-    pub(crate) fn want(
+    pub(crate) fn accept_request(
         &mut self,
         ctx: &Context<'_>,
         id: RequestId,
-        (wish, to, by): (Wish, Option<Addr>, Option<String>),
+        (operation, to, by): (Operation, Option<Addr>, Option<String>),
         dry_run: bool,
     ) {
-        if let Err(refusal) = self.may_want(wish) {
+        if let Err(refusal) = self.check_request(operation) {
             self.refuse(id, refusal);
             return;
         }
         let (asked, look_at) = (ctx.now, ctx.now);
         self.lead.request.0 =
-            Some(Wanted { id, wish, to, by, dry_run, asked, look_at, begun: None });
+            Some(PendingRequest { id, operation, to, by, dry_run, asked, look_at, decision: None });
         for watch in self.watches.values_mut() {
             watch.ask(ctx.now, ctx.now);
         }
         self.standing_changed(ctx);
     }
 
-    fn may_want(&self, wish: Wish) -> Result<(), Refusal> {
+    fn check_request(&self, operation: Operation) -> Result<(), Refusal> {
         if let Status::Halted { reason, .. } = &self.record.status {
             let why = format!("the group is halted until it is resumed: {reason}");
             return Err((RefusalCode::Halted, why));
         }
-        if let Some(why) = self.pause_in_words() {
+        if let Some(why) = self.describe_pause() {
             return Err((RefusalCode::Refused, format!("{why}; resume it first")));
         }
         if self.record.saga.is_some() || self.lead.request.0.is_some() {
@@ -117,8 +117,8 @@ impl Group {
             let why = format!("{} has never reported to be a master", self.record.master);
             return Err((RefusalCode::Refused, why));
         }
-        match wish {
-            Wish::Switchover { timeout } if !SWITCHOVER_TIMEOUTS.contains(&timeout) => {
+        match operation {
+            Operation::Switchover { timeout } if !SWITCHOVER_TIMEOUTS.contains(&timeout) => {
                 let why = format!(
                     "a switchover may take {} to {} ms, and not {}",
                     SWITCHOVER_TIMEOUTS.start().as_millis(),
@@ -127,20 +127,21 @@ impl Group {
                 );
                 Err((RefusalCode::Refused, why))
             }
-            Wish::Switchover { .. } | Wish::Failover { .. } => Ok(()),
+            Operation::Switchover { .. } | Operation::Failover { .. } => Ok(()),
         }
     }
 
     /// Refuses a request when another change was begun first, or takes too long.
     pub(super) fn drop_late_request(&mut self, ctx: &Context<'_>) {
-        let Some(wanted) = self.lead.request.0.as_mut().filter(|wanted| wanted.begun.is_none())
+        let Some(request) =
+            self.lead.request.0.as_mut().filter(|request| request.decision.is_none())
         else {
             return;
         };
         let (heard, end) =
             (self.policy.corroboration_timeout, self.policy.corroboration_timeout * 5);
-        let late = ctx.now >= wanted.asked + end;
-        wanted.look_at = wanted.asked + if ctx.now < wanted.asked + heard { heard } else { end };
+        let late = ctx.now >= request.asked + end;
+        request.look_at = request.asked + if ctx.now < request.asked + heard { heard } else { end };
         if self.record.saga.is_some() || late {
             let why = "another change of the group is in progress; nothing was done";
             self.answer_refused((RefusalCode::Busy, why.to_owned()));
@@ -149,8 +150,8 @@ impl Group {
 
     /// Decides on the request once all instances have had time to answer. Returns whether other work must wait.
     pub(super) fn consider_request(&mut self, ctx: &Leading<'_>) -> bool {
-        let Some(wanted) = self.lead.request.undecided() else { return false };
-        let asked = wanted.asked;
+        let Some(request) = self.lead.request.undecided() else { return false };
+        let asked = request.asked;
         let heard = |watch: &Watch| {
             watch.away() || watch.facts().is_some_and(|facts| facts.asked_at >= asked)
         };
@@ -158,11 +159,15 @@ impl Group {
         {
             return true;
         }
-        let (wish, to, dry_run) = (wanted.wish, wanted.to.clone(), wanted.dry_run);
-        let by = wanted.by.as_ref().map(|name| format!(" by {name}")).unwrap_or_default();
-        let draft = match wish {
-            Wish::Switchover { timeout } => self.draft_switchover(ctx, to.as_ref(), timeout, &by),
-            Wish::Failover { force } => self.draft_failover(ctx, to.as_ref(), (force, asked), &by),
+        let (operation, to, dry_run) = (request.operation, request.to.clone(), request.dry_run);
+        let by = request.by.as_ref().map(|name| format!(" by {name}")).unwrap_or_default();
+        let draft = match operation {
+            Operation::Switchover { timeout } => {
+                self.draft_switchover(ctx, to.as_ref(), timeout, &by)
+            }
+            Operation::Failover { force } => {
+                self.draft_failover(ctx, to.as_ref(), (force, asked), &by)
+            }
         };
         match draft {
             Err(refusal) => {
@@ -174,17 +179,17 @@ impl Group {
                 false
             }
             Ok(draft) => {
-                self.begin_request(ctx, wish, draft);
+                self.begin_request(ctx, operation, draft);
                 true
             }
         }
     }
 
-    fn begin_request(&mut self, ctx: &Leading<'_>, wish: Wish, draft: Draft) {
-        let Draft { target, election, reason, lost, plan, warnings } = draft;
-        let (kind, deadline, forced) = match wish {
-            Wish::Switchover { timeout } => (Kind::Switchover, Some(ctx.now + timeout), false),
-            Wish::Failover { force } => (Kind::ManualFailover, None, force),
+    fn begin_request(&mut self, ctx: &Leading<'_>, operation: Operation, draft: ChangePlan) {
+        let ChangePlan { target, election, reason, lost, plan, warnings } = draft;
+        let (kind, deadline, forced) = match operation {
+            Operation::Switchover { timeout } => (Kind::Switchover, Some(ctx.now + timeout), false),
+            Operation::Failover { force } => (Kind::ManualFailover, None, force),
         };
         let history = HistoryEntry {
             epoch: self.record.epoch + 1,
@@ -198,8 +203,8 @@ impl Group {
         if let Some(saga) = &mut entry.saga {
             (saga.deadline, saga.forced) = (deadline, forced);
         }
-        if let Some(wanted) = &mut self.lead.request.0 {
-            wanted.begun = Some(Begun { history_id, plan, warnings });
+        if let Some(request) = &mut self.lead.request.0 {
+            request.decision = Some(Decision { history_id, plan, warnings });
         }
         // Any pending evaluation of the old master no longer applies.
         self.brakes.end_hold();
@@ -208,8 +213,8 @@ impl Group {
         self.propose(ctx, what, entry, None);
     }
 
-    fn answer_draft(&mut self, draft: Draft) {
-        let Some(wanted) = self.lead.request.0.take() else { return };
+    fn answer_draft(&mut self, draft: ChangePlan) {
+        let Some(request) = self.lead.request.0.take() else { return };
         let answer = Replacement {
             id: None,
             group: self.name.clone(),
@@ -224,18 +229,18 @@ impl Group {
             plan: draft.plan,
             warnings: draft.warnings,
         };
-        self.reply(wanted.id, Answer::Replaced(Box::new(answer)));
+        self.reply(request.id, Answer::Replaced(Box::new(answer)));
     }
 
     /// Answers the request if the commit completes it.
     pub(super) fn answer_request(&mut self, history: Option<&HistoryEntry>) {
         let Some(history) = history else { return };
-        let Some(wanted) = self.lead.request.0.take_if(|wanted| {
-            wanted.begun.as_ref().is_some_and(|begun| begun.history_id == history.id)
+        let Some(request) = self.lead.request.0.take_if(|request| {
+            request.decision.as_ref().is_some_and(|decision| decision.history_id == history.id)
         }) else {
             return;
         };
-        let Some(begun) = wanted.begun else { return };
+        let Some(decision) = request.decision else { return };
         let new_master = history.new_master.clone().unwrap_or_else(|| self.record.master.clone());
         let answer = Replacement {
             id: Some(history.id.clone()),
@@ -248,17 +253,17 @@ impl Group {
             write_gap_ms: history.write_gap_ms,
             bytes_possibly_lost: history.bytes_possibly_lost,
             dry_run: false,
-            plan: begun.plan,
-            warnings: begun.warnings,
+            plan: decision.plan,
+            warnings: decision.warnings,
         };
-        self.reply(wanted.id, Answer::Replaced(Box::new(answer)));
+        self.reply(request.id, Answer::Replaced(Box::new(answer)));
     }
 
     /// Another change was committed instead of the decision for the request, whose revision is now outdated.
     pub(super) fn request_overtaken(&mut self) {
         let open = self.record.saga.as_ref().map(|saga| &saga.history.id);
-        let begun = self.lead.request.0.as_ref().and_then(|wanted| wanted.begun.as_ref());
-        if begun.is_some_and(|begun| open != Some(&begun.history_id)) {
+        let decision = self.lead.request.0.as_ref().and_then(|request| request.decision.as_ref());
+        if decision.is_some_and(|decision| open != Some(&decision.history_id)) {
             let why = "another change of the group came first, and nothing was done; try again";
             self.answer_refused((RefusalCode::Busy, why.to_owned()));
         }
@@ -281,7 +286,7 @@ impl Group {
 
     /// This node no longer leads: the next leader continues the change, but cannot answer the client.
     pub(super) fn request_deposed(&mut self) {
-        match self.lead.request.0.as_ref().map(|wanted| wanted.begun.is_some()) {
+        match self.lead.request.0.as_ref().map(|request| request.decision.is_some()) {
             None => {}
             Some(true) => self.answer_refused(unknown("another node leads")),
             Some(false) => {
@@ -298,8 +303,8 @@ impl Group {
     }
 
     fn answer_refused(&mut self, refusal: Refusal) {
-        if let Some(wanted) = self.lead.request.0.take() {
-            self.refuse(wanted.id, refusal);
+        if let Some(request) = self.lead.request.0.take() {
+            self.refuse(request.id, refusal);
         }
     }
 

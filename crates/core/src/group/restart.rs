@@ -17,9 +17,9 @@ use crate::time::Time;
 use crate::view::State;
 use crate::watch::Watch;
 
+mod at_risk;
 mod dump;
 mod loss;
-mod missed;
 
 /// What is known of a recorded master that runs as another process than the recorded one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(crate) enum Restarted {
 
 impl Restarted {
     /// Why no instance is pointed at it for now; `None` when it stays the master.
-    pub(super) fn in_words(&self, master: &Addr) -> Option<String> {
+    pub(super) fn describe(&self, master: &Addr) -> Option<String> {
         match self {
             Self::Asking { .. } => {
                 Some(format!("{master} restarted; checking whether it still has its data"))
@@ -72,7 +72,7 @@ type Ask = Vec<Addr>;
 
 impl Group {
     /// Finds out whether a recorded master that restarted has its data; on every node, since the voters have to agree.
-    pub(super) fn look_into_restart(&mut self, ctx: &Context<'_>) {
+    pub(super) fn check_restart(&mut self, ctx: &Context<'_>) {
         let now = ctx.now;
         let (restarted, ask) = self.judge_restart(ctx);
         for addr in ask {
@@ -87,7 +87,7 @@ impl Group {
 
     /// Why no instance is pointed at the recorded master although it answers as a master.
     pub(super) fn restart_in_doubt(&self) -> Option<String> {
-        self.reign.restarted()?.in_words(&self.record.master)
+        self.reign.restarted()?.describe(&self.record.master)
     }
 
     /// When the verdict on a restart changes without a new event.
@@ -132,13 +132,13 @@ impl Group {
         }
         // Clients may have written a little by now.
         let misses = |count: Option<u64>| {
-            keys.zip(count).is_some_and(|(keys, count)| has_nothing_beside(keys, count))
+            keys.zip(count).is_some_and(|(keys, count)| is_negligible(keys, count))
         };
         let mut lost_all = keys == Some(0) || misses(watch.keys_before(Time::ZERO));
         let mut absent = Vec::new();
         let mut held = None;
         for (addr, other) in self.watches.except(master) {
-            if !self.has_a_say(ctx, addr) {
+            if !self.data_counts(ctx, addr) {
                 continue;
             }
             // For an instance that has only just become suspect, its report from after the restart still counts, unless it
@@ -174,10 +174,9 @@ impl Group {
             // An instance without a key count is judged by its offset alone.
             let counted = keys.zip(count);
             let less = counted.is_some_and(|(keys, other)| is_less(keys, other, EMPTY_SHARE));
-            let nothing = counted.is_some_and(|(keys, other)| has_nothing_beside(keys, other));
+            let nothing = counted.is_some_and(|(keys, other)| is_negligible(keys, other));
             let began = watch.keys_first().zip(count);
-            let began_with_nothing =
-                began.is_some_and(|(keys, other)| has_nothing_beside(keys, other));
+            let began_with_nothing = began.is_some_and(|(keys, other)| is_negligible(keys, other));
             // The data of an instance that was left behind long ago is no evidence against a master that has some data.
             let known_older = self.is_one_history(facts, theirs) || !nothing;
             let less = less && !(known_older && self.is_old(now, since, theirs));
@@ -220,7 +219,7 @@ impl Group {
             let why = format!(
                 "{master} restarted with {}, and {} may have its data but does not answer; no replica is pointed at \
                  {master} before {patient}",
-                keys_in_words(watch),
+                describe_keys(watch),
                 absent.join(", ")
             );
             return (Some(Restarted::Waiting { until: patient, why }), ask);
@@ -262,7 +261,7 @@ impl Group {
         let counted = self.watches.get(&master).and_then(Watch::keys_counted_at);
         let old = counted.is_some_and(|at| now > at + self.policy.corroboration_timeout);
         // A master that never reported a key count is judged by other evidence.
-        old && self.awaits_word(now, &master)
+        old && self.awaits_key_count(now, &master)
     }
 
     /// What is concluded of a master that lacks data which another instance has. Clients may have filled it since it was
@@ -322,17 +321,17 @@ impl Group {
             (false, true) => self.record.master.clone(),
             // It may have been filled between that count and its silence.
             (true, true) if self.is_counted_before_absence(addr) => addr.clone(),
-            (true, true) if self.keys_missed(addr).is_some() && self.is_counted_before(addr) => {
+            (true, true) if self.keys_at_risk(addr).is_some() && self.is_counted_before(addr) => {
                 self.record.master.clone()
             }
             // If neither reports a key count, the servers may not support it.
             (true, true) | (false, false) => return false,
         };
-        self.awaits_word(now, &silent)
+        self.awaits_key_count(now, &silent)
     }
 
     /// Asks an instance how much it holds, unless it was asked for long enough.
-    fn awaits_word(&mut self, now: Time, addr: &Addr) -> bool {
+    fn awaits_key_count(&mut self, now: Time, addr: &Addr) -> bool {
         let Some(watch) = self.watches.get_mut(addr) else { return false };
         let until = watch.keys_asked().unwrap_or(now) + self.policy.corroboration_timeout;
         if now >= until {
@@ -393,7 +392,7 @@ pub(super) fn is_copy(master: &Facts, other: &Facts) -> bool {
 }
 
 /// Whether `keys` is negligible compared with `other`.
-pub(super) fn has_nothing_beside(keys: u64, other: u64) -> bool {
+pub(super) fn is_negligible(keys: u64, other: u64) -> bool {
     is_less(keys, other, NOTHING_SHARE)
 }
 
@@ -403,7 +402,7 @@ pub(super) fn is_less(keys: u64, other: u64, share: u64) -> bool {
 }
 
 /// The reported key count of an instance, for messages.
-pub(super) fn keys_in_words(watch: &Watch) -> String {
+pub(super) fn describe_keys(watch: &Watch) -> String {
     let holds = watch.facts().map_or(Flavor::Redis, |facts| facts.flavor).manners().holds;
     match watch.keys_now() {
         Some(0) => format!("no {holds}"),

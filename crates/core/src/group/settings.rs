@@ -38,14 +38,14 @@ impl Policy {
 
 /// The rules that apply to one group.
 #[derive(Debug)]
-pub(super) struct Rules {
+pub(super) struct Settings {
     /// The configured rules.
     configured: Arc<Policy>,
     /// The configured rules with the run-time settings applied.
     in_force: Arc<Policy>,
 }
 
-impl Deref for Rules {
+impl Deref for Settings {
     type Target = Policy;
 
     fn deref(&self) -> &Policy {
@@ -53,7 +53,7 @@ impl Deref for Rules {
     }
 }
 
-impl Rules {
+impl Settings {
     pub(super) fn new(configured: Arc<Policy>, entry: &GroupEntry) -> Self {
         let in_force = match entry.settings == GivenSettings::default() {
             true => Arc::clone(&configured),
@@ -72,7 +72,7 @@ impl Group {
     /// Replaces the configured rules. Run-time settings still override them.
     pub(crate) fn configure(&mut self, ctx: &Context<'_>, policy: Arc<Policy>) {
         if self.policy.configured != policy {
-            self.policy = Rules::new(policy, &self.record);
+            self.policy = Settings::new(policy, &self.record);
             self.standing_changed(ctx);
         }
     }

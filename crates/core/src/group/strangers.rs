@@ -142,7 +142,7 @@ impl Group {
 
     /// Whether what an instance holds counts for the group. An old master that cannot be told from another server may be the
     /// only one that has its data.
-    pub(super) fn has_a_say(&self, ctx: &Context<'_>, addr: &Addr) -> bool {
+    pub(super) fn data_counts(&self, ctx: &Context<'_>, addr: &Addr) -> bool {
         let is_master = self.watches.get(addr).is_some_and(Watch::is_master);
         self.record.instances.get(addr).is_some_and(|known| {
             let is_ours = || self.not_ours_because(ctx, addr).is_none();

@@ -131,7 +131,7 @@ pub(super) fn writable_until_ms(saga: &Saga) -> f64 {
 
 impl Group {
     /// Whether the two servers are exchanging roles, so that a diagnosis would only describe the transition.
-    pub(super) fn roles_move(&self) -> bool {
+    pub(super) fn roles_are_changing(&self) -> bool {
         self.record.saga.as_ref().is_some_and(|saga| match saga.phase {
             Phase::Demoting | Phase::Undoing => true,
             Phase::Decided | Phase::Promoted => false,
@@ -327,7 +327,7 @@ impl Group {
     }
 
     /// A command of the switchover ended.
-    pub(super) fn switchover_heard(
+    pub(super) fn switchover_ended(
         &mut self,
         ctx: &Context<'_>,
         sent: &Sent,
@@ -409,7 +409,7 @@ impl Group {
         facts
     }
 
-    fn ask_densely(&mut self, ctx: &Context<'_>, addr: &Addr) {
+    fn ask_soon(&mut self, ctx: &Context<'_>, addr: &Addr) {
         let at = ctx.now + self.policy.corroboration_interval;
         self.watches.ask(addr, at, ctx.now);
     }

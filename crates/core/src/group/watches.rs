@@ -29,11 +29,11 @@ pub(crate) struct Watches {
     /// How far replicas were behind when they were read, where that matters.
     lags: BTreeMap<Addr, u64>,
     /// How far replicas were behind their master, where only that tells which master they follow.
-    lacks: BTreeMap<Addr, Lack>,
+    standstills: BTreeMap<Addr, Standstill>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Lack {
+struct Standstill {
     /// The offset of the replica.
     offset: u64,
     /// The time of the probe that showed the master to be ahead.
@@ -122,7 +122,7 @@ impl Watches {
             } else {
                 let addr = self.addrs.remove(at);
                 self.lags.remove(&addr);
-                self.lacks.remove(&addr);
+                self.standstills.remove(&addr);
                 self.watches.remove(at);
             }
         }
@@ -148,22 +148,25 @@ impl Watches {
     }
 
     /// Records which replicas have a link and are behind the master.
-    pub(crate) fn note_lacks(&mut self, master: &Addr) {
-        let Some(of) = self.current_master(master) else { return self.lacks.clear() };
-        let lacks = self.iter().filter_map(|(addr, watch)| {
+    pub(crate) fn note_standstills(&mut self, master: &Addr) {
+        let Some(of) = self.current_master(master) else { return self.standstills.clear() };
+        let standstills = self.iter().filter_map(|(addr, watch)| {
             let facts =
                 watch.facts().filter(|facts| facts.link_up() && facts.offset < of.offset)?;
-            let noted = self.lacks.get(addr).filter(|lack| lack.offset == facts.offset);
-            let lack = Lack { offset: facts.offset, since: of.asked_at };
-            Some((addr.clone(), noted.copied().unwrap_or(lack)))
+            let noted =
+                self.standstills.get(addr).filter(|standstill| standstill.offset == facts.offset);
+            let standstill = Standstill { offset: facts.offset, since: of.asked_at };
+            Some((addr.clone(), noted.copied().unwrap_or(standstill)))
         });
-        self.lacks = lacks.collect();
+        self.standstills = standstills.collect();
     }
 
     /// Whether a replica with a link has received none of its master's new data for a long time.
     pub(crate) fn is_unfed(&self, replica: &Addr) -> bool {
         let asked_at = self.get(replica).and_then(Watch::facts).map(|facts| facts.asked_at);
-        self.lacks.get(replica).is_some_and(|lack| asked_at >= Some(lack.since + FED_WITHIN))
+        self.standstills
+            .get(replica)
+            .is_some_and(|standstill| asked_at >= Some(standstill.since + FED_WITHIN))
     }
 
     pub(crate) fn iter(&self) -> Iter<'_> {

@@ -57,13 +57,13 @@ impl Work {
     }
 
     /// This node was paused: that time does not count.
-    fn stood_still(&mut self, now: Time, stalled: Duration) {
+    fn exclude_pause(&mut self, now: Time, stalled: Duration) {
         match self {
             Self::Idle | Self::Proposing(_) | Self::Doubting(_) => {}
-            Self::Vetting(vetting) => vetting.stood_still(stalled),
-            Self::Promoting(promotion) => promotion.stood_still(now, stalled),
-            Self::Repointing(repointing) => repointing.stood_still(now, stalled),
-            Self::Repairing(repairing) => repairing.stood_still(stalled),
+            Self::Vetting(vetting) => vetting.exclude_pause(stalled),
+            Self::Promoting(promotion) => promotion.exclude_pause(now, stalled),
+            Self::Repointing(repointing) => repointing.exclude_pause(now, stalled),
+            Self::Repairing(repairing) => repairing.exclude_pause(stalled),
         }
     }
 }
@@ -79,7 +79,7 @@ impl Group {
         for watch in self.watches.values_mut() {
             watch.discard(stalled, now, &self.policy);
         }
-        self.lead.work_mut().stood_still(now, stalled);
+        self.lead.work_mut().exclude_pause(now, stalled);
     }
 
     /// The next timeout of the group, apart from those of its instances.

@@ -22,7 +22,7 @@ pub(crate) struct Copied {
 
 /// How far a process was when it was read last.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct Position {
     /// The history that it was on.
     pub(crate) history: Option<ReplicationId>,
     /// The one that this continued.
@@ -38,7 +38,7 @@ pub(super) struct Past {
     /// The copy that it was seen to end.
     copied: Option<Copied>,
     /// How far the process before this one was.
-    ended_at: Option<Box<Place>>,
+    ended_at: Option<Box<Position>>,
     /// Whether the present process was a master when it was first read.
     began_as_master: bool,
     /// The offset that the instance had before it lost writes.
@@ -52,7 +52,7 @@ impl Past {
     pub(super) fn ended(&mut self, last: Option<&Facts>, first: &Facts) {
         self.began_as_master = first.is_master();
         self.ended_at = last.map(|facts| {
-            Box::new(Place {
+            Box::new(Position {
                 history: facts.replication_id.clone(),
                 second: facts.second_replication_id.clone(),
                 offset: facts.offset,
@@ -64,7 +64,7 @@ impl Past {
 
 impl Watch {
     /// How far the process before this one was when it was read last.
-    pub(crate) fn ended_at(&self) -> Option<&Place> {
+    pub(crate) fn ended_at(&self) -> Option<&Position> {
         self.past.ended_at.as_deref()
     }
 

@@ -17,7 +17,7 @@ pub(in crate::group) struct Copies {
     /// When instances were told to load a full copy, by this leadership.
     told: BTreeMap<Addr, Time>,
     /// Instances that copy, or copied, the master's data from after its data loss, and when.
-    begun_anew: BTreeMap<Addr, Time>,
+    copied_after_loss: BTreeMap<Addr, Time>,
     /// Instances that accepted writes as a second master and have not loaded a full copy since, for servers that do not
     /// detect this.
     strays: BTreeSet<Addr>,
@@ -152,7 +152,7 @@ impl Group {
         let flushed_at = master.and_then(Watch::flushed_at).filter(|at| *at >= self.reign.since());
         let master = master.filter(|watch| watch.lost_writes() || flushed_at.is_some());
         let Some((master, facts)) = master.and_then(|watch| Some((watch, watch.facts()?))) else {
-            self.copies.begun_anew.clear();
+            self.copies.copied_after_loss.clear();
             return;
         };
         let lost_at = flushed_at.unwrap_or(master.process_since());
@@ -178,11 +178,11 @@ impl Group {
                         })
                 }
             };
-            let done = self.copies.begun_anew.get(addr) == Some(&lost_at);
+            let done = self.copies.copied_after_loss.get(addr) == Some(&lost_at);
             if is_behind && !done && goes_on {
                 known.copy = Some(FullCopy::Owed);
             } else if known.copy.is_some() && !is_behind {
-                self.copies.begun_anew.insert(addr.clone(), lost_at);
+                self.copies.copied_after_loss.insert(addr.clone(), lost_at);
             }
         }
     }

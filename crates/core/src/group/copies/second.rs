@@ -11,7 +11,7 @@ use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::group::backoff::Backoff;
 use crate::group::commands::Owner;
-use crate::group::repair::Wrong;
+use crate::group::repair::Problem;
 use crate::group::{Group, Leading};
 use crate::mutation::Mutation;
 use crate::record::{Kind, Phase};
@@ -39,15 +39,14 @@ impl Group {
             .iter()
             .filter(|(addr, watch)| self.takes_writes_beside(addr, watch))
             .filter(|(addr, watch)| {
-                let wrong = watch.facts().map(|facts| self.wrong_with(ctx, addr, watch, facts));
-                matches!(wrong, Some(Wrong::Repair(Kind::Demotion, _)))
+                let problem = watch.facts().map(|facts| self.problem_of(ctx, addr, watch, facts));
+                matches!(problem, Some(Problem::Repair(Kind::Demotion, _)))
                     && self.record.address_for(addr, &self.record.master).is_some()
             })
             .map(|(addr, _)| addr.clone())
             .collect();
-        returned.retain(|addr| {
-            !self.awaits_sizes(ctx.now, addr) && self.would_be_missed(addr).is_none()
-        });
+        returned
+            .retain(|addr| !self.awaits_sizes(ctx.now, addr) && self.data_at_risk(addr).is_none());
         for addr in returned {
             self.stop_writes(ctx, &addr);
         }

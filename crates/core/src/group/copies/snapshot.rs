@@ -110,7 +110,7 @@ impl Group {
         }
         for (addr, since, of) in stuck {
             if self.copies.note_renewed(addr, since) {
-                self.command_unheard(ctx, &of, Command::Snapshot);
+                self.command_untracked(ctx, &of, Command::Snapshot);
             }
         }
     }

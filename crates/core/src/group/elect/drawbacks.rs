@@ -18,7 +18,7 @@ pub(crate) enum Drawback {
 
 impl Drawback {
     /// As the rest of a sentence about the instance.
-    pub(crate) fn in_words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Self::TooSmall { needed, memory } => format!(
                 "may use {} of memory (maxmemory), but the data needs {}, so it would {} as soon as it is the master",
@@ -36,7 +36,7 @@ impl Drawback {
 
 /// The penalty of an instance among equally advanced candidates; 0 is none. An instance that drops data ranks after one that
 /// others cannot copy from.
-pub(super) fn poorness(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (bool, usize) {
+pub(super) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (bool, usize) {
     (too_small(contest, facts).is_some(), cannot_read(contest, addr, facts).count())
 }
 

@@ -1,7 +1,7 @@
 //! The check before a failover: this node sees the master down, and asks the other voters and the replicas to confirm it.
 
 use super::super::conclusion::Veto;
-use crate::group::corroborate::{Hearing, Verdict, hear};
+use crate::group::corroborate::{Evidence, Verdict, corroborate};
 use crate::group::death::Sighting;
 use crate::group::work::Work;
 use crate::group::{Group, Leading};
@@ -53,7 +53,7 @@ impl Group {
             false => ctx.now + self.policy.check_interval,
         };
         let mut doubt = Doubt { noticed_at, asked_at, again_at };
-        let verdict = hear(&Hearing {
+        let verdict = corroborate(&Evidence {
             entry: &self.record,
             watches: &self.watches,
             policy: &self.policy,

@@ -38,7 +38,7 @@ impl Group {
         let until = noticed_at + self.policy.max_down_time + self.policy.corroboration_timeout;
         let Some(missing) = agreement.missing else {
             self.conclusion.end_veto();
-            if ctx.now >= until && !self.is_best_still(ctx, sign) {
+            if ctx.now >= until && !self.is_still_best(ctx, sign) {
                 self.undo(
                     ctx,
                     "the other nodes agreed late, and another replica is more advanced now",
@@ -66,7 +66,7 @@ impl Group {
     }
 
     /// Whether the elected candidate would be elected now, too.
-    fn is_best_still(&self, ctx: &Context<'_>, sign: Time) -> bool {
+    fn is_still_best(&self, ctx: &Context<'_>, sign: Time) -> bool {
         let Some(saga) = &self.record.saga else { return false };
         self.elect(ctx, sign, None, &saga.attempts).chosen.as_ref() == Some(&saga.target)
     }

@@ -55,7 +55,7 @@ pub(in crate::group) enum Promotion {
 
 impl Promotion {
     /// Excludes the time during which this node was paused.
-    pub(in crate::group) fn stood_still(&mut self, now: Time, stalled: Duration) {
+    pub(in crate::group) fn exclude_pause(&mut self, now: Time, stalled: Duration) {
         let (Self::Found { since } | Self::Told { since, .. }) = self;
         *since = (*since + stalled).min(now);
     }
@@ -96,7 +96,7 @@ impl Group {
             }
         }
         if ctx.now >= self.promotion_timeout(&Promotion::Told { since, unknown_at }) {
-            if self.is_last_hope(ctx.now, &target) {
+            if self.is_only_candidate(ctx.now, &target) {
                 let promotion = Promotion::Told { since: ctx.now, unknown_at };
                 *self.lead.work_mut() = Work::Promoting(promotion);
                 return;
@@ -111,7 +111,7 @@ impl Group {
 
     /// Whether it would be useless to give up a slow candidate: it is up, and there is no other one. A failover that ends
     /// without a master needs a person, and costs more than the wait.
-    fn is_last_hope(&self, now: Time, target: &Addr) -> bool {
+    fn is_only_candidate(&self, now: Time, target: &Addr) -> bool {
         let up = |addr| self.watches.get(addr).is_some_and(|watch| watch.state() == State::Up);
         let is_other = |addr: &&Addr| **addr != *target && **addr != self.record.master;
         let alone = !self.watches.keys().filter(is_other).any(up);
@@ -161,7 +161,7 @@ impl Group {
                 return true;
             }
             None if ctx.now < since + self.policy.promote_timeout => {}
-            None if self.is_last_hope(ctx.now, target) => {
+            None if self.is_only_candidate(ctx.now, target) => {
                 self.turn_to(Work::Promoting(Promotion::Found { since: ctx.now }));
             }
             None => {
@@ -196,13 +196,13 @@ impl Group {
         let elected = self.record.target_process().cloned();
         let run_id = elected.filter(|_| !self.policy.has(Mutation::AnyProcess));
         let fence = self.promoted_fence(target);
-        let at_least = self.offset_of_nameless(&run_id, self.offset_elected(target));
+        let at_least = self.identifying_offset(&run_id, self.offset_elected(target));
         let promote = Command::Promote { run_id, at_least, fence };
         self.command(ctx, target, promote, Owner::Promotion);
     }
 
     /// The offset that identifies an instance without a run id.
-    pub(in crate::group) fn offset_of_nameless(
+    pub(in crate::group) fn identifying_offset(
         &self,
         run_id: &Option<Arc<str>>,
         offset: Option<u64>,

@@ -26,7 +26,7 @@ const RUSH_REST: Duration = Duration::from_millis(250);
 pub(in crate::group) struct Repointing {
     since: Time,
     waiting: Vec<Addr>,
-    active: BTreeMap<Addr, Active>,
+    active: BTreeMap<Addr, InProgress>,
     /// Replicas that could not be repointed, and since when; they are repaired later.
     failed: BTreeMap<Addr, Time>,
     /// Replicas that accepted the command, and whether they persisted it.
@@ -36,7 +36,7 @@ pub(in crate::group) struct Repointing {
 
 /// One replica that is being repointed.
 #[derive(Debug)]
-struct Active {
+struct InProgress {
     /// The result of its command was received.
     is_heard: bool,
     since: Time,
@@ -59,7 +59,7 @@ fn link_pause(policy: &Policy, age: Duration) -> Duration {
 
 impl Repointing {
     /// Excludes the time during which this node was paused.
-    pub(in crate::group) fn stood_still(&mut self, now: Time, stalled: Duration) {
+    pub(in crate::group) fn exclude_pause(&mut self, now: Time, stalled: Duration) {
         let times = self.active.values_mut().map(|active| &mut active.since);
         for since in times.chain([&mut self.since]) {
             *since = (*since + stalled).min(now);
@@ -135,7 +135,7 @@ impl Group {
             if uncounted > 0 {
                 return;
             }
-            waiting.retain(|addr| self.would_be_missed(addr).is_none());
+            waiting.retain(|addr| self.data_at_risk(addr).is_none());
             // The last in the list goes first. That is the old master of a switchover, because clients still use it; then
             // the instances that answer, since the others may delay everything. Where histories are not compared the old
             // master goes last: it passes on new writes, and a replica that gets them that way has more than the new master
@@ -155,7 +155,7 @@ impl Group {
             }));
         }
         self.verify_links(ctx);
-        self.call_returned(ctx);
+        self.demote_returned(ctx);
         self.start_repoints(ctx);
         let Work::Repointing(work) = self.lead.work_mut() else { return };
         work.again_at = ctx.now + link_pause(&self.policy, ctx.now.since(work.since));
@@ -241,7 +241,7 @@ impl Group {
 
     /// An instance that comes back as a master while others are repointed is told at once: it accepts writes, and a full
     /// sync of another one may take long.
-    fn call_returned(&mut self, ctx: &Leading<'_>) {
+    fn demote_returned(&mut self, ctx: &Leading<'_>) {
         let master = &self.record.master;
         let is_master = |watch: &Watch| watch.takes_writes();
         let Work::Repointing(work) = self.lead.work() else { return };
@@ -271,9 +271,8 @@ impl Group {
             .filter(|(addr, _)| self.not_ours_because(ctx, addr).is_none())
             .map(|(addr, _)| addr.clone())
             .collect();
-        returned.retain(|addr| {
-            !self.awaits_sizes(ctx.now, addr) && self.would_be_missed(addr).is_none()
-        });
+        returned
+            .retain(|addr| !self.awaits_sizes(ctx.now, addr) && self.data_at_risk(addr).is_none());
         // A delayed answer does not prove that there is a master now.
         let lately = ctx.now - self.policy.testimony_age_max;
         if !returned.is_empty()
@@ -295,7 +294,7 @@ impl Group {
     fn repoint(&mut self, ctx: &Leading<'_>, addr: Addr) {
         self.command(ctx, &addr, self.follow(&addr), Owner::Repointing);
         if let Work::Repointing(work) = self.lead.work_mut() {
-            work.active.insert(addr, Active { is_heard: false, since: ctx.now, unknown: None });
+            work.active.insert(addr, InProgress { is_heard: false, since: ctx.now, unknown: None });
         }
     }
 

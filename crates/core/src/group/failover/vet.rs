@@ -7,7 +7,7 @@ use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::CommandId;
 use crate::group::death::Sighting;
-use crate::group::diagnose::death_in_words;
+use crate::group::diagnose::describe_death;
 use crate::group::elect::{Contest, Election, elect};
 use crate::group::work::Work;
 use crate::group::{Context, Diagnosis, Group, Leading};
@@ -34,7 +34,7 @@ impl Vetting {
         self.deadline
     }
 
-    pub(in crate::group) fn stood_still(&mut self, stalled: Duration) {
+    pub(in crate::group) fn exclude_pause(&mut self, stalled: Duration) {
         self.deadline = self.deadline + stalled;
     }
 }
@@ -56,9 +56,9 @@ impl Group {
             return Some(why.to_owned());
         }
         let Some(candidate) = election.chosen.clone() else {
-            return Some(self.no_candidate_in_words(&election));
+            return Some(self.describe_no_candidate(&election));
         };
-        if let Some((again_at, why)) = self.awaits_last_word(ctx, seen, &election) {
+        if let Some((again_at, why)) = self.awaits_recheck(ctx, seen, &election) {
             self.lead.work_mut().doubt_until(again_at);
             return Some(why.to_owned());
         }
@@ -86,7 +86,7 @@ impl Group {
     }
 
     /// Why no replica can be promoted, and what a person can do about it.
-    fn no_candidate_in_words(&self, election: &Election) -> String {
+    fn describe_no_candidate(&self, election: &Election) -> String {
         let refused = |place: &RankedCandidate| {
             place.refused.as_ref().map(|why| format!("{} {why}", place.addr))
         };
@@ -97,12 +97,12 @@ impl Group {
         format!(
             "no replica can be promoted: {}; the failover starts as soon as that changes{}",
             reasons.join("; "),
-            self.way_out(election)
+            self.manual_advice(election)
         )
     }
 
     /// What a person can do when no replica can be promoted, but one of them serves.
-    fn way_out(&self, election: &Election) -> String {
+    fn manual_advice(&self, election: &Election) -> String {
         let serving = election.ranking.iter().find(|place| self.could_serve(&place.addr));
         let Some(place) = serving else { return String::new() };
         format!(
@@ -144,7 +144,7 @@ impl Group {
     ) -> GroupEntry {
         let master = &self.record.master;
         let reason = match self.watches.get(master) {
-            Some(watch) => death_in_words(master, death, watch, ctx.now),
+            Some(watch) => describe_death(master, death, watch, ctx.now),
             None => format!("the master {master} is down"),
         };
         let reason = match election.note {

@@ -59,7 +59,7 @@ impl Group {
             return true;
         }
         self.turn_to(Work::Idle);
-        if self.fence_is_on_its_way(ctx) {
+        if self.fence_in_flight(ctx) {
             return true;
         }
         let mut waits = false;

@@ -70,7 +70,7 @@ impl Group {
         }
         if let Some((addr, set)) = next {
             if let Some(found) = undone {
-                self.tell_undone(ctx.now, &addr, found, set);
+                self.warn_undone(ctx.now, &addr, found, set);
             }
             self.command_fence(ctx, &addr, set);
         } else if let Some(at) = wakes.into_iter().min() {
@@ -88,7 +88,7 @@ impl Group {
     }
 
     /// Whether a command is in flight. A command that times out has an unknown outcome.
-    pub(in crate::group) fn fence_is_on_its_way(&mut self, ctx: &Context<'_>) -> bool {
+    pub(in crate::group) fn fence_in_flight(&mut self, ctx: &Context<'_>) -> bool {
         let patience = self.policy.command_timeout * 2;
         if let Some(sent) = self.commands.take_overdue(ctx.now, patience, Owner::is_fence) {
             self.fence_failed(ctx, &sent.to, "the outcome is unknown");
@@ -178,7 +178,7 @@ impl Group {
     }
 
     /// Another program changed the setting. It is set again, with a longer pause each time.
-    fn tell_undone(&mut self, now: Time, addr: &Addr, found: u32, set: MinReplicas) {
+    fn warn_undone(&mut self, now: Time, addr: &Addr, found: u32, set: MinReplicas) {
         let backoff = self.lead.fences.undone.entry(addr.clone()).or_default();
         if backoff.waits(now - FORGIVEN_AFTER).is_none() {
             // Skip the first, short pause: the other program may answer at once.
@@ -195,7 +195,7 @@ impl Group {
     }
 
     /// Reports, once under each leadership, which instances cannot be fenced at all.
-    pub(super) fn tell_unable(&mut self, now: Time) {
+    pub(super) fn warn_unable(&mut self, now: Time) {
         for (addr, why) in self.unable_to_fence() {
             if self.lead.fences.unable.insert(addr.clone()) {
                 let sentence = format!("{addr} cannot be fenced: {why}");
@@ -225,7 +225,7 @@ impl Group {
     }
 
     /// The fencing problems of the group, to be appended to the reason of its diagnosis.
-    pub(in crate::group) fn fencing_in_words(&self) -> Option<String> {
+    pub(in crate::group) fn describe_fencing(&self) -> Option<String> {
         self.policy.fence()?;
         let unable = self.unable_to_fence();
         if let Some((addr, why)) = unable.first() {

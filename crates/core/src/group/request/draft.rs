@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode};
-use crate::group::diagnose::death_in_words;
+use crate::group::diagnose::describe_death;
 use crate::group::elect::{
     Contest, Drawback, Election, drawbacks, elect, judge, less_memory, size,
 };
@@ -12,7 +12,7 @@ use crate::group::{Context, Group};
 use crate::time::Time;
 
 /// What would be done.
-pub(super) struct Draft {
+pub(super) struct ChangePlan {
     pub(super) target: Addr,
     pub(super) election: Election,
     pub(super) reason: String,
@@ -29,7 +29,7 @@ impl Group {
         to: Option<&Addr>,
         timeout: Duration,
         by: &str,
-    ) -> Result<Draft, Refusal> {
+    ) -> Result<ChangePlan, Refusal> {
         let old = &self.record.master;
         let refused = |why: String| Err((RefusalCode::Refused, why));
         let master = self.watches.current(old);
@@ -65,7 +65,7 @@ impl Group {
                     .find(|place| place.rank.is_some() && linked(&place.addr));
                 match first {
                     Some(place) => place.addr.clone(),
-                    None => return refused(nobody(&election)),
+                    None => return refused(describe_no_successor(&election)),
                 }
             }
         };
@@ -101,7 +101,7 @@ impl Group {
         });
         plan.extend(self.rest_of_plan(&target, true));
         let reason = format!("a switchover to {target} was asked for{by}");
-        Ok(Draft { target, election, reason, lost: Some(0), plan, warnings })
+        Ok(ChangePlan { target, election, reason, lost: Some(0), plan, warnings })
     }
 
     /// Whether an instance can replace a healthy master without harm, with what is worth a warning; or why that has to wait.
@@ -110,7 +110,7 @@ impl Group {
         let Some(facts) = self.facts_of(ctx.now, target) else { return Ok(Vec::new()) };
         let mut warnings = Vec::new();
         for drawback in drawbacks(&contest, target, facts) {
-            let why = format!("{target} {}", drawback.in_words());
+            let why = format!("{target} {}", drawback.describe());
             match &drawback {
                 Drawback::TooSmall { .. } => {
                     let why = format!("{why}; raise its maxmemory first (CONFIG SET maxmemory)");
@@ -145,7 +145,7 @@ impl Group {
         to: Option<&Addr>,
         (force, asked): (bool, Time),
         by: &str,
-    ) -> Result<Draft, Refusal> {
+    ) -> Result<ChangePlan, Refusal> {
         let old = &self.record.master;
         let refused = |why: String| Err((RefusalCode::Refused, why));
         let watch = self.watches.get(old);
@@ -153,7 +153,7 @@ impl Group {
         let healthy = watch.is_some_and(|watch| watch.serves() && watch.is_master());
         let mut warnings = Vec::new();
         let state = match (seen, watch) {
-            (Some(seen), Some(watch)) => death_in_words(old, seen.death, watch, ctx.now),
+            (Some(seen), Some(watch)) => describe_death(old, seen.death, watch, ctx.now),
             (_, _) if healthy => {
                 let why = format!("{old} is healthy: use switchover, which loses nothing");
                 if !force {
@@ -198,11 +198,11 @@ impl Group {
                 target
             }
             (None, Some(chosen)) => chosen.clone(),
-            (None, None) => return refused(nobody(&election)),
+            (None, None) => return refused(describe_no_successor(&election)),
         };
         if let Some(facts) = self.facts_of(ctx.now, &target) {
             let against = drawbacks(&self.contest(ctx, None), &target, facts);
-            warnings.extend(against.iter().map(|why| format!("{target} {}", why.in_words())));
+            warnings.extend(against.iter().map(|why| format!("{target} {}", why.describe())));
         }
         let lost = self.behind(&target);
         let mut plan = vec![match lost {
@@ -215,7 +215,7 @@ impl Group {
         }];
         plan.extend(self.rest_of_plan(&target, healthy));
         let reason = format!("a failover to {target} was asked for{by}; {state}");
-        Ok(Draft { target, election, reason, lost, plan, warnings })
+        Ok(ChangePlan { target, election, reason, lost, plan, warnings })
     }
 
     fn contest(&self, ctx: &Context<'_>, read_after: Option<Time>) -> Contest<'_> {
@@ -275,7 +275,7 @@ fn are(names: &[String]) -> String {
     format!("{} {}", names.join(", "), if names.len() == 1 { "is" } else { "are" })
 }
 
-fn nobody(election: &Election) -> String {
+fn describe_no_successor(election: &Election) -> String {
     let reasons: Vec<String> = election
         .ranking
         .iter()

@@ -12,7 +12,7 @@ impl Group {
     pub(super) fn is_one_history(&self, master: &Facts, other: &Facts) -> bool {
         let newest = self.record.lineage.first();
         newest.is_some()
-            && went_on_with(master) == newest
+            && loaded_history(master) == newest
             && other.replication_id.as_ref() == newest
     }
 
@@ -20,7 +20,7 @@ impl Group {
     /// A server reads the file that it finds, which may be of a history that ended several masters ago.
     pub(super) fn is_ahead(&self, restarted: &Watch, instance: &Watch) -> bool {
         let Some((master, other)) = restarted.facts().zip(instance.facts()) else { return false };
-        let Some(origin) = went_on_with(master) else { return false };
+        let Some(origin) = loaded_history(master) else { return false };
         let lineage: Vec<&ReplicationId> = self.record.lineage.iter().collect();
         // A history that continues another one counts on from its end, whether or not that end was ever read.
         let ids = [&other.replication_id, &other.second_replication_id];
@@ -53,7 +53,8 @@ impl Group {
             facts.is_master() && master.began_as_master() && facts.second_offset != Some(0)
         };
         let Some(facts) = master.facts().filter(is_of_dump) else { return false };
-        if master.ended_at().is_some_and(|before| before.history.as_ref() == went_on_with(facts)) {
+        if master.ended_at().is_some_and(|before| before.history.as_ref() == loaded_history(facts))
+        {
             return false;
         }
         let is_recent = |at| master.process_since().since(at) <= self.policy.max_link_down;
@@ -63,7 +64,7 @@ impl Group {
 
 /// The history of the data that a restarted master loaded, if its file named one. If it restarted as a replica, it is still
 /// on that history.
-pub(super) fn went_on_with(master: &Facts) -> Option<&ReplicationId> {
+pub(super) fn loaded_history(master: &Facts) -> Option<&ReplicationId> {
     match master.is_master() {
         true => master.second_replication_id.as_ref(),
         false => master.replication_id.as_ref(),

@@ -1,6 +1,6 @@
 //! The history entry for a master that came back with less data than it had, when no instance has more.
 
-use super::dump::went_on_with;
+use super::dump::loaded_history;
 use super::{EMPTY_SHARE, Restarted, is_less};
 use crate::group::{Context, Diagnosis, Group};
 use crate::instance::Facts;
@@ -18,7 +18,7 @@ struct Loss {
 
 impl Group {
     /// The loss of a master that stays the master although it lost data, for the history: only a backup can help.
-    pub(in crate::group) fn lost_for_good(&self, ctx: &Context<'_>) -> Option<HistoryEntry> {
+    pub(in crate::group) fn record_of_loss(&self, ctx: &Context<'_>) -> Option<HistoryEntry> {
         let master = &self.record.master;
         let watch = self
             .watches
@@ -58,7 +58,7 @@ impl Group {
             return Some(Loss { what, bytes });
         }
         let newest = self.record.lineage.first()?;
-        let origin = went_on_with(facts)?;
+        let origin = loaded_history(facts)?;
         if !self.record.lineage.contains(origin) {
             watch
                 .ended_at()
@@ -77,7 +77,7 @@ impl Group {
     /// not read, or belongs to another history.
     fn bytes_lost(&self, watch: &Watch, facts: &Facts) -> Option<u64> {
         let before = watch.ended_at()?;
-        let origin = went_on_with(facts)?;
+        let origin = loaded_history(facts)?;
         let continues =
             before.history.as_ref() == Some(origin) || before.second.as_ref() == Some(origin);
         let at = if facts.is_master() { facts.second_offset? } else { facts.offset };

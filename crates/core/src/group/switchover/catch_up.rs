@@ -87,7 +87,7 @@ impl Group {
             }
             return CatchUp::Ready;
         }
-        self.ask_densely(ctx, target);
+        self.ask_soon(ctx, target);
         CatchUp::Wait
     }
 

@@ -37,11 +37,11 @@ impl Group {
         }
         let rushed = self.policy.has(Mutation::SwitchoverRushed);
         if facts.is_some_and(|facts| facts.offset < offset) && !rushed {
-            self.ask_densely(ctx, target);
+            self.ask_soon(ctx, target);
             return;
         }
         self.record.note_step(ctx, "promote_sent", Some(target), None);
-        let at_least = self.offset_of_nameless(&elected, Some(offset));
+        let at_least = self.identifying_offset(&elected, Some(offset));
         let fence = self.promoted_fence(target);
         let promote = Command::Promote { run_id: elected, at_least, fence };
         self.order(ctx, (target, Order::Promote), promote);

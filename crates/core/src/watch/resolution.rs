@@ -8,38 +8,38 @@ use crate::watch::Watch;
 
 /// The addresses at which an instance that is known by a name answered.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Home {
+pub(super) struct Resolution {
     at: Option<Arc<Addr>>,
-    left: Option<Box<Left>>,
+    left: Option<Box<FormerAddress>>,
 }
 
 /// An address to which a name led before it led to another one.
 #[derive(Clone, Debug)]
-pub(crate) struct Left {
+pub(crate) struct FormerAddress {
     pub(crate) addr: Addr,
     /// When a server answered there last.
     pub(crate) at: Time,
 }
 
-impl Home {
+impl Resolution {
     /// It answered at this address, and before that at `before`.
     pub(super) fn answered(&mut self, socket: &Arc<Addr>, before: Option<Time>) {
         if self.at.as_ref() == Some(socket) {
             return;
         }
         if let Some((addr, at)) = self.at.replace(Arc::clone(socket)).zip(before) {
-            self.left = Some(Box::new(Left { addr: Addr::clone(&addr), at }));
+            self.left = Some(Box::new(FormerAddress { addr: Addr::clone(&addr), at }));
         }
     }
 
-    pub(super) fn left(&self) -> Option<&Left> {
+    pub(super) fn left(&self) -> Option<&FormerAddress> {
         self.left.as_deref()
     }
 }
 
 impl Watch {
     /// Where its name led before it led to where it is now.
-    pub(crate) fn left(&self) -> Option<&Left> {
-        self.home.left()
+    pub(crate) fn left(&self) -> Option<&FormerAddress> {
+        self.resolution.left()
     }
 }

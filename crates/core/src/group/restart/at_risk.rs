@@ -1,6 +1,6 @@
 //! Detects data that would be lost if an instance followed the recorded master. Such an instance is not repointed.
 
-use super::has_nothing_beside;
+use super::is_negligible;
 use crate::addr::Addr;
 use crate::formats::refuses_copy;
 use crate::group::Group;
@@ -13,7 +13,7 @@ const MISSED_KEYS_MIN: u64 = 100;
 
 /// Why an instance is not told to follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::group) enum Missed {
+pub(in crate::group) enum AtRisk {
     /// It holds this many keys, and almost all of them would be lost.
     Keys(u64),
     /// It would delete everything for a full copy that it cannot read.
@@ -22,20 +22,20 @@ pub(in crate::group) enum Missed {
 
 impl Group {
     /// What would be lost if an instance followed the recorded master.
-    pub(in crate::group) fn would_be_missed(&self, addr: &Addr) -> Option<Missed> {
+    pub(in crate::group) fn data_at_risk(&self, addr: &Addr) -> Option<AtRisk> {
         match self.cannot_copy(addr) {
-            true => Some(Missed::Everything),
-            false => self.keys_missed(addr).map(Missed::Keys),
+            true => Some(AtRisk::Everything),
+            false => self.keys_at_risk(addr).map(AtRisk::Keys),
         }
     }
 
     /// The key count of an instance, if almost all keys would be lost when it follows the recorded master. If the master's
     /// current process once held as many keys, its users deleted them, and copies on other instances are outdated.
-    pub(super) fn keys_missed(&self, addr: &Addr) -> Option<u64> {
+    pub(super) fn keys_at_risk(&self, addr: &Addr) -> Option<u64> {
         let master = self.master()?;
         let other = self.watches.get(addr)?;
         let (held, keys) = (master.keys_now()?, other.keys_now()?);
-        let missed = has_nothing_beside(held.max(master.keys_most()), keys)
+        let missed = is_negligible(held.max(master.keys_most()), keys)
             && !self.policy.has(Mutation::EmptyIsFollowed);
         (missed && keys >= MISSED_KEYS_MIN).then_some(keys)
     }
@@ -60,11 +60,11 @@ impl Group {
     }
 
     /// Why such an instance is left alone, a sentence.
-    pub(in crate::group) fn left_with_its_keys(&self, addr: &Addr, missed: Missed) -> String {
+    pub(in crate::group) fn describe_risk(&self, addr: &Addr, missed: AtRisk) -> String {
         let master = &self.record.master;
         let keys = match missed {
-            Missed::Keys(keys) => keys,
-            Missed::Everything => {
+            AtRisk::Keys(keys) => keys,
+            AtRisk::Everything => {
                 let version = |addr: &Addr| {
                     let facts = self.watches.facts(addr);
                     facts.map_or_else(String::new, |facts| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::diagnose::{Picture, diagnose};
+use super::diagnose::{Symptoms, diagnose};
 use super::elect::{Contest, Ineligible, elect, judge};
 use super::rules::{location_of, priority_of, rule_on};
 use super::{Context, Group};
@@ -68,8 +68,8 @@ impl Group {
     }
 
     /// What a diagnosis is made from.
-    pub(super) fn picture<'a>(&'a self, ctx: &Context<'a>) -> Picture<'a> {
-        Picture {
+    pub(super) fn symptoms<'a>(&'a self, ctx: &Context<'a>) -> Symptoms<'a> {
+        Symptoms {
             entry: &self.record,
             watches: &self.watches,
             policy: &self.policy,
@@ -87,11 +87,11 @@ impl Group {
 
     /// The reason of the diagnosis, with current figures if the diagnosis still holds.
     pub(super) fn reason(&self, ctx: &Context<'_>) -> String {
-        let picture = self.picture(ctx);
-        let finding = diagnose(&picture);
+        let symptoms = self.symptoms(ctx);
+        let finding = diagnose(&symptoms);
         let same = finding.diagnosis == self.conclusion.diagnosis();
         let reason = if same { finding.reason() } else { self.conclusion.reason().to_owned() };
-        match self.fencing_in_words() {
+        match self.describe_fencing() {
             Some(fencing) => format!("{reason}; {fencing}"),
             None => reason,
         }
@@ -100,7 +100,7 @@ impl Group {
     fn status(&self) -> (StatusView, Option<String>) {
         match &self.record.status {
             Status::Halted { reason, .. } => return (StatusView::Halted, Some(reason.clone())),
-            Status::Paused { .. } => return (StatusView::Paused, self.pause_in_words()),
+            Status::Paused { .. } => return (StatusView::Paused, self.describe_pause()),
             Status::Resuming | Status::Active => {}
         }
         let shown = self.record.saga.as_ref().and_then(|saga| match saga.history.kind {

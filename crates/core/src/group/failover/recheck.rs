@@ -24,7 +24,7 @@ impl Group {
     }
 
     /// Which answers are still missing when there is a candidate: when to look again, and what is being asked.
-    pub(super) fn awaits_last_word(
+    pub(super) fn awaits_recheck(
         &mut self,
         ctx: &Leading<'_>,
         seen: &Sighting,
