@@ -17,7 +17,7 @@ use crate::node::{GroupName, Leadership, NodeId};
 use crate::notice::{Notice, What};
 use crate::policy::Policy;
 use crate::record::{GroupEntry, Record, Revision};
-use crate::schedule::{Crowd, Rounds, StartQueue};
+use crate::schedule::{Crowd, StartQueue};
 use crate::time::{Time, first};
 use crate::view::GroupView;
 
@@ -53,7 +53,6 @@ pub struct Fleet {
     /// Boxed, because a tree of large values is half empty space.
     groups: BTreeMap<GroupName, Box<Seat>>,
     owners: Owners,
-    rounds: Rounds,
     timers: Timers,
     /// Room for those whose timers are due, used again each time.
     due: Vec<GroupName>,
@@ -81,7 +80,6 @@ impl Fleet {
             record: Record::default(),
             groups: BTreeMap::new(),
             owners: Owners::default(),
-            rounds: Rounds::default(),
             timers: BTreeSet::new(),
             due: Vec::new(),
             starts: StartQueue::default(),
@@ -124,12 +122,8 @@ impl Fleet {
         self.expect_leader(now);
         match event {
             Event::Probed { addr, seq, outcome } => {
-                if let Err(outcome) = self.rounds.take(now, &addr, seq, outcome) {
-                    self.socket_seen(&addr, &outcome);
-                    self.with_owner(now, &addr, |group, ctx| {
-                        group.probed(ctx, &addr, seq, outcome);
-                    });
-                }
+                self.socket_seen(&addr, &outcome);
+                self.with_owner(now, &addr, |group, ctx| group.probed(ctx, &addr, seq, outcome));
             }
             Event::Accepted { addr } => {
                 self.with_owner(now, &addr, |group, ctx| group.accepted(ctx, &addr));
@@ -193,9 +187,6 @@ impl Fleet {
             self.with_group(now, &name, Group::handle_timeout);
         }
         self.due = due;
-        for silent in self.rounds.probe(now, self.crowd.rushes(now), &mut self.actions) {
-            self.with_group(now, &silent, Group::handle_timeout);
-        }
         self.start_groups(now);
     }
 
@@ -219,7 +210,7 @@ impl Fleet {
     #[must_use = "without it nothing is ever probed"]
     pub fn poll_timeout(&self) -> Option<Time> {
         let timer = self.timers.first().map(|(at, _)| *at);
-        first([timer, self.rounds.timeout(), self.led_until, self.starts.timeout()])
+        first([timer, self.led_until, self.starts.timeout()])
     }
 
     /// The groups of which more than ages changed since the last call, the removed ones included.
@@ -227,13 +218,9 @@ impl Fleet {
         std::mem::take(&mut self.changed)
     }
 
-    /// Brings what is shown of a group up to date, which otherwise is as of the last time that something happened to it. Nothing
-    /// that is done depends on it.
-    pub fn catch_up(&mut self, name: &GroupName) {
-        if let Some(seat) = self.groups.get_mut(name) {
-            seat.catch_up(&self.rounds);
-        }
-    }
+    /// Does nothing.
+    #[deprecated(note = "`view` is always up to date")]
+    pub fn catch_up(&mut self, _name: &GroupName) {}
 
     /// One group as it is shown; `None` when it is not guarded.
     pub fn view(&self, now: Time, name: &GroupName) -> Option<GroupView> {
@@ -293,7 +280,6 @@ impl Fleet {
         for seat in self.groups.values_mut() {
             seat.group.discard(now, stalled);
         }
-        self.rounds.discard(now, stalled);
     }
 
     fn with_owner(&mut self, now: Time, addr: &Addr, act: impl FnOnce(&mut Group, &Context<'_>)) {
@@ -309,12 +295,11 @@ impl Fleet {
         name: &GroupName,
         act: impl FnOnce(&mut Group, &Context<'_>),
     ) {
-        let Self { groups, timers, rounds, starts, actions, .. } = self;
+        let Self { groups, timers, starts, actions, .. } = self;
         let (me, leadership, owners) = (&self.me, &self.leadership, &self.owners);
         let (voters, absent, merging) = (&self.voters, &self.absent, self.proposals.merging());
         let (led, crowd, rushes) = (self.led, self.crowd.size(), self.crowd.rushes(now));
         let Some(seat) = groups.get_mut(name) else { return };
-        seat.leave(rounds);
         let group = &mut seat.group;
         group.exchange_actions(actions);
         let ctx =
@@ -325,7 +310,7 @@ impl Fleet {
             self.changed.insert(name.clone());
         }
         seat.recount(now, &mut self.crowd);
-        seat.enter(now, name, rounds, timers);
+        seat.rearm(now, name, timers);
         let group = &seat.group;
         let is_confirmed = group.entry().confirmed;
         let has_twin = group.entry().lineage.first().is_some_and(|id| owners.is_shared(id));
@@ -419,8 +404,7 @@ impl Fleet {
         self.changed.insert(name.clone());
         self.proposals.end_merge(name);
         self.starts.release(name);
-        let Some(mut seat) = self.groups.remove(name) else { return false };
-        seat.leave(&mut self.rounds);
+        let Some(seat) = self.groups.remove(name) else { return false };
         let mut group = seat.vacate(self.awake, name, &mut self.crowd, &mut self.timers);
         group.exchange_actions(&mut self.actions);
         group.request_removed();

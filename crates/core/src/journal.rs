@@ -110,10 +110,9 @@ impl<S: Scribe> Recorded<S> {
         Some(action)
     }
 
-    /// See [`Fleet::catch_up`].
-    pub fn catch_up(&mut self, group: &GroupName) {
-        self.fleet.catch_up(group);
-    }
+    /// Does nothing.
+    #[deprecated(note = "`view` is always up to date")]
+    pub fn catch_up(&mut self, _name: &GroupName) {}
 
     /// See [`Fleet::take_changed`].
     pub fn take_changed(&mut self) -> BTreeSet<GroupName> {

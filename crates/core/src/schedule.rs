@@ -4,11 +4,10 @@
 //!
 //! # Calm groups
 //!
-//! An instance is probed once in `check_interval`, at its own place on a [`Grid`], so that the load is even. A replica with a
+//! An instance is probed once in `check_interval`, at its own place on a [`grid`], so that the load is even. A replica with a
 //! working link is probed half as often, because the end of a connection is noticed without a probe.
 //!
-//! Nearly all answers repeat the last one, and nothing follows from them. A calm group therefore hands its instances to the
-//! [`Rounds`], which probe thousands of them without touching their groups. Any other answer or event hands them back.
+//! Nearly all answers repeat the last one. A calm group notes them and makes no new decision (`Group::probed`).
 //!
 //! New groups are probed a few hundred at a time ([`StartQueue`]), because the first probe costs most.
 //!
@@ -43,15 +42,10 @@ use crate::time::Time;
 
 mod crowd;
 mod grid;
-mod rounds;
 mod start;
-mod turn;
 
 pub(crate) use crowd::{Crowd, rush_pause};
-use grid::Grid;
-pub(crate) use rounds::Rounds;
 pub(crate) use start::StartQueue;
-pub(crate) use turn::Turn;
 
 /// Most unanswered probes of one instance that are remembered.
 pub(crate) const UNANSWERED_MAX: usize = 8;
@@ -172,7 +166,7 @@ impl Schedule {
         self.unanswered.push_back((self.last_sent, now));
         self.next_at = match in_trouble {
             true => now + reply_deadline(policy).max(self.pause_min(condition)),
-            false => self.grid(condition, policy).next(now),
+            false => self.next_regular(now, condition, policy),
         };
         Some((self.last_sent, fresh))
     }
@@ -187,7 +181,7 @@ impl Schedule {
     pub(crate) fn replied(&mut self, now: Time, recovered: bool, is: Condition, policy: &Policy) {
         self.backoff = RECONNECT_MIN;
         if recovered || self.next_at <= now {
-            self.next_at = self.grid(is, policy).next(now);
+            self.next_at = self.next_regular(now, is, policy);
         }
         let given_up = self.unanswered.iter().any(|(seq, _)| *seq == self.last_fresh);
         if !self.unanswered.is_empty() && (recovered || given_up) {
@@ -302,25 +296,10 @@ impl Schedule {
         }
     }
 
-    /// The short form for the [`Rounds`]; `None` if more than regular probes is to be done.
-    pub(crate) fn turn(&self, condition: Condition, policy: &Policy) -> Option<Turn> {
-        let is_regular =
-            self.awaited.is_none() && !self.next_is_fresh && self.unanswered.len() <= 1;
-        is_regular.then(|| Turn::of(self, self.grid(condition, policy), reply_deadline(policy)))
-    }
-
-    /// Continues where the [`Rounds`] are.
-    pub(crate) fn resume(&mut self, turn: &Turn) {
-        let sent_at;
-        (self.next_at, self.last_sent, sent_at) = turn.position();
-        self.unanswered.clear();
-        self.unanswered.extend(sent_at.map(|at| (self.last_sent, at)));
-    }
-
-    fn grid(&self, condition: Condition, policy: &Policy) -> Grid {
+    fn next_regular(&self, now: Time, condition: Condition, policy: &Policy) -> Time {
         let is_linked = condition == Condition::Well { is_linked: true };
         let intervals = if is_linked { policy.settled_replica_intervals.max(1) } else { 1 };
-        Grid::new(policy.check_interval * intervals, self.phase)
+        grid::next(now, policy.check_interval * intervals, self.phase)
     }
 
     /// A lost instance that accepts connections again is not hurried either: among many it may answer late, and each new

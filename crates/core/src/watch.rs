@@ -17,7 +17,6 @@ use crate::view::{How, State};
 use comeback::Absence;
 pub use comeback::Comeback;
 use keys::Keys;
-pub(crate) use pulse::Pulse;
 use resolution::Resolution;
 use trouble::Outage;
 
@@ -25,7 +24,6 @@ mod comeback;
 mod keys;
 mod past;
 mod probes;
-mod pulse;
 mod query;
 mod resolution;
 mod trouble;
@@ -351,14 +349,6 @@ impl Watch {
         {
             self.schedule.reconnect_now(now);
         }
-    }
-
-    /// Takes over what a [`Pulse`] has seen meanwhile.
-    pub(crate) fn resume(&mut self, pulse: Pulse) {
-        self.schedule.resume(&pulse.turn);
-        self.last_reply = Some(pulse.last_reply());
-        let (facts, heard_master) = pulse.into_reading();
-        (self.facts, self.heard_master) = (Some(facts), heard_master);
     }
 
     /// What is wrong, without times.

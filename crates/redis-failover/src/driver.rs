@@ -318,9 +318,6 @@ impl Driver {
         let names: Vec<GroupName> =
             self.fleet.names_after(after.as_ref()).take(share).cloned().collect();
         round.refreshed = names.last().cloned();
-        for name in &names {
-            self.fleet.catch_up(name);
-        }
         self.show(names);
     }
 

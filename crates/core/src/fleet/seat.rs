@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::group::Group;
 use crate::node::GroupName;
-use crate::schedule::{Crowd, Rounds};
+use crate::schedule::Crowd;
 use crate::time::Time;
 
 /// The next timeout of each group, earliest first.
@@ -14,8 +14,6 @@ pub(super) type Timers = BTreeSet<(Time, GroupName)>;
 #[derive(Debug)]
 pub(super) struct Seat {
     pub(super) group: Group,
-    /// Whether its instances are asked and heard by the rounds.
-    in_rounds: bool,
     /// When time is let pass for it next.
     armed: Option<Time>,
     /// How many of its instances were in trouble when they were counted last.
@@ -24,25 +22,12 @@ pub(super) struct Seat {
 
 impl Seat {
     pub(super) fn new(group: Group) -> Self {
-        Self { group, in_rounds: false, armed: None, in_trouble: 0 }
+        Self { group, armed: None, in_trouble: 0 }
     }
 
-    /// Hands the instances to the rounds if the group is calm, and sets the timer of the group.
-    pub(super) fn enter(
-        &mut self,
-        now: Time,
-        name: &GroupName,
-        rounds: &mut Rounds,
-        timers: &mut Timers,
-    ) {
-        let at = match self.group.pulses() {
-            None => self.group.poll_timeout(),
-            Some(pulses) => {
-                self.in_rounds = true;
-                rounds.enter(name, pulses);
-                self.group.work_timeout()
-            }
-        };
+    /// Sets the timer to the next timeout of the group.
+    pub(super) fn rearm(&mut self, now: Time, name: &GroupName, timers: &mut Timers) {
+        let at = self.group.poll_timeout();
         // A timer that is due may have been taken from the set.
         if self.armed != at || self.armed <= Some(now) {
             self.arm(at, name, timers);
@@ -73,19 +58,5 @@ impl Seat {
         self.arm(None, name, timers);
         crowd.recount(now, self.in_trouble, 0);
         self.group
-    }
-
-    /// Takes the instances back from the rounds.
-    pub(super) fn leave(&mut self, rounds: &mut Rounds) {
-        if std::mem::take(&mut self.in_rounds) {
-            self.group.resume(|addr| rounds.remove(addr));
-        }
-    }
-
-    /// Brings the group up to date, while its instances stay in the rounds.
-    pub(super) fn catch_up(&mut self, rounds: &Rounds) {
-        if self.in_rounds {
-            self.group.resume(|addr| rounds.get(addr).cloned());
-        }
     }
 }

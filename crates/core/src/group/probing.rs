@@ -8,7 +8,7 @@ use crate::addr::Addr;
 use crate::event::{ProbeSeq, Probed};
 use crate::record::Known;
 use crate::time::Time;
-use crate::watch::{Pulse, Watch};
+use crate::watch::Watch;
 
 /// For how long after something happened every answer is looked at, also one that says what the last one said; and how
 /// often it is after that.
@@ -144,32 +144,6 @@ impl Group {
     fn is_quiet(&self, addr: &Addr) -> bool {
         let abandoned = |known: &Known| known.abandoned.is_some();
         self.is_calm() && !self.record.instances.get(addr).is_some_and(abandoned)
-    }
-
-    /// What is left to do for its instances, when nothing can follow from what they say as long as that is what they said before.
-    pub(crate) fn pulses(&self) -> Option<Vec<(Addr, Pulse)>> {
-        if !self.timing.is_asking() || self.policy.max_lag_bytes > 0 || !self.is_calm() {
-            return None;
-        }
-        let known = |addr: &Addr, watch: &Watch| {
-            let Some(known) = self.record.instances.get(addr) else { return false };
-            let is_name = |socket: &Addr| socket == addr || known.aliases.contains(socket);
-            known.abandoned.is_none() && watch.socket().is_none_or(is_name)
-        };
-        let pulse = |(addr, watch): (&Addr, &Watch)| {
-            let pulse = watch.pulse(&self.policy).filter(|_| known(addr, watch))?;
-            Some((addr.clone(), pulse))
-        };
-        self.watches.iter().map(pulse).collect()
-    }
-
-    /// Brings what is seen of its instances up to date, which were left to their pulses.
-    pub(crate) fn resume(&mut self, mut pulse: impl FnMut(&Addr) -> Option<Pulse>) {
-        for (addr, watch) in &mut self.watches {
-            if let Some(pulse) = pulse(addr) {
-                watch.resume(pulse);
-            }
-        }
     }
 
     fn is_calm(&self) -> bool {

@@ -83,7 +83,7 @@ impl Group {
     }
 
     /// The next timeout of the group, apart from those of its instances.
-    pub(crate) fn work_timeout(&self) -> Option<Time> {
+    pub(super) fn work_timeout(&self) -> Option<Time> {
         let restart = self.restart_timeout();
         if let Some((until, _)) = self.lead.blocked() {
             // Nothing else is done before, whatever is due.

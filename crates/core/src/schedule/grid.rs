@@ -9,28 +9,12 @@ use crate::time::Time;
 /// The slots of one `check_interval`.
 const SLOTS: u32 = 20;
 
-/// The moments at which one instance is probed.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Grid {
-    interval_us: u64,
-    phase_us: u64,
-}
-
-impl Grid {
-    pub(super) fn new(interval: Duration, phase: Duration) -> Self {
-        Self { interval_us: micros(interval).max(1), phase_us: micros(phase) }
-    }
-
-    pub(super) fn interval(self) -> Duration {
-        Duration::from_micros(self.interval_us)
-    }
-
-    /// The next moment that is at least half an interval away.
-    pub(super) fn next(self, now: Time) -> Time {
-        let from = now.as_micros() + self.interval_us / 2;
-        let past = (from + self.interval_us - self.phase_us % self.interval_us) % self.interval_us;
-        Time::from_micros(from + self.interval_us - past)
-    }
+/// The next moment at `phase` of an interval that is at least half an interval away.
+pub(super) fn next(now: Time, interval: Duration, phase: Duration) -> Time {
+    let interval = micros(interval).max(1);
+    let from = now.as_micros() + interval / 2;
+    let past = (from + interval - micros(phase) % interval) % interval;
+    Time::from_micros(from + interval - past)
 }
 
 /// The slot of an instance. It only spreads the load, so any even function of the address will do.
@@ -40,6 +24,6 @@ pub(super) fn phase_of(addr: &Addr, policy: &Policy) -> Duration {
     policy.check_interval * ((bytes.fold(0x811c_9dc5, mix) >> 8) % SLOTS) / SLOTS
 }
 
-pub(super) fn micros(duration: Duration) -> u64 {
+fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
