@@ -125,7 +125,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// If they are not RESP.
     pub(crate) fn go_on(&mut self, server: Stream, messages: &[u8]) -> Result<(), Lost> {
         self.server = Some(server);
-        if self.session.tracks() {
+        if self.session.tracks() && self.session.is_resp3() {
             // The new server does not track the keys that were read from the last one.
             self.back.extend_from_slice(b">2\r\n$10\r\ninvalidate\r\n_\r\n");
         }

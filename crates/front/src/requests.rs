@@ -279,6 +279,10 @@ impl Requests {
         let other = if said == Said::Changed {
             entry.reply = Reply::Instead(said);
             request(&[b"DISCARD"])
+        } else if is_queued {
+            // The server rejects this for its missing argument, and therefore aborts the transaction at `EXEC`.
+            entry.reply = Reply::Instead(said);
+            request(&[b"GET"])
         } else {
             entry.reply = Reply::Said(said);
             Vec::new()
@@ -352,7 +356,7 @@ impl Requests {
         self.wrote |= kind == Kind::Exec || kind.may_write() && !is_queued;
         self.watches |= kind == Kind::Watch && !is_queued && !is_error;
         self.watches &= !ends && (kind != Kind::Unwatch || is_queued);
-        if kind == Kind::Multi {
+        if kind == Kind::Multi && !is_queued {
             self.may_begin |= !is_error;
             if is_error {
                 self.was_not_begun();
@@ -388,11 +392,8 @@ impl Requests {
     fn was_not_begun(&mut self) {
         let following = self.entries.iter_mut().skip(self.answered + 1);
         for entry in following {
-            if entry.kind == Kind::Multi {
-                return;
-            }
             entry.is_queued = false;
-            if matches!(entry.kind, Kind::Exec | Kind::Discard) {
+            if matches!(entry.kind, Kind::Multi | Kind::Exec | Kind::Discard) {
                 return;
             }
         }

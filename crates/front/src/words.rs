@@ -73,6 +73,7 @@ pub(crate) fn with_less_time(whole: &[u8], waited: Duration) -> Option<Vec<u8>> 
             (1 + words.iter().position(|word| word.eq_ignore_ascii_case(b"BLOCK"))?, true)
         }
         b"BLMPOP" | b"BZMPOP" => (1, false),
+        b"WAIT" | b"WAITAOF" => (words.len() - 1, true),
         _ => (words.len() - 1, false),
     };
     let given: f64 = std::str::from_utf8(words.get(at)?).ok()?.parse().ok()?;
@@ -111,6 +112,8 @@ mod tests {
             ("BLMPOP 2.5 1 a LEFT", Some("BLMPOP 1.000 1 a LEFT")),
             ("BLPOP a 1", Some("BLPOP a 0.001")),
             ("BLPOP a 0", None),
+            ("WAIT 1 5000", Some("WAIT 1 3500")),
+            ("WAITAOF 1 0 1000", Some("WAITAOF 1 0 1")),
             ("XREAD BLOCK 2000 STREAMS a 0", Some("XREAD BLOCK 500 STREAMS a 0")),
             ("XREAD BLOCK 0 STREAMS a 0", None),
         ] {

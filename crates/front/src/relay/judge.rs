@@ -39,7 +39,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         let kind = head.map(|head| head.kind);
         let changes_subscriptions = matches!(kind, Some(Kind::Subscribe | Kind::Unsubscribe));
         let may_be_told = changes_subscriptions || self.session.is_subscribed();
-        if frame[0] == b'>' || frame[0] == b'*' && may_be_told {
+        if frame[0] == b'>' || frame[0] == b'*' && may_be_told && !self.session.is_resp3() {
             match told(frame) {
                 Told::More => return Ok(None),
                 Told::Push => return Ok(Some(Frame::Push)),

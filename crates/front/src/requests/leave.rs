@@ -46,8 +46,8 @@ impl Requests {
                 (None, _) => Fate::Again,
                 (Some(known), place) => {
                     match (fate(entries[index].kind, known, place), entries[index].reply) {
-                        // Only a `DISCARD` was sent.
-                        (Fate::Say(Said::Unknown), Reply::Instead(said)) => Fate::Say(said),
+                        // The server got a harmless request in its place.
+                        (Fate::Say(_), Reply::Instead(said)) => Fate::Say(said),
                         (fate, _) => fate,
                     }
                 }

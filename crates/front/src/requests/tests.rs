@@ -171,6 +171,23 @@ fn a_transaction_that_watches_keys_of_another_server_is_dropped() {
 }
 
 #[test]
+fn a_nested_multi_does_not_end_the_transaction() {
+    let mut requests = sent("MULTI|MULTI|INCR a");
+    for is_error in [false, true, false] {
+        requests.answered(is_error);
+    }
+    expect(&mut requests, 0, "MULTI|MULTI|INCR a", "/ / /");
+}
+
+#[test]
+fn a_refusal_of_the_front_inside_a_transaction_is_given_once() {
+    let mut requests = sent("MULTI|SYNC");
+    requests.answered(false);
+    requests.answered(true);
+    expect(&mut requests, 0, "MULTI|GET", "/ /");
+}
+
+#[test]
 fn after_a_multi_that_was_refused_requests_stand_alone() {
     let mut requests = sent("MULTI|INCR a");
     requests.answered(true);

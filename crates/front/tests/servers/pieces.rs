@@ -87,3 +87,28 @@ async fn a_line_of_spaces_is_no_request() {
     next.send("$1\r\n1\r\n").await;
     client.expect("$1\r\n1\r\n").await;
 }
+
+#[tokio::test]
+async fn in_resp3_a_list_that_looks_like_a_message_is_a_reply() {
+    let hello = "*2\r\n$5\r\nHELLO\r\n$1\r\n3\r\n";
+    let requests = [hello, SUBSCRIBE, "LRANGE list 0 -1\r\n"].concat();
+    let replies = ["%0\r\n>", &SUBSCRIBED[1..], MESSAGE].concat();
+    let (mut client, _server, _) = after(&requests, &replies).await;
+    // The front gives its own reply only when all earlier requests are answered.
+    client.send("SYNC\r\n").await;
+    client.expect("-ERR ").await;
+}
+
+#[tokio::test]
+async fn a_resp2_client_gets_no_invalidation() {
+    let tracking = "*3\r\n$6\r\nCLIENT\r\n$8\r\nTRACKING\r\n$2\r\nON\r\n";
+    let (mut client, server, mut servers) = after(tracking, "+OK\r\n").await;
+    drop(server);
+    client.send("GET a\r\n").await;
+    let mut next = servers.recv().await.unwrap();
+    next.expect(&[tracking, PING].concat()).await;
+    next.send("+OK\r\n+PONG\r\n").await;
+    next.expect("GET a\r\n").await;
+    next.send("$-1\r\n").await;
+    client.expect("$-1\r\n").await;
+}

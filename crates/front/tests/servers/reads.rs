@@ -44,3 +44,18 @@ async fn the_master_stands_in_and_takes_no_writes_there() {
     lead(&rig, &[&rig.replica]);
     assert!(rig.replica.addr.ends_with(&port_of(&mut client).await));
 }
+
+#[tokio::test]
+async fn a_refused_write_aborts_its_transaction() {
+    let rig = Rig::start(Settings { role: Role::PreferReplica, ..Settings::default() }).await;
+    let mut client = rig.client().await;
+    for (request, reply) in [
+        ("MULTI", "+OK"),
+        ("SET a 1", "-READONLY"),
+        ("GET a", "+QUEUED"),
+        ("EXEC", "-EXECABORT"),
+        ("EXISTS a", ":0"),
+    ] {
+        assert_eq!(client.ask(request).await.split(' ').next(), Some(reply));
+    }
+}
