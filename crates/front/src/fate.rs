@@ -143,22 +143,22 @@ impl Said {
     pub(crate) fn reply(self, is_resp3: bool) -> &'static [u8] {
         match self {
             Self::Unknown => {
-                b"-UNKNOWN the master went away before it answered: this may have been executed, or not\r\n"
+                b"-UNKNOWN the connection to the master was lost before it replied: the command may have been executed\r\n"
             }
             Self::NotInTime => b"-TRYAGAIN no master accepted this in time: it was not executed\r\n",
             Self::NoRoom => {
-                b"-TRYAGAIN too much waits for a new master already: this was not executed\r\n"
+                b"-TRYAGAIN too many requests are waiting for a new master: this one was not executed\r\n"
             }
             Self::NoTls => {
                 b"-NOTLS the front and the server do not agree on TLS: this was not executed. The log of the front says what to change\r\n"
             }
             Self::WaitElsewhere => {
-                b"-ERR the master changed: how many replicas have the writes before that is not known\r\n"
+                b"-ERR the master changed: it is unknown how many replicas have the earlier writes\r\n"
             }
             Self::NewWhere => {
                 b"-UNBLOCKED the master changed: read again after the last entry that you know\r\n"
             }
-            Self::Replication => b"-ERR this address is for clients: replicate from a server itself\r\n",
+            Self::Replication => b"-ERR replication commands are not allowed here: connect to the server directly\r\n",
             Self::ReadOnly => b"-READONLY You can't write at an address that leads to replicas.\r\n",
             Self::Begun => b"+OK\r\n",
             Self::Queued => b"+QUEUED\r\n",

@@ -211,7 +211,7 @@ async fn accept(
     // The server that the front replaces may still be listening on this address.
     let listener = Listener::open_when_free(&addr, certificates.as_ref(), |error| {
         tracing::error!(
-            "clients of the group {group} are not carried: cannot listen on {addr}: {error}; trying again every second"
+            "the front of the group {group} cannot listen on {addr}: {error}; trying again every second"
         );
     });
     let listener = listener.await;

@@ -261,7 +261,7 @@ fn judge(node: &HttpAddr, heard: Result<(StatusCode, Bytes), NoAnswer>) -> Resul
     let Ok(ErrorBody { error }) = serde_json::from_slice(&body) else {
         // A proxy in between may have forwarded the request.
         return Err(No::Silent(NoAnswer::Unknown(format!(
-            "it answers with status {status}, as no redis-failover does"
+            "unexpected HTTP status {status}; this may not be a redis-failover node"
         ))));
     };
     let exit = match status {

@@ -204,7 +204,7 @@ impl Config {
 
 /// Checks a URL. The error does not repeat it.
 fn check_url(url: &str) -> Result<(), String> {
-    let url: hyper::Uri = url.parse().map_err(|_| "is no URL".to_owned())?;
+    let url: hyper::Uri = url.parse().map_err(|_| "is not a valid URL".to_owned())?;
     match url.scheme_str() {
         Some("http" | "https") => {}
         Some(_) | None => return Err("begins neither with http:// nor with https://".to_owned()),

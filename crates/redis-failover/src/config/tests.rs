@@ -1142,7 +1142,7 @@ fn webhooks_have_tables_of_their_own_and_hide_what_is_secret() {
     let wrong = |lines: &str| file_error(&format!("[[webhook]]\n{lines}"));
     assert!(wrong("url = 'ftp://x'").contains("begins neither with http://"));
     assert!(wrong("url = 'http://u:p4ss@x'").contains("has a login in it"));
-    assert!(wrong("name = 'x'").contains("is no URL"));
+    assert!(wrong("name = 'x'").contains("is not a valid URL"));
     assert!(wrong("url = 'http://x'\nevents = []").contains("has no events"));
     assert!(wrong("url = 'http://x'\nevents = ['odown']").contains("there is no event \"odown\""));
     assert!(wrong("url = 'http://x'\ncolour = 'red'").contains("unknown key \"colour\""));

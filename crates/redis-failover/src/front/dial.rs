@@ -87,7 +87,7 @@ impl ServerDialer {
                 if !self.is_plain.load(Ordering::Relaxed) {
                     // Try twice: a dying server also closes a connection, but only once.
                     if !answers_without_tls(addr).await? && !answers_without_tls(addr).await? {
-                        let why = "it ends connections without TLS: set redis_tls to on, and redis_ca_file";
+                        let why = "the server requires TLS: set redis_tls to on, and redis_ca_file";
                         return Err(DialError::Refused(why.to_owned()));
                     }
                     self.is_plain.store(true, Ordering::Relaxed);

@@ -230,7 +230,7 @@ impl HookQueue {
         let found = objections.first().map(|first| match objections.len() {
             1 => printable(first),
             count => {
-                format!("{} (and {} more groups are not in order)", printable(first), count - 1)
+                format!("{} (and {} more groups have problems)", printable(first), count - 1)
             }
         });
         if found == self.foreseen {

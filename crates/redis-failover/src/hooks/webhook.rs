@@ -65,7 +65,7 @@ impl Webhook {
             .url
             .expose_secret()
             .parse()
-            .map_err(|_| format!("the url of the webhook \"{name}\" is no URL"))?;
+            .map_err(|_| format!("the url of the webhook \"{name}\" is not a valid URL"))?;
         let connector = connector(uri.scheme_str() == Some("https"))
             .map_err(|why| format!("the webhook \"{name}\" cannot be reached: {why}"))?;
         // Events are rare, so an idle connection would be closed before the next one.
@@ -200,7 +200,7 @@ fn reason(body: &[u8]) -> String {
         Err(_) => String::from_utf8_lossy(body).into_owned(),
     };
     match text.trim() {
-        "" => "a webhook said no without a reason".to_owned(),
+        "" => "a webhook vetoed the failover without a reason".to_owned(),
         text => text.to_owned(),
     }
 }
@@ -230,6 +230,6 @@ mod tests {
     fn a_veto_gives_its_reason_as_json_or_text() {
         assert_eq!(reason(br#"{"reason":"a backup runs"}"#), "a backup runs");
         assert_eq!(reason(b"not now\n"), "not now");
-        assert_eq!(reason(b" "), "a webhook said no without a reason");
+        assert_eq!(reason(b" "), "a webhook vetoed the failover without a reason");
     }
 }

@@ -187,7 +187,10 @@ impl Xcodis {
             }
             // A proxy that came online during the change may have read the old group.
         }
-        Err(format!("proxies of xcodis came faster than they could be told of group {}", found.id))
+        Err(format!(
+            "new xcodis proxies kept starting while the change of group {} was announced",
+            found.id
+        ))
     }
 
     /// Changes the group and announces that to the proxies, in one transaction.

@@ -63,7 +63,7 @@ pub(crate) fn problems(published: &Published) -> Vec<String> {
     problems.extend(published.problem());
     if still >= STANDING_STILL_MAX {
         problems.push(format!(
-            "this node has decided nothing for {} ms and shows what it knew then; restart it",
+            "the decision loop of this node has not run for {} ms, so its answers are outdated; restart the node",
             still.as_millis()
         ));
     }

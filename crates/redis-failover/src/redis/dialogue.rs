@@ -306,7 +306,7 @@ impl Dialogue {
             // A server that refuses a client sends the reason before any question.
             return Err(Broken::Garbage(match frame.refusal() {
                 Some(refusal) => refusal.to_string(),
-                None => "it sent an answer to no question".to_owned(),
+                None => "the server sent a reply without a request".to_owned(),
             }));
         };
         if let (ExpectedReply::Login | ExpectedReply::Server, Frame::Error(text)) =

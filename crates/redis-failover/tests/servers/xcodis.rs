@@ -432,7 +432,7 @@ fn a_lock_whose_owner_died_is_taken_away() {
     wait_until_told(&daemon);
     tree.wait_until_unlocked();
     let name = orphan.rsplit('/').next().expect("a path has a name");
-    daemon.wait_for_log(&format!("LOCK/{name} was left by other.example-4711"), PATIENCE);
+    daemon.wait_for_log(&format!("LOCK/{name}: its owner other.example-4711"), PATIENCE);
     assert_eq!(tree.kind(1, &old).as_deref(), Some("offline"));
 }
 

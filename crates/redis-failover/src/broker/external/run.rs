@@ -244,7 +244,7 @@ impl ExternalBroker {
             // A group is removed only on request, never because of a failure.
             return Err(format!(
                 "nothing is stored there any more, and {count} groups were: put a backup back, or restart the nodes to \
-                 begin anew"
+                 start again"
             ));
         }
         heard.groups.is_complete_up_to(index);

@@ -138,7 +138,7 @@ impl ZkSession {
 
     /// Creates the nodes that must exist before any write.
     pub(super) async fn prepare(&self) -> Result<(), String> {
-        self.lay_out().await.map_err(|error| self.broken("cannot be laid out", &error))
+        self.lay_out().await.map_err(|error| self.broken("cannot be initialized", &error))
     }
 
     async fn lay_out(&self) -> Result<(), Error> {

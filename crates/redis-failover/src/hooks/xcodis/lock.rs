@@ -183,7 +183,7 @@ impl Lock {
             }
             match timeout(ANSWER_LIMIT, self.client.delete(&path, Some(version))).await {
                 Ok(Ok(())) => tracing::warn!(
-                    "{path} was left by {}, which ended without releasing it, and was taken away",
+                    "removed the stale lock {path}: its owner {} ended without releasing it",
                     in_words(owner.as_ref())
                 ),
                 Ok(Err(Error::NoNode)) => {}
@@ -218,7 +218,8 @@ async fn is_gone(client: &Client, node: &str) -> bool {
 /// The owner of a new lock, with a random suffix that is unique to this attempt.
 fn new_owner() -> Result<Map<String, Value>, String> {
     let mut mark = [0; 4];
-    getrandom::fill(&mut mark).map_err(|error| format!("there is no randomness: {error}"))?;
+    getrandom::fill(&mut mark)
+        .map_err(|error| format!("cannot generate a random number: {error}"))?;
     let mark = u32::from_be_bytes(mark);
     let host = rustix::system::uname().nodename().to_string_lossy().replace('/', "_");
     let pid = std::process::id();
