@@ -424,6 +424,23 @@ fn who_surely_began_alike_keeps_what_it_has_and_everyone_else_copies() {
     assert!(desk.commands.is_empty(), "{:?}", desk.commands);
 }
 
+/// Only the command checks how far a replica really is. Flags that name the new master check nothing.
+#[test]
+fn a_replica_that_missed_its_order_copies_even_if_it_restarts_under_the_new_master() {
+    let mut desk = Desk::new();
+    desk.server(2).offset = 110;
+    desk.pass(500);
+    desk.server(3).is_deaf = true;
+    desk.kill(1);
+    desk.pass(500);
+    assert_eq!((desk.master(), desk.told(3)), (2, vec!["follow"]));
+    desk.kill(3);
+    desk.starts(3, Some(2));
+    (desk.server(3).is_deaf, desk.server(3).link) = (false, UP);
+    desk.pass(3000);
+    assert_eq!((desk.told(3), desk.copy(3)), (vec!["copy"], Some(FullCopy::Told)));
+}
+
 #[test]
 fn a_master_that_was_dead_from_the_first_look_on_is_replaced_by_the_same_rules() {
     let mut desk = Desk::unguarded();

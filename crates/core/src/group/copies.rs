@@ -85,6 +85,19 @@ impl Group {
         }
     }
 
+    /// Instances that missed the order to follow a new master need a full copy. Only that order checks that they are not ahead
+    /// of it, and after a restart their flags may make them follow without one.
+    pub(super) fn owe_copies_of_missed(&self, entry: &mut GroupEntry, missed: &[Addr]) {
+        if self.manners().finds_common {
+            return;
+        }
+        for (addr, known) in &mut entry.instances {
+            if missed.contains(addr) && *addr != entry.master && !self.follows(addr, Time::ZERO) {
+                known.copy.get_or_insert(FullCopy::Owed);
+            }
+        }
+    }
+
     /// Whether an instance has the data of the previous master, up to an offset between `from` and `at`.
     fn has_prefix(&self, addr: &Addr, from: u64, at: u64) -> bool {
         let watch = self.watches.serving(addr);

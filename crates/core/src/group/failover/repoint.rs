@@ -370,8 +370,11 @@ impl Group {
 
     /// The promotion holds; what is left over is repaired later.
     fn finish_failover(&mut self, ctx: &Leading<'_>, note: Option<&str>) {
-        let mut told = BTreeMap::new();
+        let (mut told, mut missed) = (BTreeMap::new(), Vec::new());
         if let Work::Repointing(work) = self.lead.work_mut() {
+            let is_reached =
+                |addr: &Addr| work.told.contains_key(addr) || work.active.contains_key(addr);
+            missed.extend(self.watches.keys().filter(|addr| !is_reached(addr)).cloned());
             told = std::mem::take(&mut work.told);
         }
         let Some((mut entry, mut history)) = self.record.close_saga(ctx.now, Outcome::Done) else {
@@ -384,6 +387,7 @@ impl Group {
         }
         let told: Vec<Addr> = told.into_keys().collect();
         self.note_copies(ctx.now, &mut entry, &told);
+        self.owe_copies_of_missed(&mut entry, &missed);
         if let Some(note) = note {
             history.reason = format!("{}; {note}", history.reason);
         }
