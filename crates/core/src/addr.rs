@@ -40,7 +40,7 @@ impl Addr {
             return fail("the port must be between 1 and 65535");
         }
         match host.parse::<IpAddr>() {
-            // There is one way to write it.
+            // An IPv4 address that parses is already canonical.
             Ok(IpAddr::V4(_)) => return Ok(Self { host: Text::from(host), port }),
             Ok(ip) => {
                 return Ok(Self { host: Text::from(&*ip.to_canonical().to_string()), port });
@@ -65,7 +65,7 @@ impl Addr {
         &self.host
     }
 
-    /// Whether it means another server on each host.
+    /// Whether this is a loopback address, which refers to a different server on each host.
     pub fn is_loopback(&self) -> bool {
         let is_ip = self.socket().is_some_and(|socket| socket.ip().is_loopback());
         is_ip || self.host() == "localhost"

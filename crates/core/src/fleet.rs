@@ -1,8 +1,8 @@
 //! Many groups: routing of events, one timer set, requests, and the guard against this node's own pauses.
 //!
-//! The contract, in the order in which a driver keeps it: hand in everything that happened (`handle`,
-//! `handle_timeout`), take every action (`poll`) until there is none, publish the groups that changed (`take_changed`),
-//! and sleep until `poll_timeout` or the next event. Spurious calls are no-ops.
+//! A driver must do the following, in order: pass in all events (`handle`, `handle_timeout`), take every action (`poll`)
+//! until there is none, publish the groups that changed (`take_changed`), and sleep until `poll_timeout` or the next event.
+//! Spurious calls are no-ops.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -43,9 +43,9 @@ pub struct Fleet {
     /// The rules for groups without rules of their own, which all of them share.
     common: Arc<Policy>,
     leadership: Leadership,
-    /// Whether a leader is known, or was a moment ago: an election is no reason to alarm anybody.
+    /// Whether a leader is known, or was a moment ago. An election must not raise an alarm.
     led: bool,
-    /// When that ends.
+    /// When `led` expires.
     led_until: Option<Time>,
     voters: Vec<NodeId>,
     absent: Vec<NodeId>,
@@ -54,13 +54,13 @@ pub struct Fleet {
     groups: BTreeMap<GroupName, Box<Seat>>,
     owners: Owners,
     timers: Timers,
-    /// Room for those whose timers are due, used again each time.
+    /// A reused buffer for the groups whose timers are due.
     due: Vec<GroupName>,
     starts: StartQueue,
     proposals: Proposals,
     actions: VecDeque<Action>,
     changed: BTreeSet<GroupName>,
-    /// When something was handed in for the last time.
+    /// When the driver last passed in an event or the time.
     awake: Time,
     crowd: Crowd,
 }
@@ -91,7 +91,7 @@ impl Fleet {
         }
     }
 
-    /// Who acts, as far as this node knows.
+    /// Which node is the leader, as far as this node knows.
     pub fn leadership(&self) -> &Leadership {
         &self.leadership
     }
@@ -116,7 +116,7 @@ impl Fleet {
         &self.record
     }
 
-    /// Takes something that happened. `poll` must be called until it returns `None` afterwards.
+    /// Handles an event. Afterwards, `poll` must be called until it returns `None`.
     pub fn handle(&mut self, now: Time, event: Event) {
         self.guard_stall(now);
         self.expect_leader(now);
@@ -178,7 +178,7 @@ impl Fleet {
             self.led = false;
             self.for_all(now, Group::standing_changed);
         }
-        // Each group once: one that wants to be woken again at once is, after the actions were taken.
+        // Wake each group once. A group that is due again at once is woken after the driver has taken the actions.
         let mut due = std::mem::take(&mut self.due);
         while self.timers.first().is_some_and(|(at, _)| *at <= now) {
             due.extend(self.timers.pop_first().map(|(_, name)| name));
@@ -190,11 +190,12 @@ impl Fleet {
         self.start_groups(now);
     }
 
-    /// The next thing to be done outside; to be called until there is none, after every `handle` and `handle_timeout`.
+    /// The next action for the driver. Call this until it returns `None`, after every `handle` and `handle_timeout`.
     #[must_use = "the action was taken from the queue"]
     pub fn poll(&mut self) -> Option<Action> {
         let Some(mut action) = self.actions.pop_front() else {
-            // The next ones are put where the last ones were, and not all round a room that once held many.
+            // Reset the ring buffer, so that new actions reuse the same memory instead of cycling through its whole
+            // capacity.
             self.actions.clear();
             return None;
         };
@@ -213,7 +214,7 @@ impl Fleet {
         first([timer, self.led_until, self.starts.timeout()])
     }
 
-    /// The groups of which more than ages changed since the last call, the removed ones included.
+    /// The groups in which anything other than ages changed since the last call, including removed groups.
     pub fn take_changed(&mut self) -> BTreeSet<GroupName> {
         std::mem::take(&mut self.changed)
     }
@@ -232,18 +233,18 @@ impl Fleet {
         self.groups.get(name).map(|seat| &seat.group)
     }
 
-    /// All groups, except those that leave.
+    /// All groups, except those that are being removed.
     fn all_guarded(&self) -> impl Iterator<Item = (&GroupName, &Group)> {
         let groups = self.groups.iter().map(|(name, seat)| (name, &seat.group));
         groups.filter(|(_, group)| group.entry().leaving.is_none())
     }
 
-    /// A group, unless it leaves.
+    /// A group, unless it is being removed.
     fn guarded(&self, name: &GroupName) -> Option<&Group> {
         self.group(name).filter(|group| group.entry().leaving.is_none())
     }
 
-    /// The names of the groups behind this one, or of all.
+    /// The group names that sort after `name`, or all names.
     pub fn names_after(&self, name: Option<&GroupName>) -> impl Iterator<Item = &GroupName> {
         let from = name.map_or(Bound::Unbounded, Bound::Excluded);
         self.groups.range((from, Bound::Unbounded)).map(|(name, _)| name)
@@ -264,8 +265,9 @@ impl Fleet {
         }
     }
 
-    /// A loop that was woken late saw nothing in the meantime: silence of that time proves nothing. What was handed in
-    /// since the timer was due shows that it was awake, so that one pause is discarded once, however much waited.
+    /// A loop that woke late observed nothing in the meantime, so silence during that time proves nothing. An event handled
+    /// since the timer was due shows that the loop was awake, so each pause is discarded once, however many events are
+    /// queued.
     fn guard_stall(&mut self, now: Time) {
         let awake = std::mem::replace(&mut self.awake, now);
         let policy = &self.policies.default;
@@ -288,7 +290,7 @@ impl Fleet {
         }
     }
 
-    /// Lets something happen to one group, takes its actions and re-arms its timer.
+    /// Calls `act` on one group, takes its actions and re-arms its timer.
     fn with_group(
         &mut self,
         now: Time,
@@ -335,7 +337,7 @@ impl Fleet {
         }
     }
 
-    /// A leader is expected soon, also at the start.
+    /// Starts the grace period for an election, also at startup.
     fn expect_leader(&mut self, now: Time) {
         if self.led && self.led_until.is_none() && self.leadership == Leadership::None {
             self.led_until = Some(now + self.policies.default.election_grace);
@@ -349,11 +351,11 @@ impl Fleet {
         }
     }
 
-    /// Takes the record as it stands. Groups that were known before go on being watched; nothing is told of what is new
-    /// in it, except of a master that is another now.
+    /// Replaces the whole record. Known groups keep their watches. No notices are published for the differences, except for
+    /// a changed master.
     fn restored(&mut self, now: Time, record: Record) {
         if self.leadership == Leadership::None && !self.led {
-            // At a start no node has had the time to be elected, or to be heard of.
+            // At startup there has been no time to elect a leader or to hear from one.
             self.led = true;
             self.led_until = Some(now + self.policies.default.election_grace);
         }
@@ -419,7 +421,7 @@ impl Fleet {
     /// afterwards.
     pub fn testify(&mut self, now: Time, name: &GroupName) -> Option<Testimony> {
         self.guard_stall(now);
-        // The node that asks is in doubt about it now.
+        // The asking node suspects a failure, so the probes of this group must start now.
         self.with_group(now, name, Group::begin_asking);
         let mut testimony = None;
         self.with_group(now, name, |group, ctx| testimony = Some(group.testify(ctx)));

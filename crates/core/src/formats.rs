@@ -1,8 +1,8 @@
 //! Which server can read a full copy of which other one.
 //!
-//! A copy is a dump file (RDB), whose format has a number. A server refuses a number that it does not know, and by then it has
-//! emptied itself for the copy. Valkey left the numbers of Redis after 11, refuses those that Redis took since, and
-//! writes 11 for a replica that knows no newer one of its own.
+//! A copy is a dump file (RDB) with a format version. A server refuses a version that it does not know, but has already
+//! deleted its data by then. Valkey and Redis diverged after version 11: Valkey refuses the later Redis versions, and writes
+//! 11 for a replica that knows no newer Valkey version.
 
 use crate::flavor::Flavor;
 use crate::instance::Facts;
@@ -23,7 +23,7 @@ const OF_REDIS: [((u16, u16), u16); 8] = [
     ((8, 6), 13),
 ];
 
-/// Whether a server would surely refuse a full copy of another one. What is not known is not held against anybody.
+/// Whether `reader` would certainly refuse a full copy of `of`. False if either format is unknown.
 pub(crate) fn refuses_copy(reader: &Facts, of: &Facts) -> bool {
     let written = match of.flavor {
         Flavor::Redis => of_redis(&of.version),
@@ -74,7 +74,7 @@ mod tests {
             ((Valkey, "9.0.0"), (Redis, "7.4.0"), true),
             ((Redis, "8.0.0"), (Redis, "7.4.0"), false),
             ((Redis, "8.4.0"), (Redis, "8.6.0"), true),
-            // Future versions are unknown here, except that no format is given up.
+            // The only assumption about future versions is that they still read all older formats.
             ((Redis, "7.4.0"), (Redis, "99.0"), true),
             ((Redis, "8.6.0"), (Redis, "99.0"), false),
             ((Redis, "99.0"), (Redis, "99.2"), false),

@@ -1,26 +1,26 @@
-//! One group: what happens to it, what is concluded, and what is done about it.
+//! One group: its events, its diagnosis and the actions that follow.
 //!
-//! Whatever happens ends in `Group::step`, the one decision table. It runs on every node; only the leader proposes and
-//! commands. A server is changed in this order: the change is proposed, the broker commits it, the server is commanded, and the
-//! result is proposed. So a new leader finds in the record how far the last one came.
+//! Every event ends in `Group::step`, the only decision table. It runs on every node; only the leader proposes and commands.
+//! A server is changed in this order: the leader proposes the change, the broker commits it, the leader commands the server
+//! and proposes the result. The record therefore shows a new leader how far the previous one got.
 //!
 //! # A failover, function by function
 //!
-//! 1. The connection to the master ends, and the next one is refused. [`Group::ended`] and [`Group::probed`] (`probing.rs`) hear
-//!    of it; the replicas are asked at the same time.
+//! 1. The connection to the master ends, and the next one is refused. [`Group::ended`] and [`Group::probed`] (`probing.rs`)
+//!    receive these events; the replicas are probed at the same time.
 //! 2. `Group::step` finds that this node sees the master dead: `sees_dead` in `death.rs`.
-//! 3. `consider_failover` (`failover/doubt.rs`) asks the other voters and hears the replicas, until nothing speaks against it.
-//! 4. `elect_and_vet` (`failover/vet.rs`) chooses the most advanced replica and asks the hooks. [`Group::vetted`] hears them, and
-//!    proposes the failover under a new epoch.
-//! 5. [`Group::committed`] (`commits.rs`) takes the decision. `drive_promotion` (`failover/promote.rs`) makes sure that the master is
-//!    still dead (`failover/due.rs`), and commands the promotion.
-//! 6. [`Group::commanded`] (`commands.rs`) hears the end of the command. `promoted` proposes the new master; when that is
-//!    committed, clients and hooks are told.
-//! 7. `drive_repointing` (`failover/repoint.rs`) points the other replicas at the new master, and `finish_failover` closes the
-//!    change.
+//! 3. `consider_failover` (`failover/doubt.rs`) asks the other voters and the replicas, until no objection remains.
+//! 4. `elect_and_vet` (`failover/vet.rs`) chooses the most advanced replica and asks the hooks. [`Group::vetted`] receives
+//!    their answer, and proposes the failover under a new epoch.
+//! 5. [`Group::committed`] (`commits.rs`) receives the decision. `drive_promotion` (`failover/promote.rs`) checks that the
+//!    master is still dead (`failover/due.rs`), and commands the promotion.
+//! 6. [`Group::commanded`] (`commands.rs`) receives the result of the command. `promoted` proposes the new master; when that
+//!    is committed, clients and hooks are notified.
+//! 7. `drive_repointing` (`failover/repoint.rs`) points the other replicas at the new master, and `finish_failover` closes
+//!    the change.
 //!
-//! A switchover (`switchover.rs`) and a repair (`repair.rs`) go the same way: begun by one function, continued by another whenever
-//! the group is looked at, and told of the end of their commands by `commands.rs`.
+//! A switchover (`switchover.rs`) and a repair (`repair.rs`) work the same way: one function begins the change, another
+//! continues it at each step of the group, and `commands.rs` delivers the results of its commands.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ mod commits;
 mod probing;
 mod request;
 
-// What is true of the servers.
+// Conclusions about the servers.
 mod corroborate;
 mod death;
 mod elect;
@@ -67,7 +67,7 @@ mod rules;
 mod second_master;
 mod strangers;
 
-// What the leader does about it.
+// Actions of the leader.
 mod copies;
 mod drift;
 mod failover;
@@ -76,7 +76,7 @@ mod pause;
 mod repair;
 mod switchover;
 
-// What people and hooks are told.
+// Reports to operators and hooks.
 mod diagnose;
 mod diagnosis;
 mod hooks;
@@ -106,35 +106,35 @@ use work::Work;
 
 /// One guarded group.
 ///
-/// Each field is a type whose own file alone changes what is in it.
+/// Each field has its own type, and only the file of that type changes its contents.
 #[derive(Debug)]
 pub struct Group {
     name: GroupName,
-    /// The rules that count: those of the configuration, with what was changed on request.
+    /// The effective policy: the configuration, plus the settings that were changed on request.
     policy: Settings,
     /// What the nodes agree on.
     record: RecordedGroup,
     /// What this node sees of each instance.
     watches: Watches,
-    /// What it remembers of each.
+    /// What this node remembers of each instance.
     members: Members,
-    /// Full copies, where servers do not find out by themselves that one is due.
+    /// Full copies, for servers that do not detect by themselves that they need one.
     copies: Copies,
-    /// What it knows of the recorded master since that is the master.
+    /// What this node has learned about the recorded master since it became the master.
     reign: Reign,
-    /// What forbids a new failover for a while.
+    /// Conditions that temporarily forbid a new failover.
     brakes: Brakes,
     /// The present leadership, and what the other nodes see under it.
     term: Term,
     /// What this node does while it leads.
     lead: Lead,
-    /// Its commands that are on their way.
+    /// This node's commands in flight.
     commands: Commands,
-    /// What is concluded and shown.
+    /// The current diagnosis.
     conclusion: Conclusion,
-    /// When it is looked at again without anything new.
+    /// When the group is evaluated again if no event arrives.
     timing: Timing,
-    /// What it wants done outside.
+    /// The actions that the driver has to carry out.
     output: Output,
 }
 
@@ -180,7 +180,7 @@ impl Group {
         self.record.revision()
     }
 
-    /// Whether more than ages changed since the last call.
+    /// Whether anything other than ages changed since the last call.
     pub fn take_changed(&mut self) -> bool {
         self.output.take_news()
     }
@@ -222,13 +222,13 @@ impl Group {
         self.watches.get(&self.record.master)
     }
 
-    /// Something happened.
+    /// Evaluates the group after an event.
     fn react(&mut self, ctx: &Context<'_>) {
         self.timing.note_news(ctx.now);
         self.step(ctx);
     }
 
-    /// The one decision table: brings up to date what is known, does what is to be done, and concludes what is shown.
+    /// The only decision table: updates the known state, takes the actions that are due, and updates the diagnosis.
     fn step(&mut self, ctx: &Context<'_>) {
         self.timing.note_decision(ctx.now);
         self.brakes.expire(ctx.now);
@@ -255,7 +255,7 @@ impl Group {
         self.send_due_probes(ctx);
     }
 
-    /// Another node acts, or none does. The sentence says so.
+    /// This node is not the leader. Returns a sentence that says so.
     fn follow_leader(&mut self, ctx: &Context<'_>) -> String {
         self.conclusion.end_veto();
         match ctx.leadership {
@@ -268,9 +268,9 @@ impl Group {
         }
     }
 
-    /// Does the next thing, unless something forbids it or has to be answered first. The sentence says why nothing is done.
+    /// Takes the next action, unless it is forbidden or waits for an answer. Returns the reason if no action is taken.
     fn act(&mut self, ctx: &Leading<'_>) -> Option<String> {
-        // A command of the fence that does not end is waited for no longer, whatever else is done.
+        // The wait for a fencing command must time out on every path below.
         self.fence_in_flight(ctx);
         if self.lead.blocked().is_none() && self.drive_leaving(ctx) {
             return None;
@@ -299,7 +299,7 @@ impl Group {
         match kind {
             Kind::Failover | Kind::ManualFailover => self.drive_failover(ctx),
             Kind::Switchover => self.drive_switchover(ctx),
-            // The last two are done when they are decided, and never found here.
+            // The last two kinds are complete as soon as they are decided, so they never occur here.
             Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent => {
                 self.drive_repair(ctx);
             }
@@ -319,7 +319,7 @@ impl Group {
         }
         if self.lead.request.is_open() && self.consider_request(ctx) {
             if let Some((doubt, until)) = self.lead.work().doubt().zip(self.request_due()) {
-                // The master is looked at again when the request is decided.
+                // The master is checked again when the request is decided.
                 self.lead.work_mut().doubt_until(until.max(doubt.again_at));
             }
             return None;
@@ -334,17 +334,17 @@ impl Group {
         }
     }
 
-    /// The master is dead for this node.
+    /// Handles a master that this node considers dead.
     fn replace_master(&mut self, ctx: &Leading<'_>, seen: &Sighting) -> Option<String> {
-        // What became of it since it was read last is learned from who follows it, and before anybody is elected: it may have
-        // begun another history, and its replicas are the only ones left to tell.
+        // Learn from the replicas before the election: the master may have begun a new replication history since it was last
+        // read, and only they can still report that.
         if self.learn(ctx) {
             return Some(
                 "the replication history that the replicas report is recorded first".to_owned(),
             );
         }
         let because = self.consider_failover(ctx, seen);
-        // Only this node is cut off from it: a second master that returns must not wait for that.
+        // Only this node is cut off from the master. That must not delay the repair of a second master that returns.
         if self.conclusion.veto().is_some()
             && self.reached_by(ctx.now, &self.record.master).is_some()
         {
@@ -353,7 +353,7 @@ impl Group {
         because
     }
 
-    /// The master is not dead: puts right what is wrong beside it, one thing at a time.
+    /// Repairs other faults, one at a time, while the master is not dead.
     fn maintain(&mut self, ctx: &Leading<'_>) -> Option<String> {
         self.turn_to(Work::Idle);
         self.conclusion.end_veto();
@@ -373,7 +373,7 @@ impl Group {
         because
     }
 
-    /// Concludes why nothing is done although something is wrong.
+    /// Records why no action is taken although the group is unhealthy.
     fn conclude_idle(&mut self, now: Time, because: Option<String>) {
         let diagnosis = self.conclusion.diagnosis();
         if diagnosis == Diagnosis::Healthy {
@@ -387,7 +387,7 @@ impl Group {
         self.conclusion.note_idle(because);
     }
 
-    /// Names what is so, and tells it when that is another thing than before.
+    /// Diagnoses the group, and publishes the diagnosis if it changed.
     fn conclude(&mut self, ctx: &Context<'_>) {
         if self.master_is_asked_again() {
             return;

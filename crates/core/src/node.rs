@@ -93,7 +93,7 @@ pub enum Leadership {
     Leader(Token),
     /// Another node acts.
     Follower {
-        /// Which one.
+        /// The leader.
         leader: NodeId,
     },
     /// No leader is known.

@@ -1,4 +1,4 @@
-//! What is told to everyone who listens: logs, hooks, subscribers.
+//! Notices for logs, hooks and subscribers.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,27 +6,27 @@ use crate::addr::Addr;
 use crate::node::GroupName;
 use crate::time::Time;
 
-/// Something worth telling, with a sentence for people.
+/// An event to report, with a human-readable sentence.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Notice {
     /// When it happened.
     pub at: Time,
-    /// The instance that it concerns.
+    /// The group that the notice concerns.
     pub group: GroupName,
-    /// What, for programs.
+    /// The machine-readable description.
     pub what: What,
-    /// What, for people.
+    /// The human-readable description.
     pub sentence: String,
 }
 
-/// How much attention a notice wants.
+/// The severity of a notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
-    /// Part of an ordinary day.
+    /// Normal operation.
     Info,
-    /// People should know.
+    /// An operator should know.
     Warning,
-    /// People should act.
+    /// An operator should act.
     Error,
 }
 
@@ -45,29 +45,29 @@ pub enum What {
     },
     /// An instance that was not known belongs to the group.
     InstanceFound {
-        /// Which.
+        /// The instance.
         addr: Addr,
     },
     /// An instance stopped answering.
     InstanceDown {
-        /// Which.
+        /// The instance.
         addr: Addr,
     },
     /// An instance answers (again).
     InstanceUp {
-        /// Which.
+        /// The instance.
         addr: Addr,
     },
-    /// The conclusion about the group is another one.
+    /// The diagnosis of the group changed.
     Diagnosed {
         /// Its name.
         name: String,
-        /// Whether it is the one that everybody hopes for.
+        /// Whether the group is healthy.
         healthy: bool,
     },
-    /// The history has something new of a replica: it went away, lost its link for long, came back, or was forgotten.
+    /// The history has a new entry about a replica: it went away, lost its link for long, came back, or was forgotten.
     ReplicaEvent {
-        /// Which.
+        /// The replica.
         addr: Addr,
     },
     /// A failover was decided and is committed.
@@ -81,7 +81,7 @@ pub enum What {
     },
     /// A candidate was given up.
     CandidateAbandoned {
-        /// Which.
+        /// The candidate.
         addr: Addr,
         /// Its epoch.
         epoch: u64,
@@ -97,12 +97,12 @@ pub enum What {
     },
     /// A replica was repointed.
     Repointed {
-        /// Which.
+        /// The replica.
         addr: Addr,
     },
     /// A replica could not be repointed; it is tried again as a repair.
     RepointFailed {
-        /// Which.
+        /// The replica.
         addr: Addr,
     },
     /// A failover is finished.
@@ -142,22 +142,22 @@ pub enum What {
     Resumed,
     /// An instance was made to follow the recorded master.
     Repaired {
-        /// Which.
+        /// The instance.
         addr: Addr,
     },
     /// An instance could not be made to follow the recorded master.
     RepairFailed {
-        /// Which.
+        /// The instance.
         addr: Addr,
     },
-    /// How an instance's writes depend on its replicas was set.
+    /// The number of replicas that an instance needs to accept writes was set.
     Fenced {
-        /// Which.
+        /// The instance.
         addr: Addr,
-        /// So many replicas have to acknowledge; 0 is no fence.
+        /// How many replicas have to acknowledge; 0 means no fence.
         to_write: u32,
     },
-    /// Something did not work that people should know of.
+    /// A failure that an operator should know about.
     Warned {
         /// The instance concerned.
         addr: Option<Addr>,
@@ -165,7 +165,7 @@ pub enum What {
 }
 
 impl What {
-    /// How much attention it wants.
+    /// The severity of the notice.
     pub fn weight(&self) -> Weight {
         match self {
             Self::GroupAdded

@@ -1,4 +1,4 @@
-//! JSON schemas of the types that are served as a text, whatever they are inside.
+//! JSON schemas of the types that are serialized as strings.
 
 use std::borrow::Cow;
 

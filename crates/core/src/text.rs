@@ -8,23 +8,22 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A text that has room for an IPv4 address with its port, and for many a name, in itself. Names and addresses are compared
-/// more often than anything else is done, in trees with thousands of them, and what lies elsewhere would be fetched for each
-/// look.
+/// A string with inline space for an IPv4 address with its port, and for many names. Comparing names and addresses in trees
+/// with thousands of entries is the most frequent operation, and a heap string would cost a memory fetch each time.
 #[derive(Clone)]
 pub(crate) enum Text {
-    /// Behind its end are zeros, and in it is none.
+    /// Padded with zero bytes; the text itself contains none.
     Short([u8; SHORT_BYTES_MAX]),
-    /// Its clones share it.
+    /// Shared between clones.
     Long(Arc<Box<str>>),
 }
 
-/// With it a text is three words large.
+/// Chosen so that a `Text` takes three words.
 const SHORT_BYTES_MAX: usize = 23;
 const WORD_BYTES: usize = size_of::<u64>();
 
-/// Numbers are compared at once, and in the order of their texts: the zeros behind the shorter one come before whatever the
-/// longer one has there. The last two have a byte in common, which is equal whenever the last one counts.
+/// Converts a text to integers, which compare faster and in the same order: the zero padding of a shorter text sorts before
+/// any other byte. The last two integers overlap by one byte, which is equal whenever the last integer decides.
 #[inline]
 fn as_numbers(bytes: &[u8; SHORT_BYTES_MAX]) -> [u64; 3] {
     let number = |from: usize| {

@@ -1,7 +1,7 @@
 //! Time as a value that is handed in from outside.
 //!
-//! The core never reads a clock. Whoever drives it (the daemon's loop, the simulator, a test) says what time it is, so
-//! that every decision can be replayed from its inputs.
+//! The core never reads a clock. The driver (the daemon's loop, the simulator, a test) supplies the time, so that every
+//! decision can be replayed from its inputs.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -34,7 +34,7 @@ impl Time {
         Self(millis.saturating_mul(1000))
     }
 
-    /// From RFC 3339, with whatever offset; `None` when it is none, or before the epoch.
+    /// Parses RFC 3339 with any offset; `None` if the text is invalid or the time is before the epoch.
     pub fn parse(text: &str) -> Option<Self> {
         let stamp: jiff::Timestamp = text.parse().ok()?;
         u64::try_from(stamp.as_microsecond()).ok().map(Self)
@@ -56,13 +56,13 @@ impl Time {
     }
 }
 
-/// Half a million years at most.
+/// Saturates at about half a million years.
 const fn micros(duration: Duration) -> u64 {
     let whole = duration.as_secs().saturating_mul(1_000_000);
     whole.saturating_add(duration.subsec_micros() as u64)
 }
 
-/// The first of some moments, of which each may not come.
+/// The earliest of several optional times.
 pub(crate) fn first<const N: usize>(moments: [Option<Time>; N]) -> Option<Time> {
     let never = Time(u64::MAX);
     let mut first = never;
@@ -86,7 +86,7 @@ impl Sub<Duration> for Time {
     }
 }
 
-/// RFC 3339 in UTC with milliseconds, as everything that people and programs read shows a moment.
+/// RFC 3339 in UTC with milliseconds, the format of timestamps in all output.
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let micros = i64::try_from(self.0).unwrap_or(i64::MAX);
@@ -134,7 +134,7 @@ pub mod rfc3339 {
 /// A duration in milliseconds with three decimals, as histories and sentences show it.
 pub fn millis(duration: Duration) -> f64 {
     let secs = u32::try_from(duration.as_secs()).unwrap_or(u32::MAX);
-    // Whole microseconds are exact, so that their thousandth is printed with three decimals and no more.
+    // Whole microseconds are exact in an `f64`, so the quotient prints with at most three decimals.
     (f64::from(secs) * 1_000_000.0 + f64::from(duration.subsec_micros())) / 1000.0
 }
 

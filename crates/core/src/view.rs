@@ -1,4 +1,4 @@
-//! The read-only picture that HTTP, metrics, Sentinel clients and the command line serve, in the interface's shapes.
+//! The read-only views for HTTP, metrics, Sentinel clients and the command line, structured as the API serves them.
 //!
 //! Every key is present in every answer, unknown is null.
 
@@ -203,7 +203,7 @@ pub enum How {
     Unresolved,
 }
 
-/// How a dead instance is dead.
+/// The kind of failure of a dead instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Death {
     /// Its host says that no process listens.
@@ -212,8 +212,9 @@ pub enum Death {
     Hung,
     /// No answer at all.
     Unreachable,
-    /// It restarted and reads its data for too long.
+    /// The instance restarted and has been loading its data for too long.
     Loading,
-    /// It restarted without its data, which others still have: whoever follows it loses theirs too.
+    /// The instance restarted without its data, which other instances still have. A replica that follows it loses its data
+    /// too.
     Emptied,
 }

@@ -28,43 +28,43 @@ mod query;
 mod resolution;
 mod trouble;
 
-/// A host that goes without a word, so that no connection to it ends, is back after this time at the earliest.
+/// The shortest time in which a host can restart after it disappears without closing its connections.
 const GONE_MIN: Duration = Duration::from_secs(5);
 
-/// One node's sight of one instance.
+/// One node's view of one instance.
 #[derive(Clone, Debug)]
 pub struct Watch {
     facts: Option<Facts>,
     how: How,
-    /// What the server or the system said, for people.
+    /// The human-readable message from the server or the operating system.
     detail: Option<String>,
     state: State,
     since: Time,
     last_reply: Option<Time>,
     trouble: Option<Outage>,
     loading: Option<Loading>,
-    /// Whether it was away (down, silent, or restarted) since it was last seen as a replica.
+    /// Whether the instance was away (down, silent, or restarted) since it was last seen as a replica.
     returned: bool,
-    /// How it was away, and came back.
+    /// The last absence of the instance, and how it ended.
     absence: Absence,
-    /// When it was first read in the role that it has now, without a gap since.
+    /// Since when the instance has been seen in its current role without interruption.
     standing_since: Time,
-    /// Since when it is a master, or follows its present master.
+    /// Since when the instance has been a master, or has followed its current master.
     role_since: Time,
-    /// When the process that it is now was first read, or read its data last.
+    /// When the current process was first read, or last finished loading its data.
     process_since: Time,
     keys: Keys,
-    /// The latest moment at which it provably had news from its master.
+    /// The latest time at which the instance provably received data from its master.
     heard_master: Option<Time>,
     past: past::Past,
-    /// When it was first read on the history that it has now.
+    /// When the instance was first seen with its current replication history.
     history_since: Time,
-    /// Since when it answers without trouble.
+    /// Since when the instance has answered without a failure.
     answers_since: Time,
-    /// When there was last a sign that its process may be another one, whatever name that has.
+    /// The time of the last sign that the process may have been replaced, regardless of its run id.
     doubted_at: Time,
     schedule: Schedule,
-    /// Where it was reached last, when it is known by a name.
+    /// The resolved address that answered last, if the instance is known by a host name.
     socket: Option<Arc<Addr>>,
     resolution: Resolution,
 }
@@ -77,7 +77,7 @@ struct Loading {
 }
 
 impl Watch {
-    /// Begins to look at an instance, at once.
+    /// Starts watching an instance. The first probe is due at once.
     pub fn new(now: Time, addr: &Addr, policy: &Policy) -> Self {
         Self {
             facts: None,
@@ -106,7 +106,7 @@ impl Watch {
         }
     }
 
-    /// Takes the outcome of a probe. Returns whether more than an age may have changed by it.
+    /// Handles the outcome of a probe. Returns whether anything other than an age may have changed.
     pub fn probed(&mut self, now: Time, seq: ProbeSeq, outcome: Probed, policy: &Policy) -> bool {
         let asked_at = self.schedule.probe_ended(seq).unwrap_or(now);
         self.socket =
@@ -160,8 +160,8 @@ impl Watch {
         }
     }
 
-    /// A fresh connection was accepted. One that was dead in another way until now is back, or hangs: it gets the time to
-    /// answer what it was asked on it. Returns whether that says more than was known.
+    /// A new connection was accepted. An instance that was dead in another way is now either back or hung, so it gets time
+    /// to answer the probe on this connection. Returns whether this is new information.
     pub fn accepted(&mut self, now: Time, policy: &Policy) -> bool {
         let before = self.signs();
         if let Some(trouble) = &mut self.trouble {
@@ -173,7 +173,7 @@ impl Watch {
         before != self.signs()
     }
 
-    /// The connection ended without our doing: look again at once, on a fresh one.
+    /// The connection ended, and this node did not close it. Probes again at once, on a new connection.
     pub fn ended(&mut self, now: Time) {
         self.doubted_at = now;
         self.begin_trouble(now);
@@ -199,8 +199,8 @@ impl Watch {
                 State::Down
             }
             Some(_) if self.is_asked_anew() => self.state,
-            // In doubt it stays up: an ended connection that comes back was never down. What was down by a refusal and
-            // accepts connections again is neither, until it replies or its silence is long enough.
+            // An instance in doubt stays up, because a successful reconnect means that it was never down. An instance that
+            // was down by a refusal and accepts connections again is unknown until it replies or times out.
             Some(_) if self.last_reply.is_some() && self.state == State::Up => State::Up,
             None if self.last_reply.is_some() && self.how != How::Auth => State::Up,
             Some(_) | None => State::Unknown,
@@ -213,7 +213,7 @@ impl Watch {
         true
     }
 
-    /// The probe that is due, with whether it wants a fresh connection.
+    /// The probe that is due, and whether it needs a new connection.
     #[must_use = "the probe was noted as sent"]
     pub fn due(&mut self, now: Time, policy: &Policy) -> Option<(ProbeSeq, bool)> {
         let probe = self.schedule.take_due(now, self.condition(), policy)?;
@@ -223,7 +223,7 @@ impl Watch {
         Some(probe)
     }
 
-    /// When something is to be done next: a probe, or a verdict on silence.
+    /// When the next probe is due, or the next deadline for a reply expires.
     pub fn timeout(&self, policy: &Policy) -> Time {
         let mut at = self.schedule.next_at();
         if let Some(asked_at) = self.waits_since() {
@@ -266,7 +266,7 @@ impl Watch {
         changed |= how != self.how;
         self.how = how;
         self.detail = detail;
-        // A process without a name may be another one whenever its connection ended.
+        // Without a run id, any closed connection may mean that the process restarted.
         let nameless = |after: &Facts| after.run_id.is_none() && trouble.is_some();
         let restarted = match (&self.facts, &facts) {
             (Some(before), Some(after)) => before.run_id != after.run_id || nameless(after),
@@ -274,7 +274,7 @@ impl Watch {
         };
         let loaded = how != How::Loading && self.loading.is_some();
         if loaded {
-            // What it holds was not counted while it read a part of it.
+            // The keys were not counted while the data was only partly loaded.
             self.process_since = asked_at;
             self.schedule.reconnect_now(now);
         }
@@ -300,8 +300,7 @@ impl Watch {
         changed
     }
 
-    /// Takes facts that were read, by a probe or right after a command. Returns whether more than ages and offsets
-    /// changed.
+    /// Stores facts from a probe or read right after a command. Returns whether more than ages and offsets changed.
     pub fn read(&mut self, now: Time, mut facts: Facts) -> bool {
         if self.facts.as_ref().is_some_and(|before| before.asked_at > facts.asked_at) {
             return false;
@@ -351,7 +350,7 @@ impl Watch {
         }
     }
 
-    /// What is wrong, without times.
+    /// The signs of failure, without their timestamps.
     fn signs(&self) -> (How, Option<Outage>) {
         (self.how, self.trouble.map(Outage::without_times))
     }

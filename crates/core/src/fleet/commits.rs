@@ -1,4 +1,4 @@
-//! What became of proposals: applied to the record, and told to the groups that they are about.
+//! Applies the outcomes of proposals to the record, and passes them to the affected groups.
 
 use super::Fleet;
 use crate::event::ProposalId;

@@ -1,4 +1,4 @@
-//! What a proposal means to hooks is made part of it on its way out.
+//! Adds hook events to outgoing proposals.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::node::GroupName;
 use crate::record::{Change, outbox};
 
 impl Fleet {
-    /// What the change means to hooks becomes part of it, and what they were told by now does not stay in it.
+    /// Adds the hook events that the change causes, and removes those that were already delivered.
     pub(super) fn note_told(&self, change: &mut Change) {
         if let (Some(group), Some(entry)) = (self.group(&change.group), &mut change.entry) {
             group.put_told_into(Arc::make_mut(entry));
@@ -17,7 +17,7 @@ impl Fleet {
         outbox::note(change, before.map(Arc::as_ref), &self.policies.told, (self.awake, &self.me));
     }
 
-    /// The recorded masters that are down for this node, and what is concluded of each.
+    /// The recorded masters that this node sees down, each with the reason.
     pub fn masters_down(&self) -> impl Iterator<Item = (&GroupName, &Addr, &str)> {
         self.all_guarded().filter_map(|(name, group)| {
             let (master, reason) = group.master_down()?;

@@ -1,4 +1,4 @@
-//! Groups that turn out to be one: a name or an address that was registered leads to a server of another group.
+//! Merges groups when a registered name or address leads to a server of another group.
 
 use std::cmp::Reverse;
 
@@ -26,10 +26,10 @@ impl Fleet {
         }
     }
 
-    /// A group that was only registered and turns out to be part of another one goes.
+    /// Removes an unconfirmed group that turns out to be part of another group.
     pub(super) fn check_merge(&mut self, name: &GroupName) {
         let Some(group) = self.group(name).filter(|group| !group.entry().confirmed) else { return };
-        // Its master may have become another group's in the meantime, or it leads to one that is.
+        // Another group may now own the registered master, or the server that it leads to.
         let master = Some(&group.entry().master);
         let owner = [master, group.leads_to()]
             .into_iter()
@@ -40,8 +40,8 @@ impl Fleet {
         }
     }
 
-    /// One server that was registered under two addresses at once makes two groups, which would both replace it. The one to
-    /// which nothing happened yet goes, unless it was given a name.
+    /// A server that is registered under two addresses at once creates two groups, and both would fail it over. The group
+    /// that has had no changes yet is removed, unless it was given a name.
     pub(super) fn check_twin(&mut self, name: &GroupName) {
         let Some(group) = self.group(name) else { return };
         let Some(history) = group.entry().lineage.first() else { return };
@@ -84,7 +84,7 @@ impl Fleet {
         self.actions.push_back(self.proposals.open(token, pending, vec![change]));
     }
 
-    /// Its server's next answer says again whose it is.
+    /// Ends a merge that failed. The next answer of the server shows again which group owns it.
     pub(super) fn not_merged(&mut self, now: Time, name: &GroupName) {
         self.proposals.end_merge(name);
         if let Some(seat) = self.groups.get_mut(name) {

@@ -7,15 +7,15 @@ use crate::instance::ReplicationId;
 use crate::node::GroupName;
 use crate::record::{GroupEntry, Record};
 
-/// Who owns what, by the record.
+/// The group that owns each address and history, according to the record.
 #[derive(Debug, Default)]
 pub struct Owners {
     addrs: Claims<Addr>,
     histories: Claims<ReplicationId>,
 }
 
-/// Each thing has one owner: of several groups that claim it, which is rare, the first by name, so that every node says
-/// the same whatever it heard first.
+/// Each key has one owner. In the rare case that several groups claim a key, the first by name owns it, so that all nodes
+/// agree regardless of the order of events.
 #[derive(Debug)]
 struct Claims<K> {
     owner: BTreeMap<K, GroupName>,
@@ -61,7 +61,7 @@ impl<K: Ord + Clone> Claims<K> {
 }
 
 impl Owners {
-    /// The owners by a whole record.
+    /// Builds the index from a whole record.
     pub(super) fn of_record(record: &Record) -> Self {
         let mut owners = Self::default();
         for (name, entry) in record.entries() {
@@ -107,7 +107,7 @@ impl Owners {
         others.into_iter().flat_map(|others| others.iter().chain(self.histories.owner.get(id)))
     }
 
-    /// The group whose masters had this history, when only one's had.
+    /// The group whose masters had this history, if there is exactly one such group.
     pub fn of_history(&self, id: &ReplicationId) -> Option<&GroupName> {
         self.histories.owner.get(id).filter(|_| !self.histories.others.contains_key(id))
     }

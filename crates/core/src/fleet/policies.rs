@@ -12,7 +12,7 @@ use crate::policy::{Policy, Room};
 use crate::record::{GivenSettings, HookEvent};
 use crate::view::GroupView;
 
-/// The rules for all groups: those that have their own by name, the default for the others.
+/// The policies of all groups: a default, and overrides by group name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Policies {
@@ -20,9 +20,9 @@ pub struct Policies {
     pub default: Policy,
     /// By group.
     pub by_group: BTreeMap<GroupName, Policy>,
-    /// What the hooks of this node are to be told of, once it happened, while this node leads.
+    /// The events that this node's hooks are notified of afterwards, while this node leads.
     pub told: BTreeSet<HookEvent>,
-    /// What this node can hold; `None`: no bound is known.
+    /// The capacity of this node; `None` if no limit is known.
     pub room: Option<Room>,
 }
 
@@ -32,7 +32,7 @@ impl Policies {
         self.by_group.get(group).unwrap_or(&self.default)
     }
 
-    /// The rules that count for a group now, with what was changed on request.
+    /// The effective policy of a group, including the settings that were changed on request.
     pub fn in_force(&self, group: &GroupView) -> Cow<'_, Policy> {
         let configured = self.of(&group.name);
         match group.settings == GivenSettings::default() {

@@ -1,4 +1,4 @@
-//! What people and programs ask: registering, removing, replacing, resuming. A request is answered after its commit.
+//! Requests from operators and programs: register, remove, replace, resume. A request is answered after its commit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
 use crate::record::{Change, GivenRule, GroupEntry, Known, Status};
 use crate::time::Time;
 
-/// How often a request is tried again when a group changes under its hands.
+/// How often a request is retried when a group changes concurrently.
 const TRIES_MAX: u32 = 5;
 
 impl Fleet {
@@ -74,7 +74,7 @@ impl Fleet {
         }
     }
 
-    /// The group itself answers, when it has ended.
+    /// The group itself answers the request when the operation has ended.
     fn replace_master(
         &mut self,
         now: Time,
@@ -187,7 +187,7 @@ impl Fleet {
         Ok(changes)
     }
 
-    /// The same changes with a pause for those of these groups that are new.
+    /// Adds a pause to the changes for the groups in `paused` that are new.
     fn paused_first(
         &self,
         now: Time,
@@ -248,7 +248,7 @@ impl Fleet {
             .cloned()
             .collect();
         let mut changes = self.removals(now, &going)?;
-        // A name that goes and comes back in one request is a new group: its old entry is replaced.
+        // A name that is removed and added in one request is a new group: its old entry is replaced.
         let added = self.add(specs, &going)?;
         let fenced = |name: &&GroupName| {
             self.group(name).is_some_and(|group| group.leaving_entry(now).is_some())
@@ -289,7 +289,7 @@ impl Fleet {
         self.removals(now, &going)
     }
 
-    /// That a group that leaves is guarded again.
+    /// The change that cancels the pending removal of a group.
     fn stays(&self, name: &GroupName) -> Option<Change> {
         let group = self.group(name)?;
         let entry = group.staying_entry()?;

@@ -1,4 +1,4 @@
-//! A group, with what the fleet knows of its place.
+//! A group with the fleet's bookkeeping for it.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ pub(super) type Timers = BTreeSet<(Time, GroupName)>;
 #[derive(Debug)]
 pub(super) struct Seat {
     pub(super) group: Group,
-    /// When time is let pass for it next.
+    /// When the timer of the group fires next.
     armed: Option<Time>,
     /// How many of its instances were in trouble when they were counted last.
     in_trouble: usize,

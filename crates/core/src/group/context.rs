@@ -10,28 +10,28 @@ use crate::policy::Policy;
 use crate::schedule::rush_pause;
 use crate::time::Time;
 
-/// What the fleet knows and a group needs when something happens.
+/// The state of the fleet that a group needs to handle an event.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// What time it is.
     pub now: Time,
     /// This node.
     pub me: &'a NodeId,
-    /// Who acts.
+    /// Which node is the leader.
     pub leadership: &'a Leadership,
     /// Whether a leader is known, or was a moment ago.
     pub led: bool,
     /// The voters of the committed membership.
     pub voters: &'a [NodeId],
-    /// Those that are known not to be there.
+    /// The voters that are known to be absent.
     pub absent: &'a [NodeId],
     /// Which group an address or a history belongs to.
     pub owners: &'a Owners,
     /// How many instances of all groups are in trouble.
     pub crowd: usize,
-    /// Whether many of them got into trouble a moment ago, so that whatever can wait has to.
+    /// Whether many instances have just failed, so that work that is not urgent must wait.
     pub rushes: bool,
-    /// Which groups are about to go because their server is another group's.
+    /// The groups that are about to be removed because their server belongs to another group.
     pub merging: &'a BTreeSet<GroupName>,
 }
 

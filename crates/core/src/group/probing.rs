@@ -10,12 +10,12 @@ use crate::record::Known;
 use crate::time::Time;
 use crate::watch::Watch;
 
-/// For how long after something happened every answer is looked at, also one that says what the last one said; and how
-/// often it is after that.
+/// For this long after an event, even an unchanged answer causes a new decision. After that, unchanged answers cause one
+/// decision per period.
 const OLD_NEWS_PERIOD: Duration = Duration::from_secs(1);
 
 impl Group {
-    /// The group's turn has come: from now on its instances are asked.
+    /// Starts probing the instances of the group.
     pub(crate) fn begin_asking(&mut self, ctx: &Context<'_>) {
         self.timing.begin_asking();
         self.handle_timeout(ctx);
@@ -27,7 +27,7 @@ impl Group {
         self.watches.values().all(known)
     }
 
-    /// When an instance is to be asked next, or its silence is to be judged.
+    /// When the next probe is due, or the next deadline for a silent instance expires.
     pub(super) fn probe_timeout(&self) -> Option<Time> {
         let watches = self.watches.values().filter(|_| self.timing.is_asking());
         watches.map(|watch| watch.timeout(&self.policy)).min()
@@ -51,8 +51,7 @@ impl Group {
         }
     }
 
-    /// Whether every replica has a link to a server that is known. Where one has none, what is concluded changes with time
-    /// alone.
+    /// Whether every replica has a working link to a known server. Otherwise the diagnosis can change with time alone.
     fn links_up(&self) -> bool {
         let known = |of: &Addr| *of == self.record.master || self.record.called(of).is_some();
         self.watches.values().filter_map(Watch::facts).all(|facts| match facts.follows() {
@@ -104,7 +103,7 @@ impl Group {
     pub fn accepted(&mut self, ctx: &Context<'_>, addr: &Addr) {
         let Some(watch) = self.watches.get_mut(addr) else { return };
         let mut changed = watch.accepted(ctx.now, &self.policy);
-        // An instance that was down by a refusal is not any more: its host accepts connections.
+        // An instance that was down because it refused connections is no longer down.
         let before = (watch.shown_state(), watch.since());
         changed |= watch.update(ctx.now, &self.policy);
         self.announce_state(ctx.now, addr, before);
@@ -120,27 +119,27 @@ impl Group {
         watch.ended(ctx.now);
         let may_wait = ctx.rushes && !ctx.leads();
         if *addr == self.record.master && !may_wait {
-            // Whatever the reason is, the replicas' word will be wanted in a moment.
+            // Whatever the cause, the next decision will need fresh facts from the replicas.
             self.ask_replicas(ctx.now, ctx.now);
         }
         self.handle_timeout(ctx);
     }
 
-    /// Whether what was said again was looked at a moment ago. After something happened, what was said before may be said
-    /// of a later moment, and that may be what is waited for; another refusal is not.
+    /// Whether an unchanged answer needs no decision, because one was made recently. Shortly after an event, a decision may
+    /// be waiting for the same facts with a newer timestamp. It never waits for another refusal.
     fn is_old_news(&self, now: Time, refused: bool) -> bool {
         let work = self.lead.work();
         if !work.is_idle() && work.doubt().is_none() {
             return false;
         }
-        // That a copy has ended is only seen by how long its link has been up.
+        // Only the time for which the link has been up shows that a copy has ended.
         let stands = work.is_idle()
             && now.since(self.timing.news_at()) >= OLD_NEWS_PERIOD
             && self.record.instances.values().all(|known| known.copy.is_none());
         (refused || stands) && now.since(self.timing.decided_at()) < OLD_NEWS_PERIOD
     }
 
-    /// Whether nothing can follow from an answer of this instance that says what the one before it said.
+    /// Whether an unchanged answer from this instance cannot affect any decision.
     fn is_quiet(&self, addr: &Addr) -> bool {
         let abandoned = |known: &Known| known.abandoned.is_some();
         self.is_calm() && !self.record.instances.get(addr).is_some_and(abandoned)

@@ -1,4 +1,4 @@
-//! The group as it is shown.
+//! Builds the view of a group.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::view::{DiagnosisView, GroupView, InstanceView, NodeView, Severity, St
 use crate::watch::Watch;
 
 impl Group {
-    /// How many of its instances are in trouble for this node, or read their data after a restart.
+    /// How many instances are failing as seen from this node, or are loading their data after a restart.
     pub(crate) fn in_trouble(&self) -> usize {
         self.watches.values().filter(|watch| watch.lost_since().is_some()).count()
     }
@@ -67,7 +67,7 @@ impl Group {
         }
     }
 
-    /// What a diagnosis is made from.
+    /// The inputs of a diagnosis.
     pub(super) fn symptoms<'a>(&'a self, ctx: &Context<'a>) -> Symptoms<'a> {
         Symptoms {
             entry: &self.record,

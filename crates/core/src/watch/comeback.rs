@@ -6,19 +6,19 @@ use crate::time::Time;
 /// How an instance that was away, or was never seen before, came back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Comeback {
-    /// It cannot have served anybody until this moment, or was not heard since: the last refusal, the last `LOADING`, or
-    /// the beginning of its silence. `None` when this node never looked before.
+    /// The earliest time at which the instance can have returned: the last refusal, the last `LOADING`, or the start of its
+    /// silence. `None` if this node never probed it before.
     pub earliest: Option<Time>,
-    /// When it was first seen to serve.
+    /// When the instance was first seen serving.
     pub seen_at: Time,
-    /// The offset that it reported before it was away, when it is the same process.
+    /// The offset that the instance reported before its absence, if the process is the same.
     pub offset: Option<u64>,
 }
 
-/// What is known of the time in which an instance is away, and how it ended last.
+/// The current absence of an instance, and how the last one ended.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Absence {
-    /// It certainly served no client at this moment, and did not serve since.
+    /// The instance certainly served no client at this time, and has not been seen serving since.
     idle_at: Option<Time>,
     /// When this node was paused for the last time.
     awake_since: Time,
@@ -26,16 +26,16 @@ pub(super) struct Absence {
 }
 
 impl Absence {
-    /// It served no client when it was asked then.
+    /// Records that the instance served no client when it was probed at `asked_at`.
     pub(super) fn idle(&mut self, asked_at: Time) {
-        // Earlier questions get a new date when this node was paused, so that no silence is counted from them. The answers
-        // to them may be as old as they are, and it may have served since.
+        // A pause of this node moves the timestamps of earlier probes forward, so that it does not count as silence. Their
+        // answers may be older than those timestamps, and the instance may have served clients since.
         if asked_at > self.awake_since {
             self.idle_at = Some(asked_at);
         }
     }
 
-    /// When it certainly served no client for the last time.
+    /// The last time at which the instance certainly served no client.
     pub(super) fn idle_at(&self) -> Option<Time> {
         self.idle_at
     }
@@ -45,7 +45,7 @@ impl Absence {
         self.awake_since = now;
     }
 
-    /// It serves again, after it was in trouble since a moment.
+    /// Records that the instance serves again after a failure that began at `trouble_since`.
     pub(super) fn end(
         &mut self,
         now: Time,

@@ -1,60 +1,61 @@
-//! How many keys an instance holds, and held; where it does not tell, and counts every write, how many these are.
+//! The current and past key counts of an instance. For a server that reports no key count but counts every write, the number
+//! of writes is used.
 
 use super::Watch;
 use crate::instance::Facts;
 use crate::time::Time;
 use crate::view::How;
 
-/// What was counted.
+/// The key counts of one instance.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Keys {
-    /// How many it held, and when it was asked.
+    /// The last count, and the time of its probe.
     last: Option<(u64, Time)>,
-    /// How many it held when they were counted first, of the data that it has.
+    /// The first count of the current data set.
     first: Option<u64>,
-    /// The most that this process held of the data that it has.
+    /// The highest count of the current data set in this process.
     most: u64,
-    /// How many the process before it held when they were counted last, and when it was found gone.
+    /// The last count of the previous process, and when that process was found to be gone.
     before: Option<(u64, Time)>,
     /// Whether the data that were counted last are gone, so that the number of keys is unknown.
     outdated: bool,
-    /// Since when it is asked and does not tell.
+    /// Since when a request for the count has been unanswered.
     asked: Option<Time>,
 }
 
 impl Watch {
-    /// How many keys it held when it was asked at `since` or later.
+    /// The key count, if it comes from a probe sent at `since` or later.
     pub fn keys_since(&self, since: Time) -> Option<u64> {
         self.keys.last.filter(|(_, asked_at)| *asked_at >= since).map(|(keys, _)| keys)
     }
 
-    /// How many keys its process holds, as far as it said since it has its data.
+    /// The key count of the current process, if it has reported one for its current data set.
     pub fn keys_now(&self) -> Option<u64> {
         self.keys_since(self.process_since).filter(|_| !self.keys.outdated)
     }
 
-    /// When it was asked how many keys it holds, for the last time that it told.
+    /// When the last probe that returned a key count was sent.
     pub fn keys_counted_at(&self) -> Option<Time> {
         self.keys.last.map(|(_, asked_at)| asked_at)
     }
 
-    /// How many keys its process held when they were counted first, of the data that it has.
+    /// The first key count of the current data set in this process.
     pub fn keys_first(&self) -> Option<u64> {
         self.keys.first
     }
 
-    /// How many keys the process before it held when they were counted last, if that one was found gone at `since` or later.
+    /// The last key count of the previous process, if that process was found to be gone at `since` or later.
     pub fn keys_before(&self, since: Time) -> Option<u64> {
         self.keys.before.filter(|(_, at)| *at >= since).map(|(keys, _)| keys)
     }
 
-    /// The most keys that this process was seen to hold of the data that it has.
+    /// The highest key count of the current data set in this process.
     pub fn keys_most(&self) -> u64 {
         self.keys.most
     }
 
-    /// Asks it at once, on a new connection, where it also says how many keys it holds; unless it was asked at `since` or
-    /// later.
+    /// Probes at once on a new connection, which also reads the key count, unless a probe sent at `since` or later is in
+    /// flight.
     pub fn ask_keys(&mut self, now: Time, since: Time) {
         self.keys.asked.get_or_insert(now);
         if !self.schedule.is_asked(since) && self.trouble.is_none() {
@@ -62,15 +63,15 @@ impl Watch {
         }
     }
 
-    /// Since when it is asked how many keys it holds, and does not tell.
+    /// Since when a request for the key count has been unanswered.
     pub fn keys_asked(&self) -> Option<Time> {
         self.keys.asked
     }
 
-    /// Counts, when facts are read; of another process, or of the one that there was.
+    /// Updates the counts from new facts. `another` means that the facts come from a new process.
     pub(super) fn count(&mut self, now: Time, facts: &Facts, another: bool) {
         if another {
-            // A process that ended before it was counted says nothing of what there was.
+            // If a process ended before its keys were counted, keep the count of the process before it.
             let before = self.keys.last.map(|(keys, _)| (keys, now)).or(self.keys.before);
             self.keys = Keys { before, ..Keys::default() };
             self.past.ended(self.facts.as_ref(), facts);
@@ -78,7 +79,7 @@ impl Watch {
         let other_data = self.facts.as_ref().is_some_and(|before| facts.is_other_data(before));
         if other_data {
             self.keys.most = 0;
-            // A master that begins another history for its first replica has what it had.
+            // A master that begins a new history for its first replica keeps its data.
             let renamed = |before: &Facts| {
                 before.is_master() && facts.is_master() && facts.second_replication_id.is_none()
             };
@@ -87,11 +88,11 @@ impl Watch {
                 self.keys.first = None;
             }
         }
-        // While it reads its data it holds a part of it, and that it does not tell the rest says nothing.
+        // A loading instance holds only part of its data, so a missing count means nothing.
         self.keys.asked.take_if(|_| self.how == How::Loading);
         let counted = facts.writes_counted();
         if counted.is_some_and(|writes| writes < self.keys.most) && self.flushed_at().is_none() {
-            // What counts every write, and has fewer, has something else.
+            // If a server counts every write and the count has dropped, the server has a different data set.
             self.keys.most = 0;
         }
         let told = facts.keys.or(counted);
@@ -103,7 +104,7 @@ impl Watch {
             self.keys.most = self.keys.most.max(keys);
         }
         if other_data && self.keys.last.is_some_and(|(_, asked_at)| asked_at < facts.asked_at) {
-            // What was counted is perhaps gone. It is told on a new connection.
+            // The counted keys may be gone. A probe on a new connection reads the count again.
             self.schedule.reconnect_now(now);
         }
     }

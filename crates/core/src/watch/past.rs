@@ -1,4 +1,4 @@
-//! What two readings of one instance tell together.
+//! Conclusions from comparing two readings of one instance.
 
 use std::time::Duration;
 
@@ -10,40 +10,40 @@ use crate::time::Time;
 /// A full copy that an instance took from the master that it went on following.
 #[derive(Clone, Debug)]
 pub(crate) struct Copied {
-    /// The master that it copied from, by the name that it has for it.
+    /// The source of the copy, by the address that the replica uses for it.
     pub(crate) of: Addr,
-    /// The history that it got with it, which is the one that its master was on.
+    /// The master's replication history, which the replica received with the copy.
     pub(crate) id: ReplicationId,
-    /// Whether it was seen taking it.
+    /// Whether a probe saw the copy in progress.
     pub(crate) was_seen: bool,
-    /// When it was asked that showed it first.
+    /// When the first probe that showed the copy was sent.
     pub(crate) at: Time,
 }
 
-/// How far a process was when it was read last.
+/// The replication position of a process at its last reading.
 #[derive(Clone, Debug)]
 pub(crate) struct Position {
-    /// The history that it was on.
+    /// The replication history of the process.
     pub(crate) history: Option<ReplicationId>,
-    /// The one that this continued.
+    /// The previous history, which `history` continues.
     pub(crate) second: Option<ReplicationId>,
-    /// Counted in both.
+    /// The offset, which both histories share.
     pub(crate) offset: u64,
     pub(crate) read_at: Time,
 }
 
-/// What is remembered of what an instance was.
+/// The remembered earlier states of an instance.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Past {
-    /// The copy that it was seen to end.
+    /// The copy that the instance was seen to complete.
     copied: Option<Copied>,
-    /// How far the process before this one was.
+    /// The last position of the previous process.
     ended_at: Option<Box<Position>>,
     /// Whether the present process was a master when it was first read.
     began_as_master: bool,
     /// The offset that the instance had before it lost writes.
     lost_writes: Option<u64>,
-    /// When the same process was first read with less than it had: its users emptied it.
+    /// When the same process was first seen with fewer writes than before, which means that a client flushed it.
     flushed_at: Option<Time>,
 }
 
@@ -63,7 +63,7 @@ impl Past {
 }
 
 impl Watch {
-    /// How far the process before this one was when it was read last.
+    /// The position of the previous process at its last reading.
     pub(crate) fn ended_at(&self) -> Option<&Position> {
         self.past.ended_at.as_deref()
     }
@@ -73,30 +73,30 @@ impl Watch {
         self.past.began_as_master
     }
 
-    /// Whether it came back from wherever it was in the role that it has now.
+    /// Whether the instance already had its current role when it came back.
     pub fn came_back_so(&self) -> bool {
         let seen_at = self.absence.comeback().map(|comeback| comeback.seen_at);
         self.role_since == self.answers_since || seen_at == Some(self.role_since)
     }
 
-    /// Whether it has less than the same address had, and no run id to tell why.
+    /// Whether the instance has fewer writes than this address had before, and no run id that could explain it.
     pub fn lost_writes(&self) -> bool {
         self.past.lost_writes.is_some()
     }
 
-    /// When its users emptied it, if they did since it is a master. It counts its writes from there on.
+    /// When a client flushed the instance, if that happened since it became a master. The write count restarts there.
     pub fn flushed_at(&self) -> Option<Time> {
         self.past.flushed_at
     }
 
-    /// Notes that it has less than it had. Writes that it accepts as a master since do not make up for that; data that it
-    /// gets as a replica do, and a promotion since was decided with knowledge of what it had. Returns whether it lost
-    /// something since the reading before.
+    /// Records a loss of writes. Later writes that the instance accepts as a master do not cancel the loss. Data that it
+    /// receives as a replica does, and so does a promotion, which was decided with the loss known. Returns whether the
+    /// instance lost writes since the previous reading.
     pub(super) fn see_loss(&mut self, facts: &Facts) -> bool {
         let Some(before) = &self.facts else { return false };
         let has_less = facts.lacks_writes_of(before);
         let stayed_master = before.is_master() && facts.is_master();
-        // A process that ends, ends its connections.
+        // A restart would have closed the connection.
         let is_flushed = has_less && stayed_master && self.doubted_at <= before.asked_at;
         let lost = has_less && !is_flushed;
         if is_flushed {
@@ -111,13 +111,14 @@ impl Watch {
         lost
     }
 
-    /// The copy that it has by now, where it was read before it had it too. Its master may have begun that history for it, and
-    /// have died before it was read again.
+    /// The completed copy, if the instance was also read before it. The master may have begun a new history for this copy,
+    /// and died before it was read again.
     pub(crate) fn copied(&self) -> Option<&Copied> {
         self.past.copied.as_ref()
     }
 
-    /// Notes the end of a copy: another history, of the master that it followed before. A short copy is over between two readings.
+    /// Detects the end of a copy: the replica has a new history and the same master. A short copy can begin and end between
+    /// two readings.
     pub(super) fn see_copied(&mut self, facts: &Facts) {
         let Some(before) = &self.facts else { return };
         let Role::Replica { master: of, link } = &facts.role else {
@@ -136,15 +137,15 @@ impl Watch {
         }
     }
 
-    /// When it was first read on the history that it has now.
+    /// When the instance was first seen with its current replication history.
     pub(crate) fn history_since(&self) -> Time {
         self.history_since
     }
 }
 
 impl Facts {
-    /// When a replica last provably had news of its master: the offset grew since the reading before, or it heard from it so
-    /// many whole seconds before this one.
+    /// When a replica last provably received data from its master. The proof is an offset that grew since the previous
+    /// reading, or the reported age of the last I/O in whole seconds.
     pub(super) fn news_of_master(&self, before: Option<&Self>) -> Option<Time> {
         if !self.link_up() {
             return None;
@@ -155,7 +156,7 @@ impl Facts {
         said.max(grown.map(|before| before.asked_at))
     }
 
-    /// A master does not say how gladly it would be promoted: what it said as a replica holds.
+    /// A master does not report its priority, so the value that it reported as a replica is kept.
     pub(super) fn keep_priority(&mut self, before: &Self) {
         if self.is_master() {
             self.priority = before.priority;

@@ -36,7 +36,7 @@ impl Watch {
         }
     }
 
-    /// Says how many instances are in trouble. The more they are, the less often a lost one is probed.
+    /// Sets the number of failing instances. The higher it is, the less often a lost instance is probed.
     pub fn share_looks(&mut self, crowd: usize, policy: &Policy) {
         self.schedule.share_probes(crowd, policy);
     }

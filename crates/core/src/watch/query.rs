@@ -1,4 +1,4 @@
-//! What decisions can ask of a watch. Nothing is changed here.
+//! Read-only queries of a watch.
 
 use super::{Comeback, Watch};
 use crate::addr::Addr;
@@ -7,7 +7,7 @@ use crate::time::Time;
 use crate::view::{How, State};
 
 impl Watch {
-    /// The facts it last reported.
+    /// The facts that the instance last reported.
     pub fn facts(&self) -> Option<&Facts> {
         self.facts.as_ref()
     }
@@ -17,22 +17,22 @@ impl Watch {
         self.how
     }
 
-    /// What was said, for people.
+    /// The human-readable message from the server or the operating system.
     pub fn detail(&self) -> Option<&str> {
         self.detail.as_deref()
     }
 
-    /// Whether it is up; as of the last call that took the time. Whatever is decided goes by this.
+    /// The state as of the last call that passed in the time. All decisions use this state.
     pub fn state(&self) -> State {
         if self.is_asked_anew() { State::Unknown } else { self.state }
     }
 
-    /// The same for people: what was down before this node was paused is down until something else is known.
+    /// The state for display: an instance that was down before this node was paused stays down until there is new evidence.
     pub fn shown_state(&self) -> State {
         self.state
     }
 
-    /// Since when the state is this one.
+    /// When the current state began.
     pub fn since(&self) -> Time {
         self.since
     }
@@ -42,19 +42,19 @@ impl Watch {
         self.last_reply
     }
 
-    /// When it was first read as a master, or as a replica of its present master, without a gap since.
+    /// Since when the instance has been seen as a master, or as a replica of its current master, without interruption.
     pub fn follows_since(&self) -> Time {
         self.role_since
     }
 
-    /// Since when it answers without trouble; what it was asked before may have been answered before a command that lay
-    /// in its socket was executed.
+    /// Since when the instance has answered without a failure. It may have answered earlier probes before it executed a
+    /// command that was waiting in its socket.
     pub fn answers_since(&self) -> Time {
         self.answers_since
     }
 
-    /// When there was last a sign that its process may be another one: its connection ended, connections were refused, or it
-    /// was silent for so long that its host may have restarted. One that is only slow to answer gives none.
+    /// The time of the last sign that the process may have been replaced: a closed or refused connection, or a silence long
+    /// enough for a host restart. A slow answer is not such a sign.
     pub fn doubted_at(&self) -> Time {
         self.doubted_at
     }
@@ -64,22 +64,22 @@ impl Watch {
         self.returned
     }
 
-    /// How it came back when it was away last.
+    /// How the instance came back from its last absence.
     pub fn comeback(&self) -> Option<Comeback> {
         self.absence.comeback()
     }
 
-    /// When it was first read in the role that it has now, without a gap since.
+    /// Since when the instance has been seen in its current role without interruption.
     pub fn standing_since(&self) -> Time {
         self.standing_since
     }
 
-    /// When the process that it is now was first read, or read its data last: what it holds is counted from there on.
+    /// When the current process was first read, or last finished loading its data. Key counts are valid from this time.
     pub fn process_since(&self) -> Time {
         self.process_since
     }
 
-    /// The latest moment at which it provably had news from its master.
+    /// The latest time at which the instance provably received data from its master.
     pub fn heard_master(&self) -> Option<Time> {
         self.heard_master
     }
@@ -89,7 +89,7 @@ impl Watch {
         self.facts.as_ref().is_some_and(Facts::is_master)
     }
 
-    /// Whether it replies now, and well.
+    /// Whether the instance currently replies and is usable.
     pub fn serves(&self) -> bool {
         self.trouble.is_none()
             && self.last_reply.is_some()
@@ -121,12 +121,12 @@ impl Watch {
         self.socket.as_deref()
     }
 
-    /// Whether another node has to be asked about it: it is away for this one, or does not let this one in.
+    /// Whether another node must be asked about the instance, because this node cannot reach it or cannot log in.
     pub fn is_out_of_reach(&self) -> bool {
         self.away() || self.how == How::Auth
     }
 
-    /// Whether it was asked for the first time, and had no time to answer yet.
+    /// Whether the instance has not yet had time to answer its first probe.
     pub fn is_unheard(&self) -> bool {
         self.last_reply.is_none() && self.trouble.is_none()
     }

@@ -1,4 +1,4 @@
-//! Where the name of an instance leads, and where it led before.
+//! The current and the previous address that the host name of an instance resolves to.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ pub(super) struct Resolution {
     left: Option<Box<FormerAddress>>,
 }
 
-/// An address to which a name led before it led to another one.
+/// An address that a host name resolved to before its current one.
 #[derive(Clone, Debug)]
 pub(crate) struct FormerAddress {
     pub(crate) addr: Addr,
@@ -22,7 +22,7 @@ pub(crate) struct FormerAddress {
 }
 
 impl Resolution {
-    /// It answered at this address, and before that at `before`.
+    /// Records an answer from `socket`. `before` is the time of the previous answer.
     pub(super) fn answered(&mut self, socket: &Arc<Addr>, before: Option<Time>) {
         if self.at.as_ref() == Some(socket) {
             return;
@@ -38,7 +38,7 @@ impl Resolution {
 }
 
 impl Watch {
-    /// Where its name led before it led to where it is now.
+    /// The address that the host name resolved to before its current one.
     pub(crate) fn left(&self) -> Option<&FormerAddress> {
         self.resolution.left()
     }

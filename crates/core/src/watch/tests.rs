@@ -91,7 +91,7 @@ fn silence_counts_from_the_first_unanswered_probe_and_only_after_a_fresh_connect
     watch.accepted(at(1550), &policy());
     watch.update(at(1550), &policy());
     assert_eq!(watch.death(), Some(Death::Hung), "it accepts every connection");
-    // One reply, also to an old question, and all is well.
+    // One reply is enough, even to an old probe.
     watch.probed(at(1600), sent[0].0, reply(master(at(1599))), &policy());
     watch.update(at(1600), &policy());
     assert_eq!(watch.state(), State::Up);
@@ -281,7 +281,7 @@ fn a_master_keeps_the_priority_that_it_named_as_a_replica() {
     let mut watch = heard();
     let link = Link::Up { last_io_secs: 0 };
     watch.read(at(2), Facts { priority: 0, ..replica(at(2), &addr(9), link.clone()) });
-    // It reports none, which is read as the usual one.
+    // A master reports no priority, which is parsed as the default.
     watch.read(at(3), Facts { priority: 100, ..master(at(3)) });
     assert_eq!(watch.facts().map(|facts| facts.priority), Some(0));
     watch.read(at(4), Facts { priority: 7, ..replica(at(4), &addr(9), link) });
@@ -380,7 +380,7 @@ fn a_question_on_a_fresh_connection_that_is_given_up_is_no_silence() {
     watch.ask_keys(at(141), at(141));
     let (fresh, is_fresh) = watch.due(at(141), &policy()).expect("asked at once");
     assert!(fresh > old && is_fresh);
-    // The old connection answers, and whoever holds both gives up the other.
+    // The old connection answers, so the driver closes the new one.
     watch.probed(at(142), old, reply(master(at(140))), &policy());
     let (again, is_fresh) = watch.due(at(142), &policy()).expect("asked again");
     assert!(again > fresh && is_fresh);
@@ -426,7 +426,7 @@ fn a_refusal_from_before_our_own_pause_says_nothing_of_when_it_came_back() {
     let (seq, _) = watch.due(at(10), &policy()).expect("asked");
     watch.probed(at(11), seq, Probed::Refused, &policy());
     let (seq, _) = watch.due(at(19), &policy()).expect("asked again");
-    // Its refusal waits while this node stands still, and the server starts meanwhile.
+    // The refusal is queued while this node is paused, and the server starts meanwhile.
     watch.discard(Duration::from_secs(5), at(5020), &policy());
     watch.probed(at(5020), seq, Probed::Refused, &policy());
     let (seq, _) = watch.due(at(5050), &policy()).expect("asked once more");

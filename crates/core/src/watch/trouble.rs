@@ -9,20 +9,20 @@ use crate::policy::Policy;
 use crate::time::Time;
 use crate::view::{Death, State};
 
-/// Something is wrong since a moment, and no valid reply came after it.
+/// A failure that no valid reply has ended yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Outage {
     /// The end of the connection, the refusal, or the sending of the first unanswered probe.
     since: Time,
-    /// Its host refuses connections since then.
+    /// Since when the host has refused connections.
     refused: Option<Time>,
-    /// A fresh connection was accepted since it began.
+    /// A new connection was accepted during this failure.
     accepted: bool,
-    /// The last one that was tried got no answer at all.
+    /// The last connection attempt got no answer at all.
     unreached: bool,
-    /// When one was accepted again after some had got no answer.
+    /// When a connection was accepted again after unanswered attempts.
     reached: Option<Time>,
-    /// A fresh connection was tried since it began.
+    /// A new connection was attempted during this failure.
     tried_fresh: bool,
     /// A probe went unanswered past its deadline, or was refused: more than an ended connection.
     away: bool,
@@ -142,7 +142,7 @@ impl Watch {
         self.trouble.and_then(|trouble| trouble.refused)
     }
 
-    /// Whether it is away now: it refuses, or let a question go unanswered past its deadline.
+    /// Whether the instance is away: it refuses connections, or left a probe unanswered past its deadline.
     pub fn away(&self) -> bool {
         self.trouble.is_some_and(|trouble| trouble.away)
     }
@@ -152,18 +152,18 @@ impl Watch {
         self.trouble.is_some_and(|trouble| trouble.unreached)
     }
 
-    /// When its host accepted a connection again, in the present trouble, after some had got no answer.
+    /// When the host accepted a connection again after unanswered attempts, during the current failure.
     pub fn reached_at(&self) -> Option<Time> {
         self.trouble.and_then(|trouble| trouble.reached)
     }
 
-    /// Whether it was down before this node was paused, and was neither heard to refuse since nor had the time to answer: until
-    /// then nothing is to be concluded from it.
+    /// Whether the instance was down before this node was paused, and has since neither refused a connection nor had time to
+    /// answer. No decision may rely on its state until then.
     pub fn is_asked_anew(&self) -> bool {
         self.state == State::Down && self.trouble.is_some_and(|trouble| trouble.unproven)
     }
 
-    /// How it is dead, when it is down.
+    /// The kind of failure, if the instance is down.
     pub fn death(&self) -> Option<Death> {
         let trouble = self.trouble.filter(|_| self.state() == State::Down)?;
         Some(if trouble.refused.is_some() {
