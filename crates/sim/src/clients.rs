@@ -1,4 +1,4 @@
-//! Clients that write numbers and remember what they heard of each: acknowledged, refused, or nothing, which is unknown.
+//! Clients that write numbers and remember the outcome of each write: acknowledged, refused or unknown.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use fastrand::Rng;
 
 use crate::model_redis::{Part, Running, Server, Value};
 
-/// A client that waited this long for its answer has given up: what comes later, nobody hears.
+/// A client gives up after this time, and ignores later answers.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// To whom the clients write.
+/// Which servers the clients write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aim {
     /// To the master that the record names.
@@ -22,11 +22,11 @@ pub enum Aim {
 /// What a client knows of a write of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// It was sent and not answered in time: it may have been done, and may be done yet.
+    /// The write was not answered in time. It may have been executed, or may still be.
     Unknown,
-    /// It is done, said the server that was the recorded master then.
+    /// The server that was the recorded master at the time acknowledged the write.
     Acknowledged,
-    /// It was not done.
+    /// The write was not executed.
     Refused,
 }
 
@@ -35,17 +35,17 @@ pub enum Known {
 pub struct Written(Vec<(Known, Time)>);
 
 impl Written {
-    /// Whether its client was told that it is done.
+    /// Whether the write was acknowledged to its client.
     pub fn contains(&self, value: &Value) -> bool {
         self.known(*value) == Some(Known::Acknowledged)
     }
 
-    /// What its client knows of a write; `None` when nobody wrote it.
+    /// What the client knows of a write; `None` if the value was never written.
     pub fn known(&self, value: Value) -> Option<Known> {
         self.get(value).map(|(known, _)| *known)
     }
 
-    /// All of which their clients were told that they are done.
+    /// All writes that were acknowledged to their clients.
     pub fn acknowledged(&self) -> impl Iterator<Item = Value> + '_ {
         (0..)
             .zip(&self.0)
@@ -58,7 +58,7 @@ impl Written {
         self.0.len()
     }
 
-    /// Whether nobody wrote anything yet.
+    /// Whether no write was sent yet.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Many runs at once: each is a value of its own, so that they need nothing of each other.
+//! Executes runs in parallel. Runs share no state.
 
 use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ pub fn cores() -> usize {
     thread::available_parallelism().map_or(1, NonZero::get)
 }
 
-/// Does this with each item, on all cores, and returns the results in the order of the items.
+/// Calls `work` for each item, on all cores, and returns the results in the order of the items.
 ///
 /// # Panics
 /// When the work of an item does.

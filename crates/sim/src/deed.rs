@@ -1,4 +1,4 @@
-//! What was done to the world in a run: enough to do it again without drawing anything.
+//! The inputs of a run, which are enough to repeat it without drawing them again.
 
 use std::time::Duration;
 
@@ -7,20 +7,20 @@ use serde::{Deserialize, Serialize};
 use crate::faults::Fault;
 use crate::operations::Operation;
 
-/// One thing that was done.
+/// One input of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Deed {
-    /// Something went wrong, or right again.
+    /// A fault began or ended.
     Fault(Fault),
-    /// Somebody on call did something.
+    /// An operator acted.
     Operation(Operation),
-    /// Clients wrote, as often.
+    /// Clients wrote this many times.
     Writes(u8),
 }
 
 impl Deed {
-    /// What kind of thing was done, where several are one kind.
+    /// The category of the deed. Similar deeds share one.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Fault(fault) => match fault {

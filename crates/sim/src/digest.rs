@@ -1,9 +1,9 @@
-//! One number for everything that the nodes of a run did and showed. Two builds that have the same numbers for the same seeds
-//! decide the same, which is what a change that only moves code has to prove.
+//! A hash of all actions and views of the nodes in a run. Two builds with the same hashes for the same seeds make the same
+//! decisions, which verifies a refactoring.
 
 use std::fmt::{self, Debug, Write};
 
-/// FNV-1a over the debug texts of what it was given.
+/// FNV-1a over the `Debug` output of the added values.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Digest(u64);
 
@@ -24,7 +24,7 @@ impl Write for Digest {
 impl Digest {
     /// Adds something that was done or shown.
     pub(crate) fn add(&mut self, what: &impl Debug) {
-        // Nothing that is written into a number fails.
+        // Writing to the hash cannot fail.
         let _ = writeln!(self, "{what:?}");
     }
 

@@ -23,9 +23,9 @@ pub enum Fault {
     Hang(usize),
     /// SIGCONT.
     Wake(usize),
-    /// It is started again with what it had on its disk.
+    /// The server restarts with the data on its disk.
     Return(usize),
-    /// It is started again with nothing.
+    /// The server restarts without data.
     ReturnEmpty(usize),
     /// `kill -9` of a node.
     KillNode(usize),
@@ -35,23 +35,23 @@ pub enum Fault {
     ResumeNode(usize),
     /// A node is started again with what it had on its disk.
     StartNode(usize),
-    /// The same, and its clock is not like the others.
+    /// Like `StartNode`, with a skewed clock.
     StartNodeAt(usize, Clock),
-    /// The address of a dead server is given to a server of others, until the dead one returns.
+    /// An unrelated server gets the address of a dead server, until the dead server returns.
     GiveAway(usize, Guise),
-    /// A node's loop takes so many microseconds for each thing that happens.
+    /// A node's loop takes this many microseconds per event.
     SlowNode(usize, u32),
-    /// A server begins to suffer from something, or ceases to.
+    /// An ailment of a server begins or ends.
     Ail(usize, Ailment),
-    /// The host name that means the master leads to this server from now on.
+    /// The host name for the master role resolves to this server from now on.
     MoveName(usize),
     /// Nothing gets from one place to another.
     Cut(Place, Place),
-    /// It does again, and what was on its way arrives.
+    /// The path works again, and the messages in transit arrive.
     Heal(Place, Place),
 }
 
-/// A clock that is wrong, and does not go as fast as time does. A node reads it when it starts, and counts from there.
+/// A clock with an offset and a drift. A node reads it at startup, and counts from there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clock {
     /// By how much it is ahead; negative when it is behind.
@@ -60,11 +60,11 @@ pub struct Clock {
     pub fast_ppm: i32,
 }
 
-/// No clock is faster than time, or slower, by more than this.
+/// The maximum drift of a clock, in either direction.
 pub(crate) const FAST_PERCENT_MAX: u32 = 3;
 
 impl Clock {
-    /// Most are nearly right. One that is minutes off, or that loses minutes in an hour, is rare and must do no harm.
+    /// Most clocks are nearly right. An offset of minutes, or a drift of minutes per hour, is rare and must do no harm.
     fn draw(rng: &mut Rng) -> Self {
         match rng.u8(..4) {
             0 => Self {
@@ -76,7 +76,7 @@ impl Clock {
     }
 }
 
-/// Who there is to be struck.
+/// The possible targets of a fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Scene {
     /// The recorded master.
@@ -89,7 +89,7 @@ pub(crate) struct Scene {
     pub(crate) nodes: usize,
 }
 
-/// How many of the troubles of servers are such that their process lives, or starts again in another way.
+/// The share of server faults that are ailments: the process keeps running, or restarts in an unusual way.
 const AILMENTS_PERCENT: u8 = 30;
 
 /// A fault, and how long after the beginning of its trouble it happens.
@@ -98,7 +98,7 @@ pub(crate) type Planned = (Duration, Fault);
 /// One trouble: what happens, and how it ends.
 pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
     let mut planned = one(rng, scene);
-    // Troubles like company: the interesting failovers are those with a second fault in them.
+    // Combine faults, because the interesting failovers are those with a second fault in them.
     while rng.u8(..100) < 35 {
         let wait = match rng.u8(..3) {
             0 => Duration::from_micros(rng.u64(..5_000)),
@@ -133,7 +133,7 @@ fn one(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
         return ailments::draw(rng, scene, whom);
     }
     match rng.u8(..100) {
-        // One goes, and the master right after it.
+        // One server fails, and the master fails right after it.
         0..=5 => {
             let other = rng.usize(..servers);
             let soon = Duration::from_micros(rng.u64(..1_500_000));
@@ -158,7 +158,7 @@ fn one(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
             let hung = hang_time(rng);
             vec![(Duration::ZERO, Fault::Hang(whom)), (hung, Fault::Wake(whom))]
         }
-        // All who follow, for long.
+        // All replicas die for a long time.
         90 | 91 => {
             let mut planned = Vec::new();
             for other in (0..servers).filter(|other| *other != recorded) {
@@ -181,7 +181,7 @@ fn one(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
     }
 }
 
-/// A node dies, stands still or is slow, most often the one that leads.
+/// A node dies, is paused or is slow. Most often it is the leader.
 fn of_a_node(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
     let node = if rng.bool() { scene.leader } else { rng.usize(..scene.nodes) };
     match rng.u8(..5) {
@@ -196,7 +196,7 @@ fn of_a_node(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
         2 | 3 => {
             let stopped = Duration::from_millis(rng.u64(5..5_000));
             let mut planned = Vec::new();
-            // What it asked has no answer yet when it stops.
+            // The node stops while its probes are still unanswered.
             if rng.u8(..3) == 0 {
                 let ail = |ms| Fault::Ail(scene.recorded, Ailment::Slow { ms });
                 planned.push((Duration::ZERO, ail(rng.u64(50..400))));

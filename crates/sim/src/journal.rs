@@ -1,4 +1,4 @@
-//! What happened in a run, a readable line each: when, what happened or was done, and to whom.
+//! The readable log of a run. Each line has the time, the event or action, and its target.
 
 use std::fmt::{Debug, Write as _};
 
@@ -11,7 +11,7 @@ use failover_core::time::Time;
 use crate::Options;
 use crate::digest::Digest;
 
-/// The lines of a run; kept only when somebody wants to read them.
+/// The lines of a run, kept only on request.
 #[derive(Debug)]
 pub(crate) struct Journal {
     started: Time,
@@ -32,7 +32,7 @@ impl Journal {
         }
     }
 
-    /// Adds something that a node did or showed to the number for all of it, when that is wanted.
+    /// Adds an action or a view of a node to the digest, if the digest is enabled.
     pub(crate) fn sum<T: Debug>(&mut self, what: impl FnOnce() -> T) {
         if let Some(digest) = &mut self.digest {
             digest.add(&what());
@@ -50,7 +50,7 @@ pub(crate) fn clock(started: Time, now: Time) -> String {
     format!("{:6}.{:06}", since.as_secs(), since.subsec_micros())
 }
 
-/// What the node is told.
+/// Describes an event that a node receives.
 pub(crate) fn event(event: &Event) -> String {
     match event {
         Event::Probed { addr, seq, outcome } => match outcome {
@@ -104,7 +104,7 @@ pub(crate) fn event(event: &Event) -> String {
     }
 }
 
-/// What the node wants done.
+/// Describes an action that a node emits.
 pub(crate) fn action(action: &Action) -> String {
     match action {
         Action::Probe { addr, seq, fresh, .. } => {

@@ -1,4 +1,4 @@
-//! Runs the decisions of redis-failover in a modelled world, from a seed, and checks what must always be so.
+//! Runs the decisions of redis-failover in a modelled world, from a seed, and checks invariants.
 //!
 //! This is the second driver of `failover-core`: it keeps the contract that the core documents with a heap of virtual
 //! time in the place of tokio, a model in the place of Redis and another in the place of the broker. A seed is a whole
@@ -12,10 +12,10 @@
 //!
 //! - [`world`]: the loop, and what it makes happen
 //! - [`model_redis`]: one server
-//! - [`invariants`]: what must be so, one file each
-//! - [`faults`], [`clients`]: what goes wrong, and who notices
+//! - [`invariants`]: the invariants, one per file
+//! - [`faults`], [`clients`]: the injected faults, and the clients that they affect
 //! - [`stage`]: servers alone, to compare them with real ones
-//! - [`recording`]: the journal of a real node, gone through again
+//! - [`recording`]: replays the journal of a real node
 
 use std::time::Duration;
 
@@ -57,13 +57,13 @@ pub const SERVERS: usize = 3;
 /// How long the group is healthy before the first fault.
 const PEACE: Duration = Duration::from_secs(5);
 
-/// Draws the kind of the servers, apart from everything else that a seed means.
+/// The salt for drawing the server flavor independently of the other draws of a seed.
 const FLAVOR_SALT: u64 = 0x1ed15;
 
-/// One run in so many is with LedisDB.
+/// One run in this many uses LedisDB.
 const LEDISDB_SEEDS: u8 = 8;
 
-/// What a run is like.
+/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// For how long, in virtual time, faults happen.
@@ -82,14 +82,14 @@ pub struct Options {
     pub wrong: Option<Wrong>,
     /// A mistake that the core makes on purpose.
     pub mutation: Option<Mutation>,
-    /// Whether everything that the nodes do and show is summed up in one number.
+    /// Whether to compute a digest of all actions and views of the nodes.
     pub digest: bool,
-    /// What is done, in the place of what would be drawn.
+    /// Fixed deeds to use instead of drawn ones.
     pub deeds: Option<Vec<Timed>>,
 }
 
 impl Options {
-    /// Has the core make the mistake that is wanted, if any.
+    /// Enables the requested mutation of the core, if any.
     #[cfg(feature = "mutations")]
     fn set_mistake(&self, policy: &mut Policy) {
         policy.mutation = self.mutation;
@@ -118,7 +118,7 @@ impl Default for Options {
     }
 }
 
-/// What came out of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
     /// The seed that it came from.
@@ -129,7 +129,7 @@ pub struct Outcome {
     pub violation: Option<Violation>,
     /// What was counted.
     pub counts: Counts,
-    /// What was done in it.
+    /// The deeds of the run.
     pub deeds: Vec<Timed>,
     /// How much virtual time passed.
     pub time: Duration,
@@ -137,7 +137,7 @@ pub struct Outcome {
     pub trace: Vec<String>,
     /// The readable lines, when they were wanted.
     pub journal: Vec<String>,
-    /// The same number as in another build: the nodes did and showed the same. `None` unless it was wanted.
+    /// The digest, if requested. It is equal in two builds if the nodes had the same actions and views.
     pub digest: Option<u64>,
 }
 

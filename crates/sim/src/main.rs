@@ -22,7 +22,7 @@ use wish::{Mistake, USAGE, What, Wish};
 #[global_allocator]
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// How often a failing run is tried with less in it.
+/// The maximum number of attempts to shrink a failing run.
 const SHRINK_TRIES: u32 = 500;
 
 fn main() -> ExitCode {
@@ -31,7 +31,7 @@ fn main() -> ExitCode {
         Err(why) => return refuse(&format!("{why}\n{USAGE}")),
     };
     let mut out = std::io::stdout().lock();
-    // A reader that has seen enough is no failure of ours.
+    // A closed pipe is not an error.
     let mut say = |line: &str| {
         let _ = writeln!(out, "{line}");
     };
@@ -115,7 +115,7 @@ fn read(path: &str) -> Result<String, String> {
     }
 }
 
-/// Runs what a file says.
+/// Runs a scenario file.
 fn replay(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -> ExitCode {
     let outcome = scenario.run(true);
     for line in &outcome.journal {
@@ -132,7 +132,7 @@ fn replay(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -> Exit
     code
 }
 
-/// Goes through the journal of a real node.
+/// Replays the journal of a real node.
 fn go_through(file: File, say: &mut impl FnMut(&str)) -> ExitCode {
     match recording::replay(BufReader::new(file), &mut *say) {
         Ok(replayed) => {
@@ -167,10 +167,10 @@ fn run_many(from: u64, seeds: u64, jobs: usize, options: &Options) -> (Vec<Outco
                     let mut outcome = run(from.wrapping_add(nth), options);
                     let deeds: Vec<_> = outcome.deeds.iter().map(|(_, deed)| deed.kind()).collect();
                     if outcome.violation.is_some() {
-                        // Smaller ones are still finished, so that the smallest is reported.
+                        // Lower seeds still finish, so that the lowest failing seed is reported.
                         end.fetch_min(nth, Ordering::Relaxed);
                     } else {
-                        // Of those that held, only sums are wanted.
+                        // Only the totals of passing runs are needed.
                         (outcome.deeds, outcome.trace) = (Vec::new(), Vec::new());
                     }
                     let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
@@ -201,7 +201,7 @@ fn verdict(
             outcome.seed, violation.invariant, violation.at, violation.sentence
         );
         if shrink {
-            // Shrinking takes its time; who waits knows already what for.
+            // Shrinking is slow, so print the failure first.
             say(&failure);
             let scenario = Scenario::of(outcome, options);
             say(&scenario.shrink(violation.invariant, SHRINK_TRIES).print());

@@ -1,9 +1,8 @@
 //! A model of the broker: one node alone, or several that agree as Raft lets them.
 //!
-//! It applies committed changes to a record of its own with the real record code of the core, so that the invariants
-//! have a truth that does not depend on the nodes under test. Of several nodes at most one holds the lease, and the next
-//! one leads only when it has run out; one that was deposed may go on believing in itself for a while, and its commands
-//! are held back by the lease alone.
+//! The model applies committed changes to its own record with the core's real record code, so that the invariants do not
+//! depend on the nodes under test. At most one node holds the lease, and the next leader starts only after it expires. A
+//! deposed leader may consider itself the leader for a while; only the lease blocks its commands.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,11 +20,11 @@ const SLOW_ONE_IN: u32 = 30;
 /// How long a leader may act after it heard of a majority.
 const LEASE: Duration = Duration::from_millis(262);
 
-/// Something that a node wants agreed.
+/// A proposal from a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Proposal {
     pub(crate) node: usize,
-    /// Of which of its lives.
+    /// The process number of the node.
     pub(crate) life: u32,
     pub(crate) id: ProposalId,
     pub(crate) token: Token,
@@ -43,7 +42,7 @@ pub(crate) enum Fate {
 #[derive(Debug)]
 pub(crate) struct ModelBroker {
     record: Record,
-    /// Everything that was committed, in order, with the proposal of whom it was.
+    /// All committed proposals, in order.
     log: Vec<Proposal>,
     /// A node alone always leads.
     alone: bool,
@@ -51,7 +50,7 @@ pub(crate) struct ModelBroker {
     leader: Option<usize>,
     lease_until: Time,
     last: Time,
-    /// Whether proposals can fail.
+    /// If false, proposals can fail.
     reliable: bool,
 }
 
@@ -87,7 +86,7 @@ impl ModelBroker {
         &self.record
     }
 
-    /// What was committed from this place on.
+    /// The committed proposals from `index` on.
     pub(crate) fn log_from(&self, index: usize) -> &[Proposal] {
         &self.log[index.min(self.log.len())..]
     }
@@ -106,12 +105,12 @@ impl ModelBroker {
         self.lease_until = now + LEASE;
     }
 
-    /// Whether nobody may act any more, so that somebody else may be elected.
+    /// Whether no node holds the lease, so that a new leader may be elected.
     pub(crate) fn is_vacant(&self, now: Time) -> bool {
         self.leader.is_none() || (!self.alone && now >= self.lease_until)
     }
 
-    /// Another one leads from now on.
+    /// Makes `node` the leader of a new term.
     pub(crate) fn elect(&mut self, node: usize, now: Time) -> Token {
         self.term += 1;
         self.leader = Some(node);
@@ -119,7 +118,7 @@ impl ModelBroker {
         self.token()
     }
 
-    /// Nobody can be elected.
+    /// Removes the leader when no node can be elected.
     pub(crate) fn depose(&mut self) {
         self.leader = None;
     }

@@ -9,11 +9,11 @@
 //! - `writes`: what becomes of a client's write
 //! - `orders`: what the program changes
 //! - `disk`: what outlives a process
-//! - `look`: what is seen of it
+//! - `look`: its reported and its true state
 //! - `memory`: how much it may keep
-//! - `ledisdb`: what is different where it is LedisDB
+//! - `ledisdb`: how LedisDB differs
 //!
-//! How far it is like real servers is tested with them, in the crate that talks to both.
+//! Tests compare the model with real servers, in the crate that talks to both.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub type Value = u64;
 /// Names one connection between the node and a server.
 pub(crate) type Conn = u64;
 
-/// One that answers so much later than it could is as good as one that does not answer.
+/// A server whose answers are delayed by this much counts as not answering.
 const SLOW_FROM: Duration = Duration::from_millis(50);
 
 /// What the process of a server is doing.
@@ -63,7 +63,7 @@ pub enum Running {
     Dead,
 }
 
-/// Clients write so much in a run of ten minutes, or less.
+/// Clients send at most about this many writes in a run of ten minutes.
 const WRITES_USUAL: usize = 8192;
 
 /// The role of a server.
@@ -95,11 +95,12 @@ pub struct Settings {
     pub backlog_bytes_max: u64,
     /// `repl-ping-replica-period`, in seconds.
     pub ping_period_secs: u32,
-    /// What writes depend on.
+    /// How many replicas a write requires.
     pub min_replicas: MinReplicas,
-    /// It can write down what it was told, so that its next process knows it.
+    /// Whether the server can rewrite its configuration file, so that changes survive a restart.
     pub rewrites: bool,
-    /// How many writes fit into its memory while it is a master (`maxmemory`); 0 is no limit. `None`: it says nothing of its memory.
+    /// How many writes fit into the memory of a master (`maxmemory`); 0 is no limit. `None`: the server does not report its
+    /// memory.
     pub writes_max: Option<usize>,
 }
 
@@ -123,30 +124,30 @@ pub struct Server {
     index: usize,
     addrs: Vec<Addr>,
     settings: Settings,
-    /// What it says its version is.
+    /// The reported version.
     version: Arc<str>,
-    /// Since when its priority is this one.
+    /// When the priority last changed.
     prioritised_at: Time,
     /// What its configuration file says.
     file: disk::File,
-    /// When it is told to write that down anew: a moment after its promotion.
+    /// When the configuration file is rewritten: shortly after a promotion.
     rewrite_at: Option<Time>,
     running: Running,
-    /// Since when it runs and is not stopped, or since when it is not.
+    /// When `running` last changed.
     since: Time,
-    /// It reads its data.
+    /// The server is loading its data.
     loading: bool,
     /// It accepts no new connections.
     refusing: bool,
     /// It cannot save.
     misconfigured: bool,
-    /// How much later than it could it answers.
+    /// The delay of each answer.
     slow_by: Duration,
-    /// What it says now, it says after this.
+    /// New answers are sent no earlier than this.
     says_at: Time,
-    /// It has answers to give that are so late that nobody counts on them.
+    /// The pending answers are so late that the server counts as not answering.
     slow: bool,
-    /// Counts its processes.
+    /// The process number, which grows with each restart.
     life: u32,
     run_id: u64,
     part: Part,
@@ -159,7 +160,7 @@ pub struct Server {
     linked_at: Time,
     /// It finished a sync since it was started, or since it was a master.
     synced: bool,
-    /// It may ask for a continuation of the history that it is on.
+    /// The server may request a partial resync of its current history.
     cached: bool,
     replid: u64,
     replid2: Option<(u64, u64)>,
@@ -168,21 +169,21 @@ pub struct Server {
     saved: Option<disk::Saved>,
     /// What its process found on its disk, and when.
     began: (Disk, Time),
-    /// A server without one, which nobody ever followed, counts nothing.
+    /// A server that never had a replica has no backlog, and does not advance its offset.
     backlog: Option<VecDeque<Piece>>,
     backlog_from: u64,
     attached: BTreeMap<usize, Feed>,
-    /// Replicas that are good enough for the writes that depend on them, when they were counted last.
+    /// The last count of the replicas that satisfy `min_replicas`.
     good_replicas: u32,
-    /// Why it says nothing of itself.
+    /// Why the server reports no facts.
     wordless: Option<Wordless>,
     paused_until: Option<Time>,
     held: Vec<Value>,
-    /// With the moment when each was told last how many keys there are.
+    /// The open connections, each with the time of its last key count.
     conns: BTreeMap<Conn, Open>,
     inbox: VecDeque<Message>,
     turns: u32,
-    /// What only LedisDB has.
+    /// The state specific to LedisDB.
     own: ledisdb::Own,
 }
 
@@ -221,7 +222,7 @@ impl Server {
             linked_at: now,
             synced: false,
             cached: false,
-            // What has no name for its history has the same as everybody here.
+            // LedisDB has no replication ids, so all such servers share the id 0.
             replid: if settings.flavor == Flavor::Ledisdb { 0 } else { id },
             replid2: None,
             offset: 0,
@@ -242,7 +243,7 @@ impl Server {
         }
     }
 
-    /// Something arrives.
+    /// Receives a message.
     pub(crate) fn receive(
         &mut self,
         now: Time,
@@ -315,7 +316,7 @@ impl Server {
                         self.slow = false;
                         out.push(Effect::Serves);
                     } else {
-                        // It was slower before it was quicker, and what it answers now comes after all of that.
+                        // Answers with an earlier, longer delay are still queued, and new answers come after them.
                         out.push(Effect::Remind { after: late, message: Message::Quick { life } });
                     }
                 }
@@ -348,7 +349,7 @@ impl Server {
             | Message::Rejected { link }
             | Message::Stream { link, .. }
             | Message::LinkLost { link } => {
-                // Others are of a connection that was replaced meanwhile.
+                // Ignore messages from a connection that has been replaced.
                 if link == self.link_id && self.is_ledisdb() {
                     self.hear_log(now, message, out);
                 } else if link == self.link_id {
@@ -426,24 +427,24 @@ impl Server {
         self.since = now;
         self.wordless.take_if(|wordless| *wordless == Wordless::Busy);
         for message in std::mem::take(&mut self.inbox) {
-            // It may end by what it reads.
+            // A message may end the process.
             if self.running == Running::Up {
                 self.execute(now, message, fresh_id(), out);
             }
         }
     }
 
-    /// Whether it accepts new connections; those that stand are not touched.
+    /// Sets whether the server refuses new connections. Open connections are not affected.
     pub(crate) fn set_refusing(&mut self, refusing: bool) {
         self.refusing = refusing;
     }
 
-    /// Whether it can save.
+    /// Sets whether saving fails.
     pub(crate) fn set_misconfigured(&mut self, misconfigured: bool) {
         self.misconfigured = misconfigured;
     }
 
-    /// How much later than it could it answers; what it answers late already comes before anything else.
+    /// Sets the delay of answers. Answers that are already delayed are still sent first.
     pub(crate) fn set_slow_by(&mut self, slow_by: Duration, out: &mut Vec<Effect>) {
         let before = std::mem::replace(&mut self.slow_by, slow_by);
         if slow_by >= SLOW_FROM {
@@ -453,7 +454,7 @@ impl Server {
         }
     }
 
-    /// Whether it may be promoted, and how gladly; whoever sets it writes it down.
+    /// Sets `replica-priority`, also in the configuration file.
     pub(crate) fn set_priority(&mut self, now: Time, priority: u32) {
         self.prioritised_at = now;
         self.settings.priority = priority;

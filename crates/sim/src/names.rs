@@ -10,12 +10,12 @@ pub(crate) fn name_of(server: usize) -> Addr {
     Addr::new(&format!("{PREFIX}{server}"), PORT).unwrap_or_else(|why| panic!("{why}"))
 }
 
-/// The host name of whoever is the master, as long as people move it in time.
+/// The host name of the current master, provided that operators update it in time.
 pub(crate) fn role_name() -> Addr {
     Addr::new(&format!("{PREFIX}master"), PORT).unwrap_or_else(|why| panic!("{why}"))
 }
 
-/// Whose host name this is, if it is one.
+/// The server that has this host name, if any.
 pub(crate) fn named(addr: &Addr) -> Option<usize> {
     addr.host().strip_prefix(PREFIX)?.parse().ok()
 }

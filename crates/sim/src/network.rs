@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model_redis::Conn;
 
-/// Connections whose last message is remembered; more and those with nothing on its way are forgotten.
+/// How many connections have their last arrival time stored. Beyond this, those with nothing in transit are dropped.
 const REMEMBERED_MAX: usize = 6;
 
 /// Where something is sent from or arrives.
@@ -20,11 +20,11 @@ pub enum Place {
     Node(usize),
     /// A server, by its number.
     Server(usize),
-    /// The clients, whom nothing cuts off.
+    /// The clients, which are never cut off.
     Clients,
 }
 
-/// What keeps its order.
+/// A channel on which messages keep their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
     /// From the node to a server, on one connection.
@@ -38,13 +38,13 @@ pub(crate) enum Way {
 /// The delays of one run.
 #[derive(Debug)]
 pub(crate) struct Network {
-    /// What replication from one server to another takes at least.
+    /// The minimum replication delay between each pair of servers.
     lags: Vec<Vec<Duration>>,
-    /// What it takes beside that for a while.
+    /// Temporary additional delays.
     extras: BTreeMap<(usize, usize), Duration>,
-    /// Few, and looked through for every message.
+    /// The last arrival on each channel. The list is short, and is scanned for every message.
     last: Vec<(Way, Time)>,
-    /// From where nothing gets to where.
+    /// The paths that are cut, as (from, to).
     cuts: BTreeSet<(Place, Place)>,
 }
 
@@ -60,7 +60,7 @@ impl Network {
         Self { lags, extras: BTreeMap::new(), last: Vec::new(), cuts: BTreeSet::new() }
     }
 
-    /// What replication from one server to another takes beside the usual.
+    /// The additional replication delay from one server to another.
     pub(crate) fn extra(&self, from: usize, to: usize) -> Duration {
         self.extras.get(&(from, to)).copied().unwrap_or_default()
     }
@@ -85,7 +85,7 @@ impl Network {
         self.cuts.iter().copied()
     }
 
-    /// When a message that is sent now arrives; `extra` is what it takes beside the way.
+    /// When a message that is sent now arrives. `extra` is added to the transit time.
     pub(crate) fn arrival(&mut self, rng: &mut Rng, now: Time, way: Way, extra: Duration) -> Time {
         let least = match way {
             Way::Out(_) | Way::Back(_) => Duration::from_micros(20),

@@ -1,4 +1,4 @@
-//! What people on call do, drawn from the seed: through the program, and behind its back.
+//! Operator actions, drawn from the seed: through the program, or directly on the servers.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub enum Operation {
         /// Which one; the best when none is named.
         to: Option<usize>,
     },
-    /// Asks for another master, whatever the group is.
+    /// Asks for another master, regardless of the state of the group.
     Failover {
         /// Which one; the best when none is named.
         to: Option<usize>,
@@ -25,7 +25,7 @@ pub enum Operation {
     },
     /// Asks that nothing is done to the group for a while.
     Pause {
-        /// How long; until it is resumed when nothing is said.
+        /// The duration; `None` means until the group is resumed.
         ms: Option<u64>,
     },
     /// Asks that the group is acted on again.
@@ -34,9 +34,9 @@ pub enum Operation {
     PromoteByHand(usize),
     /// Makes one server follow another, by hand.
     FollowByHand {
-        /// Which one.
+        /// The server to change.
         server: usize,
-        /// Whom.
+        /// Its new master.
         of: usize,
     },
     /// Says that a server is never to be promoted, or that what the configuration says counts again.
@@ -46,11 +46,11 @@ pub enum Operation {
         /// Never, or as it is configured.
         never: bool,
     },
-    /// Stops guarding the group, and guards it anew a moment later.
+    /// Removes the group, and adds it again a moment later.
     Replace,
-    /// The same, by naming no group that is to be guarded.
+    /// Like `Replace`, but removes the group by setting an empty list of groups.
     ReplaceByNone,
-    /// The same, by naming the recorded master.
+    /// Like `Replace`, but names the group by its recorded master.
     ReplaceByAddress,
     /// Asks that nothing is done to any group.
     PauseAll,
@@ -58,17 +58,17 @@ pub enum Operation {
     ResumeAll,
     /// Asks that a replica is not guarded any more.
     Forget(usize),
-    /// The same as the first, and the master is named twice then, by its address and by its host name.
+    /// Like `Replace`, but adds the master twice: by its address and by its host name.
     ReplaceByNames,
-    /// Has a server guarded by its host name, as the master of another group.
+    /// Registers a server by its host name, as the master of another group.
     AddByName(usize),
-    /// Has the master guarded by the host name that means it.
+    /// Registers the master by the host name for the master role.
     AddByRole,
     /// Makes a replica follow its master by its host name, by hand.
     FollowByName(usize),
     /// Asks a node that does not lead.
     AskFollower,
-    /// Asks for what changes nothing: only to say what would be done, or of something that there is not.
+    /// Sends a request that changes nothing, such as a dry run or a request for something that does not exist.
     Idle(IdleRequest),
 }
 
@@ -76,19 +76,19 @@ pub enum Operation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum IdleRequest {
-    /// To say how a switchover would go.
+    /// A dry run of a switchover.
     WouldSwitch,
-    /// To say how a failover would go.
+    /// A dry run of a failover.
     WouldFailOver,
     /// To switch over to a server that is not of the group.
     SwitchToStranger,
     /// To fail over to a server that is not of the group.
     FailOverToStranger,
-    /// To replace the master of a group that there is not.
+    /// To replace the master of a group that does not exist.
     OfNoGroup,
-    /// To pause a group that there is not.
+    /// To pause a group that does not exist.
     PauseNothing,
-    /// To resume a group that there is not.
+    /// To resume a group that does not exist.
     ResumeNothing,
     /// A rule for a server that is not of the group.
     RuleForStranger,
@@ -96,19 +96,19 @@ pub enum IdleRequest {
     ForgetStranger,
     /// To forget the recorded master.
     ForgetMaster,
-    /// To guard what is guarded.
+    /// To add the existing group again.
     AddAgain,
     /// To guard its servers as another group.
     AddUnderAnotherName,
-    /// To stop guarding what is not guarded.
+    /// To remove a group that does not exist.
     RemoveNothing,
-    /// To guard what is guarded, and nothing else.
+    /// To replace all groups with the existing group.
     ReplaceByItself,
-    /// To guard what is guarded, under another name, and nothing else.
+    /// To replace all groups with the existing group under another name.
     ReplaceUnderAnotherName,
     /// To guard one server in two groups.
     AddTwice,
-    /// To have switched over in no time.
+    /// To switch over with a timeout of zero.
     SwitchAtOnce,
     /// To guard other servers under the name of the group.
     AddUnderItsName,
@@ -140,7 +140,7 @@ impl IdleRequest {
 /// Roles are changed by hand at most this often in a run: after three times an hour the program leaves them as they are.
 pub(crate) const BY_HAND_MAX: u32 = 2;
 
-/// One thing that a person does, and what follows from it.
+/// Draws one operator action and its follow-up actions.
 pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operation)> {
     let now = |operation| vec![(Duration::ZERO, operation)];
     let some = |rng: &mut Rng| rng.bool().then(|| rng.usize(..scene.servers));
@@ -176,7 +176,7 @@ pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operation)> {
     }
 }
 
-/// What people do so rarely that it is drawn apart.
+/// Rare operator actions, which are drawn separately.
 pub(crate) fn draw_besides(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operation)> {
     let now = |operation| vec![(Duration::ZERO, operation)];
     match rng.u8(..8) {
@@ -192,8 +192,8 @@ pub(crate) fn draw_besides(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Opera
     }
 }
 
-/// What is rarer still: groups that turn out to be one, requests that come while a group leaves, and those for which there is
-/// no room. Drawn apart as well.
+/// The rarest actions, also drawn separately: duplicate groups, requests during the removal of a group, and requests that
+/// exceed the capacity.
 pub(crate) fn draw_rarest(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operation)> {
     let now = |operation| vec![(Duration::ZERO, operation)];
     let whom = rng.usize(..scene.servers);
@@ -201,7 +201,7 @@ pub(crate) fn draw_rarest(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operat
         0 => now(Operation::ReplaceByNames),
         1 => now(Operation::AddByName(whom)),
         2 => now(Operation::FollowByName(whom)),
-        // Somebody thinks better of it.
+        // The operator adds the group again right after removing it.
         3 | 4 => {
             let soon = Duration::from_micros(rng.u64(..5_000));
             vec![

@@ -1,4 +1,4 @@
-//! The journal of a real node, gone through again with the core as it is now.
+//! Replays the journal of a real node with the current core.
 
 use std::fmt;
 use std::io::{BufRead, Read as _};
@@ -11,14 +11,14 @@ use crate::journal;
 /// Longest line: a record of twenty thousand groups is shorter.
 const LINE_BYTES_MAX: u64 = 256 << 20;
 
-/// What was in a journal in which the core did now what it did then.
+/// The summary of a replay in which the core repeated all recorded actions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
     /// How often the node was started.
     pub runs: u64,
-    /// What it was told.
+    /// The number of events.
     pub events: u64,
-    /// What it did.
+    /// The number of actions.
     pub actions: u64,
     /// Whether the last line was written in part only.
     pub is_torn: bool,
@@ -33,10 +33,10 @@ pub struct Stopped {
     pub why: Why,
 }
 
-/// Why a line was not gone through.
+/// Why a line could not be replayed.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Why {
-    /// It cannot be read: a sentence.
+    /// The line cannot be read, for this reason.
     Unreadable(String),
     /// The core does something else.
     Departed(Departure),
@@ -52,7 +52,7 @@ impl fmt::Display for Stopped {
     }
 }
 
-/// Goes through a journal, and says what happened in it, a readable line each.
+/// Replays a journal, and describes its entries in readable lines.
 ///
 /// # Errors
 /// Where it stopped, and why.

@@ -1,4 +1,4 @@
-//! A run as a short file: its seed, what is done in it, and what must come of it.
+//! A run as a short file: its seed, its deeds and its expected trace.
 //!
 //! ```text
 //! # Why it is here: any number of lines.
@@ -23,27 +23,27 @@ pub const SCENARIO_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Longest time of faults.
 const SECONDS_MAX: u64 = 60_000_000;
 
-/// What the file says.
+/// The contents of a scenario file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scenario {
-    /// Why it is here.
+    /// The purpose of the scenario.
     pub about: Vec<String>,
-    /// From which everything comes that is not written down.
+    /// The seed for everything that the file does not specify.
     pub seed: u64,
     /// For how long faults happen.
     pub faults_for: Duration,
-    /// Which kind of servers there are; Redis where nothing is said.
+    /// The server flavor; Redis by default.
     pub flavor: Flavor,
     /// A mistake that the core makes on purpose.
     pub mutation: Option<Mutation>,
     /// What is done, and when.
     pub deeds: Vec<Timed>,
-    /// What must come of it; nothing is required when it is empty.
+    /// The expected trace. An empty trace is not checked.
     pub trace: Vec<String>,
 }
 
 impl Scenario {
-    /// What was done in a run.
+    /// The scenario that repeats a run.
     pub fn of(outcome: &Outcome, options: &Options) -> Self {
         Self {
             about: Vec::new(),
@@ -56,7 +56,7 @@ impl Scenario {
         }
     }
 
-    /// Does it again.
+    /// Runs the scenario.
     pub fn run(&self, journal: bool) -> Outcome {
         let options = Options {
             faults_for: self.faults_for,
@@ -125,7 +125,7 @@ impl Scenario {
         Ok(scenario)
     }
 
-    /// The file.
+    /// Formats the scenario as a file.
     pub fn print(&self) -> String {
         let mut text = String::new();
         for line in &self.about {
@@ -148,7 +148,7 @@ impl Scenario {
         text
     }
 
-    /// Leaves away whatever is not needed for the same invariant to be hurt; tries at most so often.
+    /// Removes the deeds that are not needed to violate the same invariant, in at most `tries` attempts.
     pub fn shrink(mut self, invariant: &str, tries: u32) -> Self {
         let hurts = |scenario: &Self| {
             let outcome = scenario.run(false);
@@ -196,7 +196,7 @@ pub fn flavor(name: &str) -> Option<Flavor> {
     [Flavor::Redis, Flavor::Ledisdb].into_iter().find(|known| known.name() == name)
 }
 
-/// Seconds with at most six digits behind the point.
+/// Parses seconds with exactly six decimals.
 fn moment(text: &str) -> Option<Duration> {
     let (seconds, micros) = text.split_once('.')?;
     if micros.len() != 6 {

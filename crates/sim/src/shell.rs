@@ -1,8 +1,8 @@
 //! A model of the shell around the core: its connections to the servers, and how their ends become events.
 //!
-//! It does what the real shell's task of an instance does: a main connection and at most one fresh one beside it, the
-//! newest question in the place of one that was not sent, commands one at a time and only over a connection that
-//! answered a moment ago. It can be made to do something wrong on purpose, to show that the invariants notice.
+//! It behaves like the real shell's task for an instance: it keeps a main connection and at most one fresh one, replaces an
+//! unsent probe with the newest, and sends commands one at a time, only over a connection that answered recently. It can
+//! make deliberate mistakes, to show that the invariants detect them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const WARM: Duration = Duration::from_millis(200);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a fresh connection may stay silent until another one is opened in its place.
 const FRESH_AGE_MAX: Duration = Duration::from_millis(1500);
-/// The question that only warms a connection.
+/// The probe that only warms a connection.
 const WARMING: ProbeSeq = 0;
 
 /// A mistake that a driver could make; see [`crate::Options::wrong`].
@@ -34,9 +34,9 @@ pub enum Wrong {
     SkipCommit,
     /// It promotes a second replica with each promotion.
     PromoteTwice,
-    /// It never demotes or repoints anybody.
+    /// It never demotes or repoints a server.
     RefuseFollow,
-    /// It turns the offsets of replicas round, so that the one that is behind looks ahead.
+    /// It inverts the offsets of replicas, so that a replica that is behind appears to be ahead.
     TurnOffsets,
     /// It goes on commanding when the group is halted.
     CommandHalted,
@@ -44,7 +44,7 @@ pub enum Wrong {
     RepeatProbes,
     /// It tells the core nothing any more when the faults have ended.
     TurnDeaf,
-    /// It sends commands although somebody else leads by now.
+    /// It sends commands although another node now leads.
     IgnoreLease,
 }
 
@@ -80,24 +80,24 @@ impl Wrong {
 #[derive(Clone, Debug)]
 pub(crate) struct Order {
     pub(crate) id: CommandId,
-    /// The process that it is for, where that is known.
+    /// The run id of the target process, if known.
     pub(crate) run_id: Option<Arc<str>>,
     pub(crate) command: Box<Command>,
     pub(crate) token: Token,
     /// The group's epoch when it was decided.
     pub(crate) epoch: u64,
-    /// The node, and its life, that this one sends it for.
+    /// For a relayed command: the requesting node and its process number.
     pub(crate) by: Option<(usize, u32)>,
     pub(crate) deadline: Time,
 }
 
-/// The connections of one life of one node are numbered from here on.
+/// The first connection number of one process of a node.
 pub(crate) fn conn_base(node: usize, life: u32) -> Conn {
     let node = u64::try_from(node).unwrap_or(u64::MAX);
     (node << 48) | (u64::from(life) << 32)
 }
 
-/// Which node, in which of its lives, opened a connection.
+/// The node that opened a connection, and its process number.
 pub(crate) fn opener(conn: Conn) -> (usize, u32) {
     let node = usize::try_from(conn >> 48).unwrap_or(usize::MAX);
     (node, u32::try_from((conn >> 32) & 0xffff).unwrap_or(u32::MAX))
@@ -108,11 +108,11 @@ pub(crate) fn opener(conn: Conn) -> (usize, u32) {
 pub(crate) enum Wish {
     /// Send this to the server.
     Send { conn: Conn, message: Message },
-    /// It closed this connection: what has not arrived yet does not arrive any more.
+    /// The shell closed this connection, so messages in transit are dropped.
     Abort(Conn),
     /// Tell the core.
     Tell(Event),
-    /// Tell the node that wanted a command sent how it ended.
+    /// Report the result of a relayed command to the requesting node.
     Answer { to: usize, life: u32, id: CommandId, result: CommandResult },
 }
 
@@ -125,7 +125,7 @@ struct Line {
     probe: Option<(ProbeSeq, bool)>,
     orders: VecDeque<Order>,
     busy: Option<Busy>,
-    /// What arrived while a command was on its way.
+    /// The replies that arrived while a command was in flight.
     held: Vec<Reply>,
 }
 
@@ -147,7 +147,7 @@ struct Main {
 }
 
 impl Main {
-    /// Who is behind it, when it says so: once for all.
+    /// Stores the first run id that the server reports on this connection.
     fn learn(&mut self, facts: Option<&Facts>) {
         self.run_id = self.run_id.take().or_else(|| facts?.run_id.clone());
     }
@@ -157,14 +157,14 @@ impl Main {
 #[derive(Debug)]
 struct Busy {
     order: Order,
-    /// When it was written; before that it is refused when something goes wrong, after that it is unknown.
+    /// When the command was written. A failure before that is a refusal; after that, the result is unknown.
     written: Option<Time>,
 }
 
 /// All lines, and the core behind them.
 #[derive(Debug)]
 pub(crate) struct Shell {
-    /// What is under test.
+    /// The core under test.
     pub(crate) fleet: Twinned,
     group: GroupName,
     lines: Vec<Line>,
@@ -185,7 +185,7 @@ impl Shell {
         Self { fleet, group, lines: addrs.iter().map(line).collect(), next_conn: base }
     }
 
-    /// Asks how a server is; a probe that was not sent yet is replaced.
+    /// Probes a server. Replaces a probe that was not sent yet.
     pub(crate) fn probe(
         &mut self,
         now: Time,
@@ -303,7 +303,7 @@ impl Shell {
         wishes: &mut Vec<Wish>,
     ) {
         let line = &mut self.lines[server];
-        // One that is silent for long may have lost whoever was behind it.
+        // A connection that is silent for long may have lost its peer.
         let lost = line.fresh.take_if(|fresh| {
             let patience = if fresh.accepted { FRESH_AGE_MAX } else { CONNECT_TIMEOUT };
             now.since(fresh.since) >= patience
@@ -315,7 +315,7 @@ impl Shell {
         }
         let (conn, connect) = match (&line.main, &mut line.fresh) {
             (Some(main), _) if !fresh => (main.conn, false),
-            // One that is being opened is as good as another.
+            // Reuse a connection that is still being opened.
             (_, Some(Fresh { newest, .. })) => {
                 *newest = seq;
                 return;
@@ -462,12 +462,12 @@ impl Shell {
         }
     }
 
-    /// The command on its way ended; what was held meanwhile is taken.
+    /// Ends the command in flight, and handles the replies that were held meanwhile.
     fn end(&mut self, now: Time, server: usize, result: CommandResult, wishes: &mut Vec<Wish>) {
         let line = &mut self.lines[server];
         let Some(busy) = line.busy.take() else { return };
         if matches!(result, CommandResult::Unknown(_)) {
-            // Replies that come late would be taken for those to newer questions.
+            // Late replies would be mistaken for replies to newer probes.
             wishes.extend(line.main.take().map(|main| Wish::Abort(main.conn)));
         }
         let id = busy.order.id;
@@ -481,13 +481,13 @@ impl Shell {
     }
 }
 
-/// One that is busy, or lets nobody in, says nothing of itself.
+/// A server that is busy or refuses the login reports no facts.
 fn said(health: &Health, facts: Box<Facts>) -> Option<Box<Facts>> {
     let wordless = matches!(health, Health::Busy(_) | Health::Auth(_));
     (!wordless).then_some(facts)
 }
 
-/// A login holds for a connection: one that failed is tried again on another.
+/// A login applies to one connection, so a failed login is retried on a new connection.
 fn lets_us_in(health: &Health) -> bool {
     !matches!(health, Health::Auth(_))
 }

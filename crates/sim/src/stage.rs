@@ -1,6 +1,6 @@
-//! Model servers alone, with nothing random about them: a stage on which one thing is done after another.
+//! Model servers without nodes or randomness, driven one step at a time.
 //!
-//! A test plays the same script here and with real servers, and compares what they say of themselves.
+//! A test runs the same script here and on real servers, and compares their reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,21 +15,21 @@ use crate::model_redis::{
     Conn, Denial, Disk, Effect, Message, Part, Reply, Running, Server, Settings, Value,
 };
 
-/// What every message takes.
+/// The transit time of every message.
 const WAY: Duration = Duration::from_millis(1);
-/// What a copy takes of a server that is quick.
+/// How long a fast server takes to make a copy.
 const COPY: Duration = Duration::from_millis(20);
-/// How often a server does what it does by itself.
+/// The interval of a server's periodic tasks.
 const TURN: Duration = Duration::from_secs(1);
 
 /// What became of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// Nobody answered yet.
+    /// The write has no answer yet.
     Pending,
-    /// It is done.
+    /// The write was executed.
     Acknowledged,
-    /// It is not.
+    /// The write was refused.
     Denied(Denial),
 }
 
@@ -83,7 +83,7 @@ impl Stage {
         self.servers.iter().map(|server| server.addr().clone()).collect()
     }
 
-    /// What it thinks of itself and what it reports; `None` when it does not run.
+    /// The health and the facts that a server reports; `None` if it is not running.
     pub fn reading(&self, index: usize) -> Option<(Health, Facts)> {
         let server = &self.servers[index];
         if server.running() != Running::Up {
@@ -142,7 +142,7 @@ impl Stage {
         });
     }
 
-    /// A new process, which reads its data for so long.
+    /// Starts a new process, which takes `loads_for` to load its data.
     pub fn start(&mut self, index: usize, disk: Disk, loads_for: Duration) {
         let id = self.count();
         self.with(index, |server, now, out| server.start(now, disk, loads_for, id, out));
@@ -170,12 +170,12 @@ impl Stage {
         self.servers[index].set_priority(self.now, priority);
     }
 
-    /// What its copies for replicas take from now on.
+    /// Sets how long the server takes to make a copy for a replica.
     pub fn slow_copies(&mut self, index: usize, take: Duration) {
         self.copies_take[index] = take;
     }
 
-    /// It has read its data now.
+    /// Makes the server finish loading now.
     pub fn load(&mut self, index: usize) {
         let is_it = |entry: &&(usize, Next)| {
             entry.0 == index && matches!(entry.1, Next::Message(Message::Loaded { .. }))
@@ -193,7 +193,7 @@ impl Stage {
         self.reach(index, Message::Write { value });
     }
 
-    /// The program changes it. Returns how that ended, or `None` when no answer came yet.
+    /// Sends a command of the program. Returns the result, or `None` if there is no answer yet.
     pub fn order(&mut self, index: usize, command: &Command) -> Option<Result<(), &'static str>> {
         let conn: Conn = self.count();
         let asked_at = self.now;

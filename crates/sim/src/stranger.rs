@@ -1,7 +1,7 @@
 //! A server that has nothing to do with the group, and was given the address of one of its servers.
 //!
-//! It answers like any other, with data and a history of its own. What it is told by the program it refuses: that it was
-//! told anything is the mistake.
+//! It answers like any other server, with its own data and history. It refuses the program's commands; sending it any
+//! command is a violation.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::model_redis::{Conn, Denial, Effect, Message, Reply};
 
-/// What it is in the group that it belongs to.
+/// The role of the server in its own group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Guise {
     /// A master without a replica.
     Alone,
-    /// A master with one.
+    /// A master with a replica.
     Leads,
     /// A replica.
     Follows,
@@ -29,7 +29,7 @@ impl Guise {
     pub(crate) const ALL: [Self; 3] = [Self::Alone, Self::Leads, Self::Follows];
 }
 
-/// How far it is in its history.
+/// The replication offset of the server.
 const OFFSET: u64 = 700_000;
 
 #[derive(Debug)]
@@ -93,7 +93,7 @@ impl Stranger {
         }
     }
 
-    /// It moves away.
+    /// The server gives up the address, which closes its connections.
     pub(crate) fn leave(self, out: &mut Vec<Effect>) {
         out.extend(self.conns.into_iter().map(|conn| Effect::Reply(Reply::Lost { conn })));
     }

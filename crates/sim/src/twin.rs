@@ -1,4 +1,4 @@
-//! A core whose journal is written and gone through again while it runs: the twin has only what a file would have.
+//! A core whose journal is replayed by a twin during the run. The twin gets only the data that a journal file would hold.
 
 use failover_core::fleet::Policies;
 use failover_core::journal::{Line, Recorded, Replay, Scribe};
@@ -7,7 +7,7 @@ use failover_core::node::NodeId;
 /// A core, and its twin in the runs that have one.
 pub(crate) type Twinned = Recorded<Twin>;
 
-/// What is gone through again.
+/// The core that replays the journal.
 #[derive(Debug, Default)]
 pub(crate) struct Twin {
     replay: Replay,
@@ -18,7 +18,7 @@ pub(crate) fn twinned(me: NodeId, policies: Policies, has_twin: bool) -> Twinned
     Recorded::new(me, policies, has_twin.then(Twin::default))
 }
 
-/// How its twin departed, once it did.
+/// How the twin diverged from the node, if it did.
 pub(crate) fn departed(node: &Twinned) -> Option<&str> {
     node.scribe()?.departed.as_deref()
 }
@@ -44,7 +44,7 @@ mod tests {
 
     use super::*;
 
-    /// A twin that may not be told who leads.
+    /// A twin from which leadership events can be withheld.
     struct Told {
         twin: Twin,
         everything: bool,
@@ -59,7 +59,7 @@ mod tests {
         }
     }
 
-    /// How the twin of a node that takes a group on departs.
+    /// How the twin diverges when its node adds a group.
     fn departed(everything: bool) -> Option<String> {
         let told = Told { twin: Twin::default(), everything };
         let mut node = Recorded::new(NodeId::new("a"), Policies::default(), Some(told));

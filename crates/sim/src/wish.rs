@@ -24,7 +24,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--mutation NAME] [--
   --shrink         print what fails as a scenario file with as little in it as possible
   --list           print the invariants and the mutations";
 
-/// What is to be done.
+/// The parsed command line.
 #[derive(Debug)]
 pub(crate) struct Wish {
     pub(crate) what: What,

@@ -52,13 +52,13 @@ const WAKES_AT_ONCE_MAX: u32 = 20;
 /// For how long the group must have been whole to count as settled.
 const SETTLED_FOR: Duration = Duration::from_secs(3);
 
-/// One run in so many writes its journal, and goes through it again.
+/// One run in this many writes its journal and replays it.
 const TWIN_SEEDS: u64 = 500;
 
 /// Something that will happen.
 #[derive(Debug)]
 enum Happening {
-    /// Something for a node, of one of its lives.
+    /// An event for one process of a node.
     At { node: usize, life: u32, what: ForNode },
     /// A message reaches a server.
     Reach { from: Place, server: usize, message: Message },
@@ -66,13 +66,13 @@ enum Happening {
     Settle { proposal: Proposal, fate: Fate },
     /// A node gets what was committed.
     Apply { node: usize },
-    /// The nodes hear of each other, or do not.
+    /// A heartbeat between the nodes.
     Beat,
-    /// A server's own turn, of one of its lives.
+    /// The periodic tasks of one process of a server.
     Cron { server: usize, life: u32 },
     /// Clients write.
     Write,
-    /// Something is done, unless the faults of its round have ended; right after some writes, when it is drawn.
+    /// A deed is due, unless the faults of its round have ended. A drawn deed is preceded by some writes.
     Due { deed: Deed, round: u32, drawn: bool },
     /// New trouble is drawn.
     Trouble,
@@ -82,7 +82,7 @@ enum Happening {
     Add { master: usize, by_names: bool, gone: bool },
 }
 
-/// Something that happens to one node. One that is stopped gets it when it goes on.
+/// An event for one node. A stopped node receives it when it resumes.
 #[derive(Clone, Debug)]
 enum ForNode {
     /// The core is told.
@@ -91,7 +91,7 @@ enum ForNode {
     Hear { server: usize, reply: Reply },
     /// A command's deadline passes.
     Overdue { server: usize, id: CommandId },
-    /// Nobody answered for a command that another node was to send.
+    /// A command that was relayed through another node got no answer.
     Unanswered { id: CommandId },
     /// Another node answered for a command.
     Answered { id: CommandId, result: CommandResult },
@@ -106,7 +106,7 @@ enum ForNode {
 pub struct Counts {
     /// Faults that happened.
     pub faults: u64,
-    /// What people did.
+    /// Operator actions.
     pub operations: u64,
     /// Promotions that happened.
     pub promotions: u64,
@@ -124,31 +124,31 @@ pub struct World {
     started: Time,
     now: Time,
     rng: Rng,
-    /// What goes wrong is drawn from here alone, so that a run in which the same is done without drawing it is the same run.
+    /// The only generator for faults, so that replaying the same faults without drawing them gives the same run.
     fate: Rng,
-    /// What is rare is drawn from here.
+    /// The generator for rare deeds.
     besides: Rng,
-    /// What is rarer still.
+    /// The generator for the rarest deeds.
     apart: Rng,
-    /// How all faults end is drawn from here.
+    /// The generator for the way in which all faults end.
     mercy: Rng,
-    /// What is to be done in the place of what would be drawn.
+    /// Fixed deeds to use instead of drawn ones.
     plan: Option<Vec<Timed>>,
-    /// It was written down what is done.
+    /// Whether the run uses fixed deeds.
     planned: bool,
     /// What was done.
     deeds: Vec<Timed>,
     by_hand: u32,
-    /// Whose role was changed by hand last.
+    /// For each server: whether its last role change was manual.
     touched: Vec<bool>,
-    /// Whom somebody asked to forget.
+    /// For each server: whether an operator asked to forget it.
     forgotten: Vec<bool>,
     requests: u64,
     agenda: Agenda<Happening>,
     group: GroupName,
     addrs: Vec<Addr>,
     servers: Vec<Server>,
-    /// Who has the address of a dead server.
+    /// The unrelated servers that have the addresses of dead servers.
     strangers: Strangers,
     role_name: RoleName,
     network: Network,
@@ -157,15 +157,15 @@ pub struct World {
     recorded: Option<usize>,
     clients: Clients,
     nodes: Vec<Node>,
-    /// What is on its way over a path that is cut: it arrives when the path is whole again.
+    /// The messages in transit on a path that is cut. They arrive when the path is restored.
     stuck: Vec<Happening>,
-    /// Room for what servers and shells want, which is often one thing: it is used again.
+    /// Reused buffers for the output of servers and shells, which is often a single item.
     spare_effects: Vec<Effect>,
     spare_wishes: Vec<Wish>,
     wrong: Option<Wrong>,
     /// Whether masters are fenced.
     fenced: bool,
-    /// What a hook has against failovers is drawn from here, where there is one that has something.
+    /// The generator for a hook's objections to failovers, if the run has such a hook.
     objections: Option<Rng>,
     journal: Journal,
     trace: Vec<String>,
@@ -192,12 +192,12 @@ impl World {
             .collect();
         let spared = rng.usize(..SERVERS);
         let priority = |rng: &mut Rng, index: usize| match rng.u8(..10) {
-            // At most two of three, so that somebody can always be promoted.
+            // At most one server gets priority 0, so that another one can be promoted.
             0 if options.draw && index == spared => 0,
             1 | 2 if options.draw => 50,
             _ => 100,
         };
-        // So small that a replica is often too far behind to go on, or as large as servers have it.
+        // Either so small that a replica is often too far behind for a partial resync, or the default of real servers.
         let backlog_bytes_max = match rng.u8(..4) {
             0 if options.draw => rng.u64(500..20_000),
             _ => Settings::default().backlog_bytes_max,
@@ -208,7 +208,7 @@ impl World {
             .map(|index| {
                 let id = rng.u64(..);
                 let drawn = priority(&mut rng, index);
-                // LedisDB always says the same, and has no setting by which replicas fence their master.
+                // LedisDB always reports the same priority, and has no setting by which replicas fence their master.
                 let priority = if flavor == Flavor::Ledisdb { settings.priority } else { drawn };
                 let part = if index == 0 { Part::Master } else { Part::Replica(0) };
                 let settings = Settings { priority, ..settings };
@@ -340,17 +340,17 @@ impl World {
         &self.trace
     }
 
-    /// The readable lines, when they were kept, and one number for everything that the nodes did and showed.
+    /// The readable lines, if they were kept, and the digest of all actions and views of the nodes.
     pub fn into_journal(self) -> (Vec<String>, Option<u64>) {
         self.journal.into_parts()
     }
 
-    /// Lets time pass, or as much of it as passes until an invariant does not hold.
+    /// Runs for `duration`, or until an invariant is violated.
     pub fn run_for(&mut self, duration: Duration) {
         self.run_until(duration, |_| false);
     }
 
-    /// Lets time pass until something is so, at most this long. Returns whether it is.
+    /// Runs until the condition holds, for at most `limit`. Returns whether it holds.
     pub fn run_until(&mut self, limit: Duration, so: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + limit;
         while self.violation.is_none() {
@@ -405,7 +405,7 @@ impl World {
         liveness::settled(&self.servers, entry, views, self.fenced, forgot, alone)
     }
 
-    /// Lets the next thing happen, unless it is later than this. Returns whether something did.
+    /// Handles the next event, unless it is later than `end`. Returns whether there was one.
     fn advance(&mut self, end: Time) -> bool {
         let next = self.agenda.next_at();
         // A node's timer comes before what happens at the same moment.
@@ -440,12 +440,12 @@ impl World {
                     self.stuck.push(Happening::Reach { from, server, message });
                     return;
                 }
-                // Nothing comes of an attempt to connect when the answer to it gets lost.
+                // A connection attempt fails if its answer is lost.
                 let connects = matches!(message, Message::Ask { connect: true, .. });
                 if connects && self.network.is_cut(Place::Server(server), from) {
                     return;
                 }
-                // What is told of something else leaves the role as it was changed by hand.
+                // Only a command that changes the role overrides a manual role change.
                 if let Message::Order { command, .. } = &message
                     && changes_role(command)
                 {
@@ -540,7 +540,7 @@ impl World {
 
     fn at(&mut self, at: Time, happening: Happening) {
         if let Happening::Due { .. } = happening {
-            // Whether it was drawn a moment before or written down long ago, it happens at the same place.
+            // A deed has the same position in the order of events, whether it was drawn or read from a scenario.
             self.agenda.plan_first(at.max(self.now + Duration::from_micros(1)), happening);
         } else {
             self.agenda.plan(at, happening);

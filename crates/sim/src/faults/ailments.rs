@@ -1,4 +1,4 @@
-//! What a server can suffer from while its process lives, and how it starts again.
+//! Faults of a running server, and unusual ways to restart.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::{Fault, Planned, Scene};
 use crate::network::Place;
 
-/// Something that happens to one server, or ends.
+/// The start or the end of a fault of one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ailment {
-    /// It is started again with what it had on its disk, and reads it for so long.
+    /// The server restarts, and takes this long to load the data on its disk.
     Load {
         /// In milliseconds.
         ms: u64,
@@ -23,50 +23,50 @@ pub enum Ailment {
     ReturnSaved,
     /// It accepts no new connections.
     Refuse,
-    /// It does again.
+    /// It accepts new connections again.
     Listen,
     /// It cannot save any more.
     BreakDisk,
-    /// It can again.
+    /// It can save again.
     MendDisk,
-    /// It answers so much later than it could.
+    /// Its answers are delayed.
     Slow {
-        /// In milliseconds; 0 is as quick as ever.
+        /// In milliseconds; 0 means no delay.
         ms: u64,
     },
     /// It executes a script that ends when it is woken up.
     Script,
     /// The program's user is deleted.
     ShutOut,
-    /// Something else answers the program in its place.
+    /// A service with another protocol answers the program at the server's address.
     Foreign,
-    /// Its host name is not known to the program any more.
+    /// The program can no longer resolve the server's host name.
     Nameless,
-    /// The program has no room for connections to it.
+    /// The program has too many open files to connect to the server.
     Unasked,
-    /// The program reaches it again as what it is.
+    /// The program can reach the server normally again.
     LetIn,
-    /// Somebody changes its priority.
+    /// An operator changes its priority.
     Prioritise {
         /// Lower is preferred, 0 is never promoted.
         priority: u32,
     },
-    /// Somebody changes its `maxmemory`.
+    /// An operator changes its `maxmemory`.
     Remember {
         /// How many writes fit into it; 0 is no limit.
         writes: usize,
     },
-    /// What it sends to another server takes so much longer.
+    /// Its messages to another server are delayed.
     Lag {
-        /// To which.
+        /// The receiving server.
         to: usize,
-        /// In milliseconds; 0 is as quick as ever.
+        /// In milliseconds; 0 means no delay.
         ms: u64,
     },
 }
 
-/// A server answers the program for a while, and says nothing of itself. It is drawn apart, so that what else a seed means does
-/// not depend on it.
+/// For a while, a server answers the program only with errors. Drawn separately, so that it does not affect the other draws
+/// of a seed.
 pub(crate) fn draw_wordless(rng: &mut Rng, servers: usize) -> Vec<Planned> {
     let whom = rng.usize(..servers);
     let long = for_a_while(rng);
@@ -77,7 +77,7 @@ pub(crate) fn draw_wordless(rng: &mut Rng, servers: usize) -> Vec<Planned> {
     vec![(Duration::ZERO, begins), (long, ends)]
 }
 
-/// The program finds something else in the place of a server for a while, or nothing at all. Drawn apart as well.
+/// For a while, the program reaches another service instead of a server, or nothing at all. Also drawn separately.
 pub(crate) fn draw_unfound(rng: &mut Rng, servers: usize) -> Vec<Planned> {
     let whom = rng.usize(..servers);
     let long = for_a_while(rng);
@@ -85,7 +85,7 @@ pub(crate) fn draw_unfound(rng: &mut Rng, servers: usize) -> Vec<Planned> {
     vec![(Duration::ZERO, Fault::Ail(whom, begins)), (long, Fault::Ail(whom, Ailment::LetIn))]
 }
 
-/// A server suffers from something for a while.
+/// Draws a temporary ailment of a server.
 pub(super) fn draw(rng: &mut Rng, scene: &Scene, whom: usize) -> Vec<Planned> {
     let ail = |at, what| (at, Fault::Ail(whom, what));
     let at_once = Duration::ZERO;
@@ -100,7 +100,7 @@ pub(super) fn draw(rng: &mut Rng, scene: &Scene, whom: usize) -> Vec<Planned> {
             let down = Duration::from_millis(rng.u64(1..5_000));
             vec![(at_once, Fault::Kill(whom)), ail(down, Ailment::Load { ms })]
         }
-        // What it took between saving and dying is lost with it.
+        // The writes between the save and the crash are lost.
         25..=34 => {
             let down = Duration::from_millis(rng.u64(1..2_000));
             vec![
@@ -110,7 +110,7 @@ pub(super) fn draw(rng: &mut Rng, scene: &Scene, whom: usize) -> Vec<Planned> {
             ]
         }
         35..=46 => vec![ail(at_once, Ailment::Refuse), ail(long, Ailment::Listen)],
-        // A replica gives itself up when it cannot save what it gets.
+        // A replica exits when it cannot save the writes that it receives.
         47..=60 => vec![ail(at_once, Ailment::BreakDisk), ail(long, Ailment::MendDisk)],
         61..=74 => {
             let ms = match rng.u8(..4) {

@@ -1,10 +1,11 @@
 //! The promoted replica was eligible, and no eligible replica with more was passed over: no acknowledged write is lost
 //! that an electable replica had.
 //!
-//! LedisDB has no names for histories: what follows the recorded master, and owes no copy, is of its history there.
+//! LedisDB has no replication ids. There, a server that follows the recorded master and needs no full copy counts as having
+//! the master's history.
 //!
-//! It is judged when the election was held, by what was really so: the core cannot know what happened in the last
-//! moments, so only what was so for a while counts against it.
+//! The check uses the true state at the time of the election. The core cannot know the most recent events, so only a state
+//! that has lasted for a while counts against it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,23 +22,23 @@ use crate::model_redis::{Part, Running, Server, Values};
 const HEARD_AFTER: Duration = Duration::from_secs(3);
 /// A master that has been up for this long was read by the core.
 const READ_AFTER: Duration = Duration::from_millis(100);
-/// What a replica said so long before its master's host refused connections counts, when the master was in doubt already.
+/// A replica's answer from this long before the master refused connections counts, if the master was already in doubt.
 const ANSWERED_BEFORE: Duration = Duration::from_millis(250);
-/// What arrived at a replica in the last moment need not be known to the core.
+/// The core need not know of writes that reached a replica this recently.
 const NEWS: Duration = Duration::from_millis(25);
-/// The same of what a master that lost its data took since it was counted last.
+/// The same allowance for the writes that an emptied master accepted since its keys were last counted.
 const EMPTIED_NEWS: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct BestPromoted {
     policy: Policy,
-    /// Every replication id that a recorded master had, or one that was promoted to be the next.
+    /// Every replication id of a recorded master, or of a server that was promoted to succeed it.
     lineage: BTreeSet<u64>,
-    /// The ids that the recorded master had when it was looked at last: mostly it has them still.
+    /// The ids of the recorded master at the last check. They rarely change.
     latest: Option<(u64, Option<u64>)>,
-    /// The id of the recorded master when it was last there to be read.
+    /// The id of the recorded master when the nodes could last read it.
     newest: u64,
-    /// Who was elected last, and which of its processes.
+    /// The server that was elected last, and its process number.
     elected: Option<(usize, u32)>,
 }
 
@@ -48,24 +49,24 @@ impl BestPromoted {
 
     pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
         let recorded = truth.recorded;
-        // One that restarted as a replica and took everything over has the other's history, and so does whoever copied from it.
+        // A master that restarted as a replica and took a full copy has the history of its source, and so do its replicas.
         let stands =
             |master: &&Server| master.part() == Part::Master || master.synced() && master.link_up();
         if let Some(master) = recorded.map(|index| &truth.servers[index]).filter(stands) {
-            // It went on with what it had as a replica: whoever has a beginning of that has one of the group's history.
+            // The master continues its history as a replica, so a prefix of that history also belongs to the group.
             let ids = (master.replid(), master.second_replid());
             if self.latest.replace(ids) != Some(ids) {
                 self.lineage.insert(ids.0);
                 self.lineage.extend(ids.1);
             }
-            // What a master was for a moment between two faults, nobody could read. A leader goes by what it has read
-            // itself, so that each node must have had the chance.
+            // Nodes cannot read a state that lasted only a moment between two faults. A leader relies on its own readings,
+            // so every node must have had the chance.
             let read = recorded.and_then(|index| truth.sight.by_all(index, truth.now));
             if master.part() == Part::Master && read.is_some_and(|long| long > READ_AFTER) {
                 self.newest = master.replid();
             }
         }
-        // Whoever followed one that was promoted under a decision has the group's history, also while nobody has read that.
+        // The replicas of a server that a decision promoted have the group's history, even before any node has read that.
         if let Some(saga) = truth.entry.and_then(|entry| entry.saga.as_ref())
             && let Some(target) = truth.index(&saga.target)
             && truth.servers[target].part() == Part::Master
@@ -122,11 +123,11 @@ impl BestPromoted {
             return Err(format!("{candidate} was elected, but a rule forbids it"));
         }
         let since = truth.now.since(truth.servers[chosen].running_since());
-        // Where every path to it is cut since it returned, nobody can know that it did.
+        // If every path to the server has been cut since it returned, no node can know that it returned.
         let unheard = truth.servers[chosen].running() == Running::Up
             && truth.sight.lost_for(chosen, truth.now) >= since;
         let settled = since > NEWS && !unheard;
-        // Beside a master that came back with nothing, what a replica read from its own disk is better than that.
+        // If the master restarted empty, the data that a replica loaded from its own disk is the better choice.
         let emptied = truth.had_lost_its_data(master, truth.now - EMPTIED_NEWS);
         let kept = truth.servers[chosen].data().len();
         let rescues = emptied && kept > 0 && truth.servers[chosen].priority() > 0;
@@ -136,19 +137,19 @@ impl BestPromoted {
         {
             return Err(format!("{candidate} was elected, but {why}"));
         }
-        // What was elected is the process before this one, with what that had. This one is not promoted.
+        // The election chose the previous process, with its data. The current process is not promoted.
         if !settled && truth.servers[chosen].running() == Running::Up {
             return Ok(());
         }
-        // Only what the master really has is there to be lost.
+        // Only writes that the master really has can be lost.
         let lost_with = Values::of(&truth.servers[master]);
         let has = Values::of(&truth.servers[chosen]);
-        // One that lost its data takes writes until it is replaced, and its copies have them.
-        // So does one that has just finished loading, and was not read since.
+        // An emptied master accepts and replicates writes until it is replaced. So does a master that has just finished
+        // loading and has not been read since.
         let unread = truth.sight.by_majority(master, truth.now);
         let unread = unread.is_some_and(|long| long < EMPTIED_NEWS);
         let news = if emptied || unread { EMPTIED_NEWS } else { NEWS };
-        // Nor can anybody know what a master took that came back with nothing and was read by nobody.
+        // No node can know the writes of a master that restarted empty and has not been read since.
         if truth.forgot() {
             return Ok(());
         }
@@ -158,7 +159,7 @@ impl BestPromoted {
         if unread {
             return Ok(());
         }
-        // What a master took after it had lost everything else is a little, and goes for the sake of the rest.
+        // The few writes that a master accepted after it lost its data are given up to save the rest.
         for (other, server) in truth.servers.iter().enumerate() {
             let given_up = tried.iter().any(|attempt| attempt.addr == truth.addrs[other]);
             let heard = truth.sight.by_all(other, truth.now).is_some_and(|long| long > HEARD_AFTER);
@@ -197,7 +198,7 @@ impl BestPromoted {
         Ok(())
     }
 
-    /// Whether the process that was elected last is another one by now.
+    /// Whether the server that was elected last has restarted since.
     fn restarted(&self, server: usize, truth: &Truth<'_>) -> bool {
         let saga = truth.entry.and_then(|entry| entry.saga.as_ref());
         let fails_over = saga.is_some_and(|saga| {
@@ -210,7 +211,7 @@ impl BestPromoted {
     }
 
     fn electable(&self, server: &Server, master: usize, truth: &Truth<'_>) -> Result<(), String> {
-        // Nobody is told that it was changed, and a master does not say what it would be as a replica.
+        // Nodes are not notified when a priority changes, and a master does not report its priority.
         let known =
             server.part() != Part::Master && truth.now.since(server.prioritised_at()) > HEARD_AFTER;
         if server.priority() == 0 && known {
@@ -221,13 +222,13 @@ impl BestPromoted {
         }
         let of_group = self.lineage.contains(&server.replid())
             || server.second_replid().is_some_and(|id| self.lineage.contains(&id));
-        // What it took over after it had answered, it says when it is told to be a master, and it is given up then.
+        // A server that copied another history after it answered reports that during its promotion, and is abandoned then.
         let answered_before = server.slow_by() + NEWS;
         if !of_group && truth.now.since(server.linked_at()) > answered_before {
             return Err("it is of another history".to_owned());
         }
         let gone = server.running() != Running::Up;
-        // It is asked when its master is lost, and what it says then counts for as long as that is so.
+        // A replica is probed when its master is lost, and that answer stays valid while the master is lost.
         let lost_at = truth.now - truth.sight.lost_for(master, truth.now);
         let gone_first = server.running_since() + ANSWERED_BEFORE < lost_at;
         if gone && gone_first && truth.servers[master].running() != Running::Up {
@@ -236,7 +237,7 @@ impl BestPromoted {
         Ok(())
     }
 
-    /// Whether somebody asked that an instance is never promoted, or never for this master.
+    /// Whether a rule forbids promoting the instance, in general or in place of this master.
     fn forbidden(&self, entry: &GroupEntry, addr: &Addr) -> bool {
         let set = |addr: &Addr| self.policy.instances.get(addr);
         let given = entry.instances.get(addr).and_then(|known| known.rule);
@@ -247,7 +248,7 @@ impl BestPromoted {
             || elsewhere && self.policy.across_locations == AcrossLocations::Deny
     }
 
-    /// Whether nobody may take over from the recorded master.
+    /// Whether the rules forbid every successor of the recorded master.
     pub(crate) fn forbids_all(&self, entry: &GroupEntry, addrs: &[Addr]) -> bool {
         let mut others = addrs.iter().filter(|addr| **addr != entry.master);
         others.all(|addr| self.forbidden(entry, addr))
@@ -258,11 +259,11 @@ impl BestPromoted {
         let link = match server.part() {
             Part::Master => return false,
             Part::Replica(_) if server.syncing() || server.is_locked() => return false,
-            // Nor was it heard while it was locked, for as long as its master hung.
+            // The replica could not answer while it was locked, which lasted as long as its master hung.
             Part::Replica(_) if server.unlocked_at().is_some_and(|at| now.since(at) < NEWS) => {
                 return false;
             }
-            // Until then a master that was demoted says the same of its link as a server that restarted: never up.
+            // Until its link is up, a demoted master reports the same as a restarted server: the link was never up.
             Part::Replica(_) if now.since(server.linked_at()) < NEWS => return false,
             Part::Replica(_) if !server.link_up() && server.link_down_since().is_none() => {
                 return false;
@@ -280,7 +281,7 @@ impl BestPromoted {
     }
 }
 
-/// Whether it is out until it has a full copy: it may hold what the group never had.
+/// Whether the instance is ineligible until it gets a full copy, because it may hold writes that the group never had.
 fn owes_copy(entry: &GroupEntry, addr: &Addr) -> bool {
     match entry.instances.get(addr).and_then(|known| known.copy) {
         Some(FullCopy::Owed | FullCopy::Told) => true,

@@ -1,4 +1,4 @@
-//! What is kept, and what is wanted at once, has its limits.
+//! The stored state and the number of actions per event are bounded.
 
 use failover_core::policy::{
     HISTORY_PER_GROUP_MAX, INSTANCES_PER_GROUP_MAX, LINEAGE_MAX, REPLICA_EVENTS_PER_GROUP_MAX,
@@ -7,7 +7,7 @@ use failover_core::policy::{
 
 use super::{Seen, Truth};
 
-/// What one event may have the core want done, for one group.
+/// The most actions that one event may cause for one group.
 const ACTIONS_MAX: usize = 64;
 
 pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {

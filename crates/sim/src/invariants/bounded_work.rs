@@ -1,4 +1,4 @@
-//! No probe storm and no repair loop: what the core wants done in a second or a minute has a bound.
+//! No probe storm and no repair loop: the core's actions per second and per minute are bounded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -51,7 +51,7 @@ impl BoundedWork {
         }
     }
 
-    /// What was counted of the second and the minute before is forgotten.
+    /// Resets the counters when a new second or minute begins.
     fn pass(&mut self, now: Time) {
         let second = now.since(self.started).as_secs();
         if second != self.second {
@@ -66,7 +66,7 @@ impl BoundedWork {
         }
     }
 
-    /// A node asks a server how it is.
+    /// A node probes a server.
     pub(crate) fn asked(&mut self, now: Time, node: usize, server: usize) -> Result<(), String> {
         self.pass(now);
         let probes = self.probes.entry((node, server)).or_default();

@@ -1,7 +1,7 @@
 //! A decision is committed before its first command, and each command is one that the committed decision asks for.
 //!
-//! A LedisDB server that is not the recorded master can be made to refuse writes (`Part`): that follows from the decision by which
-//! the other one is the master. And whoever is copied can be told to make a new copy of its data, which changes nothing.
+//! A LedisDB server that is not the recorded master may be made read-only (`Part`), which follows from the decision that
+//! another server is the master. The source of a copy may be told to make a new snapshot, which changes nothing.
 
 use failover_core::action::Command;
 use failover_core::addr::Addr;

@@ -1,4 +1,4 @@
-//! Nobody replaces a healthy master whose memory is too small for the data: it would refuse writes as soon as it is the master.
+//! A healthy master is never replaced by a server with too little memory for the data, which would refuse writes at once.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use failover_core::record::{GroupEntry, Kind, Saga};
 use super::{READ_AFTER, Seen, Truth};
 use crate::model_redis::Running;
 
-/// What a replica was sent last reaches it within this time.
+/// The last write sent to a replica arrives within this time.
 const ON_ITS_WAY: Duration = Duration::from_millis(25);
 
 pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
@@ -24,7 +24,7 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
     if !read(target) || !read(master) {
         return Ok(());
     }
-    // One that has even less is no better master.
+    // The successor is only a worse master if it has less memory than the old one.
     let [successor, old] = [target, master].map(|index| &truth.servers[index]);
     let has_less = successor.writes_max() < old.writes_max();
     match has_less && successor.cannot_hold(surely_known(truth, master)) {
@@ -36,7 +36,7 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
     }
 }
 
-/// Whether one replica was taken for a dead master although another one has exactly the same, and enough memory.
+/// Whether `chosen` was elected to replace a dead master although `other` has exactly the same data, and enough memory.
 pub(super) fn was_passed_over(
     truth: &Truth<'_>,
     master: usize,
@@ -45,7 +45,7 @@ pub(super) fn was_passed_over(
 ) -> bool {
     let [dead, chosen, other] = [master, chosen, other].map(|index| &truth.servers[index]);
     let gone_for = truth.now.since(dead.running_since());
-    // A node that was started since knows nothing of what the master used.
+    // A node that started later does not know how much memory the master used.
     let was_read = truth.sight.was_read_by_all(master)
         && truth.sight.all_awake_for(truth.now) > gone_for + READ_AFTER;
     let as_good = (chosen.replid(), chosen.offset()) == (other.replid(), other.offset());
@@ -58,7 +58,7 @@ pub(super) fn was_passed_over(
         && chosen.cannot_hold(surely_known(truth, master))
 }
 
-/// How many writes the nodes know of a server at least: what is used is looked at when it has grown by a good part.
+/// A lower bound for the writes of a server that the nodes know of. They only notice memory use after substantial growth.
 fn surely_known(truth: &Truth<'_>, server: usize) -> usize {
     let before = |at| at + READ_AFTER + Duration::from_secs(1) < truth.now;
     truth.servers[server].data().partition_point(|kept| before(kept.at)) * 3 / 4

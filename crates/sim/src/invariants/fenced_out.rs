@@ -1,5 +1,4 @@
-//! Where groups are fenced: a master that was replaced acknowledges nothing after the bound, and one that is well is not kept
-//! from writing for long.
+//! In fenced groups, a replaced master acknowledges no write after the bound, and a healthy master is not blocked for long.
 
 use std::time::Duration;
 
@@ -14,17 +13,17 @@ use crate::model_redis::{Part, Running, Server};
 
 /// Servers look once a second, and count whole seconds.
 const COUNTED: Duration = Duration::from_millis(2_100);
-/// How long a master may wait in vain for replicas that are all gone: they are seen down, lost for max-lag, a quorum is asked,
-/// it is decided and sent; what fails is tried again ever later.
+/// How long a master may be blocked after all its replicas are gone. This covers detection, max-lag, the quorum, the
+/// decision, the command, and retries with backoff.
 const OPENED_WITHIN: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(crate) struct FencedOut {
     /// For how long an acknowledgement counts.
     max_lag: Option<Duration>,
-    /// Since when each server is a master that was replaced while its fence was up, and which of its processes that was.
+    /// For each server: when it was replaced as master while fenced, and its process number at that time.
     replaced: Vec<Option<(Time, u32)>>,
-    /// Since when the recorded master, which is well, waits for replicas of which none runs.
+    /// Since when the healthy recorded master has waited for replicas while none is running.
     stopped: Option<Time>,
 }
 
@@ -60,7 +59,7 @@ impl FencedOut {
                     self.replaced[old] = Some((truth.now, truth.servers[old].life()));
                 }
             }
-            // Whoever is told to be a master is opened by that, also one that is a master still.
+            // A promotion lifts the fence, even on a server that is still a master.
             Seen::Sent { addr, command: Command::Promote { .. }, .. } => {
                 if let Some(server) = truth.index(addr) {
                     self.replaced[server] = None;
@@ -85,13 +84,13 @@ impl FencedOut {
         let is = &truth.servers[server];
         let followed = truth.servers.iter().any(|other| other.part() == Part::Replica(server));
         let forgot = is.life() != life && !is.settings().rewrites;
-        // Whoever it is that follows it: its writes are with somebody.
+        // If any server follows this one, its writes are replicated.
         if followed || forgot || truth.touched[server] {
             self.replaced[server] = Some((truth.now, life)).filter(|_| followed);
             return Ok(());
         }
         let since = truth.now.since(since);
-        // One that hung finds old acknowledgements in its sockets, and takes them for new ones.
+        // A server that hung finds old acknowledgements in its sockets, and treats them as new.
         let awake = truth.now.since(is.running_since());
         if since.min(awake) > max_lag + COUNTED {
             return Err(format!(
@@ -104,7 +103,7 @@ impl FencedOut {
         Ok(())
     }
 
-    /// Whether the recorded master waits in vain.
+    /// Checks that the recorded master does not wait too long for replicas that are gone.
     fn stops(
         &mut self,
         recorded: usize,
@@ -126,7 +125,7 @@ impl FencedOut {
             return Ok(());
         }
         let since = *self.stopped.get_or_insert(truth.now);
-        // A new leader begins to look anew.
+        // The time starts again with each new leader.
         let led = truth.sight.by_all(recorded, truth.now).unwrap_or_default();
         let bound = (max_lag + OPENED_WITHIN) * (100 + FAST_PERCENT_MAX) / 100;
         if truth.now.since(since).min(led) > bound {

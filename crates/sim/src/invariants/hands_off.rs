@@ -8,7 +8,7 @@ use super::{Seen, Truth};
 pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
     let Seen::Commanded { addr, command, .. } = seen else { return Ok(()) };
     let Some(entry) = truth.entry else { return Ok(()) };
-    // Who takes a group away has its servers' settings put back, whatever it is.
+    // Removing a group restores the settings of its servers, regardless of its status.
     if entry.leaving.is_some() && matches!(command, Command::Fence { .. }) {
         return Ok(());
     }

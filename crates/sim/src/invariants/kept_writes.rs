@@ -1,5 +1,5 @@
-//! No acknowledged write is gone but for a reason: a master that died, was cut off or came back without it, or a person. A
-//! switchover is none. (Whether the best was made of a reason is for `best-promoted`.)
+//! An acknowledged write may only be lost because a master died, was cut off or restarted without it, or because of an
+//! operator. A switchover must lose none. (`best-promoted` checks that the loss is minimal.)
 
 use failover_core::record::{GroupEntry, Kind};
 
@@ -8,15 +8,15 @@ use crate::model_redis::{Part, Running, Values};
 
 #[derive(Debug, Default)]
 pub(crate) struct KeptWrites {
-    /// Acknowledged, and gone for a reason.
+    /// Acknowledged writes whose loss is excused.
     gone: Values,
-    /// The recorded master when it was looked at last, and the process that it was.
+    /// The recorded master at the last check, and its process number.
     master: Option<(usize, u32)>,
-    /// Who was promoted last, and the process that it was.
+    /// The server that was promoted last, and its process number.
     promoted: Option<(usize, u32)>,
-    /// Who was promoted since the recorded master was looked at.
+    /// The servers that were promoted since the last check.
     heirs: Vec<(usize, u32)>,
-    /// For whom the recorded master was to be demoted last, and the process that it was when that was decided.
+    /// The successor in the last planned demotion of the recorded master, and its process number at the decision.
     successor: Option<(usize, u32)>,
     /// Something happened since then that may cost writes.
     excused: bool,
@@ -45,7 +45,7 @@ impl KeptWrites {
             let target = saga.and_then(|saga| truth.index(&saga.target));
             self.successor = target.map(|index| (index, truth.servers[index].life()));
         } else if is.is_none() {
-            // The master may have followed it already when it came back with nothing, and nobody was awake to take that back.
+            // The master may already have followed the successor when that restarted empty, with no node awake to undo it.
             self.excused |= self.successor.take().is_some_and(|(successor, life)| {
                 let successor = &truth.servers[successor];
                 let back_for = truth.now.since(successor.running_since());
@@ -55,12 +55,12 @@ impl KeptWrites {
         let another = before.is_none_or(|before| {
             was.is_none() && truth.entry.is_none_or(|entry| entry.master != before.master)
         });
-        // Taken over from whoever did it by hand.
+        // A manual change of master was adopted.
         self.excused |= another || truth.touched.contains(&true);
         if was.is_some() == is.is_some() { Ok(()) } else { self.look(truth) }
     }
 
-    /// What the recorded master holds, after something was done.
+    /// Checks the writes of the recorded master after a change.
     pub(crate) fn look(&mut self, truth: &Truth<'_>) -> Result<(), String> {
         let Some(entry) = truth.entry else { return Ok(()) };
         let Some(index) = truth.recorded else { return Ok(()) };
@@ -70,21 +70,21 @@ impl KeptWrites {
         }
         let held = Values::of(master);
         let now = Some((index, master.life()));
-        // One that restarted since may have lost everything by itself.
+        // A master that restarted since the last check may have lost its data by itself.
         let restarted = self.master.is_some() && self.master != now && self.promoted != now;
-        // So may the one before it, that came back and was written to while nobody knew who was master.
+        // The same holds for the previous master, if it restarted and accepted writes while the master was unknown.
         let old_restarted =
             self.master.is_some_and(|(old, life)| truth.servers[old].life() != life);
-        // And whoever was promoted for a while, and died: those that followed it have what it came back with.
+        // It also holds for a server that was promoted and then died: its replicas have the data that it restarted with.
         let heir_restarted = std::mem::take(&mut self.heirs)
             .into_iter()
             .any(|(heir, life)| heir != index && truth.servers[heir].life() != life);
-        // And one that was cut off, and went on taking writes when they did not have to wait any more.
+        // An old master that was cut off may have accepted writes again after its write pause ended.
         let cut_off = self.master.is_some_and(|(old, _)| old != index && truth.is_given_up(old));
         let excused = std::mem::take(&mut self.excused) || cut_off;
         let excused = excused || truth.forgot() || restarted || old_restarted || heir_restarted;
         self.master = now;
-        // One that came back may bring what was given up.
+        // A server that returns may restore writes that counted as lost.
         self.gone.remove(&held);
         let mut count = 0;
         for value in truth.written.acknowledged().filter(|value| !held.contains(*value)) {

@@ -1,4 +1,4 @@
-//! Nobody is told to follow a master that is gone, and the last one that has the data is not told to follow one that lost it.
+//! No server is told to follow a dead master, and the last server with the data is not told to follow an emptied master.
 
 use std::time::Duration;
 
@@ -10,18 +10,17 @@ use crate::model_redis::{Part, Running};
 
 /// How old the leader's picture of the recorded master may be when a command is written: the decision has to be committed.
 const PICTURE_AGE_MAX: Duration = Duration::from_secs(2);
-/// A server that every node has reached for so long was read by them, before a command was given that is on its way for as
-/// long as one may be.
+/// If every node has reached a server for this long, they read it before any command that can still be in flight.
 const SEEN_AFTER: Duration = Duration::from_millis(350);
-/// How long a master without its data is not followed for the sake of those who may have it: `empty_wait`.
+/// How long an emptied master gets no replicas, to protect servers that may still have the data: `empty_wait`.
 const EMPTY_WAIT: Duration = Duration::from_secs(60);
 
-/// A master with less than this part of what another one holds has nothing that would be missed.
+/// A master counts as empty if another server holds more than this many times its data.
 const NOTHING_SHARE: usize = 100;
 
 pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
     let Seen::Sent { node, addr, command, .. } = seen else { return Ok(()) };
-    // Whoever asks for a failover answers for whom it is to.
+    // The operator who requests a failover is responsible for its target.
     let asked = truth.entry.and_then(|entry| entry.saga.as_ref());
     if asked.is_some_and(|saga| saga.history.kind == Kind::ManualFailover) {
         return Ok(());
@@ -46,7 +45,7 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
         Running::Dead => truth.now.since(of.running_since()),
         Running::Up | Running::Hung => Duration::ZERO,
     };
-    // A node that was stopped goes on where it was, until it has looked around.
+    // A node that was paused continues with its old state until it has probed again.
     if gone.min(truth.sight.awake_for(*node, truth.now)) > PICTURE_AGE_MAX {
         return Err(format!(
             "{addr} is told to follow {master}, which died {} ms ago",
@@ -54,15 +53,14 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
         ));
     }
     let kept = server.data().len();
-    // With more than this, nobody can say that it is not what the group has by now. They were counted a moment ago, and not as
-    // exactly as here.
+    // A master with more than this may hold the group's current data. The nodes' counts are older and less exact than these.
     let lost = of.data().len() + 1 < kept / NOTHING_SHARE;
     let spare = truth
         .servers
         .iter()
         .any(|other| other.addr() != *addr && other.addr() != master && other.data().len() >= kept);
     let waited = truth.now.since(of.running_since()) >= EMPTY_WAIT;
-    // What nobody can see since it is so, nobody can go by.
+    // The nodes cannot act on a state that they have not been able to see.
     let seen = truth
         .index(master)
         .and_then(|index| truth.sight.by_all(index, truth.now))

@@ -1,9 +1,9 @@
 //! After the last fault, within a bound: exactly one master, the recorded one; every replica follows it with its link
 //! up; the group is healthy, or halted and waits for a person.
 //!
-//! Four more things are left to people, who are told: a chain of replicas that was there before the group was registered, a
-//! group that was registered with a replica as its master while nobody was one, a LedisDB master that lost its data where
-//! only some of the nodes could see it, and rules by which nobody may take over.
+//! Four more cases are reported and left to the operator: a chain of replicas that existed before the group was registered,
+//! a group without a master that was registered with a replica's address, a LedisDB master whose data loss only some nodes
+//! could see, and rules that forbid every successor.
 
 use std::time::Duration;
 
@@ -12,18 +12,18 @@ use failover_core::view::GroupView;
 
 use crate::model_redis::{Part, Server};
 
-/// What is left when all servers are back: a failed failover that is tried again after `failover_timeout` (60 s), a
-/// link that is given up after `repl-timeout` (60 s), and the repairs behind it.
+/// Covers the work left when all servers are back: the retry of a failed failover after `failover_timeout` (60 s), a link
+/// that is dropped after `repl-timeout` (60 s), and the repairs that follow.
 pub(crate) const BOUND: Duration = Duration::from_secs(180);
 
-/// What is wrong still, and why the leader does nothing about it, by its own words.
+/// Describes the remaining fault, with the leader's reason for not acting.
 pub(crate) fn in_words(why: &str, leader: Option<GroupView>) -> String {
     let says = leader.and_then(|view| view.diagnosis.not_acting_because);
     let says = says.map(|why| format!("; the leader says: {why}")).unwrap_or_default();
     format!("{} s after the last fault {why}{says}", BOUND.as_secs())
 }
 
-/// Whether it is so now; the sentence follows "after the last fault".
+/// Checks that the group has settled. The error text continues "after the last fault".
 pub(crate) fn settled(
     servers: &[Server],
     entry: &GroupEntry,
@@ -44,18 +44,18 @@ pub(crate) fn settled(
     if !entry.untold.is_empty() {
         return Err(format!("hooks were not told of {} occurrences", entry.untold.len()));
     }
-    // What the nodes show is made last: it costs more than all the rest.
+    // Build the views last, because they cost more than all other checks.
     let views = &views()?;
     let says = |name: &str| views.iter().any(|view| view.diagnosis.name == name);
-    // The others see a master that is well, so that there is no majority for another one; or whoever has its data may not take
-    // over.
+    // Either the other nodes see a healthy master, so that a failover has no majority, or the servers with the data may not
+    // be promoted.
     if (forgot || alone) && says("MasterRestartedEmpty") {
         return Ok(());
     }
     let Some(master) = servers.iter().position(|server| *server.addr() == entry.master) else {
         return Err(format!("the recorded master {} does not exist", entry.master));
     };
-    // Nobody is promoted for a master that was a replica already when it was registered.
+    // There is no failover for a master that was already a replica when it was registered.
     if !entry.confirmed && servers[master].part() != Part::Master {
         return Ok(());
     }
@@ -95,7 +95,7 @@ pub(crate) fn settled(
     if let Some((addr, _)) = entry.instances.iter().find(|(_, known)| known.copy.is_some()) {
         return Err(format!("{addr} does not have its full copy yet"));
     }
-    // One that forgets its setting with every restart is set again ever less often.
+    // A server that loses the setting at every restart is fenced again with a growing delay.
     let open = |server: &&Server| {
         let settings = server.settings();
         fenced && settings.rewrites && !settings.min_replicas.is_on()

@@ -1,5 +1,4 @@
-//! What must always be so, one file each. The checks see everything that happens and the truth behind it, and none of
-//! what the core believes.
+//! The invariants, one per file. The checks see every event and the true state, but none of the core's own state.
 
 use std::time::Duration;
 
@@ -107,46 +106,46 @@ pub(crate) enum Seen<'a> {
     Commanded { node: usize, addr: &'a Addr, command: &'a Command, token: Token },
     /// A command is written to a server, behind the fence.
     Sent { node: usize, addr: &'a Addr, command: &'a Command, token: Token },
-    /// A node was asked what it sees, and named the recorded master when it is down for it.
+    /// A node was asked for its view. `dead` is the recorded master, if the node sees it down.
     Testified { node: usize, dead: Option<&'a Addr> },
     /// A server acknowledged a write.
     Took { server: usize },
-    /// So much the core wanted done after one event.
+    /// The number of actions that the core emitted after one event.
     Did { actions: usize },
     /// A server became a master by a command.
     Promoted { server: usize, epoch: u64, synced: bool },
 }
 
-/// How things really are.
+/// The true state of the world.
 #[derive(Debug)]
 pub(crate) struct Truth<'a> {
     pub(crate) now: Time,
     pub(crate) servers: &'a [Server],
-    /// Who has the address of a dead one.
+    /// The unrelated servers that have the addresses of dead servers.
     pub(crate) strangers: &'a [Option<Stranger>],
     pub(crate) addrs: &'a [Addr],
     pub(crate) entry: Option<&'a GroupEntry>,
     /// The recorded master.
     pub(crate) recorded: Option<usize>,
-    /// It has so much less than another server that it must have restarted without its data.
+    /// The recorded master has so much less data than another server that it must have restarted without its data.
     pub(crate) lost_its_data: bool,
     pub(crate) written: &'a Written,
     pub(crate) token: Token,
     /// How many entries the group's history has.
     pub(crate) history: usize,
     pub(crate) sight: &'a Sight,
-    /// Whose role was changed by hand last.
+    /// For each server: whether its last role change was manual.
     pub(crate) touched: &'a [bool],
-    /// Whom somebody asked to forget.
+    /// For each server: whether an operator asked to forget it.
     pub(crate) forgotten: &'a [bool],
 }
 
-/// Whoever is reached for this long was read: it is longer than any `check_interval`.
+/// A server that is reachable for this long has been read, because this exceeds every `check_interval`.
 const READ_AFTER: Duration = Duration::from_millis(1_200);
 /// `max_down_time`, by the fastest clock.
 const GIVEN_UP_AFTER: Duration = Duration::from_millis(2_500);
 
-/// Who really sees what: which nodes run and reach a server that runs, and since when.
+/// The true reachability: which running nodes reach which running servers, and since when.
 #[derive(Debug)]
 pub(crate) struct Sight {
     /// Per server: which nodes reach it, since when it is so, and since when a majority does.
@@ -158,9 +157,9 @@ pub(crate) struct Sight {
     stops: Vec<(usize, Time, Option<Time>)>,
     /// The recorded master lost its data, and is not seen by every node yet.
     losing: Option<usize>,
-    /// It once did.
+    /// A recorded master has lost its data at some time in this run.
     has_lost: bool,
-    /// It did, and not every node saw what it had then and remembers it.
+    /// At least one node did not see such a loss, or does not remember it.
     missed_loss: bool,
 }
 
@@ -168,10 +167,10 @@ pub(crate) struct Sight {
 struct Reached {
     by: Vec<bool>,
     by_majority_since: Option<Time>,
-    /// Until when a majority reached it for so long that they all read it.
+    /// The last time at which a majority had reached the server for long enough to read it.
     read_until: Time,
     by_all_since: Option<Time>,
-    /// Whether every node had read it when it ended last.
+    /// Whether every node had read the server when it last became unreachable.
     read_by_all: bool,
 }
 
@@ -238,7 +237,7 @@ impl Sight {
             .collect();
     }
 
-    /// The recorded master begins anew with less than it had, which shows or does not.
+    /// The recorded master restarts with less data than it had. `shows` says whether the nodes can detect that.
     pub(crate) fn note_loss(&mut self, server: usize, shows: bool) {
         self.losing = Some(server);
         self.has_lost = true;
@@ -250,8 +249,8 @@ impl Sight {
         self.servers[server].read_by_all
     }
 
-    /// Whether there is somebody who cannot know by comparison that the recorded master once lost its data: what it had is in no
-    /// record, so that a node that starts afterwards is one.
+    /// Whether some node cannot detect by comparison that the recorded master once lost its data. The record does not store
+    /// how much the master had, so this includes every node that starts afterwards.
     pub(crate) fn missed_loss(&self) -> bool {
         self.missed_loss
     }
@@ -262,13 +261,13 @@ impl Sight {
         since.map_or(Duration::ZERO, |since| now.since(since))
     }
 
-    /// For how long no node has gone on after a stop: one that does goes by what it knew before, until it has looked around.
+    /// The time since any node last resumed. A resumed node uses its old state until it has probed again.
     pub(crate) fn all_awake_for(&self, now: Time) -> Duration {
         let awake = self.awake_since.iter().flatten().map(|since| now.since(*since));
         awake.min().unwrap_or(Duration::MAX)
     }
 
-    /// For how long a node did not run since a moment; of each time, only what is longer than a node can tell.
+    /// How long a node was stopped since `since`. Each stop is reduced by `untold`, which a node cannot detect.
     pub(crate) fn stood_still(
         &self,
         node: usize,
@@ -289,7 +288,7 @@ impl Sight {
         self.servers[server].by_majority_since.map(|since| now.since(since))
     }
 
-    /// For how long a server has been away that was read by a majority before.
+    /// How long a server has been away since a majority could last read it.
     pub(crate) fn lost_for(&self, server: usize, now: Time) -> Duration {
         let reached = &self.servers[server];
         match reached.by_majority_since {
@@ -314,21 +313,21 @@ impl Truth<'_> {
         self.addrs.iter().position(|known| known == addr)
     }
 
-    /// Whether a server is none of the group because somebody asked for that.
+    /// Whether a server was removed from the group on request.
     pub(crate) fn is_forgotten(&self, server: usize) -> bool {
         let known = |entry: &GroupEntry| entry.instances.contains_key(&self.addrs[server]);
         self.forgotten[server] && !self.entry.is_some_and(known)
     }
 
-    /// Whether a LedisDB master once lost its data where somebody could not see it, and the program is not to blame for what
-    /// goes on from there: nothing tells such a process from the one before.
+    /// Whether a LedisDB master once lost its data unseen by some node. The program is not at fault for the consequences,
+    /// because nothing distinguishes the new process from the previous one.
     pub(crate) fn forgot(&self) -> bool {
         self.servers[0].is_ledisdb() && self.sight.missed_loss()
     }
 
-    /// Whether a master has so much less than another server that it must have restarted without its data, or went back to
-    /// what it had saved while another one is further in the same history, or has more of another. Only what it had at a moment counts: whoever counts
-    /// it learns later how much it takes.
+    /// Whether a master has lost data. Either it has so much less than another server that it must have restarted empty, or
+    /// it loaded its last save while another server is further in the same history or has more data of another history. Only
+    /// writes up to `before` count, because the nodes learn of newer writes later.
     pub(crate) fn had_lost_its_data(&self, master: usize, before: Time) -> bool {
         let went_back = self.servers[master].went_back_to().is_some_and(|(replid, offset)| {
             self.servers.iter().any(|other| other.replid() == replid && other.offset() > offset)
@@ -336,7 +335,7 @@ impl Truth<'_> {
         if went_back {
             return true;
         }
-        // Where a master has no name for its process, what it had is known by its offset alone, and nobody tells why it has less.
+        // Without a run id, only the offset shows how much a master had, and nothing explains why it has less.
         let is = &self.servers[master];
         if is.is_ledisdb() && is.life() > 0 {
             return self.servers.iter().any(|other| other.offset() > is.offset());
@@ -344,7 +343,7 @@ impl Truth<'_> {
         let held = |server: &Server| server.data().len();
         let most = self.servers.iter().map(held).max().unwrap_or_default();
         let master = &self.servers[master];
-        // What arrived later stands further behind; mostly nothing did.
+        // The data is sorted by arrival. Usually nothing arrived after `before`.
         let data = master.data();
         let held = match data.last() {
             Some(last) if last.at > before => data.partition_point(|kept| kept.at <= before),
@@ -355,7 +354,7 @@ impl Truth<'_> {
     }
 }
 
-/// Nothing, or which invariant does not hold, and why.
+/// `Ok`, or the name of the violated invariant and the reason.
 pub(crate) type Judgement = Result<(), (&'static str, String)>;
 
 /// The invariants that are checked at every step.
@@ -387,7 +386,7 @@ impl Invariants {
         }
     }
 
-    /// Checks all of them; the first that does not hold is named.
+    /// Checks all invariants, and returns the first violation.
     pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Judgement {
         let named = |name: &'static str| move |sentence| (name, sentence);
         self.one_promotion.observe(seen, truth).map_err(named("one-promotion"))?;
@@ -408,17 +407,17 @@ impl Invariants {
         self.bounded_work.observe(seen, truth).map_err(named("bounded-work"))
     }
 
-    /// A node asks a server how it is. That changes nothing: all others look when the node has done everything that it wanted.
+    /// A node probes a server. That changes no state, so the other invariants are checked after the node's last action.
     pub(crate) fn asked(&mut self, now: Time, node: usize, server: usize) -> Judgement {
         self.bounded_work.asked(now, node, server).map_err(|sentence| ("bounded-work", sentence))
     }
 
-    /// Whether nobody may take over from the recorded master, by what people want.
+    /// Whether the operator's rules forbid every successor of the recorded master.
     pub(crate) fn forbid_all(&self, entry: &GroupEntry, addrs: &[Addr]) -> bool {
         self.best_promoted.forbids_all(entry, addrs)
     }
 
-    /// Checks what is only looked at now and then, at the end.
+    /// Runs the occasional checks at the end of a run.
     pub(crate) fn finish(&mut self, truth: &Truth<'_>) -> Judgement {
         self.kept_writes.look(truth).map_err(|sentence| ("kept-writes", sentence))?;
         true_copies::look(truth).map_err(|sentence| ("true-copies", sentence))

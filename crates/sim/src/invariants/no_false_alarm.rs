@@ -1,4 +1,4 @@
-//! A healthy master is not replaced unasked: not one that serves, and not one whose silence was shorter than it may be.
+//! A master is not replaced automatically while it serves, or before its silence reaches the limit.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::model_redis::{Part, Running, Server};
 const WELL_AFTER: Duration = Duration::from_secs(1);
 /// How old the core's picture of a copy that arrives may be.
 const EMPTIED_NEWS: Duration = Duration::from_millis(300);
-/// The same where a node goes by what others see: the regular questions of these, and the age of what they say.
+/// The same for a node that relies on other nodes: their probe interval plus the age of their reports.
 const EMPTIED_HEARSAY: Duration = Duration::from_secs(2);
-/// Questions and answers are on their way for so long.
+/// The transit time of probes and answers.
 const ON_THE_WAY: Duration = Duration::from_millis(25);
 
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct NoFalseAlarm {
     policy: Policy,
     /// When the recorded master was seen to have lost its data last.
     emptied_at: Option<Time>,
-    /// The process that each server was when it was well last: one may become the recorded master after it died.
+    /// The process number of each server when it was last healthy. A server may become the recorded master after it died.
     well: Vec<u32>,
 }
 
@@ -46,7 +46,7 @@ impl NoFalseAlarm {
         }
         let silent = truth.sight.lost_for(recorded, truth.now);
         let Seen::Vetted { node, candidate } = seen else { return Ok(()) };
-        // Whoever had more may be wiped between the last look at it and the election.
+        // The server with more data may be wiped between its last probe and the election.
         let sees = truth
             .index(candidate)
             .is_some_and(|index| truth.sight.by_all(index, truth.now).is_some());
@@ -55,7 +55,7 @@ impl NoFalseAlarm {
             return Ok(());
         }
         let master = &truth.servers[recorded];
-        // One that came back with nothing has what it copied since. Who has more saves writes by taking over.
+        // A master that restarted empty has only the data that it copied since. Promoting a server with more saves writes.
         let has_more = |candidate: &Server| candidate.data().len() > master.data().len();
         let saves = truth.index(candidate).is_some_and(|index| has_more(&truth.servers[index]));
         if master.began_empty().is_some() && saves {
@@ -66,13 +66,13 @@ impl NoFalseAlarm {
         if serves && seen_for.is_some_and(|long| long > WELL_AFTER) {
             return Err(format!("{candidate} was elected, but {} serves", entry.master));
         }
-        // For a node that just began, one that takes no new connections and has no replica that could say so cannot be told from
-        // one that is gone: its host refuses, and nobody has a link to it.
+        // A node that has just started cannot distinguish a dead master from a master that refuses new connections and has
+        // no linked replica.
         let linked = |server: &Server| {
             server.part() == Part::Replica(recorded) && server.link_up() && server.serves()
         };
         let seems_gone = master.refusing() && !truth.servers.iter().any(linked);
-        // One whose process is gone, or was, need not be silent for long.
+        // If the process is dead or has restarted, no minimum silence is required.
         let ended =
             master.running() == Running::Dead || master.life() != self.well[recorded] || seems_gone;
         if ended || master.part() != Part::Master {
@@ -87,7 +87,7 @@ impl NoFalseAlarm {
                 silent.as_millis()
             ));
         }
-        // A node notices that it stood still by the timers that it missed.
+        // A node detects its own pause by the timers that it missed.
         let untold = self.policy.check_interval + self.policy.stall_limit;
         let still = truth.sight.stood_still(*node, (truth.now - silent, truth.now), untold);
         if silent.saturating_sub(still) + ON_THE_WAY < silence {

@@ -1,9 +1,9 @@
-//! A second master is demoted soon after it is there, as long as the recorded one serves and the group may be acted on; and a
-//! switchover makes none, not even for a moment, unless the old one is cut off meanwhile. A master that refuses every write
-//! (LedisDB) is none.
+//! A second master is demoted soon after it appears, if the recorded master serves and the group is active. A switchover
+//! never creates a second master, even briefly, unless the old master is cut off meanwhile. A master that refuses every
+//! write (LedisDB) does not count.
 //!
-//! LedisDB comes back with its first role. One that was away since the group was registered, and is a master then, was never seen
-//! to be of the group: it is a person who makes it one.
+//! LedisDB restarts in its initial role. A server that was away since the group was registered and returns as a master was
+//! never seen as a member, so an operator has to attach it.
 
 use std::time::Duration;
 
@@ -16,18 +16,18 @@ use crate::model_redis::{Part, Server};
 
 /// A probe, a look at the recorded master, a decision, a command, and a broker that is slow at times.
 const DEMOTED_WITHIN: Duration = Duration::from_secs(8);
-/// A master with less than this part of what another one holds has nothing that would be missed.
+/// A master counts as empty if another server holds more than this many times its data.
 const NOTHING_SHARE: usize = 100;
-/// How long a role that was changed by hand stands: `drift_wait`.
+/// How long a manual role change is left in place: `drift_wait`.
 const DRIFT_WAIT: Duration = Duration::from_secs(10);
-/// How long it waits for those who may have the data of an emptied master: `empty_wait`.
+/// How long the core waits for servers that may have the data of an emptied master: `empty_wait`.
 const EMPTY_WAIT: Duration = Duration::from_secs(60);
-/// How long the core may go by an old number of keys: servers are asked for it no more often.
+/// How long the core may use an old key count, because it reads the count no more often.
 const COUNTED_WITHIN: Duration = Duration::from_secs(32);
 
-/// What restarted a moment ago was read before that.
+/// A server that restarted within this time may have been last read before its restart.
 const RESTARTED_BEFORE: Duration = Duration::from_secs(5);
-/// Whoever is in its place for so long was seen there: settled replicas are asked every second time.
+/// A server that keeps its role for this long has been seen in it. Settled replicas are probed every second interval.
 const ATTACHED_AFTER: Duration = Duration::from_millis(2_500);
 
 #[derive(Debug, Default)]
@@ -36,14 +36,14 @@ pub(crate) struct OneMaster {
     beside: Vec<Option<Time>>,
     /// When the recorded master was seen to have lost its data last.
     emptied_at: Option<Time>,
-    /// Which server was the recorded master when that one last began with nothing, and when.
+    /// The last recorded master that restarted empty, and the time of the restart.
     began_empty: Option<(usize, Time)>,
-    /// The oldest write that anybody ever held.
+    /// The oldest write that any server ever held.
     first_write: Option<u64>,
-    /// Who was surely seen to belong to the group since it was registered. To the nodes a master that was not may be
-    /// somebody else's, whatever it was in a group that was given up, so that it is left to people.
+    /// Which servers were certainly seen as members since the group was registered. The nodes leave any other master to the
+    /// operator, because it may be unrelated, even if it belonged to a group that was removed.
     attached: Vec<bool>,
-    /// Who was made a master by hand, and was one while the recorded one was away.
+    /// Which servers were promoted manually, and were masters while the recorded master was away.
     stood_in: Vec<bool>,
 }
 
@@ -63,9 +63,9 @@ impl OneMaster {
                 .is_some_and(|saga| saga.history.kind == Kind::Switchover && saga.target == **addr)
         {
             let old = &truth.servers[recorded];
-            // One that was demoted, died and came back is a master again before anybody can know it.
+            // A demoted server that restarts is a master again before any node can know it.
             let long = truth.now.since(old.running_since()) > RESTARTED_BEFORE;
-            // One that was cut off before it could be demoted is replaced like any other.
+            // A master that was cut off before its demotion is replaced like any dead master.
             let lost = truth.is_given_up(recorded);
             if old.takes_writes() && old.serves() && long && !lost && !truth.touched[recorded] {
                 return Err(format!(
@@ -94,22 +94,22 @@ impl OneMaster {
             self.attached[index] = read > ATTACHED_AFTER
                 && since.is_some_and(|since| truth.now.since(since) > ATTACHED_AFTER)
                 && entry.status == Status::Active
-                // Before the master was asked what it is, nobody learns who belongs to it.
+                // The nodes learn the members only after they have read the master's role.
                 && entry.confirmed;
         }
-        // One that restarted without its data is as good as dead, and nobody is made to follow it.
+        // A master that restarted without its data counts as dead, and no server is made to follow it.
         if truth.lost_its_data {
             self.emptied_at = Some(truth.now);
         }
         let doubted = self.emptied_at.is_some_and(|at| truth.now.since(at) < COUNTED_WITHIN);
-        // For the sake of whoever is away and may have its data, nobody is pointed at one that came back with nothing, also when
-        // it restarts once more meanwhile.
+        // An absent server may still have the data, so no server is pointed at a master that restarted empty, even if that
+        // master restarts again meanwhile.
         let began = truth.servers[recorded].began_empty().map(|at| (recorded, at));
         self.began_empty = began.or(self.began_empty.filter(|(of, _)| *of == recorded));
         let waited_for = self
             .began_empty
             .is_some_and(|(_, at)| truth.now.since(at) < EMPTY_WAIT + DEMOTED_WITHIN);
-        // Nor at one that took that nothing over, with what was written since.
+        // The same holds for a master that copied the empty data set and the writes since.
         let first = |server: &Server| server.data().first().map(|kept| kept.value);
         self.first_write = self.first_write.or_else(|| truth.servers.iter().find_map(first));
         let begins_with =
@@ -119,12 +119,12 @@ impl OneMaster {
                 let began = server.began_empty();
                 began.is_some_and(|at| truth.now.since(at) < EMPTY_WAIT + DEMOTED_WITHIN)
             });
-        // Another server at the address of an old master may be that one, and have what a restarted master lost.
+        // An unrelated server at the address of an old master could be that master, with the data that a restart lost.
         let has_strangers = truth.strangers.iter().any(Option::is_some);
         let compared = has_strangers && truth.servers[recorded].life() > 0;
         let doubted = doubted || waited_for || took_over_nothing || compared;
         let acted_on = serves(recorded) && !doubted && entry.status == Status::Active;
-        // What leads a server that is not of the group may be of another one.
+        // The master of a server outside the group may belong to another group.
         let leads_forgotten = |index: usize| {
             (0..truth.servers.len()).any(|other| {
                 truth.is_forgotten(other) && truth.servers[other].part() == Part::Replica(index)
@@ -132,15 +132,15 @@ impl OneMaster {
         };
         for (index, since) in self.beside.iter_mut().enumerate() {
             let reached = |server| truth.sight.by_all(server, truth.now).is_some();
-            // For whoever has so much more, a person decides.
+            // If the second master has this much more data, an operator decides.
             let held = |server: usize| truth.servers[server].data().len();
             let is_missed = || held(recorded) < held(index) / NOTHING_SHARE;
             let known = || entry.instances.get(&truth.addrs[index]);
             let is_stranger = || {
                 truth.servers[index].is_ledisdb() && !known().is_some_and(|known| known.attached)
             };
-            // Whoever was made a master by hand and was one while the recorded one was away may have what nobody else has: a
-            // person decides.
+            // A manually promoted server that was a master while the recorded master was away may hold the only copy of some
+            // writes, so an operator decides.
             let by_hand = truth.touched[index] && truth.servers[index].part() == Part::Master;
             self.stood_in[index] =
                 by_hand && (self.stood_in[index] || !serves(recorded) || !reached(recorded));
@@ -159,10 +159,10 @@ impl OneMaster {
                 *since = None;
                 continue;
             }
-            // A new leader begins to look anew.
+            // The time starts again with each new leader.
             let led = truth.sight.by_all(index, truth.now).unwrap_or_default();
             let since = (*since.get_or_insert(truth.now)).max(truth.now - led);
-            // What was done by hand stands for a while.
+            // A manual change is left in place for a while.
             let patience = if truth.touched[index] { DRIFT_WAIT } else { Duration::ZERO };
             if truth.now.since(since) > DEMOTED_WITHIN + patience {
                 return Err(format!(

@@ -8,7 +8,7 @@ use super::{Seen, Truth};
 
 #[derive(Debug, Default)]
 pub(crate) struct OnePromotion {
-    /// Who became a master under which epoch.
+    /// The server that was promoted in each epoch.
     promoted: BTreeMap<u64, usize>,
     /// The largest epoch that a decision took.
     taken: u64,
@@ -29,7 +29,7 @@ impl OnePromotion {
             }
             Seen::Committed { before } => {
                 let Some(entry) = truth.entry else {
-                    // Guarded again, the group counts anew.
+                    // The epochs start over when the group is added again.
                     *self = Self::default();
                     return Ok(());
                 };
@@ -56,7 +56,7 @@ impl OnePromotion {
     }
 }
 
-/// The promotion that is decided and not done: of which history entry, which try.
+/// The history id and the attempt number of the promotion that is decided but not complete.
 fn decision(entry: &GroupEntry) -> Option<(&str, usize)> {
     entry
         .saga

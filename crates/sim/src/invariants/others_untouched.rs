@@ -1,4 +1,4 @@
-//! A server that is not of the group is never changed, whatever address it has; unless a person names it, with force.
+//! A server outside the group is never changed, regardless of its address, unless an operator names it in a forced request.
 
 use super::{Seen, Truth};
 

@@ -1,7 +1,6 @@
-//! Nobody is promoted without being asked for, unless a majority of the nodes said a moment ago that the recorded master is
-//! down.
+//! An automatic promotion requires that a majority of the nodes recently reported the recorded master down.
 //!
-//! What the others say is heard where they say it, and not where it is counted. The leader is taken at its word.
+//! Votes are observed at the node that casts them, not where they are counted. The leader's own vote is assumed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,17 +16,16 @@ use crate::faults::FAST_PERCENT_MAX;
 /// `vote_age_max`.
 const FRESH: Duration = Duration::from_millis(200);
 
-/// `testimony_age_max`: the word against a master whose host refuses connections to the leader too may have been on its way for
-/// longer, to a leader that is slow.
+/// `testimony_age_max`: if the master also refuses the leader's connections, a vote may take longer to reach a slow leader.
 const FRESH_OF_CRASH: Duration = Duration::from_secs(1);
 
-/// What a node takes back, the leader hears so much later: a slow loop turns to everything first that came before.
+/// The delay until the leader learns that a vote was withdrawn. A slow loop handles all earlier events first.
 const ON_THE_WAY: Duration = Duration::from_millis(25);
 
 #[derive(Debug)]
 pub(crate) struct Quorum {
     nodes: usize,
-    /// What each node said last: when, of which master, and when it took that back.
+    /// The last vote of each node: its time, the master, and when it was withdrawn.
     said_dead: BTreeMap<usize, (Time, Addr, Option<Time>)>,
     /// The last decision of which a promotion was sent, and under which token.
     sent: Option<(u64, u64)>,
@@ -76,7 +74,7 @@ impl Quorum {
         if saga.history.kind != Kind::Failover || saga.phase != Phase::Decided || saga.forced {
             return Ok(());
         }
-        // Once it was sent, it may be sent again until it is known what became of it.
+        // A promotion that was sent may be repeated until its outcome is known.
         let first = self.sent.replace((entry.epoch, token)) != Some((entry.epoch, token));
         // By the slowest clock that there is.
         let crashed = saga.history.cause == "MasterCrashed";
@@ -92,7 +90,7 @@ impl Quorum {
             })
             .count();
         let needed = self.nodes / 2 + 1;
-        // A candidate after the first one is promoted for the sake of what was agreed for the first.
+        // The agreement for the first candidate also covers later candidates.
         if !first || !saga.attempts.is_empty() || votes + 1 >= needed {
             return Ok(());
         }

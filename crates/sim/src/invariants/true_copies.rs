@@ -1,13 +1,13 @@
-//! In the end every replica has what its master has, in the same order. LedisDB finds no difference by itself: there it is the
-//! program that has to know who may hold something else.
+//! At the end, every replica has its master's writes in the same order. LedisDB does not detect divergence, so the program
+//! must track which servers may hold different data.
 //!
-//! It cannot where a LedisDB master lost its data and was written to again before every node looked: it has no name for its
-//! process, and once it has more than before nothing tells that this is something else.
+//! That is impossible if a LedisDB master lost its data and received new writes before every node probed it. It has no run
+//! id, so the loss is undetectable once it has more writes than before.
 
 use super::Truth;
 use crate::model_redis::{Part, Value};
 
-/// What the replicas of the recorded master hold, once the group is whole again.
+/// Checks the data of the recorded master's replicas after the group has recovered.
 pub(crate) fn look(truth: &Truth<'_>) -> Result<(), String> {
     let Some(entry) = truth.entry.filter(|_| !truth.forgot()) else { return Ok(()) };
     let Some(index) = truth.index(&entry.master) else { return Ok(()) };
@@ -22,7 +22,7 @@ pub(crate) fn look(truth: &Truth<'_>) -> Result<(), String> {
             continue;
         }
         let held = held(other);
-        // What is on its way yet is the end of it.
+        // Writes that are still in transit can only be missing at the end.
         let common = held.iter().zip(&master).take_while(|(one, another)| one == another);
         let common = common.count();
         if common < held.len() {

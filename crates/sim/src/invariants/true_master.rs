@@ -1,5 +1,5 @@
-//! The record names a new master only when it is one, and a failover that failed after it may have changed something halts the
-//! group; unless the master is back. LedisDB comes back with its first role, and is made a master again.
+//! The record names a new master only if that server is a master. A failover that fails after it may have changed a server
+//! halts the group, unless the master is back. LedisDB restarts in its initial role, and is promoted again.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use failover_core::record::{Kind, Phase, Status};
 use super::{Seen, Truth};
 use crate::model_redis::{Part, Running};
 
-/// What restarted while its promotion was being recorded was read before that.
+/// A server that restarted while its promotion was being recorded was read before the restart.
 const RESTARTED_BEFORE: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(crate) struct TrueMaster {
     policy: Policy,
-    /// Until its next answer is missing, one counts as what it was: it is asked within two intervals, and has one to answer.
+    /// A server keeps its state until it misses an answer: it is probed within two intervals, and has one more to answer.
     answered_before: Duration,
     /// To which processes a promotion was sent for the failover that is open.
     sent: Vec<(usize, u32)>,
@@ -30,13 +30,13 @@ impl TrueMaster {
     pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
         if let Seen::Sent { addr, command: Command::Promote { at_least, .. }, .. } = seen
             && let Some(server) = truth.index(addr)
-            // One that lets nobody in does nothing of what it is told.
+            // A server that rejects the program executes none of its commands.
             && truth.servers[server].wordless().is_none()
-            // One that reads a full copy is asked first, and told nothing.
+            // A server that is loading a full copy is checked first, and gets no command.
             && !truth.servers[server].is_reading()
-            // What is one already is not changed by it.
+            // A promotion does not change a server that is already a master.
             && truth.servers[server].part() != Part::Master
-            // One that has less than it had is asked how far it is, and not told to be a master.
+            // A server that has lost writes fails the offset check, and is not promoted.
             && at_least.is_none_or(|at_least| truth.servers[server].offset() >= at_least)
         {
             self.sent.push((server, truth.servers[server].life()));
@@ -46,7 +46,7 @@ impl TrueMaster {
         if entry.master != before.master
             && let Some(new) = truth.index(&entry.master)
             && truth.servers[new].part() != Part::Master
-            // What became of it since it was read is another matter.
+            // Changes since the server was read do not count.
             && truth.servers[new].running() == Running::Up
             && truth.now.since(truth.servers[new].running_since()) > RESTARTED_BEFORE
             && !truth.touched[new]
@@ -61,8 +61,8 @@ impl TrueMaster {
         if before.saga.is_none() {
             self.sent.clear();
         }
-        // What a process was told that ended since, and that has become a replica again, is forgotten. One that lets nobody in by
-        // now, and is a replica still, did so before it heard the order.
+        // Ignore a command to a server that has since restarted as a replica. A server that now rejects the program and is
+        // still a replica began to reject it before the command arrived.
         let sent = failed
             && std::mem::take(&mut self.sent).into_iter().any(|(server, life)| {
                 let server = &truth.servers[server];
@@ -70,13 +70,13 @@ impl TrueMaster {
                 server.life() == life && !deaf || server.part() == Part::Master
             });
         let retries = self.policy.on_failed_failover == OnFailedFailover::Retry;
-        // Whoever answered a moment ago was not given up.
+        // A master that answered recently does not count as dead.
         let serves = truth.index(&before.master).is_some_and(|index| {
             let server = &truth.servers[index];
             let answered = match server.running() {
                 Running::Up => true,
                 Running::Hung | Running::Dead => {
-                    // A node that stood still heard no silence in that time.
+                    // The time for which a node was paused does not count as silence.
                     let silent = truth.now.since(server.running_since());
                     silent.min(truth.sight.all_awake_for(truth.now)) <= self.answered_before
                         || truth.sight.lost_for(index, truth.now).is_zero()

@@ -4,22 +4,22 @@ use failover_core::time::Time;
 
 use super::{Conn, Server};
 
-/// Most of them: each node has two, and a few that it gave up in a hang.
+/// The connection limit. Each node has two connections, plus a few that it abandoned during a hang.
 const CONNS_MAX: usize = 256;
 
-/// One of them.
+/// An open connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open {
     /// By the server's clock.
     since: Time,
-    /// When it was asked there last how much it holds, by the node's clock.
+    /// When the key count was last requested on this connection, by the node's clock.
     pub(super) keys_at: Time,
 }
 
 impl Server {
     /// Its host accepts a connection.
     pub(super) fn accept(&mut self, now: Time, conn: Conn, asked_at: Time) {
-        // Those that a node gave up while the server was hung are never heard of again.
+        // Connections that a node abandoned while the server hung are never closed.
         if self.conns.len() >= CONNS_MAX
             && let Some((&oldest, _)) = self.conns.iter().min_by_key(|(_, open)| open.since)
         {

@@ -1,4 +1,4 @@
-//! What outlives the process of a model server: what its configuration file says, and its data as they were kept.
+//! The state that survives a restart of a model server: its configuration file and its persisted data.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::{Effect, Kept, LinkState, Message, Part, Running, Server, Settings};
 pub enum Disk {
     /// Every write, in an append-only file: no history outlives the process.
     Log,
-    /// What was saved last, with the history that it is of; nothing, when nothing was saved.
+    /// The last save with its replication history, or nothing if there was no save.
     Saved,
     /// Nothing.
     Nothing,
@@ -22,7 +22,7 @@ pub enum Disk {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct File {
     pub(super) part: Part,
-    /// Whom it follows is written down by its host name.
+    /// The file names the master by its host name.
     pub(super) by_name: bool,
     pub(super) settings: Settings,
 }
@@ -31,7 +31,7 @@ pub(super) struct File {
 #[derive(Debug)]
 pub(super) struct Saved {
     data: Vec<Kept>,
-    /// Absent when it was on no history that anybody could go on with.
+    /// `None` if the server had no history that a partial resync could continue.
     history: Option<(u64, u64)>,
 }
 
@@ -46,7 +46,7 @@ impl Server {
         self.saved = Some(Saved { data: self.data.clone(), history });
     }
 
-    /// Writes down what it was told (`CONFIG REWRITE`).
+    /// Saves the role and the settings (`CONFIG REWRITE`).
     pub(super) fn rewrite(&mut self) {
         self.rewrite_at = None;
         if self.settings.rewrites && !self.is_ledisdb() {
@@ -55,7 +55,7 @@ impl Server {
         }
     }
 
-    /// It is started with settings that it cannot change, as in a container, where a replica has its master's host name.
+    /// Makes the startup settings read-only, as in a container, where a replica is given its master's host name.
     pub(crate) fn cannot_rewrite(&mut self) {
         self.settings.rewrites = false;
         self.file.settings.rewrites = false;
@@ -63,12 +63,12 @@ impl Server {
         self.file.by_name = true;
     }
 
-    /// Whether its master's host name is what it is started with.
+    /// Whether the server starts with its master's host name.
     pub(crate) fn is_started_by_name(&self) -> bool {
         self.file.by_name
     }
 
-    /// A new process starts, with the role in its configuration file, and reads what it finds for so long.
+    /// Starts a new process with the role from the configuration file. Loading the data takes `loads_for`.
     pub(crate) fn start(
         &mut self,
         now: Time,
@@ -104,7 +104,7 @@ impl Server {
         self.read(disk);
         let found = if self.data.is_empty() { Disk::Nothing } else { disk };
         self.began = (found, now);
-        // LedisDB opens what it has, and listens after that.
+        // LedisDB opens its data before it listens.
         self.loading = !loads_for.is_zero() && !self.is_ledisdb();
         if self.loading {
             let message = Message::Loaded { life: self.life, disk };
@@ -129,7 +129,7 @@ impl Server {
         }
     }
 
-    /// It has read all that there was: it goes on where that ends, if it is of a history.
+    /// Finishes loading. If the data has a replication history, the server continues from its end.
     pub(super) fn loaded(&mut self, now: Time, disk: Disk, out: &mut Vec<Effect>) {
         if std::mem::take(&mut self.loading) {
             out.push(Effect::Serves);

@@ -1,10 +1,9 @@
 //! What is different about a model server that is LedisDB.
 //!
-//! It counts its writes and keeps them as a log, has no names for its process and for histories, and forgets its role when it
-//! ends. A replica goes on from its own offset, whatever it holds; one that is ahead of its master asks in vain, without a
-//! pause, until the master has more. `SLAVEOF … RESTART` drops everything, now and whenever the link is established anew. No
-//! silence ends a link. While a replica connects, whoever asks for its role or changes it waits. What a full copy is made of:
-//! `copies`.
+//! LedisDB counts its writes and keeps them in a log. It has no run id or replication id, and forgets its role on exit. A
+//! replica continues from its own offset, regardless of its data. A replica that is ahead of its master retries without a
+//! pause until the master has more. `SLAVEOF … RESTART` drops all data, immediately and at every reconnect. Links never time
+//! out. While a replica connects, commands that read or change its role block. See `copies` for full copies.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -23,11 +22,11 @@ use copies::Reading;
 
 /// After this pause a replica whose master could not be reached tries again.
 const RETRY: Duration = Duration::from_secs(3);
-/// A refused replica asks again at once. The model is kinder, so that a run has an end.
+/// A real replica retries at once when it is refused. The model waits, so that a run terminates.
 const ASTRAY_RETRY: Duration = Duration::from_millis(20);
-/// Of so many moments there is one in which such a replica says that its link is down.
+/// Such a replica reports its link as down one time in this many.
 const FLICKER: u64 = 4;
-/// One registration of a replica that comes again out of this many is lost, when its connection before is found to have ended.
+/// One in this many reconnecting replicas loses its registration when the master notices that the old connection ended.
 const UNLISTED: u64 = 4;
 const NO_RELINK: &str = "LedisDB 0.5 cannot connect to its master anew";
 const NO_FENCE: &str = "ledisdb 0.5 has no setting for how many replicas must acknowledge a write";
@@ -35,22 +34,22 @@ const LESS: &str = "it has less than when it was elected";
 const READS: &str = "it reads a full copy, and would end its process if it was told anything now";
 const BEYOND: &str = "it is beyond the place at which its new master began";
 
-/// What only such a server has.
+/// The state specific to a LedisDB server.
 #[derive(Debug)]
 pub(super) struct Own {
     /// As a master it refuses every write.
     pub(super) read_only: bool,
-    /// It takes over a full copy whenever it finds its master.
+    /// The server takes a full copy whenever it connects to its master.
     restart: bool,
-    /// Its log begins behind this write: what was before came with a copy.
+    /// The log begins after this write. Earlier writes came with a full copy.
     log_from: u64,
-    /// What it gives to whoever wants a full copy.
+    /// The snapshot that is sent for every full copy.
     snapshot: Option<Vec<Kept>>,
     reading: Option<Reading>,
     retry_at: Time,
-    /// Who came as a replica already.
+    /// The servers that have connected as replicas before.
     known: BTreeSet<usize>,
-    /// Who waits until it is connected.
+    /// The requests that are blocked until the server has connected to its master.
     waiting: VecDeque<Waiting>,
     unlocked_at: Option<Time>,
 }
@@ -73,9 +72,9 @@ impl Own {
 
 #[derive(Debug)]
 enum Waiting {
-    /// A question or a command.
+    /// A probe or a command.
     For(Message),
-    /// What it is after a command, and how far it was before it.
+    /// The report of the state after a command, with the offset before it.
     Report { conn: Conn, id: CommandId, was: Option<u64> },
 }
 
@@ -90,19 +89,19 @@ impl Server {
         self.part == Part::Master && !self.own.read_only
     }
 
-    /// Whether it connects to its master, and nobody who asks what it is gets an answer before that one does.
+    /// Whether the server is connecting to its master, which blocks role queries until the master answers.
     pub(crate) fn is_locked(&self) -> bool {
         let connects =
             matches!((self.part, self.link), (Part::Replica(_), LinkState::Asking { .. }));
         self.is_ledisdb() && connects
     }
 
-    /// When it turned last to somebody who had waited.
+    /// When the server last handled a blocked request.
     pub(crate) fn unlocked_at(&self) -> Option<Time> {
         self.own.unlocked_at
     }
 
-    /// Keeps what has to wait until it is connected; anything else is given back.
+    /// Queues a message that must wait until the server has connected. Returns any other message.
     pub(super) fn unless_locked(&mut self, message: Message) -> Option<Message> {
         let waits = matches!(message, Message::Ask { .. } | Message::Order { .. });
         if !waits || !self.is_locked() {
@@ -112,7 +111,7 @@ impl Server {
         None
     }
 
-    /// Turns to those who waited.
+    /// Handles the blocked requests.
     pub(super) fn unlock(&mut self, now: Time, fresh_id: u64, out: &mut Vec<Effect>) {
         while !self.is_locked()
             && let Some(waiting) = self.own.waiting.pop_front()
@@ -125,7 +124,7 @@ impl Server {
         }
     }
 
-    /// Does what it is told, and says what it is then.
+    /// Executes a command, and reports the resulting state.
     pub(super) fn obey_and_report(
         &mut self,
         now: Time,
@@ -136,7 +135,7 @@ impl Server {
     ) {
         let done = self.slaveof_as_told(now, command, epoch, out);
         match done {
-            // Nobody hears of it.
+            // A dead server sends no reply.
             _ if self.running == Running::Dead => {}
             Err(why) => {
                 self.say(now, Reply::Done { conn, id, done: Err(why), unwritten: false }, out);
@@ -160,7 +159,7 @@ impl Server {
         self.say(now, Reply::Done { conn, id, done, unwritten: false }, out);
     }
 
-    /// Returns how far it was before, where it was asked.
+    /// Returns the offset before the command, if the command reads it.
     fn slaveof_as_told(
         &mut self,
         now: Time,
@@ -212,7 +211,7 @@ impl Server {
         }
     }
 
-    /// Somebody types a change of its role.
+    /// An operator changes the role manually.
     pub(super) fn slaveof_by_hand(&mut self, now: Time, command: &Command, out: &mut Vec<Effect>) {
         match command {
             Command::Promote { .. } => self.slaveof_no_one(now, false, out),
@@ -244,7 +243,7 @@ impl Server {
         self.ask_for(!restart, now, out);
     }
 
-    /// Follows nobody from now on. Its own replicas stay with it.
+    /// Stops following a master. The server keeps its own replicas.
     fn slaveof_no_one(&mut self, now: Time, read_only: bool, out: &mut Vec<Effect>) {
         if self.dies_of_an_order(now, out) {
             return;
@@ -257,14 +256,14 @@ impl Server {
         self.own.restart = false;
     }
 
-    /// What it does once a second.
+    /// Runs once a second, and reconnects to the master if that is due.
     pub(super) fn look_for_master(&mut self, now: Time, out: &mut Vec<Effect>) {
         if matches!(self.link, LinkState::Down) && now >= self.own.retry_at {
             self.ask_for(!self.own.restart, now, out);
         }
     }
 
-    /// A new process has what was on its disk, and does what its flags say.
+    /// Starts a new process with the data on disk and the role from its flags.
     pub(super) fn begin_with_log(&mut self, now: Time, out: &mut Vec<Effect>) {
         self.offset = u64::try_from(self.data.len()).unwrap_or(u64::MAX);
         let log_from = self.own.log_from.min(self.offset);
@@ -309,7 +308,7 @@ impl Server {
         let listed = before.map(|feed| feed.listed);
         let listed = listed.unwrap_or(is_first || !fresh_id.is_multiple_of(UNLISTED));
         let last = self.last_logged();
-        // Whoever is at the end waits there, also at the end of nothing.
+        // A replica at the end of the log waits there, even if the log is empty.
         let logged = |at: u64| at >= self.own.log_from || at == last;
         let online = place.is_some_and(logged);
         let feed = Feed { link, online, acked_at: now, listed };
@@ -374,7 +373,7 @@ impl Server {
                 if piece.end == self.offset + 1 {
                     self.log(now, piece, out);
                 } else {
-                    // What is between is gone from the log.
+                    // The missing writes are no longer in the log.
                     self.leave_master(out);
                     self.ask_for(false, now, out);
                 }
@@ -406,7 +405,7 @@ impl Server {
         self.synced = true;
     }
 
-    /// It holds something else from now on, with no log of it; what its own replicas ask for next is not there.
+    /// Replaces the data, without a log of it. The next writes that the server's own replicas request do not exist.
     fn hold(&mut self, data: Vec<Kept>, out: &mut Vec<Effect>) {
         self.offset = u64::try_from(data.len()).unwrap_or(u64::MAX);
         self.data = data;
@@ -416,7 +415,7 @@ impl Server {
         }
     }
 
-    /// What the program reads of it.
+    /// The facts that the program reads from the server.
     pub(super) fn facts_of_log(&self, now: Time, asked_at: Time) -> Facts {
         let role = match self.part {
             Part::Master => {

@@ -1,4 +1,4 @@
-//! What a model server looks like: from outside, by its own report, and to the invariants, as it really is.
+//! The state of a model server: as it reports it, and as the invariants see it.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use crate::names::name_of;
 const PRIORITY_OF_A_MASTER: u32 = 100;
 /// How often a connection is told how many keys there are.
 const KEYS_INTERVAL: Duration = Duration::from_secs(30);
-/// A replica whose acknowledgement is older, in seconds, is not shown as one that is counted on.
+/// A replica whose last acknowledgement is older than this many seconds is not reported as online.
 const ONLINE_LAG_SECS: u32 = 1;
-/// Longer than any `check_interval`: what it had this long ago was read.
+/// Longer than any `check_interval`, so the nodes have read any state of this age.
 const READ_AFTER: Duration = Duration::from_millis(1_200);
 
 impl Server {
@@ -34,7 +34,7 @@ impl Server {
         self.running
     }
 
-    /// Since when it is doing that.
+    /// When the process entered its current state.
     pub fn running_since(&self) -> Time {
         self.since
     }
@@ -59,7 +59,7 @@ impl Server {
         self.linked_at
     }
 
-    /// Since when its link is down, where it is and once was established.
+    /// Since when the link has been down, if it is down and was once established.
     pub fn link_down_since(&self) -> Option<Time> {
         self.down_since
     }
@@ -75,18 +75,18 @@ impl Server {
         self.settings.priority
     }
 
-    /// Whether everyone who asks it has an answer soon.
+    /// Whether the server answers every client promptly.
     pub fn serves(&self) -> bool {
         let answers = self.running == Running::Up && self.wordless.is_none();
         answers && !self.loading && !self.refusing && !self.slow
     }
 
-    /// Since when its priority is this one.
+    /// When the priority last changed.
     pub fn prioritised_at(&self) -> Time {
         self.prioritised_at
     }
 
-    /// How many replicas are good enough for the writes that depend on them, as it counted last.
+    /// The last count of the replicas that satisfy `min_replicas`.
     pub fn good_replicas(&self) -> u32 {
         self.good_replicas
     }
@@ -106,7 +106,7 @@ impl Server {
         self.misconfigured
     }
 
-    /// How much later than it could it answers.
+    /// The delay of each answer.
     pub fn slow_by(&self) -> Duration {
         self.slow_by
     }
@@ -121,7 +121,7 @@ impl Server {
         self.replid2.map(|(id, _)| id)
     }
 
-    /// Where it went on with a history that it found on its disk, when it did and has copied nothing since.
+    /// The history and offset that the server resumed from its disk, unless it has copied data since.
     pub fn went_back_to(&self) -> Option<(u64, u64)> {
         if self.began.0 != Disk::Saved {
             return None;
@@ -143,7 +143,7 @@ impl Server {
         u64::try_from(read).unwrap_or(u64::MAX)
     }
 
-    /// What it is set to.
+    /// The current settings.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
@@ -153,7 +153,7 @@ impl Server {
         self.denial() == Some(Denial::TooFewReplicas)
     }
 
-    /// How far it is.
+    /// The replication offset.
     pub fn offset(&self) -> u64 {
         self.offset
     }
@@ -167,7 +167,7 @@ impl Server {
         self.life
     }
 
-    /// Answers a question on a connection that stands.
+    /// Answers a probe on an open connection.
     pub(super) fn answer(
         &mut self,
         now: Time,
@@ -204,7 +204,7 @@ impl Server {
         hex(self.run_id)
     }
 
-    /// What it would report right now, but for the number of its keys.
+    /// The facts that the server would report now, without the key count.
     pub(crate) fn facts(&self, now: Time, asked_at: Time) -> Facts {
         if self.is_ledisdb() {
             return self.facts_of_log(now, asked_at);
@@ -260,18 +260,18 @@ fn replication_id(id: u64) -> ReplicationId {
     ReplicationId(hex(id))
 }
 
-/// Room for so many texts of ids; a run has a dozen at a time.
+/// The size of the cache of formatted ids. A run uses about a dozen at a time.
 const TEXTS_MAX: usize = 64;
 
 /// An id and how it is written.
 type Text = (u64, Arc<str>);
 
 thread_local! {
-    /// Each id is written with every answer, and its text is made once.
+    /// Every answer contains ids, so their formatted text is cached.
     static TEXTS: RefCell<[Option<Text>; TEXTS_MAX]> = const { RefCell::new([const { None }; TEXTS_MAX]) };
 }
 
-/// A number as ids are written.
+/// Formats a number as an id.
 fn hex(id: u64) -> Arc<str> {
     TEXTS.with_borrow_mut(|texts| {
         let place = &mut texts[id as usize % TEXTS_MAX];

@@ -17,7 +17,7 @@ impl Server {
         self.file.settings.writes_max = Some(writes_max);
     }
 
-    /// Whether so many writes are more than it may keep as a master.
+    /// Whether this many writes exceed the server's memory limit as a master.
     pub fn cannot_hold(&self, writes: usize) -> bool {
         self.settings.writes_max.is_some_and(|max| max > 0 && writes > max)
     }

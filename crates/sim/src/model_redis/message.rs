@@ -1,4 +1,4 @@
-//! What arrives at a model server, and what it wants sent.
+//! The messages that a model server receives, and the effects that it emits.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::{Conn, Disk, Kept, Value};
 /// One piece of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Piece {
-    /// The offset behind it.
+    /// The offset after this piece.
     pub(super) end: u64,
     /// The write in it; a keepalive has none.
     pub(super) value: Option<Value>,
@@ -24,7 +24,7 @@ pub(super) const WRITE_BYTES: u64 = 100;
 const PING_BYTES: u64 = 14;
 
 impl Piece {
-    /// One that begins at an offset.
+    /// A piece that begins at `offset`.
     pub(super) fn after(offset: u64, value: Option<Value>) -> Self {
         Self { end: offset + Self::bytes(value), value }
     }
@@ -46,9 +46,9 @@ impl Piece {
 /// Something that arrives at a server.
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
-    /// A node asks how it is.
+    /// A probe from a node.
     Ask { conn: Conn, connect: bool, seq: ProbeSeq, asked_at: Time },
-    /// The node wants it changed.
+    /// A command from a node.
     Order { conn: Conn, id: CommandId, command: Box<Command>, epoch: u64 },
     /// A client writes.
     Write { value: Value },
@@ -60,23 +60,23 @@ pub(crate) enum Message {
     Detach { from: usize, link: u64 },
     /// Its own copy for a replica is complete.
     Copied { to: usize, link: u64 },
-    /// It has read its data, in one of its lives.
+    /// The process `life` has loaded its data.
     Loaded { life: u32, disk: Disk },
-    /// It has said what it was slow to say, in one of its lives.
+    /// The process `life` has sent all its delayed replies.
     Quick { life: u32 },
-    /// What it was slow to say, in one of its lives.
+    /// A delayed reply of the process `life`.
     Say { life: u32, reply: Reply },
-    /// The time is over for which writes were held back, if it is the newest.
+    /// A write pause expires, unless a later pause extended it.
     PauseOver,
     /// The master goes on where the replica stopped.
     Continue { link: u64, replid: u64 },
-    /// The master sends everything.
+    /// The master begins a full copy.
     FullSync { link: u64 },
-    /// Everything.
+    /// The data of a full copy.
     Snapshot { link: u64, replid: u64, offset: u64, data: Vec<Kept> },
     /// It has read the copy that it got (LedisDB).
     Taken { link: u64 },
-    /// The replica wants to go on from a place that its master (LedisDB) is not at.
+    /// The replica requested an offset that its master (LedisDB) does not have.
     Ahead { link: u64 },
     /// Time to ask the same again.
     Again { link: u64 },
@@ -95,7 +95,7 @@ pub(crate) enum Effect {
     Send { to: usize, message: Message },
     /// A copy of all data is made for a replica; it is complete some time later.
     Copy { to: usize, link: u64 },
-    /// A message for itself, so much later.
+    /// A delayed message from the server to itself.
     Remind { after: Duration, message: Message },
     /// A reply for the node.
     Reply(Reply),
@@ -105,7 +105,7 @@ pub(crate) enum Effect {
     Deny { value: Value, why: Denial },
     /// Its process ended by itself.
     Died,
-    /// It has read its data, or is as quick again as ever.
+    /// The server has loaded its data, or is no longer slow.
     Serves,
     /// It became a master by a command that was decided under this epoch; with the data of its master, or without.
     Promoted { epoch: u64, synced: bool },
@@ -128,7 +128,7 @@ pub enum Denial {
     Busy,
 }
 
-/// What the node hears of a server.
+/// A message from a server to a node.
 #[derive(Clone, Debug)]
 pub(crate) enum Reply {
     Refused {
@@ -148,7 +148,7 @@ pub(crate) enum Reply {
         conn: Conn,
         id: CommandId,
         done: Result<Box<Facts>, &'static str>,
-        /// It is done, and could not be written down.
+        /// The command succeeded, but the configuration file could not be rewritten.
         unwritten: bool,
     },
     Lost {

@@ -1,4 +1,4 @@
-//! What the program changes of a model server, and when the server refuses.
+//! The commands that the program sends to a model server, and when the server refuses them.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ const NOT_REDIS: &str = "redis has no such state";
 const ITSELF: &str =
     "it is the master itself under another address; it was not told to follow itself";
 
-/// A new master is told to write down its role when the rest is done, since a disk may take long.
+/// A new master rewrites its configuration file after the other steps, because a disk may be slow.
 const REWRITTEN_AFTER: Duration = Duration::from_millis(500);
 
-/// Whether a command is about what a server is.
+/// Whether a command changes the role of a server.
 pub(crate) fn changes_role(command: &Command) -> bool {
     match command {
         Command::Promote { .. }
@@ -33,7 +33,7 @@ pub(crate) fn changes_role(command: &Command) -> bool {
 }
 
 impl Server {
-    /// Does what it is told, on a connection, under an epoch, with an id in case that it needs one.
+    /// Executes a command that arrived on `conn` under `epoch`. `fresh_id` is used if the server needs a new id.
     pub(super) fn obey(
         &mut self,
         now: Time,
@@ -84,7 +84,7 @@ impl Server {
         Ok(())
     }
 
-    /// Whether what it was told stands in no file.
+    /// Whether the effect of the command cannot be saved in the configuration file.
     pub(super) fn leaves_unwritten(&self, command: &Command) -> bool {
         let writes = matches!(
             command,
@@ -93,7 +93,7 @@ impl Server {
         writes && !self.settings.rewrites
     }
 
-    /// Somebody types a change of its role, and forgets to have it written down.
+    /// An operator changes the role manually, without rewriting the configuration file.
     pub(crate) fn by_hand(
         &mut self,
         now: Time,
@@ -110,7 +110,7 @@ impl Server {
                 self.promote(now, fresh_id, out);
             }
             Command::Follow { master, .. } => {
-                // A refusal is the answer to whoever typed it.
+                // Only the operator would see an error.
                 let _ = self.follow(now, master, None, out);
             }
             Command::Promote { .. }
@@ -146,7 +146,7 @@ impl Server {
         Ok(())
     }
 
-    /// Whoever believes in its old role is made to look again; but for whoever said so.
+    /// Disconnects all clients except the sender of the command, so that they discover the new role.
     fn cut_clients(&mut self, by: Conn, out: &mut Vec<Effect>) {
         self.held.clear();
         self.conns.retain(|conn, _| {

@@ -10,7 +10,7 @@ use super::{Disk, Effect, Kept, Message, Part, Piece, Server};
 /// After this much silence a link is given up, by either end (`repl-timeout`).
 const LINK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a master takes from a process that is younger than this was never read of it.
+/// A process that takes an empty full copy within this time of its start counts as having started empty.
 const JUST_BEGUN: Duration = Duration::from_millis(500);
 
 /// A replica's link to its master.
@@ -24,7 +24,7 @@ pub(super) enum LinkState {
     Syncing { since: Time },
     /// It gets the stream.
     Up { last_io: Time },
-    /// It asks in vain for what follows its own last write (LedisDB).
+    /// The replica keeps requesting an offset that its master does not have (LedisDB).
     Astray,
 }
 
@@ -35,12 +35,12 @@ pub(super) struct Feed {
     /// It gets the stream; before that a copy is being made for it.
     pub(super) online: bool,
     pub(super) acked_at: Time,
-    /// It is named when the server is asked for its replicas.
+    /// Whether the server includes this replica in its list of replicas.
     pub(super) listed: bool,
 }
 
 impl Server {
-    /// A replica asks for the stream, or for what follows a place in a history.
+    /// A replica requests a full resync, or a partial resync from a position in a history.
     pub(super) fn serve(
         &mut self,
         now: Time,
@@ -59,7 +59,7 @@ impl Server {
         self.attached.insert(from, Feed { link, online, acked_at: now, listed: true });
         let Some(pieces) = pieces else {
             if self.backlog.is_none() {
-                // Whoever begins to count begins a history.
+                // Creating the backlog begins a new history.
                 self.replid = fresh_id;
                 self.replid2 = None;
                 self.begin_backlog();
@@ -76,7 +76,7 @@ impl Server {
         }
     }
 
-    /// What a replica misses that is at a place in a history; `None` when it must have everything.
+    /// The pieces that a replica at this position lacks; `None` if it needs a full resync.
     fn pieces_after(&self, replid: u64, offset: u64) -> Option<Vec<Piece>> {
         let backlog = self.backlog.as_ref()?;
         let known = replid == self.replid
@@ -88,7 +88,7 @@ impl Server {
         Some(backlog.range(from..).copied().collect())
     }
 
-    /// A copy for a replica is complete: it is sent as it is now, and the stream behind it.
+    /// A copy for a replica is complete. The server sends its current data, followed by the stream.
     pub(super) fn copied(&mut self, now: Time, to: usize, link: u64, out: &mut Vec<Effect>) {
         let waits = |feed: &&mut Feed| feed.link == link && !feed.online;
         let Some(feed) = self.attached.get_mut(&to).filter(waits) else { return };
@@ -130,11 +130,11 @@ impl Server {
                 self.begin_backlog();
                 self.drop_replicas(now, out);
                 self.established(now);
-                // It comes as a file, which takes the place of what was saved.
+                // The copy arrives as a file, which replaces the last save.
                 self.save();
             }
             Message::Rejected { .. } => self.link = LinkState::Down,
-            // One that can neither save what it gets nor refuse it gives itself up.
+            // A replica exits if it can neither save nor refuse a write.
             Message::Stream { piece: Piece { value: Some(_), .. }, .. } if self.misconfigured => {
                 self.kill(now, out);
                 out.push(Effect::Died);
@@ -227,7 +227,7 @@ impl Server {
         self.backlog_from = self.offset;
     }
 
-    /// Makes itself heard by its replicas when it is time.
+    /// Sends a keepalive to the replicas when one is due.
     pub(super) fn ping_replicas(&mut self, now: Time, out: &mut Vec<Effect>) {
         if self.turns.is_multiple_of(self.settings.ping_period_secs) && !self.attached.is_empty() {
             self.append(now, Piece::after(self.offset, None), out);
@@ -261,7 +261,7 @@ impl Server {
         self.ask_for(self.cached, now, out);
     }
 
-    /// Asks its master for what follows its own place, or for everything.
+    /// Requests a partial resync from the master if `rest` is true, otherwise a full resync.
     pub(super) fn ask_for(&mut self, rest: bool, now: Time, out: &mut Vec<Effect>) {
         let Part::Replica(of) = self.part else { return };
         self.link_id += 1;
@@ -297,7 +297,7 @@ impl Server {
             let message = Message::Detach { from: self.index, link: self.link_id };
             out.push(Effect::Send { to: of, message });
         }
-        // Whatever still arrives on the old connection is not for the new one, nor for a master.
+        // Later messages on the old connection must be ignored, whether the server reconnects or becomes a master.
         self.link_id += 1;
     }
 
@@ -327,7 +327,7 @@ impl Server {
         u32::try_from(self.attached.values().filter(good).count()).unwrap_or(u32::MAX)
     }
 
-    /// Counts those that writes depend on.
+    /// Counts the replicas that satisfy `min_replicas`.
     pub(super) fn count_good_replicas(&mut self, now: Time) {
         self.good_replicas = self.replicas_within(now, self.settings.min_replicas.max_lag_secs);
     }

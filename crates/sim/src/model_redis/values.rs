@@ -16,13 +16,13 @@ impl Values {
         values
     }
 
-    /// Whether it is one of them.
+    /// Whether the set contains the value.
     pub(crate) fn contains(&self, value: Value) -> bool {
         let (word, bit) = place(value);
         self.0.get(word).is_some_and(|bits| bits & bit != 0)
     }
 
-    /// Takes it in. Returns whether it was none of them before.
+    /// Adds a value. Returns whether it is new.
     pub(crate) fn insert(&mut self, value: Value) -> bool {
         let (word, bit) = place(value);
         if self.0.len() <= word {
@@ -33,7 +33,7 @@ impl Values {
         before & bit == 0
     }
 
-    /// Leaves out all of the others.
+    /// Removes all values that are in `others`.
     pub(crate) fn remove(&mut self, others: &Self) {
         for (bits, other) in self.0.iter_mut().zip(&others.0) {
             *bits &= !other;

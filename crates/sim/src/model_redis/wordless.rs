@@ -1,27 +1,27 @@
-//! A server that answers, and says nothing of itself.
+//! A server that answers, but reports no facts.
 
 use failover_core::event::Health;
 use failover_core::time::Time;
 
 use super::{Denial, Effect, Message, Reply, Running, Server};
 
-/// Why a server says nothing of itself.
+/// Why a server reports no facts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wordless {
     /// It executes a script that does not end: it answers `-BUSY` to everything, and does nothing else.
     Busy,
-    /// The program's user is unknown to it. It serves everybody else.
+    /// The server does not know the program's user. It serves all other clients.
     Stranger,
     /// Something else answers in its place, and speaks another protocol.
     Foreign,
-    /// Its host name is not known to the program any more.
+    /// The program can no longer resolve the server's host name.
     Nameless,
-    /// The program has no room for another connection to it.
+    /// The program has too many open files to connect to the server.
     Unasked,
 }
 
 impl Wordless {
-    /// Whether everybody but the program is served.
+    /// Whether only the program is affected.
     pub(crate) fn is_for_us(self) -> bool {
         self != Self::Busy
     }
@@ -42,7 +42,7 @@ impl Server {
         self.wordless = Some(Wordless::Busy);
     }
 
-    /// The program reaches it no more as what it is, and its connections end.
+    /// Makes the server unusable for the program, and closes the program's connections.
     pub(crate) fn shut_out(&mut self, why: Wordless, out: &mut Vec<Effect>) {
         self.wordless = Some(why);
         for conn in std::mem::take(&mut self.conns).into_keys() {
@@ -55,18 +55,18 @@ impl Server {
         self.wordless.take_if(|wordless| wordless.is_for_us());
     }
 
-    /// Why it says nothing of itself, if it does not.
+    /// Why the server reports no facts, if that is the case.
     pub(crate) fn wordless(&self) -> Option<Wordless> {
         self.wordless
     }
 
-    /// Whether a message is the first of a connection that does not come about.
+    /// Whether the message is a connection attempt that fails.
     pub(super) fn turns_away(&self, message: &Message) -> bool {
         let connects = matches!(message, Message::Ask { connect: true, .. });
         connects && self.wordless.is_some_and(Wordless::is_before_it)
     }
 
-    /// Answers what it does not do. Returns whether there was an answer.
+    /// Answers with an error instead of executing the message. Returns whether there was an answer.
     pub(super) fn excuse(
         &mut self,
         now: Time,

@@ -22,7 +22,7 @@ impl Server {
         }
     }
 
-    /// Why it takes no write, in the order in which servers ask themselves.
+    /// Why the server refuses writes. The checks have the same order as in real servers.
     pub(super) fn denial(&self) -> Option<Denial> {
         let fence = self.settings.min_replicas;
         if self.part == Part::Master && self.cannot_hold(self.data.len()) {

@@ -1,24 +1,24 @@
-//! What will happen, in the order in which it will.
+//! The queue of future events.
 //!
-//! What happens is large, and is not moved about while its turn is looked for: the order has only its place.
+//! Events are large, so the sorted list holds only their indexes.
 
 use failover_core::time::Time;
 
-/// A list of things to come, each at its time; what was planned first happens first.
+/// Future events, sorted by time. Events with the same time keep the order in which they were planned.
 #[derive(Debug)]
 pub(super) struct Agenda<T> {
-    /// The next one is the last. There are a few dozen, and what is planned mostly happens soon, so that its place is found, and
-    /// room made for it, after a few steps from the end: less work than a heap is.
+    /// Sorted with the next event last. There are a few dozen, and most new events are due soon, so an insertion takes a few
+    /// steps from the end. That is cheaper than a heap.
     turns: Vec<Turn>,
     things: Vec<Option<T>>,
     free: Vec<u32>,
     planned: u64,
 }
 
-/// When, behind which others of that moment, and what.
+/// The time, the order among events of the same time, and the index of the event.
 type Turn = (Time, u64, u32);
 
-/// Ahead of it in a moment is only what is planned to be first.
+/// Sorts an event after the events of the same time that were added with `plan_first`.
 const LATER: u64 = 1 << 63;
 
 impl<T> Agenda<T> {

@@ -1,4 +1,4 @@
-//! What servers suffer from while they live.
+//! Applies the faults of running servers.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use crate::deed::Deed;
 use crate::faults::{Ailment, Fault};
 use crate::model_redis::{Disk, Running, Wordless};
 
-/// What a supervisor takes to start a server again.
+/// How long a supervisor takes to restart a server.
 const SUPERVISOR: Duration = Duration::from_secs(1);
 
 impl World {
-    /// Whether a server can begin, or cease, to suffer from something.
+    /// Whether the ailment applies to the server in its current state.
     pub(super) fn can_ail(&self, whom: usize, ailment: Ailment) -> bool {
         let server = &self.servers[whom];
         let runs = server.running() != Running::Dead;
@@ -21,7 +21,7 @@ impl World {
             Ailment::Save => server.running() == Running::Up && !server.loading(),
             Ailment::Refuse => runs && !server.refusing(),
             Ailment::Listen => runs && server.refusing(),
-            // One that reads its data has not tried to save anything yet.
+            // A server that is loading has not tried to save yet.
             Ailment::BreakDisk => {
                 runs && !server.misconfigured() && !server.loading() && !server.is_ledisdb()
             }
@@ -84,14 +84,13 @@ impl World {
         self.effects(whom, out);
     }
 
-    /// A server gave itself up: its supervisor starts it again.
+    /// A server exited by itself, and its supervisor restarts it.
     pub(super) fn supervise(&mut self, whom: usize) {
         let deed = Deed::Fault(Fault::Return(whom));
         self.after(SUPERVISOR, Happening::Due { deed, round: self.round, drawn: false });
     }
 
-    /// What puts an end to it. One that is not promoted by its owner's wish leaves nobody to be promoted, when it is not alone
-    /// in that.
+    /// The faults that end all ailments. Priority 0 is reset too, because several such servers could leave no candidate.
     pub(super) fn cures(&self) -> Vec<Fault> {
         let mut cures = Vec::new();
         for (whom, server) in self.servers.iter().enumerate() {

@@ -17,7 +17,7 @@ const ONE_IN: u8 = 4;
 impl World {
     /// Something was decided, or the next step of it recorded.
     pub(super) fn ambush(&mut self, before: Option<&GroupEntry>) {
-        // A run that was written down has its faults already.
+        // A run from a scenario already has its faults.
         if !self.troubles || self.planned {
             return;
         }

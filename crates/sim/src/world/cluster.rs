@@ -15,7 +15,7 @@ use crate::model_redis::Running;
 use crate::network::Place;
 use crate::shell::{Order, Wrong};
 
-/// Who misses more than this is told how everything is instead of what changed.
+/// A node that misses more changes than this receives the whole record instead.
 const CHANGES_MAX: usize = 5;
 
 /// How often the leader hears of its followers.
@@ -47,7 +47,7 @@ impl World {
         heard > self.nodes.len() / 2
     }
 
-    /// The leader renews its lease, or somebody else is elected, and everyone hears of it who can.
+    /// The leader renews its lease, or a new leader is elected. All reachable nodes learn the result.
     pub(super) fn beat(&mut self) {
         if self.nodes.len() > 1 {
             self.after(BEAT, Happening::Beat);
@@ -62,7 +62,7 @@ impl World {
                 (0..self.nodes.len()).filter(|node| self.has_majority(*node)).collect();
             if possible.is_empty() {
                 self.broker.depose();
-                // What only a leader can do is not overdue.
+                // Without a leader, the leader's work does not count as overdue.
                 self.sight.leader_changed(self.now);
             } else if leader.is_none() || self.rng.u8(..3) == 0 {
                 let next = possible[self.rng.usize(..possible.len())];
@@ -79,7 +79,7 @@ impl World {
         }
     }
 
-    /// What a node makes of the leader, a little late, and later still when it leads nobody any more.
+    /// A node learns who leads after a short delay. A deposed leader learns it later still.
     fn hear_of_leader(&mut self, node: usize) {
         let Some(leader) = self.broker.leader() else {
             if self.rng.u8(..10) == 0 {
@@ -130,7 +130,7 @@ impl World {
         }
     }
 
-    /// A proposal's time has come.
+    /// Commits or rejects a proposal that is due.
     pub(super) fn settle(&mut self, proposal: Proposal, fate: Fate) {
         let Proposal { node, life, ref id, ref changes, .. } = proposal;
         let is_failover = |entry: &GroupEntry| {
@@ -145,7 +145,7 @@ impl World {
         }
         let before = self.broker.entry(&self.group).cloned();
         let leads = self.broker.leader() == Some(node) && self.nodes[node].life == life;
-        // What a leader without a majority wrote down may be found and committed by the next one, or be lost.
+        // An entry that a leader appended without a majority may be committed by the next leader, or be lost.
         let reached =
             leads && self.has_majority(node) || !self.broker.is_vacant(self.now) && self.rng.bool();
         let fate = match fate {
@@ -156,7 +156,7 @@ impl World {
         match fate {
             Fate::NotCommitted(why) => {
                 let (id, why) = (id.clone(), why.to_owned());
-                // Raft often cannot say which of the two it is.
+                // Raft often cannot tell whether the proposal was committed.
                 let event = match self.nodes.len() > 1 && self.rng.bool() {
                     true => Event::Unsettled { id, why },
                     false => Event::NotCommitted { id, why },
@@ -241,7 +241,7 @@ impl World {
         self.after(wait, Happening::At { node: to, life, what });
     }
 
-    /// The leader's request desk.
+    /// Passes an event to the leader, if there is one.
     pub(super) fn tell_leader(&mut self, event: Event) {
         if let Some(leader) = self.broker.leader() {
             let life = self.nodes[leader].life;

@@ -1,5 +1,5 @@
-//! What a seed means for a whole run: the rules of the group, and what is peculiar to its hooks and servers. Each is drawn apart, so
-//! that what else a seed means does not depend on it.
+//! The settings that a seed determines for a whole run: the group's policy and the properties of its hooks and servers. Each
+//! is drawn separately, so that it does not affect the other draws.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,34 +15,34 @@ use crate::model_redis::Server;
 
 /// Draws whether masters are fenced.
 const FENCING_SALT: u64 = 0xfe9cf1;
-/// Draws who has no configuration file. None of the runs that are kept as scenarios is one in which somebody has none.
+/// Draws which servers have no configuration file. In all saved scenarios, every server has one.
 const FILES_SALT: u64 = 0x10_04df;
-/// In one run of so many that is half of the servers.
+/// In one run out of this many, about half of the servers have no file.
 const FILELESS_RUNS: u8 = 4;
-/// Draws whether servers stand at different places. None of the runs that are kept as scenarios is one in which they do.
+/// Draws whether servers have different locations. No saved scenario has them.
 const PLACES_SALT: u64 = 0x91a5b;
-/// In one run of so many they do.
+/// One run in this many has locations.
 const PLACED_RUNS: u8 = 12;
-/// Draws whether servers have little memory. None of the runs that are kept as scenarios is one in which they do.
+/// Draws whether servers have little memory. No saved scenario has such servers.
 const MEMORY_SALT: u64 = 0x5441;
-/// In one run of so many they do.
+/// One run in this many has servers with little memory.
 const SMALL_RUNS: u8 = 8;
 /// Draws whether there are hooks.
 const HOOKS_SALT: u64 = 0x7059;
-/// Draws whether a hook has something against failovers.
+/// Draws whether a hook objects to failovers.
 const OBJECTIONS_SALT: u64 = 0x0b1e;
-/// In one run of so many one has.
+/// One run in this many has such a hook.
 const OBJECTING_RUNS: u8 = 12;
 
 /// How many instances a node can hold: as many as the group has under two names each.
 pub(super) const INSTANCES_MAX: usize = 2 * SERVERS;
 
-/// What a node can hold.
+/// The capacity of a node.
 pub(super) fn room() -> Room {
     Room { instances_max: INSTANCES_MAX, why: "the limit of open files is low".to_owned() }
 }
 
-/// Rules that people use.
+/// Draws a realistic policy.
 pub(super) fn draw_policy(rng: &mut Rng) -> Policy {
     let ms = Duration::from_millis;
     let defaults = Policy::default();
@@ -60,7 +60,7 @@ pub(super) fn draw_policy(rng: &mut Rng) -> Policy {
     }
 }
 
-/// What is set for the group and its servers, beside times and limits.
+/// Draws the settings of the group and its servers, other than times and limits.
 pub(super) fn draw_rules(seed: u64, policy: &mut Policy, addrs: &[Addr]) {
     draw_fencing(seed, policy);
     draw_places(seed, policy, addrs);
@@ -73,13 +73,13 @@ fn draw_fencing(seed: u64, policy: &mut Policy) {
     }
 }
 
-/// What is peculiar to single servers.
+/// Draws the properties of individual servers.
 pub(super) fn draw_servers(seed: u64, servers: &mut [Server]) {
     draw_files(seed, servers);
     draw_memories(seed, servers);
 }
 
-/// Who cannot write down what it was told, also its role, as in a container.
+/// Draws which servers cannot save their settings and their role, as in a container.
 fn draw_files(seed: u64, servers: &mut [Server]) {
     let mut rng = Rng::with_seed(seed ^ FILES_SALT);
     let fileless = rng.u8(..FILELESS_RUNS) == 0;
@@ -97,13 +97,13 @@ fn draw_memories(seed: u64, servers: &mut [Server]) {
         return;
     }
     for (index, server) in servers.iter_mut().enumerate() {
-        // The first one is the master, and has what people gave it.
+        // The first server is the master, and has enough memory for its data.
         let is_small = index > 0 && rng.bool();
         server.set_writes_max(if is_small { rng.usize(10..1_000) } else { 0 });
     }
 }
 
-/// What is set of single servers, and how far behind a replica may be.
+/// Draws the settings of individual servers, and the maximum lag of a replica.
 fn draw_places(seed: u64, policy: &mut Policy, addrs: &[Addr]) {
     let mut rng = Rng::with_seed(seed ^ PLACES_SALT);
     if rng.u8(..PLACED_RUNS) != 0 {
@@ -124,13 +124,13 @@ fn draw_places(seed: u64, policy: &mut Policy, addrs: &[Addr]) {
     }
 }
 
-/// What hooks are told of.
+/// Draws the events that hooks are notified of.
 pub(super) fn draw_told(seed: u64) -> BTreeSet<HookEvent> {
     let has_hooks = Rng::with_seed(seed ^ HOOKS_SALT).u8(..3) == 0;
     if has_hooks { HookEvent::ALL.into() } else { BTreeSet::new() }
 }
 
-/// Whether a hook has something against failovers.
+/// Draws whether a hook objects to failovers.
 pub(super) fn draw_objections(seed: u64, draw: bool) -> Option<Rng> {
     let mut rng = Rng::with_seed(seed ^ OBJECTIONS_SALT);
     (draw && rng.u8(..OBJECTING_RUNS) == 0).then_some(rng)
@@ -144,7 +144,7 @@ pub(super) enum Objection {
 }
 
 impl World {
-    /// While there is trouble, a hook that has something against failovers says so at times, or never answers.
+    /// While faults are active, an objecting hook sometimes vetoes a failover or does not answer.
     pub(super) fn objection(&mut self) -> Objection {
         match self.objections.as_mut().filter(|_| self.troubles) {
             Some(rng) => match rng.u8(..6) {

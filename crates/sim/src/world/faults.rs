@@ -10,7 +10,7 @@ use crate::model_redis::{Disk, Part, Running};
 use crate::network::Place;
 
 impl World {
-    /// Makes something go wrong, or right again.
+    /// Begins or ends a fault.
     pub fn inflict(&mut self, fault: Fault) {
         let possible = match fault {
             Fault::Kill(index) => self.servers[index].running() != Running::Dead,
@@ -83,8 +83,8 @@ impl World {
         let id = self.rng.u64(..);
         self.servers[index].start(self.now, disk, loads_for, id, &mut out);
         if disk != Disk::Log && index == self.recorded() {
-            // What it has less than when it was read last shows, and only that; not when it follows somebody who has as much by its
-            // flags, and gets that before it is read.
+            // The loss is detectable only if the server has less than at its last reading. It is not detectable if the
+            // server's flags make it follow a server that refills it before the next probe.
             let fills_up = match self.servers[index].part() {
                 Part::Replica(of) => self.servers[of].offset() >= read,
                 Part::Master => false,
@@ -96,15 +96,15 @@ impl World {
         self.effects(index, out);
     }
 
-    /// What was stuck on paths that are whole again goes on, in its order, and before anything that was sent later.
+    /// Delivers the messages that were stuck on restored paths, in order and before any later message.
     fn release(&mut self) {
         for happening in std::mem::take(&mut self.stuck) {
-            // Whatever is still cut gets stuck again.
+            // Messages on paths that are still cut get stuck again.
             self.happen(happening);
         }
     }
 
-    /// Who sees whom has changed.
+    /// Updates which nodes reach which servers.
     pub(super) fn look_around(&mut self) {
         let up = |node: usize| self.nodes[node].running == Running::Up;
         self.sight.note_nodes(self.now, self.nodes.iter().map(|node| node.running == Running::Up));
@@ -121,7 +121,7 @@ impl World {
         }
     }
 
-    /// What puts an end to all that is wrong.
+    /// The faults that end all current failures.
     pub(super) fn remedies(&self) -> Vec<Fault> {
         let mut remedies: Vec<Fault> =
             self.network.cuts().map(|(from, to)| Fault::Heal(from, to)).collect();

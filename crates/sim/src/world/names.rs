@@ -1,4 +1,4 @@
-//! What nodes hear of servers under other names than their addresses, and what they hear when it is no server that answers.
+//! Probes of servers by host name, and the outcomes of probes that reach no server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::{ForNode, World};
 use crate::model_redis::{Part, Running, Wordless};
 use crate::network::Place;
 
-/// What a question to a host name and its answer take.
+/// The round-trip time of a probe by host name.
 const WAY: Duration = Duration::from_micros(300);
 
 impl World {
@@ -31,7 +31,7 @@ impl World {
             Running::Dead => Probed::Refused,
             Running::Up if is.serves() && !is_cut => {
                 let facts = Some(Box::new(is.facts(self.now, self.local(node))));
-                // Whoever follows leads to its master also where the address that was reached is only that of a passage.
+                // A replica leads to its master even if the address that was reached is only that of a proxy.
                 let recorded = self.recorded();
                 let known = |entry: &GroupEntry| entry.instance_of(addr).is_some();
                 let leads =
@@ -46,7 +46,7 @@ impl World {
         self.later(node, WAY, ForNode::Tell(event));
     }
 
-    /// What a node makes of it when whatever it reaches, or does not, is no server.
+    /// Replaces the outcome of a probe that reaches another service, or nothing at all.
     pub(super) fn distort(&self, server: usize, event: &mut Event) {
         let Some(wordless) = self.servers[server].wordless() else { return };
         let Event::Probed { outcome, .. } = event else { return };

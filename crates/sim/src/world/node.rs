@@ -1,4 +1,4 @@
-//! The nodes in the world: what they are told, and what becomes of what they want done.
+//! The simulated nodes: delivers their events and carries out their actions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,16 +27,16 @@ use crate::twin::{departed, twinned};
 pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) running: Running,
-    /// Counts its processes.
+    /// The process number, which grows with each restart.
     pub(super) life: u32,
     pub(super) shell: Shell,
-    /// How time goes for it.
+    /// The node's clock and the speed of its loop.
     pub(super) pace: Pace,
-    /// When its core wants to be woken, as far as it was told by then. It is asked for at every step of the world.
+    /// The next timeout of the core, cached because every step of the world reads it.
     pub(super) due_at: Option<Time>,
     /// The newest leadership that it heard of.
     pub(super) token: Token,
-    /// How much of what was committed it has.
+    /// How many committed proposals the node has applied.
     pub(super) applied: usize,
     /// What happened while it was stopped.
     waiting: Vec<ForNode>,
@@ -98,7 +98,7 @@ fn shell(
 }
 
 impl World {
-    /// Something happens to a node, unless it is another process by now.
+    /// Delivers an event to a node, unless the node has restarted since.
     pub(super) fn at_node(&mut self, node: usize, life: u32, what: ForNode) {
         if self.nodes[node].life != life {
             return;
@@ -145,7 +145,7 @@ impl World {
     fn answered(&mut self, node: usize, id: CommandId, mut result: CommandResult) {
         if let Some(sent_at) = self.nodes[node].relayed.remove(&id) {
             if let CommandResult::Done { facts, .. } = &mut result {
-                // The other node's clock says nothing here.
+                // A timestamp from the other node's clock is meaningless here.
                 facts.asked_at = sent_at;
             }
             let group = self.group.clone();
@@ -182,7 +182,7 @@ impl World {
     pub(super) fn resume_node(&mut self, node: usize) {
         self.nodes[node].running = Running::Up;
         let life = self.nodes[node].life;
-        // Whether it looks at its clock first, or at what came meanwhile, nobody knows.
+        // A resumed node may handle either its timers or its queued events first.
         if self.rng.bool() {
             let local = self.local(node);
             self.nodes[node].shell.fleet.handle_timeout(local);
@@ -210,7 +210,7 @@ impl World {
         new.routine_until = now;
         self.introduce(node);
         if self.nodes.len() == 1 {
-            // It has nobody to be elected by.
+            // A single node needs no election.
             self.beat();
         }
     }
@@ -235,7 +235,7 @@ impl World {
         self.drain(node);
     }
 
-    /// Tells the core what happened, and does what it wants done.
+    /// Passes an event to the core, and carries out the resulting actions.
     pub(super) fn tell(&mut self, node: usize, event: Event) {
         if self.wrong == Some(Wrong::TurnDeaf) && self.round > 0 {
             return;
@@ -317,7 +317,7 @@ impl World {
                 }
             }
             Action::Vet { group, id, candidate, .. } => {
-                // One that was deposed may hold an election; it comes of it what the fence lets through: nothing.
+                // A deposed leader may hold an election, but the fence blocks all its effects.
                 if self.broker.allows(node, self.nodes[node].token, self.now) {
                     self.observe(&Seen::Vetted { node, candidate: &candidate });
                 }
@@ -332,7 +332,7 @@ impl World {
                 self.later(node, Duration::from_micros(micros), vetted);
             }
             Action::Tell { group, occurrence, .. } => {
-                // Every hook that is told needs its time, and each says when it is.
+                // Each hook takes time to notify, and each delivery is reported separately.
                 let number = occurrence.number;
                 for (hook, ms) in
                     [(Some("slow".to_owned()), 40 + number % 97), (None, 60 + number % 97)]
@@ -437,7 +437,7 @@ impl World {
         self.spare_wishes = wishes;
     }
 
-    /// The fence, right before the write: under which token, when it lets the command through.
+    /// Checks the fence right before the write. Returns the token and the command if the command may be sent.
     fn may_send(&self, node: usize, server: usize, id: CommandId) -> Option<(Token, Box<Command>)> {
         let order = self.nodes[node].shell.on_its_way(server, id)?;
         if self.wrong == Some(Wrong::IgnoreLease) {
@@ -445,13 +445,13 @@ impl World {
         }
         let may = match order.by {
             None => self.broker.allows(node, order.token, self.now),
-            // Whoever sends it for the leader knows of no newer one.
+            // A node that relays the command must not know of a newer leader.
             Some(_) => self.nodes[node].token == order.token,
         };
         may.then(|| (order.token, order.command.clone()))
     }
 
-    /// What a node hears of a server, and when: what decides has a lane of its own, and overtakes what is routine.
+    /// Returns when a node receives an event about a server. Urgent events have their own lane, and overtake routine ones.
     fn heard(&mut self, node: usize, server: usize, event: &mut Event) -> Time {
         self.distort(server, event);
         let routine = matches!(
@@ -484,7 +484,7 @@ impl World {
         if let Some(Wish::Tell(mut event)) = last {
             let at = self.heard(node, server, &mut event);
             let life = self.nodes[node].life;
-            // Mostly nothing else happens before it, and it need not be planned.
+            // Usually no other event comes first, so this one need not be queued.
             if at > self.now || self.agenda.next_at().is_some_and(|next| next <= at) {
                 self.at(at, Happening::At { node, life, what: ForNode::Tell(event) });
             } else if self.nodes[node].pace.is_slow() {

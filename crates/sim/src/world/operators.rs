@@ -1,4 +1,4 @@
-//! What people on call do to the world, through the leader or behind its back.
+//! Applies operator actions, through the leader or directly on the servers.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use crate::model_redis::{Effect, Part, Running, Server};
 use crate::names::{name_of, role_name};
 use crate::operations::{BY_HAND_MAX, IdleRequest, Operation};
 
-/// How long whoever asked for a switchover waits.
+/// The timeout of a switchover request.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a group is not guarded when it is taken away and added again.
 const UNGUARDED: Duration = Duration::from_millis(700);
 
 impl World {
-    /// Somebody does something.
+    /// Carries out an operator action.
     pub fn operate(&mut self, operation: Operation) {
         let group = self.group.clone();
         let named = |to: Option<usize>| to.map(|to| self.addrs[to].clone());
@@ -33,7 +33,7 @@ impl World {
                 dry_run: false,
                 by: None,
             },
-            // Nobody makes another team's server the master.
+            // An operator does not make another team's server the master.
             Operation::Failover { to: Some(to), .. } if self.strangers.at[to].is_some() => return,
             Operation::Failover { to, force } => {
                 Request::Failover { group, to: named(to), force, dry_run: false, by: None }
@@ -59,7 +59,7 @@ impl World {
                 self.change_by_hand(&operation, server, &command);
                 return;
             }
-            // Nobody takes a group away whose roles are not what they should be, or forgets with it who owes a full copy.
+            // An operator does not remove a group with wrong roles, or one whose record lists pending full copies.
             Operation::Replace
             | Operation::ReplaceByNone
             | Operation::ReplaceByAddress
@@ -72,7 +72,7 @@ impl World {
                 self.add_later(false);
                 Request::Remove(vec![group.to_string()])
             }
-            // Where processes have no names, nobody could tell that two addresses are one server's.
+            // Without run ids, the nodes cannot tell that two addresses belong to one server.
             Operation::ReplaceByNames if self.servers[0].is_ledisdb() => return,
             Operation::ReplaceByNames => {
                 self.add_later(true);
@@ -103,7 +103,7 @@ impl World {
                 Request::Add(vec![GroupSpec { name: None, master, replicas: Vec::new() }])
             }
             Operation::AddByRole => {
-                // Where it leads elsewhere, it is another group's.
+                // If the name resolved to another server, it would belong to another group.
                 if !self.is_whole() || self.can_move_name(self.recorded()) {
                     return;
                 }
@@ -124,7 +124,7 @@ impl World {
                 self.ask_follower(&operation);
                 return;
             }
-            // What is not guarded right now would be, under another name.
+            // While the group is removed, such a request would add it under another name.
             Operation::Idle(_) if self.agreed().is_none() => return,
             Operation::Idle(idle) => self.idle(idle),
         };
@@ -138,7 +138,7 @@ impl World {
         let named = |name: &str| GroupName::new(name).unwrap_or_else(|_| group.clone());
         let stranger = Addr::new("10.9.9.9", 6379).unwrap_or_else(|_| self.addrs[0].clone());
         let master = self.addrs[self.recorded()].clone();
-        // Such a master does not name all of its replicas, and this may come right after the group was taken away.
+        // A LedisDB master does not list all its replicas, and this request may come right after the group was removed.
         let is_named = |addr: &&Addr| self.servers[0].is_ledisdb() && **addr != master;
         let replicas: Vec<Addr> = self.addrs.iter().filter(is_named).cloned().collect();
         let spec = |name: &str| GroupSpec {
@@ -198,8 +198,8 @@ impl World {
         }
     }
 
-    /// A replica that has nothing left to do with the group but what a person knows of it: nobody forgets a master of old, which
-    /// would come back as one beside the recorded one.
+    /// Whether the server is a replica that the group no longer needs to track. An operator does not forget a former master,
+    /// which would return as a second master.
     fn may_be_forgotten(&self, server: usize) -> bool {
         let is = &self.servers[server];
         let follows = is.part() == Part::Replica(self.recorded());
@@ -230,7 +230,7 @@ impl World {
         self.tell_leader(Event::Request { id: self.requests, request });
     }
 
-    /// A role is changed without a word to anybody.
+    /// Changes a role directly on the server, without telling the nodes.
     fn change_by_hand(&mut self, operation: &Operation, server: usize, command: &Command) {
         if self.by_hand >= BY_HAND_MAX || (self.troubles && !self.is_whole()) {
             return;
@@ -245,7 +245,7 @@ impl World {
         self.effects(server, out);
     }
 
-    /// Whether everyone is there and as the record says, and nothing is open.
+    /// Whether all servers run in their recorded roles, and no change is in progress.
     fn is_whole(&self) -> bool {
         let recorded = self.recorded();
         let stands = |(index, server): (usize, &Server)| {
@@ -264,8 +264,8 @@ impl World {
         !open && alone && self.servers.iter().enumerate().all(stands)
     }
 
-    /// A group that is added while its master restarts is guarded by the host name that this one leads to, if it was started with
-    /// one. Nobody here looks for a server by its host name.
+    /// If a group is added while its master restarts as a replica of a host name, the group is guarded by that name. The
+    /// simulator does not look up servers by host name here.
     fn may_lead_to_names(&self) -> bool {
         self.servers.iter().any(Server::is_started_by_name)
     }
@@ -275,24 +275,24 @@ impl World {
         self.agreed().is_some_and(known)
     }
 
-    /// Somebody adds the group again that is about to be taken away.
+    /// Schedules adding the group again after its removal.
     fn add_later(&mut self, by_names: bool) {
         let master = self.recorded();
         self.after(UNGUARDED, Happening::Add { master, by_names, gone: false });
     }
 
-    /// The group is guarded again: asked for when it is gone, and until it is there.
+    /// Adds the group again: waits until it is removed, then repeats the request until it exists.
     pub(super) fn add(&mut self, master: usize, by_names: bool, gone: bool) {
         let gone = gone || self.agreed().is_none();
         if self.agreed().is_none() {
-            // One that was guarded by a host name may have become what this one was.
+            // A group that was registered by host name may have taken over the servers of this group.
             let others: Vec<String> =
                 self.broker.record().entries().map(|(name, _)| name.to_string()).collect();
             if !others.is_empty() {
                 self.ask(Request::Remove(others));
             }
             let named = by_names.then(|| name_of(master));
-            // Whoever is away right now is not found in what the master says.
+            // The master does not list replicas that are currently away.
             let replicas = self.addrs.iter().filter(|addr| **addr != self.addrs[master]).cloned();
             let spec = GroupSpec {
                 name: Some(self.group.clone()),
@@ -306,8 +306,8 @@ impl World {
         self.after(Duration::from_secs(1), Happening::Add { master, by_names, gone });
     }
 
-    /// Chains that were made by hand are only reported, and left to people, and so are rings in which somebody restarted,
-    /// masters that were never seen attached to the group since it was added again, and whoever was forgotten on request.
+    /// Repairs the cases that the program only reports: manually created chains, rings in which a server restarted, masters
+    /// never seen attached since the group was added again, and servers that were forgotten on request.
     fn undo_by_hand(&mut self) {
         let recorded = self.recorded();
         let view = self.view();
@@ -326,14 +326,14 @@ impl World {
                     stands_alone && server != recorded && (is_stranger || is_doubted)
                 }
                 Part::Replica(of) => {
-                    // The name of one that was forgotten is nobody's.
+                    // The name of a forgotten server belongs to no group.
                     of != recorded && (self.touched[server] || self.forgotten[of])
                 }
             };
             if !is_left || is.running() != Running::Up {
                 continue;
             }
-            // Where nobody finds out what two servers have in common, a person does not trust to it.
+            // LedisDB cannot find the common history of two servers, so the operator forces a full copy.
             let keep = if is.is_ledisdb() && stands_alone { Keep::Nothing } else { Keep::Common };
             self.by_hand = 0;
             if server == recorded {
@@ -348,7 +348,7 @@ impl World {
         }
     }
 
-    /// Where the program says that a person has to choose the master with a failover, one does: for whoever has the most.
+    /// If the program asks for a manual failover, the operator chooses the server with the most data.
     fn follow_advice(&mut self) {
         let Some(view) = self.view() else { return };
         let why = view.diagnosis.not_acting_because.unwrap_or_default();
@@ -377,7 +377,7 @@ impl World {
         known.is_some_and(|known| known.rule.is_some())
     }
 
-    /// Whoever is on call resumes a group that is halted, and in the end one that is paused.
+    /// The operator resumes a halted group, and resumes a paused group after the faults have ended.
     pub(super) fn look_as_operator(&mut self) {
         let resumes = self.agreed().is_some_and(|entry| match entry.status {
             Status::Halted { .. } => true,
@@ -397,7 +397,7 @@ impl World {
             }
         }
         if resumes || !self.troubles {
-            // It may have come while nobody led, or before it was needed.
+            // The request may have come while there was no leader, or before it was needed.
             self.after(Duration::from_secs(1), Happening::Operator);
         }
     }

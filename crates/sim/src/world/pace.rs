@@ -1,4 +1,4 @@
-//! How time goes for a node: what its clock says, and how long its loop takes for each thing.
+//! The clock of a node, and the time that its loop takes per event.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::World;
 use super::node::Node;
 use crate::faults::Clock;
 
-/// Products of it with what a clock counts in weeks still fit.
+/// Weeks of microseconds multiplied by this still fit into an `i64`.
 const MILLION: i64 = 1_000_000;
 
 /// A clock, how fast the loop is, and until when it is busy.
@@ -17,18 +17,18 @@ pub(super) struct Pace {
     clock: Clock,
     /// When the clock was set, which is when the process started.
     set_at: Time,
-    /// What one event takes.
+    /// The time per event.
     step: Duration,
     busy_until: Time,
 }
 
 impl Pace {
-    /// Of a process that starts now.
+    /// The pace of a process that starts now.
     pub(super) fn new(now: Time, clock: Clock) -> Self {
         Self { clock, set_at: now, step: Duration::ZERO, busy_until: now }
     }
 
-    /// From now on each event takes so long.
+    /// Sets the time per event.
     pub(super) fn slow_down(&mut self, step: Duration) {
         self.step = step;
     }
@@ -43,7 +43,7 @@ impl Pace {
         self.busy_until
     }
 
-    /// The loop has something to do.
+    /// Marks the loop as busy with one event.
     pub(super) fn take(&mut self, now: Time) {
         self.busy_until = now + self.step;
     }
@@ -63,7 +63,7 @@ impl Pace {
             return local;
         }
         let ran = self.since_set(local).saturating_sub(self.ahead());
-        // Rounded up: a clock that is asked too early would be asked again and again.
+        // Round up, because a timer that fires too early would fire again and again.
         let rounded = ran.saturating_mul(MILLION).saturating_add(self.rate() - 1);
         self.after_set(rounded.div_euclid(self.rate()))
     }
@@ -101,12 +101,12 @@ impl World {
 }
 
 impl Node {
-    /// When its core wants to be woken, and its loop can.
+    /// When the core's next timeout is due and the loop is free.
     pub(super) fn timer(&self) -> Option<Time> {
         Some(self.due_at?.max(self.pace.busy_until()))
     }
 
-    /// The core was told something: it may want to be woken at another moment.
+    /// Reads the core's next timeout again after an event.
     pub(super) fn note_due(&mut self) {
         self.due_at = self.shell.fleet.poll_timeout().map(|local| self.pace.when(local));
     }

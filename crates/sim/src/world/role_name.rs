@@ -1,4 +1,5 @@
-//! A host name that means whoever is the master. People, or a script, move it after a failover, and the group is guarded by it, too.
+//! A host name for the current master. An operator or a script moves it after a failover, and the group is also registered
+//! under it.
 
 use std::time::Duration;
 
@@ -11,15 +12,15 @@ use crate::faults::Fault;
 use crate::names::{named, role_name};
 use crate::operations::Operation;
 
-/// Draws whether there is one. None of the runs that are kept as scenarios is one in which there is.
+/// Draws whether the run has such a name. No saved scenario has one.
 const SALT: u64 = 0x0a3e;
-/// In one run of so many there is.
+/// One run in this many has such a name.
 const RUNS: u8 = 8;
 
 #[derive(Debug)]
 pub(super) struct RoleName {
     leads_to: usize,
-    /// When it is moved is drawn from here, where there is one.
+    /// The generator for the moves of the name, if the run has one.
     rng: Option<Rng>,
 }
 
@@ -32,13 +33,13 @@ impl RoleName {
 }
 
 impl World {
-    /// Whom a host name leads to now.
+    /// The server that a host name currently resolves to.
     pub(super) fn led_to(&self, addr: &Addr) -> Option<usize> {
         if *addr == role_name() { Some(self.role_name.leads_to) } else { named(addr) }
     }
 
-    /// The group is guarded by the name, and the name is moved to whom people take for the master: soon after that became one,
-    /// or late, when another one is.
+    /// Draws deeds that register the group by the name and move the name to the presumed master: soon after its promotion,
+    /// or so late that the master has changed again.
     pub(super) fn draw_role_name(&mut self, recorded: usize) -> Vec<Timed> {
         let Some(rng) = &mut self.role_name.rng else { return Vec::new() };
         let soon = Duration::from_micros(rng.u64(..5_000_000));
@@ -57,7 +58,7 @@ impl World {
         self.role_name.leads_to != server
     }
 
-    /// What has the name mean the master again.
+    /// The fault that points the name at the master again.
     pub(super) fn right_name(&self) -> Option<Fault> {
         let recorded = self.recorded();
         let is_wrong = self.role_name.rng.is_some() && self.can_move_name(recorded);

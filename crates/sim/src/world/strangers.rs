@@ -1,4 +1,4 @@
-//! Addresses of dead servers that are given to servers of others for a while.
+//! Temporarily gives the addresses of dead servers to unrelated servers.
 
 use std::time::Duration;
 
@@ -11,26 +11,26 @@ use crate::deed::{Deed, Timed};
 use crate::faults::{Fault, Scene};
 use crate::stranger::{Guise, Stranger};
 
-/// Draws whether addresses are given away. None of the runs that are kept as scenarios is one in which they are.
+/// Draws whether addresses are given away. That happens in no saved scenario.
 const SALT: u64 = 0x57a4;
-/// In one run of so many they are.
+/// One run in this many gives addresses away.
 const RUNS: u8 = 8;
-/// There, one trouble in so many is of that kind.
+/// In such a run, one trouble in this many gives an address away.
 const RARITY: u8 = 4;
 
-/// Who has the addresses of the group's servers in their place.
+/// The unrelated servers that hold addresses of the group's servers.
 #[derive(Debug)]
 pub(super) struct Strangers {
     /// By the number of the server whose address it is.
     pub(super) at: Vec<Option<Stranger>>,
-    /// Who gets one is drawn from here, where anybody does.
+    /// The generator for these faults, if the run has them.
     rng: Option<Rng>,
 }
 
 impl Strangers {
     pub(super) fn draw(seed: u64, flavor: Flavor, draw: bool) -> Self {
         let mut rng = Rng::with_seed(seed ^ SALT);
-        // Where histories have no names, nobody could tell.
+        // Without replication ids, the nodes could not recognize an unrelated server.
         let are_given = draw && flavor != Flavor::Ledisdb && rng.u8(..RUNS) == 0;
         Self { at: (0..SERVERS).map(|_| None).collect(), rng: are_given.then_some(rng) }
     }
@@ -63,8 +63,8 @@ impl World {
     }
 
     pub(super) fn give_away(&mut self, server: usize, guise: Guise) {
-        // More than the group gets while it is there. What takes the place of an old master that nobody saw since, and holds
-        // less, cannot be told from that one when it has read an append-only file.
+        // More keys than the group reaches meanwhile. A server with fewer keys at the address of an old master that no node
+        // has seen since is indistinguishable from that master after it has loaded an append-only file.
         let most = self.servers.iter().map(|server| server.data().len()).max().unwrap_or_default();
         let keys = u64::try_from(most * 20 + 3_000).unwrap_or(u64::MAX);
         self.strangers.at[server] = Some(Stranger::new(self.rng.u64(..), guise, keys));

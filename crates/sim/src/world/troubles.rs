@@ -1,4 +1,4 @@
-//! What happens in the time of faults: drawn, or as it was written down.
+//! The deeds of the fault phase, drawn from the seed or read from a scenario.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use crate::deed::{Deed, Timed};
 use crate::faults::{self, Scene};
 use crate::operations::{self, Operation};
 
-/// One trouble in so many comes with each of what is rare.
+/// Each kind of rare deed accompanies one trouble in this many.
 const BESIDES_RARITY: u8 = 12;
-/// One in so many with each of what is rarer still.
+/// The same for the rarest deeds.
 const RAREST: u8 = 24;
 
 impl World {
@@ -56,7 +56,7 @@ impl World {
         }
     }
 
-    /// Ends all faults: whatever hangs wakes up and whatever is dead returns within two seconds.
+    /// Ends all faults: hung processes resume and dead processes restart within two seconds.
     pub fn end_troubles(&mut self) {
         self.troubles = false;
         self.broker.set_reliable(true);
@@ -103,7 +103,7 @@ impl World {
         self.after(pause, Happening::Trouble);
     }
 
-    /// What is rare, and drawn apart, so that what else a seed means does not depend on it.
+    /// Draws the rare deeds separately, so that they do not affect the other draws of a seed.
     fn draw_besides(&mut self, scene: &Scene) -> Vec<Timed> {
         let rng = &mut self.besides;
         let mut deeds: Vec<Timed> = Vec::new();
@@ -118,7 +118,7 @@ impl World {
         deeds
     }
 
-    /// What is rarer still.
+    /// Draws the rarest deeds.
     fn draw_rarest(&mut self, scene: &Scene) -> Vec<Timed> {
         let rng = &mut self.apart;
         let mut deeds: Vec<Timed> = Vec::new();
@@ -132,13 +132,13 @@ impl World {
         deeds
     }
 
-    /// What was drawn, or written down, is to be done.
+    /// Carries out a deed that is due.
     pub(super) fn due(&mut self, deed: Deed, round: u32, drawn: bool) {
         if round != self.round {
             return;
         }
         if drawn {
-            // What was written right before is what a replica may miss.
+            // A replica is most likely to miss the writes right before a fault.
             let writes = self.fate.u8(..6);
             self.carry_out(Deed::Writes(writes));
             if self.fate.bool() {
@@ -151,7 +151,7 @@ impl World {
     }
 }
 
-/// What people do within the next seconds.
+/// Draws operator actions for the next few seconds.
 fn draw_later(
     rng: &mut Rng,
     scene: &Scene,

@@ -9,7 +9,7 @@ use crate::network::{Place, Way};
 use crate::shell::opener;
 
 impl World {
-    /// Clients write, each to whom it takes for the master.
+    /// Each client writes to the server that it considers the master.
     pub(super) fn write(&mut self) {
         let recorded = self.recorded();
         for server in 0..self.servers.len() {
@@ -23,7 +23,7 @@ impl World {
         }
     }
 
-    /// Delivers what a server wants sent.
+    /// Delivers the effects of a server.
     pub(super) fn effects(&mut self, server: usize, mut effects: Vec<Effect>) {
         for effect in effects.drain(..) {
             match effect {
@@ -111,7 +111,7 @@ impl World {
         self.at(at, Happening::Reach { from: Place::Server(from), server: to, message });
     }
 
-    /// A server hears something from itself; no path can be cut there.
+    /// Schedules a message from a server to itself. No cut path affects it.
     fn remind(&mut self, server: usize, after: Duration, message: Message) {
         self.after(after, Happening::Reach { from: Place::Server(server), server, message });
     }

@@ -1,5 +1,5 @@
-//! Full copies of LedisDB: what a master gives is the snapshot that it made for an earlier copy, however old that is, and a
-//! replica that reads one must not be told anything.
+//! Full copies in LedisDB. A master sends the snapshot that it made for an earlier copy, however old that is. A replica must
+//! not receive a command while it loads a copy.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::model_redis::{Effect, Kept, Message, Part, Server};
 /// How long a replica reads a copy.
 const READ_FOR: Duration = Duration::from_millis(100);
 
-/// A copy that a replica has got, and reads.
+/// A copy that a replica has received and is loading.
 #[derive(Debug)]
 pub(super) struct Reading {
     data: Vec<Kept>,
@@ -35,7 +35,7 @@ impl Server {
             return;
         }
         if self.is_reading() {
-            // What it reads is locked meanwhile.
+            // The data is locked while the server loads a copy.
             out.push(Effect::Remind { after: READ_FOR, message: Message::Copied { to, link } });
             return;
         }
@@ -45,7 +45,7 @@ impl Server {
         out.push(Effect::Send { to, message });
     }
 
-    /// It has got a copy, and drops what it had.
+    /// Drops the old data, and starts loading a received copy.
     pub(super) fn begin_reading(&mut self, link: u64, data: Vec<Kept>, out: &mut Vec<Effect>) {
         self.hold(Vec::new(), out);
         self.synced = false;
@@ -53,7 +53,7 @@ impl Server {
         out.push(Effect::Remind { after: READ_FOR, message: Message::Taken { link } });
     }
 
-    /// It has read its copy, and wants what was written since.
+    /// Finishes loading the copy, and requests the writes since.
     pub(super) fn end_reading(&mut self, now: Time, link: u64, out: &mut Vec<Effect>) {
         let Some(Reading { data, is_cut }) = self.own.reading.take() else { return };
         self.take_copy(now, data, out);
@@ -66,12 +66,12 @@ impl Server {
         self.go_on_with(link, out);
     }
 
-    /// Whether it reads a copy now. The end of its connection is noticed afterwards.
+    /// Returns whether a copy is being loaded. If so, the server notices the closed connection afterwards.
     pub(super) fn is_cut_while_reading(&mut self) -> bool {
         self.own.reading.as_mut().map(|reading| reading.is_cut = true).is_some()
     }
 
-    /// Whether it is told something while it reads a copy: its process ends, with all of that.
+    /// A command during the loading of a copy ends the process, with the whole copy stored. Returns whether that happened.
     pub(super) fn dies_of_an_order(&mut self, now: Time, out: &mut Vec<Effect>) -> bool {
         let Some(Reading { data, .. }) = self.own.reading.take() else { return false };
         self.take_copy(now, data, out);
@@ -80,7 +80,7 @@ impl Server {
         true
     }
 
-    /// Asks for what follows its copy, on the connection on which that came.
+    /// Requests the writes after the copy, on the connection that delivered the copy.
     fn go_on_with(&self, link: u64, out: &mut Vec<Effect>) {
         let Part::Replica(of) = self.part else { return };
         let (from, replid, offset) = (self.index, self.replid, self.offset);
@@ -95,7 +95,7 @@ impl Server {
         self.save();
     }
 
-    /// Somebody types `FLUSHALL`. Its replicas are not told.
+    /// A client sends `FLUSHALL`, which is not replicated.
     pub(crate) fn flush(&mut self, out: &mut Vec<Effect>) {
         self.hold(Vec::new(), out);
     }
