@@ -392,7 +392,7 @@ impl Driver {
                 }
                 Action::Publish(notice) => round.words.push(DeferredMessage::Notice(*notice)),
                 Action::Answer { id, answer } => {
-                    round.words.push(DeferredMessage::Answer(id, answer))
+                    round.words.push(DeferredMessage::Answer(id, answer));
                 }
             }
         }

@@ -86,7 +86,7 @@ impl Fleet {
             return self.answer(id, Answer::Refused { code, message });
         }
         self.with_group(now, name, |group, ctx| {
-            group.accept_request(ctx, id, (operation, to, by), dry_run)
+            group.accept_request(ctx, id, (operation, to, by), dry_run);
         });
     }
 

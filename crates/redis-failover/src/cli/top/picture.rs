@@ -59,7 +59,7 @@ impl Picture {
         match news {
             ScreenUpdate::Lost(why) => self.lost = Some(why),
             ScreenUpdate::Cluster(cluster) => {
-                (self.cluster, self.cluster_at) = (cluster, Instant::now())
+                (self.cluster, self.cluster_at) = (cluster, Instant::now());
             }
             ScreenUpdate::Event(ServerSentEvent { kind, data }) if kind == "snapshot" => {
                 if let Ok(ShownGroups { groups }) = serde_json::from_str(&data) {

@@ -175,7 +175,7 @@ impl WriteJob {
                 parts.extend(to_parts(entries));
             }
             Self::Forget { meta, .. } => {
-                parts.extend([StoreChange::Clear, StoreChange::Named(Name::Meta, meta)])
+                parts.extend([StoreChange::Clear, StoreChange::Named(Name::Meta, meta)]);
             }
         }
     }
