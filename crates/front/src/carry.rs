@@ -138,9 +138,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
         }
         let mut pause = RETRY_PAUSE;
         // Do not retry the previous server at once: the route will probably name its successor soon.
-        let mut avoided = self.left.take();
+        let mut tried = Vec::from_iter(self.left.take());
         loop {
-            let place = self.next_place(&route.borrow_and_update(), avoided.take().as_deref());
+            let place = self.next_place(&route.borrow_and_update(), &tried);
             if let Some(place) = place {
                 tokio::select! {
                     opened = server::open(&place.server, &self.front.dial, &self.relay.session, self.is_moved) => match opened {
@@ -149,14 +149,18 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
                             self.place = Some(place);
                             return Ok(());
                         }
-                        Err(Closed::Login) => return Err(Lost),
+                        Err(Closed::Rejected) => return Err(Lost),
                         Err(Closed::NoTls) => return self.give_up(Said::NoTls),
-                        Err(Closed::NotNow) => {}
+                        Err(Closed::NotNow) => {
+                            tried.push(Arc::clone(&place.server));
+                            continue;
+                        }
                     },
                     () = sleep_until(deadline) => return self.give_up(Said::NotInTime),
                     Ok(()) = route.changed() => continue,
                 }
             }
+            tried.clear();
             tokio::select! {
                 // Drop the requests, because the client may send them again on another connection.
                 () = self.relay.client_gone() => return Err(Lost),
@@ -168,13 +172,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
     }
 
     /// The next server to try.
-    fn next_place(&self, route: &Route, avoided: Option<&str>) -> Option<Place> {
+    fn next_place(&self, route: &Route, tried: &[Arc<str>]) -> Option<Place> {
         if self.is_changing(route) && !self.relay.needs_server(true) {
             return None;
         }
         let servers = route.servers(self.front.settings.role);
-        let place = self.front.places.take(servers, avoided)?;
-        (Some(place.server.as_ref()) != avoided).then_some(place)
+        self.front.places.take(servers, tried)
     }
 
     fn give_up(&mut self, said: Said) -> Result<(), Lost> {

@@ -18,7 +18,7 @@ pub(crate) enum Known {
 
 /// Whether a request is part of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Scope {
     /// Outside a transaction.
     Alone,
     /// Between a `MULTI` and its `EXEC`, or one of these two.
@@ -69,13 +69,11 @@ pub(crate) enum Said {
 }
 
 /// Chooses the action for an unanswered request.
-pub(crate) fn fate(kind: Kind, known: Known, place: Place) -> Fate {
-    match (known, place) {
+pub(crate) fn fate(kind: Kind, known: Known, scope: Scope) -> Fate {
+    match (known, scope) {
         (Known::Unsent, _) => Fate::Again,
-        (Known::Refused, _) if kind == Kind::FollowNew => Fate::Say(Said::NewWhere),
-        (Known::Refused, _) => Fate::Again,
         // The queued requests were executed together with the `EXEC`, or not at all.
-        (Known::Silent, Place::Transaction { exec_is_silent: true, .. }) => {
+        (Known::Refused | Known::Silent, Scope::Transaction { exec_is_silent: true, .. }) => {
             Fate::Say(if kind == Kind::Exec {
                 Said::Unknown
             } else if kind == Kind::Multi {
@@ -84,11 +82,13 @@ pub(crate) fn fate(kind: Kind, known: Known, place: Place) -> Fate {
                 Said::Queued
             })
         }
-        (Known::Silent, Place::Transaction { is_begun: true, .. }) => Fate::Again,
-        (Known::Silent, Place::Transaction { .. }) if kind.is_repeatable() => Fate::Again,
+        (Known::Refused, _) if kind == Kind::FollowNew => Fate::Say(Said::NewWhere),
+        (Known::Refused, _) => Fate::Again,
+        (Known::Silent, Scope::Transaction { is_begun: true, .. }) => Fate::Again,
+        (Known::Silent, Scope::Transaction { .. }) if kind.is_repeatable() => Fate::Again,
         // If the server refused the `MULTI`, it executed this request immediately.
-        (Known::Silent, Place::Transaction { .. }) => Fate::Cut,
-        (Known::Silent, Place::Alone) => match kind {
+        (Known::Silent, Scope::Transaction { .. }) => Fate::Cut,
+        (Known::Silent, Scope::Alone) => match kind {
             Kind::FollowNew => Fate::Say(Said::NewWhere),
             Kind::Write | Kind::Script | Kind::Pop | Kind::Exec => Fate::Say(Said::Unknown),
             Kind::Read
@@ -172,21 +172,21 @@ impl Said {
 mod tests {
     use super::*;
 
-    const OPEN: Place = Place::Transaction { exec_is_silent: false, is_begun: true };
-    const IN_DOUBT: Place = Place::Transaction { exec_is_silent: false, is_begun: false };
-    const SENT: Place = Place::Transaction { exec_is_silent: true, is_begun: true };
+    const OPEN: Scope = Scope::Transaction { exec_is_silent: false, is_begun: true };
+    const IN_DOUBT: Scope = Scope::Transaction { exec_is_silent: false, is_begun: false };
+    const SENT: Scope = Scope::Transaction { exec_is_silent: true, is_begun: true };
 
     #[test]
     fn what_no_server_has_goes_to_the_next_one() {
         for kind in [Kind::Read, Kind::Write, Kind::Pop, Kind::Exec, Kind::FollowNew] {
-            assert_eq!(fate(kind, Known::Unsent, Place::Alone), Fate::Again, "{kind:?}");
+            assert_eq!(fate(kind, Known::Unsent, Scope::Alone), Fate::Again, "{kind:?}");
         }
     }
 
     #[test]
     fn what_was_refused_goes_to_the_next_one() {
         for kind in [Kind::Read, Kind::Write, Kind::Pop, Kind::Follow, Kind::Exec] {
-            assert_eq!(fate(kind, Known::Refused, Place::Alone), Fate::Again, "{kind:?}");
+            assert_eq!(fate(kind, Known::Refused, Scope::Alone), Fate::Again, "{kind:?}");
             assert_eq!(fate(kind, Known::Refused, OPEN), Fate::Again, "{kind:?}");
         }
     }
@@ -194,14 +194,14 @@ mod tests {
     #[test]
     fn entries_that_are_new_for_a_server_that_went_cannot_be_asked_for_again() {
         for known in [Known::Refused, Known::Silent] {
-            assert_eq!(fate(Kind::FollowNew, known, Place::Alone), Fate::Say(Said::NewWhere));
+            assert_eq!(fate(Kind::FollowNew, known, Scope::Alone), Fate::Say(Said::NewWhere));
         }
     }
 
     #[test]
     fn reads_and_settings_without_an_answer_are_repeated() {
         for kind in [Kind::Read, Kind::Follow, Kind::Setting, Kind::Watch, Kind::Subscribe] {
-            assert_eq!(fate(kind, Known::Silent, Place::Alone), Fate::Again, "{kind:?}");
+            assert_eq!(fate(kind, Known::Silent, Scope::Alone), Fate::Again, "{kind:?}");
         }
     }
 
@@ -209,7 +209,7 @@ mod tests {
     fn a_write_without_an_answer_is_unknown() {
         for kind in [Kind::Write, Kind::Pop, Kind::Exec] {
             assert_eq!(
-                fate(kind, Known::Silent, Place::Alone),
+                fate(kind, Known::Silent, Scope::Alone),
                 Fate::Say(Said::Unknown),
                 "{kind:?}"
             );
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn what_cannot_be_followed_ends_with_its_server() {
-        assert_eq!(fate(Kind::Untraceable, Known::Silent, Place::Alone), Fate::Cut);
+        assert_eq!(fate(Kind::Untraceable, Known::Silent, Scope::Alone), Fate::Cut);
     }
 
     #[test]

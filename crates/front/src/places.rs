@@ -19,17 +19,18 @@ impl Places {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a place at the server with the fewest clients. Chooses `avoid` only if there is no other server.
+    /// Takes a place at the server with the fewest clients, among those that were not `tried`.
     pub(crate) fn take(
         self: &Arc<Self>,
         servers: &[Arc<str>],
-        avoid: Option<&str>,
+        tried: &[Arc<str>],
     ) -> Option<Place> {
         let mut counts = self.counts();
         let clients = |server: &Arc<str>| counts.get(server).copied().unwrap_or_default();
         let server = servers
             .iter()
-            .min_by_key(|server| (Some(server.as_ref()) == avoid, clients(server)))?
+            .filter(|server| !tried.contains(server))
+            .min_by_key(|server| clients(server))?
             .clone();
         *counts.entry(Arc::clone(&server)).or_default() += 1;
         Some(Place { server, places: Arc::clone(self) })
@@ -56,16 +57,16 @@ mod tests {
     fn the_next_client_goes_where_there_are_fewest() {
         let places = Arc::new(Places::default());
         let servers: Vec<Arc<str>> = vec!["a:1".into(), "b:1".into()];
-        let take = |avoid| places.take(&servers, avoid).expect("there are servers");
-        let first = take(None);
-        let second = take(None);
+        let take = |tried: &[Arc<str>]| places.take(&servers, tried).expect("there are servers");
+        let first = take(&[]);
+        let second = take(&[]);
         assert_ne!(first.server, second.server);
         let kept = first.server.clone();
         drop(first);
-        assert_eq!(take(None).server, kept);
-        assert_eq!(take(Some(&kept)).server, second.server);
-        assert!(places.take(&servers[..1], Some("a:1")).is_some(), "there is no other");
-        assert!(places.take(&[], None).is_none());
+        assert_eq!(take(&[]).server, kept);
+        assert_eq!(take(&[kept]).server, second.server);
+        assert!(places.take(&servers, &servers).is_none(), "there is no other");
+        assert!(places.take(&[], &[]).is_none());
         drop(second);
         assert!(places.counts().is_empty());
     }

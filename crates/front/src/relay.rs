@@ -20,7 +20,7 @@ use crate::command::Kind;
 use crate::dial::Stream;
 use crate::fate::Said;
 use crate::replies::{Refusal, Replies};
-use crate::requests::{Entry, Lost, Reply, Requests};
+use crate::requests::{Lost, Reply, Requests};
 use crate::room::Share;
 use crate::route::Role;
 use crate::session::Session;
@@ -34,6 +34,10 @@ const REQUESTS_BYTES: usize = 16 << 10;
 const STRING_BYTES_MAX: usize = 1 << 20;
 /// The relay stops reading from a client that has this many unsent bytes.
 const UNSENT_BYTES_MAX: usize = 256 << 10;
+/// The same for a client that has not read this many bytes of replies.
+const UNREAD_BYTES_MAX: usize = 1 << 20;
+/// A blocking request that a server has not refused within this time was accepted.
+const ACCEPTED_AFTER: Duration = Duration::from_millis(250);
 
 thread_local! {
     static SHARED: RefCell<Vec<u8>> = RefCell::new(vec![0; REPLIES_BYTES]);
@@ -88,7 +92,7 @@ pub(crate) struct Relay<C> {
     client_ended: bool,
     /// The connection closes once all pending output is written to the client.
     ends: bool,
-    /// A request was answered since the last call of [`Self::take_progress`].
+    /// A server has served the client since the last call of [`Self::take_progress`].
     progress: bool,
 }
 
@@ -125,6 +129,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// If they are not RESP.
     pub(crate) fn go_on(&mut self, server: Stream, messages: &[u8]) -> Result<(), Lost> {
         self.server = Some(server);
+        self.progress |= self.requests.are_none();
         if self.session.tracks() && self.session.is_resp3() {
             // The new server does not track the keys that were read from the last one.
             self.back.extend_from_slice(b">2\r\n$10\r\ninvalidate\r\n_\r\n");
@@ -150,8 +155,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         // The client may already have part of a reply, or some of several confirmations.
         let is_torn = !self.replies.is_between() && self.frame != Frame::Refused
             || self.confirmed > 0
+            || self.is_abandoned()
             || std::mem::take(&mut self.is_unsure);
         let waited = self.waits_since.take().map_or(Duration::ZERO, |since| since.elapsed());
+        self.progress |= waited >= ACCEPTED_AFTER;
         let refused = self.refused.take().unwrap_or_default();
         self.replies = Replies::default();
         self.received = Vec::new();
@@ -170,8 +177,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
 
     /// Whether the server has nothing left to answer.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.requests.in_flight(self.refused.unwrap_or_default()).is_none()
-            && self.replies.is_between()
+        !self.requests.is_in_flight(self.refused.unwrap_or_default()) && self.replies.is_between()
     }
 
     /// Whether the server refused requests because of its role or state.
@@ -191,7 +197,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
                 if self.client_ended {
                     return Poll::Ready(());
                 }
-                if self.requests.unsent_bytes() >= UNSENT_BYTES_MAX {
+                if self.is_backed_up() {
                     return Poll::Pending;
                 }
                 match self.read_client(cx) {
@@ -209,7 +215,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         self.share.holds(self.requests.kept_bytes())
     }
 
-    /// Whether a request was answered since the last call.
+    /// Whether a server has served the client since the last call.
     pub(crate) fn take_progress(&mut self) -> bool {
         std::mem::take(&mut self.progress)
     }
@@ -250,7 +256,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         if self.back.is_empty() && self.server.is_some() {
             moves |= self.read_server(cx)?;
         }
-        if !self.client_ended && self.requests.unsent_bytes() < UNSENT_BYTES_MAX {
+        if !self.client_ended && !self.is_backed_up() {
             moves |= self.read_client(cx)?;
         }
         if !leaves && !self.is_deaf {
@@ -262,6 +268,16 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return Err(Event::Over);
         }
         Ok(moves)
+    }
+
+    fn is_backed_up(&self) -> bool {
+        self.requests.to_send(false).len() >= UNSENT_BYTES_MAX
+            || self.back.len() >= UNREAD_BYTES_MAX
+    }
+
+    /// Whether the client has closed its side while a request blocks.
+    fn is_abandoned(&self) -> bool {
+        self.client_ended && self.waits_since.is_some()
     }
 
     fn read_client(&mut self, cx: &mut Context<'_>) -> Result<bool, Event> {
@@ -322,6 +338,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             let flushed = Pin::new(server).poll_flush(cx);
             self.server_has_to_flush = flushed.is_pending();
             self.is_deaf |= matches!(flushed, Poll::Ready(Err(_)));
+        }
+        // Otherwise the server would give the next element of a list to a client that is gone.
+        if self.is_abandoned()
+            && self.requests.to_send(false).is_empty()
+            && let Some(server) = &mut self.server
+        {
+            let _ = Pin::new(server).poll_shutdown(cx);
         }
     }
 
@@ -408,39 +431,6 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
         self.pass(cx, &bytes[from..at])?;
         Ok(at)
-    }
-
-    /// Completes the oldest unanswered request.
-    fn answered(&mut self, is_error: bool) -> Result<(), Event> {
-        let Some(head) = self.requests.head() else {
-            // An unsolicited reply reports an error, and the server closes the connection after it.
-            self.ends = true;
-            return Ok(());
-        };
-        self.progress = true;
-        let Entry { kind, is_queued, .. } = head;
-        if kind == Kind::Quit {
-            self.ends = true;
-        } else if kind == Kind::Reset && !is_error {
-            self.session.reset();
-        } else if kind == Kind::Setting && !is_queued && !is_error {
-            self.session.accept(self.requests.head_bytes());
-        } else if kind == Kind::Exec && !is_error {
-            let queued = self.requests.queued();
-            for (_, request) in queued.filter(|(kind, _)| *kind == Kind::Setting) {
-                self.session.accept(request);
-            }
-        }
-        self.requests.answered(is_error);
-        if self.requests.are_none() {
-            self.share.fits(0);
-        }
-        if self.waits_since.is_some() {
-            self.waits_since = None;
-            self.note_wait();
-        }
-        self.trace();
-        Ok(())
     }
 
     /// Stops matching replies to requests when the next request makes that impossible.

@@ -4,7 +4,7 @@ use crate::words::{line, line_end, number};
 
 /// The server sent invalid RESP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Malformed;
+pub(crate) struct InvalidReply;
 
 /// Counts replies as they come in pieces. Values are counted and not kept, however deep they are nested.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ impl Replies {
 
     /// Continues parsing one reply. Returns the number of bytes consumed, and whether the reply is complete. An incomplete
     /// line is not consumed.
-    pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<(usize, bool), Malformed> {
+    pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<(usize, bool), InvalidReply> {
         let begins = self.is_between();
         if begins {
             self.values_left = 1;
@@ -50,10 +50,10 @@ impl Replies {
                 return Ok((at, false));
             };
             let text = rest[..end].strip_suffix(b"\r").unwrap_or(&rest[..end]);
-            let Some((kind, text)) = text.split_first() else { return Err(Malformed) };
+            let Some((kind, text)) = text.split_first() else { return Err(InvalidReply) };
             at += end + 1;
             let count =
-                || if text.starts_with(b"-") { Some(0) } else { number(text) }.ok_or(Malformed);
+                || if text.starts_with(b"-") { Some(0) } else { number(text) }.ok_or(InvalidReply);
             match kind {
                 b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'(' => self.values_left -= 1,
                 b'$' | b'=' | b'!' => {
@@ -66,7 +66,7 @@ impl Replies {
                 b'%' => self.values_left = self.values_left - 1 + 2 * count()?,
                 // An attribute describes the next value, and does not count as a value itself.
                 b'|' => self.values_left += 2 * count()?,
-                _ => return Err(Malformed),
+                _ => return Err(InvalidReply),
             }
         }
     }
@@ -102,7 +102,10 @@ pub(crate) fn refusal(error: &[u8]) -> Option<Refusal> {
     };
     if is_not_master {
         Some(Refusal::NotMaster)
-    } else if error.starts_with(b"LOADING ") || error.starts_with(b"MASTERDOWN ") {
+    } else if error.starts_with(b"LOADING ") && has(b"is loading the dataset")
+        || error.starts_with(b"MASTERDOWN Link with")
+    {
+        // The first word is not enough: a script can return it after it has written.
         Some(Refusal::NotReady)
     } else {
         error.starts_with(b"ERR max number of clients").then_some(Refusal::TurnedAway)
@@ -231,7 +234,7 @@ mod tests {
     #[test]
     fn what_is_no_reply_is_an_error() {
         for bytes in [&b"HTTP/1.1 400\r\n"[..], b"\r\n", b"$a\r\n", b"*99999999999\r\n"] {
-            assert_eq!(Replies::default().take(bytes), Err(Malformed));
+            assert_eq!(Replies::default().take(bytes), Err(InvalidReply));
         }
     }
 

@@ -46,6 +46,8 @@ pub(crate) struct Requests {
     may_begin: bool,
     /// Some bytes of unanswered requests were discarded.
     is_torn: bool,
+    /// A setting was discarded before it was recorded, so the session cannot be restored on another server.
+    is_pinned: bool,
     /// Bytes are forwarded without being parsed.
     is_untraced: bool,
 }
@@ -114,11 +116,6 @@ impl Requests {
         self.bytes.len()
     }
 
-    /// The number of bytes that are not yet written to the server.
-    pub(crate) fn unsent_bytes(&self) -> usize {
-        self.bytes.len() - self.sent
-    }
-
     /// Whether every whole request is answered.
     pub(crate) fn has_no_whole(&self) -> bool {
         self.entries.len() == self.answered
@@ -134,18 +131,20 @@ impl Requests {
         self.is_untraced
     }
 
-    /// The first request that is sent and awaits a reply, after skipping `skipped` unanswered requests. Also returns its
-    /// index among the unanswered requests.
-    pub(crate) fn in_flight(&self, skipped: usize) -> Option<(usize, Entry)> {
-        let mut end = self.answered_bytes;
-        let entries = self.entries.iter().skip(self.answered).enumerate();
-        let has = entries.take_while(|(_, entry)| {
-            end += entry.bytes as usize;
-            end <= self.sent
-        });
-        has.skip(skipped)
-            .find(|(_, entry)| !matches!(entry.reply, Reply::Said(_)))
-            .map(|(index, entry)| (index, *entry))
+    /// The first request that a server has to answer, after skipping `skipped` unanswered requests. Also returns its index
+    /// among the unanswered requests.
+    pub(crate) fn for_server(&self, skipped: usize) -> Option<(usize, Entry)> {
+        let entries = self.entries.range(self.answered..).copied().enumerate();
+        entries.skip(skipped).find(|(_, entry)| !matches!(entry.reply, Reply::Said(_)))
+    }
+
+    /// Whether that request was sent.
+    pub(crate) fn is_in_flight(&self, skipped: usize) -> bool {
+        self.for_server(skipped).is_some_and(|(index, _)| {
+            let sizes =
+                self.entries.range(..=self.answered + index).map(|entry| entry.bytes as usize);
+            sizes.sum::<usize>() <= self.sent
+        })
     }
 
     /// Parses the appended bytes.
@@ -236,11 +235,9 @@ impl Requests {
             }
         };
         // An inline request cannot be parsed reliably for replay.
-        let kind = if kind == Kind::Setting && self.bytes.get(begin) != Some(&b'*') {
-            Kind::Untraceable
-        } else {
-            kind
-        };
+        let is_state = matches!(kind, Kind::Setting | Kind::Subscribe | Kind::Unsubscribe);
+        let kind =
+            if is_state && self.bytes.get(begin) != Some(&b'*') { Kind::Untraceable } else { kind };
         let is_queued = self.next.after_multi && kind != Kind::Reset && kind != Kind::Quit;
         let mut entry = Entry {
             bytes: u32::try_from(bytes).map_err(|_| Malformed)?,
@@ -418,6 +415,11 @@ impl Requests {
             let gone = left.min(entry.bytes as usize);
             entry.bytes -= u32::try_from(gone).unwrap_or_default();
             left -= gone;
+            self.is_pinned |= gone > 0 && entry.kind == Kind::Setting;
+            if gone > 0 && matches!(entry.kind, Kind::Subscribe | Kind::Unsubscribe) {
+                // Without the channels, the number of confirmations is unknown.
+                entry.kind = Kind::Untraceable;
+            }
         }
         self.bytes.advance(bytes);
         self.sent = 0;
@@ -431,7 +433,7 @@ impl Requests {
     /// Stops parsing the client's bytes, starting with the next request.
     pub(crate) fn trace_no_more(&mut self) {
         self.is_untraced = true;
-        self.entries = VecDeque::new();
+        (self.entries, self.answered) = (VecDeque::new(), 0);
         self.cleared = self.bytes.len();
         self.drop_sent();
     }

@@ -28,8 +28,8 @@ pub(crate) struct Server {
 pub(crate) enum Closed {
     /// The server cannot be reached, or is not ready yet.
     NotNow,
-    /// The server rejects the client's login.
-    Login,
+    /// The server rejects the client's login, database, protocol, tracking or subscriptions.
+    Rejected,
     /// TLS to the server fails until a setting or a certificate is changed.
     NoTls,
 }
@@ -60,24 +60,24 @@ pub(crate) async fn open(
 
 async fn introduce(server: &mut Server, session: &Session) -> Result<(), Closed> {
     let mut requests = Vec::new();
-    // For each request, whether an error reply means that the login failed.
-    let mut logins = Vec::new();
-    for (setting, is_login) in session.settings() {
+    // For each request, whether an error reply means that the client cannot continue.
+    let mut essential = Vec::new();
+    for (setting, is_essential) in session.settings() {
         requests.extend_from_slice(setting);
-        logins.push(is_login);
+        essential.push(is_essential);
     }
     requests.extend_from_slice(&request(&[b"PING"]));
-    logins.push(false);
+    essential.push(false);
     for subscription in session.subscriptions() {
         requests.extend_from_slice(&subscription);
-        logins.push(false);
+        essential.push(true);
     }
     server.stream.write_all(&requests).await.map_err(|_| Closed::NotNow)?;
     server.stream.flush().await.map_err(|_| Closed::NotNow)?;
     let mut received = Vec::new();
-    let mut logins = logins.into_iter();
-    let mut next = logins.next();
-    while let Some(is_login) = next {
+    let mut essential = essential.into_iter();
+    let mut next = essential.next();
+    while let Some(is_essential) = next {
         // These replies are short, so each is parsed from its beginning after every read.
         let (bytes, is_whole) = match received.as_slice() {
             [] => (0, false),
@@ -86,20 +86,20 @@ async fn introduce(server: &mut Server, session: &Session) -> Result<(), Closed>
         if is_whole {
             let reply: Vec<u8> = received.drain(..bytes).collect();
             if reply.starts_with(b"-") {
-                if refusal(&reply).is_some() {
+                if refusal(&reply).is_some() || reply.starts_with(b"-BUSY ") {
                     return Err(Closed::NotNow);
                 }
                 // A server without a password answers `AUTH` with an error, but accepts every client.
                 let is_open = memmem::find(&reply, b"no password")
                     .or(memmem::find(&reply, b"without any password"));
-                if is_login && is_open.is_none() {
-                    return Err(Closed::Login);
+                if is_essential && is_open.is_none() {
+                    return Err(Closed::Rejected);
                 }
             }
             if told(&reply) == Told::Push {
                 server.messages.extend_from_slice(&reply);
             } else {
-                next = logins.next();
+                next = essential.next();
             }
             continue;
         }

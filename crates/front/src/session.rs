@@ -7,10 +7,10 @@ use crate::words::{request, words};
 
 /// The settings and subscriptions that the server accepted. Passwords are kept in memory, and are never shown.
 #[derive(Default)]
-pub(crate) struct Session(Option<Box<Told>>);
+pub(crate) struct Session(Option<Box<Recorded>>);
 
 #[derive(Default)]
-struct Told {
+struct Recorded {
     settings: BTreeMap<Setting, Vec<u8>>,
     subscriptions: BTreeSet<(Subscribed, Vec<u8>)>,
 }
@@ -22,9 +22,21 @@ enum Setting {
     Protocol,
     Name,
     Client(Vec<u8>),
-    Tracking,
+    /// By its prefixes, because a later request adds to them.
+    Tracking(Vec<Vec<u8>>),
     Cluster,
     Database,
+}
+
+impl Setting {
+    fn is_tracking(&self) -> bool {
+        matches!(self, Self::Tracking(_))
+    }
+
+    /// Whether requests would do something else without it.
+    fn is_essential(&self) -> bool {
+        matches!(self, Self::Login | Self::Protocol | Self::Tracking(_) | Self::Database)
+    }
 }
 
 /// The kind of a subscription.
@@ -51,9 +63,7 @@ impl Session {
 
     /// Whether the client receives messages, and so needs a server even without requests.
     pub(crate) fn listens(&self) -> bool {
-        self.0.as_ref().is_some_and(|told| {
-            !told.subscriptions.is_empty() || told.settings.contains_key(&Setting::Tracking)
-        })
+        self.is_subscribed() || self.tracks()
     }
 
     /// Whether the client has subscriptions.
@@ -63,7 +73,7 @@ impl Session {
 
     /// Whether the client uses tracking, so that its cache must be invalidated after a change of server.
     pub(crate) fn tracks(&self) -> bool {
-        self.0.as_ref().is_some_and(|told| told.settings.contains_key(&Setting::Tracking))
+        self.0.as_ref().is_some_and(|told| told.settings.keys().any(Setting::is_tracking))
     }
 
     /// Whether the client speaks RESP3.
@@ -107,9 +117,13 @@ impl Session {
             (b"CLIENT", [word, rest @ ..]) => match (word.to_ascii_uppercase().as_slice(), rest) {
                 (b"SETNAME", _) => set(Setting::Name, &words),
                 (b"TRACKING", [state, ..]) if state.eq_ignore_ascii_case(b"OFF") => {
-                    told.settings.remove(&Setting::Tracking);
+                    told.settings.retain(|setting, _| !setting.is_tracking());
                 }
-                (b"TRACKING", _) => set(Setting::Tracking, &words),
+                (b"TRACKING", _) => {
+                    let prefixes =
+                        rest.windows(2).filter(|pair| pair[0].eq_ignore_ascii_case(b"PREFIX"));
+                    set(Setting::Tracking(prefixes.map(|pair| pair[1].to_vec()).collect()), &words);
+                }
                 // `LIB-NAME` and `LIB-VER` are separate settings.
                 (b"SETINFO", [field, ..]) => {
                     set(
@@ -152,7 +166,8 @@ impl Session {
             Some(b's' | b'S') => Subscribed::Shard,
             _ => Subscribed::Channel,
         };
-        let of_kind = |told: &Told| told.subscriptions.iter().filter(|(of, _)| *of == kind).count();
+        let of_kind =
+            |told: &Recorded| told.subscriptions.iter().filter(|(of, _)| *of == kind).count();
         self.0.as_deref().map_or(0, of_kind)
     }
 
@@ -161,10 +176,10 @@ impl Session {
         self.0 = None;
     }
 
-    /// The requests that restore the settings, and for each whether it is the login. They are sent before the `PING`.
+    /// The requests that restore the settings, and for each whether it must succeed. They are sent before the `PING`.
     pub(crate) fn settings(&self) -> impl Iterator<Item = (&[u8], bool)> {
         let settings = self.0.iter().flat_map(|told| &told.settings);
-        settings.map(|(setting, request)| (request.as_slice(), *setting == Setting::Login))
+        settings.map(|(setting, request)| (request.as_slice(), setting.is_essential()))
     }
 
     /// The requests that restore the subscriptions. They are sent last, because messages may follow immediately.

@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::{Event, Relay};
 use crate::command::Kind;
 use crate::replies::{Refusal, Replies, Told, has_refusal, refusal, told};
-use crate::requests::Reply;
+use crate::requests::{Entry, Reply};
 use crate::words::words;
 
 /// The kind of a frame from the server.
@@ -59,6 +59,40 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         Ok(Some(Frame::Answer { reply, is_error }))
     }
 
+    /// Completes the oldest unanswered request.
+    pub(super) fn answered(&mut self, is_error: bool) -> Result<(), Event> {
+        let Some(head) = self.requests.head() else {
+            // An unsolicited reply reports an error, and the server closes the connection after it.
+            self.ends = true;
+            return Ok(());
+        };
+        let Entry { kind, is_queued, .. } = head;
+        if kind == Kind::Quit {
+            self.ends = true;
+        } else if kind == Kind::Reset && !is_error {
+            self.session.reset();
+        } else if kind == Kind::Setting && !is_queued && !is_error {
+            self.session.accept(self.requests.head_bytes());
+        } else if kind == Kind::Exec && !is_error {
+            let queued = self.requests.queued();
+            for (_, request) in queued.filter(|(kind, _)| *kind == Kind::Setting) {
+                self.session.accept(request);
+            }
+        }
+        self.requests.answered(is_error);
+        // A replica accepts the `MULTI` of a replayed transaction again and again, and refuses the rest.
+        self.progress |= head.reply != Reply::Given || self.requests.has_no_whole();
+        if self.requests.are_none() {
+            self.share.fits(0);
+        }
+        if self.waits_since.is_some() {
+            self.waits_since = None;
+            self.note_wait();
+        }
+        self.trace();
+        Ok(())
+    }
+
     /// Records a refusal. This server gets no more requests.
     fn note_refusal(&mut self, refusal: Refusal) {
         let none_read = refusal == Refusal::TurnedAway;
@@ -90,7 +124,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// Drops a refusal or a reply that follows one. These requests are sent to the next server in their original order.
     fn skip(&mut self, frame: &[u8]) -> Result<Frame, Event> {
         let refused = self.refused.unwrap_or_default();
-        let Some((index, entry)) = self.requests.in_flight(refused) else {
+        let Some((index, entry)) = self.requests.for_server(refused) else {
             return Ok(Frame::Refused);
         };
         self.refused = Some(index + 1);

@@ -1,13 +1,12 @@
 //! Handles unanswered requests when the front leaves a server, or when no server accepts them.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::BytesMut;
 
 use super::{Entry, Lost, Next, Reply, Requests};
 use crate::command::Kind;
-use crate::fate::{Fate, Known, Place, Said, fate};
+use crate::fate::{Fate, Known, Said, Scope, fate};
 use crate::words::with_less_time;
 
 impl Requests {
@@ -17,11 +16,11 @@ impl Requests {
     /// # Errors
     /// If no reply would be correct. The client's connection is closed then.
     pub(crate) fn leave(&mut self, refused: usize, waited: Duration) -> Result<(), Lost> {
-        if self.is_torn || self.is_untraced {
+        if self.is_torn || self.is_pinned || self.is_untraced {
             return Err(Lost);
         }
         let old = std::mem::take(&mut self.bytes);
-        let entries = std::mem::take(&mut self.entries);
+        let mut entries = std::mem::take(&mut self.entries);
         let (answered, sent) = (std::mem::take(&mut self.answered), std::mem::take(&mut self.sent));
         self.answered_bytes = 0;
         self.standing.watched_elsewhere |= std::mem::take(&mut self.watches);
@@ -38,14 +37,14 @@ impl Requests {
                 _ => Some(Known::Unsent),
             });
         }
-        let place = |index: usize| self.place(&entries, &known, answered, index);
+        let scopes = self.scopes(entries.make_contiguous(), &known);
         let fates: Vec<Fate> = (0..entries.len())
-            .map(|index| match (known[index], place(index)) {
+            .map(|index| match (known[index], scopes[index]) {
                 // The client already has the reply, and the transaction is not replayed.
-                (None, Place::Transaction { exec_is_silent: true, .. }) => Fate::Say(Said::Queued),
+                (None, Scope::Transaction { exec_is_silent: true, .. }) => Fate::Say(Said::Queued),
                 (None, _) => Fate::Again,
-                (Some(known), place) => {
-                    match (fate(entries[index].kind, known, place), entries[index].reply) {
+                (Some(known), scope) => {
+                    match (fate(entries[index].kind, known, scope), entries[index].reply) {
                         // The server got a harmless request in its place.
                         (Fate::Say(_), Reply::Instead(said)) => Fate::Say(said),
                         (fate, _) => fate,
@@ -66,6 +65,7 @@ impl Requests {
                 Fate::Cut => return Err(Lost),
                 Fate::Say(_) if has_answer => {}
                 Fate::Say(said) => {
+                    self.standing.watched_elsewhere &= !entry.kind.ends_transaction();
                     self.entries.push_back(Entry { bytes: 0, reply: Reply::Said(said), ..entry });
                 }
                 Fate::Again => {
@@ -105,28 +105,23 @@ impl Requests {
         Ok(())
     }
 
-    /// Finds out whether a request is part of a transaction, and the state of that transaction.
-    fn place(
-        &self,
-        entries: &VecDeque<Entry>,
-        known: &[Option<Known>],
-        answered: usize,
-        index: usize,
-    ) -> Place {
-        let entry = entries[index];
-        if !entry.is_queued && entry.kind != Kind::Multi {
-            return Place::Alone;
+    /// For each request, whether it is part of a transaction, and the state of that transaction. `known` is `None` for
+    /// requests that are answered.
+    fn scopes(&self, entries: &[Entry], known: &[Option<Known>]) -> Vec<Scope> {
+        let mut scopes = Vec::with_capacity(entries.len());
+        for unit in entries.chunk_by(|_, next| next.is_queued) {
+            let (first, last) = (scopes.len(), scopes.len() + unit.len() - 1);
+            let scope = match unit[0].kind == Kind::Multi || unit[0].is_queued {
+                true => Scope::Transaction {
+                    exec_is_silent: entries[last].kind == Kind::Exec
+                        && known[last] == Some(Known::Silent),
+                    is_begun: self.may_begin || known[first].is_none(),
+                },
+                false => Scope::Alone,
+            };
+            scopes.resize(last + 1, scope);
         }
-        let is_begin =
-            |index: &usize| entries[*index].kind == Kind::Multi && !entries[*index].is_queued;
-        let begin = (0..=index).rev().find(is_begin);
-        let exec = (index..entries.len())
-            .take_while(|at| *at == index || entries[*at].is_queued)
-            .find(|at| entries[*at].is_queued && entries[*at].kind == Kind::Exec);
-        Place::Transaction {
-            exec_is_silent: exec.is_some_and(|exec| known[exec] == Some(Known::Silent)),
-            is_begun: self.may_begin || begin.is_some_and(|begin| begin < answered),
-        }
+        scopes
     }
 
     /// Answers all waiting requests with `said`. Fails if they include a transaction or an incomplete request.

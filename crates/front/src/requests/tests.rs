@@ -89,7 +89,7 @@ fn a_long_string_is_sent_before_it_is_whole() {
     let mut requests = Requests::new(false);
     requests.buffer().extend_from_slice(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\nxxx");
     requests.read().expect("a beginning");
-    assert_eq!(requests.unsent_bytes(), requests.to_send(false).len());
+    assert_eq!(requests.kept_bytes(), requests.to_send(false).len());
     assert_eq!(requests.expected_bytes(), 99_999);
     let sent = requests.to_send(false).len();
     requests.sent(sent);
@@ -237,4 +237,39 @@ fn what_waited_too_long_is_answered() {
     assert!(requests.are_none() && requests.has_no_whole());
     come(&mut requests, "MULTI");
     assert_eq!(requests.give_up(Said::NotInTime), Err(Lost));
+}
+
+#[test]
+fn no_part_of_a_transaction_is_repeated_alone() {
+    let mut requests = sent("MULTI|INCR a|INCR b|EXEC");
+    requests.answered(false);
+    expect(&mut requests, 1, "", "Queued Queued Unknown");
+}
+
+#[test]
+fn a_watch_ends_with_a_transaction_of_unknown_outcome() {
+    let mut requests = sent("WATCH a|MULTI|EXEC");
+    requests.answered(false);
+    come(&mut requests, "MULTI|EXEC");
+    expect(&mut requests, 0, "MULTI|EXEC", "Begun Unknown - -");
+}
+
+#[test]
+fn a_client_whose_setting_was_forgotten_is_not_moved() {
+    let mut requests = sent("SELECT 3");
+    requests.forget_sent();
+    requests.answered(false);
+    assert_eq!(after(&mut requests, 0), None);
+}
+
+#[test]
+fn a_subscription_whose_channels_are_unknown_is_not_traced() {
+    let mut inline = Requests::new(false);
+    inline.buffer().extend_from_slice(b"SUBSCRIBE a\r\n");
+    inline.read().expect("a request");
+    let mut forgotten = sent("SUBSCRIBE a");
+    forgotten.forget_sent();
+    for requests in [inline, forgotten] {
+        assert_eq!(requests.peek().map(|entry| entry.kind), Some(Kind::Untraceable));
+    }
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a rig that does not work is a failed test")]
 
 mod crash;
+mod limits;
 mod pieces;
 mod planned;
 mod reads;

@@ -112,3 +112,17 @@ async fn a_resp2_client_gets_no_invalidation() {
     next.send("$-1\r\n").await;
     client.expect("$-1\r\n").await;
 }
+
+#[tokio::test]
+async fn a_server_that_is_busy_gets_the_session_later() {
+    let select = "*2\r\n$6\r\nSELECT\r\n$1\r\n3\r\n";
+    let (mut client, server, mut servers) = after(select, "+OK\r\n").await;
+    drop(server);
+    client.send("GET a\r\n").await;
+    let mut busy = servers.recv().await.unwrap();
+    busy.send(&"-BUSY Redis is busy running a script.\r\n".repeat(2)).await;
+    let mut next = timeout(PATIENCE, servers.recv()).await.unwrap().unwrap();
+    next.expect(&[select, PING].concat()).await;
+    next.send("+OK\r\n+PONG\r\n").await;
+    next.expect("GET a\r\n").await;
+}

@@ -1,0 +1,128 @@
+//! What happens at the limits of time and memory, and when a server or a client is not as expected.
+
+use std::time::Duration;
+
+use failover_front::{Role, Route, Settings};
+use tokio::time::{sleep, timeout};
+
+use crate::rig::{PATIENCE, Rig, Server};
+
+const HOLD_MAX: Duration = Duration::from_secs(2);
+
+async fn wait_for_blocked(server: &Server, count: usize) {
+    let expected = format!("blocked_clients:{count}");
+    let waiting = async {
+        let mut client = server.client().await;
+        loop {
+            client.send("INFO clients|PING").await;
+            loop {
+                match client.line().await {
+                    line if line == expected => return,
+                    line if line == "+PONG" => break,
+                    _ => {}
+                }
+            }
+            sleep(Duration::from_millis(2)).await;
+        }
+    };
+    timeout(PATIENCE, waiting).await.expect(&expected);
+}
+
+#[tokio::test]
+async fn a_blocked_client_that_goes_away_takes_no_element() {
+    let rig = Rig::start(Settings::default()).await;
+    let mut worker = rig.client().await;
+    worker.send("BLPOP jobs 0").await;
+    wait_for_blocked(&rig.master, 1).await;
+    drop(worker);
+    wait_for_blocked(&rig.master, 0).await;
+    rig.master.ask("RPUSH jobs one").await;
+    // A client that has only stopped sending still gets what is there.
+    let mut worker = rig.client().await;
+    worker.send("BLPOP jobs 0").await;
+    worker.end().await;
+    worker.expect("*2 $4 jobs $3 one").await;
+}
+
+#[tokio::test]
+async fn time_with_a_server_does_not_count_as_waiting_for_one() {
+    let mut rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
+    let (mut worker, mut listener, mut open) =
+        (rig.client().await, rig.client().await, rig.client().await);
+    worker.send("BLPOP jobs 0").await;
+    listener.send("SUBSCRIBE news").await;
+    listener.expect("*3 $9 subscribe $4 news :1").await;
+    open.send("MULTI|INCR a").await;
+    open.expect("+OK +QUEUED").await;
+    for _ in 0..3 {
+        wait_for_blocked(&rig.master, 1).await;
+        sleep(HOLD_MAX).await;
+        rig.pause().await;
+        rig.switch_over().await;
+    }
+    rig.master.ask("RPUSH jobs one").await;
+    worker.expect("*2 $4 jobs $3 one").await;
+    listener.send("PING").await;
+    listener.expect("*2 $4 pong").await;
+    open.send("EXEC").await;
+    open.expect("*1 :1").await;
+}
+
+#[tokio::test]
+async fn a_transaction_that_no_server_accepts_ends_its_connection() {
+    let rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
+    rig.route.send_replace(Route::to_master(&rig.replica.addr));
+    let mut client = rig.client().await;
+    assert_eq!(client.ask("MULTI|SET a 1|EXEC").await, "+OK");
+    assert_eq!(client.line().await, "");
+}
+
+#[tokio::test]
+async fn nothing_is_written_to_another_database() {
+    let mut rig = Rig::start(Settings::default()).await;
+    assert_eq!(rig.replica.ask("ACL SETUSER default -select").await, "+OK");
+    let mut client = rig.client().await;
+    assert_eq!(client.ask("SELECT 3").await, "+OK");
+    rig.pause().await;
+    rig.switch_over().await;
+    assert_eq!(client.ask("SET a 1").await, "");
+    assert_eq!(rig.master.ask("EXISTS a").await, ":0");
+}
+
+#[tokio::test]
+async fn an_error_of_a_script_is_not_taken_for_a_refusal() {
+    let rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
+    let mut client = rig.client().await;
+    client.send(r"EVAL redis.call('incr','a');return{err='LOADING\32cache'} 0|INCR a").await;
+    client.expect("-LOADING :2").await;
+}
+
+#[tokio::test]
+async fn readers_pass_over_a_dead_replica() {
+    let rig = Rig::start(Settings { role: Role::Replica, ..Settings::default() }).await;
+    let dead = tokio::net::TcpSocket::new_v4().unwrap();
+    dead.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let replicas = [dead.local_addr().unwrap().to_string(), rig.replica.addr.clone()];
+    rig.route.send_modify(|route| route.replicas = replicas.map(Into::into).into());
+    assert_eq!(rig.client().await.ask("PING").await, "+PONG");
+}
+
+#[tokio::test]
+async fn a_long_write_is_refused_at_an_address_for_reads() {
+    let rig = Rig::start(Settings { role: Role::PreferReplica, ..Settings::default() }).await;
+    let mut client = rig.client().await;
+    client.send(&format!("MSET{}|PING", " key value".repeat(30_000))).await;
+    client.expect("-READONLY +PONG").await;
+}
+
+#[tokio::test]
+async fn every_tracked_prefix_outlasts_a_change() {
+    let mut rig = Rig::start(Settings::default()).await;
+    let mut client = rig.client().await;
+    client.send("CLIENT TRACKING ON BCAST PREFIX a|CLIENT TRACKING ON BCAST PREFIX b").await;
+    client.expect("+OK +OK").await;
+    rig.pause().await;
+    rig.switch_over().await;
+    client.send("CLIENT TRACKINGINFO").await;
+    client.expect("*6 $5 flags *2 $2 on $5 bcast $8 redirect :0 $8 prefixes *2 $1 a $1 b").await;
+}
