@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
-use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
 /// Maximum length of a file in bytes. The certificates of all authorities of a system are shorter.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
@@ -78,13 +78,14 @@ pub(crate) struct Kept<S: Source>(Arc<SharedFiles<S>>);
 struct SharedFiles<S: Source> {
     source: S,
     last: Mutex<Last<S::Made>>,
+    /// Whether the files are being read. It changes only while `last` is locked.
+    is_looking: watch::Sender<bool>,
 }
 
 struct Last<T> {
     made: Arc<T>,
     digest: [u8; 32],
     looked_at: Instant,
-    is_looking: bool,
     /// Why the files cannot be used now, if that was logged.
     problem: Option<String>,
 }
@@ -118,8 +119,12 @@ impl<S: Source> Kept<S> {
 
     fn with(source: S, made: S::Made, digest: [u8; 32], problem: Option<String>) -> Self {
         let made = Arc::new(made);
-        let last = Last { made, digest, looked_at: Instant::now(), is_looking: false, problem };
-        Self(Arc::new(SharedFiles { source, last: Mutex::new(last) }))
+        let last = Last { made, digest, looked_at: Instant::now(), problem };
+        Self(Arc::new(SharedFiles {
+            source,
+            last: Mutex::new(last),
+            is_looking: watch::Sender::new(false),
+        }))
     }
 
     pub(crate) fn source(&self) -> &S {
@@ -128,9 +133,10 @@ impl<S: Source> Kept<S> {
 
     /// The present value.
     pub(crate) async fn current(&self) -> Arc<S::Made> {
-        if let Some(look) = self.look_if_due() {
-            let _ = timeout(LOOK_TIMEOUT, look).await;
-        }
+        self.look_if_due();
+        // Every caller waits, not only the one that began the read: the last value may have a token that was removed long ago.
+        let deadline = self.last().looked_at + LOOK_TIMEOUT;
+        let _ = timeout_at(deadline, self.0.is_looking.subscribe().wait_for(|looks| !looks)).await;
         Arc::clone(&self.last().made)
     }
 
@@ -140,17 +146,14 @@ impl<S: Source> Kept<S> {
         Arc::clone(&self.last().made)
     }
 
-    fn look_if_due(&self) -> Option<JoinHandle<()>> {
-        {
-            let mut last = self.last();
-            // If the disk hangs, only one thread may wait for it.
-            if last.is_looking || last.looked_at.elapsed() < LOOK_INTERVAL {
-                return None;
-            }
-            (last.is_looking, last.looked_at) = (true, Instant::now());
+    fn look_if_due(&self) {
+        let mut last = self.last();
+        // If the disk hangs, only one thread may wait for it.
+        if last.looked_at.elapsed() >= LOOK_INTERVAL && !self.0.is_looking.send_replace(true) {
+            last.looked_at = Instant::now();
+            let this = self.clone();
+            tokio::task::spawn_blocking(move || this.look());
         }
-        let this = self.clone();
-        Some(tokio::task::spawn_blocking(move || this.look()))
     }
 
     fn look(&self) {
@@ -161,7 +164,7 @@ impl<S: Source> Kept<S> {
             false => source.make(&files).map(|made| Some((made, digest))),
         });
         let mut last = self.last();
-        last.is_looking = false;
+        self.0.is_looking.send_replace(false);
         match read {
             Ok(None) => last.problem = None,
             Ok(Some((made, digest))) => {
@@ -232,7 +235,9 @@ mod tests {
 
     async fn seen(kept: &Kept<Number>) -> u32 {
         kept.last().looked_at -= LOOK_INTERVAL;
-        *kept.current().await
+        let (first, second) = tokio::join!(kept.current(), kept.current());
+        assert_eq!(first, second, "callers at the same time");
+        *first
     }
 
     #[tokio::test]
