@@ -111,6 +111,11 @@ impl Guide {
         !self.route.is_closed()
     }
 
+    #[cfg(feature = "cli")]
+    pub(crate) fn knows_master(&self) -> bool {
+        self.route.borrow().master.is_some()
+    }
+
     /// Updates the route from the current state of the group.
     pub(crate) fn lead(&mut self, group: RoutedGroup) {
         let RoutedGroup { master, status, instances } = group;

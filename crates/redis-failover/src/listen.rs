@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -21,6 +22,9 @@ const LISTEN_RETRY: Duration = Duration::from_secs(1);
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// A lasting failure is logged once a minute.
 const FAILURES_PER_WARNING: u32 = 1200;
+/// Idle time before the first TCP keepalive probe, and the pause between probes.
+const KEEPALIVE: Duration = Duration::from_secs(60);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum time for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Every TLS connection begins with this byte.
@@ -119,8 +123,7 @@ impl Listener {
         loop {
             match self.socket.accept().await {
                 Ok((socket, _)) => {
-                    // Answers are single writes, and clients wait for them.
-                    let _ = socket.set_nodelay(true);
+                    set_options(&socket);
                     return Arrival { socket, certificates: self.certificates.clone() };
                 }
                 Err(error) if is_of_one_connection(&error) => {}
@@ -175,6 +178,15 @@ impl Arrival {
         };
         let _ = timeout(REFUSAL_TIMEOUT, refusal).await;
     }
+}
+
+/// Sets the TCP options for a connection with requests and replies.
+pub(crate) fn set_options(socket: &TcpStream) {
+    // Messages are single writes, and the other side waits for them.
+    let _ = socket.set_nodelay(true);
+    // Subscribers are silent for days. Without keepalive the connection of a dead host would stay open.
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_INTERVAL);
+    let _ = SockRef::from(socket).set_tcp_keepalive(&keepalive);
 }
 
 fn is_of_one_connection(error: &io::Error) -> bool {

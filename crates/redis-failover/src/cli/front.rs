@@ -151,6 +151,12 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
                 }
             }
         };
+        // A node without a leader may be cut off, and name a master that was replaced.
+        let answer =
+            answer.and_then(|answer| match answer.knows_leader() || !guide.knows_master() {
+                true => Ok(answer),
+                false => Err(Failure::new(Exit::NotAsked, "no node knows a leader".to_owned())),
+            });
         let node = answer.as_ref().ok().map(|answer| answer.node.clone());
         match answer.and_then(|answer| answer.read::<ReadMetadata<OneGroup<RoutedGroup>>>()) {
             Ok(answer) => {

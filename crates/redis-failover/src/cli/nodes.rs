@@ -228,7 +228,7 @@ impl Nodes {
 }
 
 impl NodeAnswer {
-    fn knows_leader(&self) -> bool {
+    pub(super) fn knows_leader(&self) -> bool {
         serde_json::from_slice(&self.body).map_or(true, |Leader { leader }| leader.is_some())
     }
 

@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
+use crate::listen::set_options;
 use crate::redis::Logins;
 use crate::tls::Tls;
 
@@ -116,7 +117,7 @@ impl ServerDialer {
 
 async fn connect(addr: &str) -> io::Result<TcpStream> {
     let stream = timeout(ANSWER_TIMEOUT, TcpStream::connect(addr)).await??;
-    let _ = stream.set_nodelay(true);
+    set_options(&stream);
     Ok(stream)
 }
 

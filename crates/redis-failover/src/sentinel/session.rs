@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::broadcast;
 use tokio_io_timeout::TimeoutStream;
@@ -26,9 +25,6 @@ use crate::listen::{Arrival, Stream, WITHOUT_TLS};
 
 /// Maximum time in which a client reads nothing of what it is sent.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Idle time before the first TCP keepalive probe, and the pause between probes.
-const KEEPALIVE: Duration = Duration::from_secs(60);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Replies to pipelined requests are written together, up to this size.
 const GATHERED_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of channels and patterns of a connection.
@@ -58,9 +54,6 @@ pub(super) struct Session {
 pub(super) async fn hold(arrival: Arrival, context: Arc<Context>) {
     let socket = &arrival.socket;
     let (Ok(addr), Ok(local_addr)) = (socket.peer_addr(), socket.local_addr()) else { return };
-    // Subscribers are silent for days. Without keepalive the connection of a dead host would stay open.
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_INTERVAL);
-    let _ = SockRef::from(socket).set_tcp_keepalive(&keepalive);
     let Ok(stream) = arrival.begin(WITHOUT_TLS).await else { return };
     let peer = Peer::of(&stream);
     let place = context.clients.enter(addr, local_addr, context.now());

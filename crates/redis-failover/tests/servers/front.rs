@@ -4,11 +4,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redis::{Connection, RedisError};
+use serde_json::json;
 
 use crate::common::child::{Owned, command};
 use crate::common::ports::Port;
 use crate::common::scenario::{guard_by_file, switch_over, wait_until_guarded};
-use crate::common::{self, Daemon, Group, PATIENCE, ServerKind, wait_until};
+use crate::common::webhook::{Answer, Webhook};
+use crate::common::{self, Daemon, Group, PATIENCE, Server, ServerKind, wait_until};
 
 /// How many changes of master there are, and as many seconds for hundreds of them: `FRONT_ROUNDS=300`.
 fn rounds() -> usize {
@@ -278,4 +280,31 @@ fn the_command_follows_any_node_and_goes_on_without_them() {
     increment();
     front.signal(rustix::process::Signal::TERM);
     assert_eq!(front.wait(PATIENCE).code(), Some(0));
+}
+
+/// The test plays the node, because a real one has a leader again before the front has asked it.
+#[test]
+fn the_command_does_not_return_to_the_master_of_a_node_that_is_cut_off() {
+    let start = || Server::start(ServerKind::Redis, &common::Options::default());
+    let (new, old) = (start(), start());
+    let names = |master: &Server, leader: Option<&str>| {
+        let group = json!({"master": master.addr(), "status": "active", "instances": []});
+        let as_of = "2026-01-01T00:00:00.000Z";
+        let body = json!({"node": "a", "leader": leader, "as_of": as_of, "group": group});
+        Answer::Status(200, body.to_string().leak())
+    };
+    let (node, port) = (Webhook::start(names(&new, Some("a"))), Port::take());
+    let mut front = command(Daemon::binary());
+    front.args(["front", "--group", GROUP, "--listen", &format!("127.0.0.1:{}", port.number())]);
+    front.args(["--nodes", &format!("http://{}", node.addr())]);
+    let _front = Owned::start(front).expect("the program can be started");
+    let mut connection = connect(port.number());
+    let mut increment = || redis::cmd("INCR").arg("a").query::<i64>(&mut connection).ok();
+    assert_eq!(increment(), Some(1));
+    node.answer(names(&old, None));
+    let asked = node.deliveries().len();
+    wait_until("the front asks again", PATIENCE, || {
+        (node.deliveries().len() > asked + 3).then_some(())
+    });
+    assert_eq!(increment(), Some(2));
 }
