@@ -19,6 +19,7 @@ build:
 
 lint:
 	$(CARGO) fmt --all --check
+	rustfmt --edition 2024 --check fuzz/targets/*.rs
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 
 # The quick gate: format, lints, and the tests of the crate that decides.

@@ -367,7 +367,7 @@ pub const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(5);
 pub const SWITCHOVER_TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_millis(500)..=Duration::from_secs(60);
 
-/// How a change of master that somebody asked for ended, or what it would be.
+/// The result of a requested change of master, or its plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Replacement {

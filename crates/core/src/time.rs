@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 /// A moment, in microseconds since the Unix epoch.
 ///
 /// The shell anchors it to the wall clock once, at its start, and lets it run with the monotonic clock from there:
-/// differences are exact, it never goes back, and it can be printed as a date. A wall clock that is stepped later is not
-/// followed.
+/// differences are exact, it never goes back, and it can be printed as a date. A wall clock that is set forward later is
+/// followed, one that is set back is not.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

@@ -74,7 +74,7 @@ pub enum StatusView {
 pub enum Severity {
     /// None.
     Ok,
-    /// It works, and has a fault that somebody should repair.
+    /// The group works, but has a fault that should be repaired.
     Warning,
     /// It accepts no writes, may lose some, or is not acted on.
     Error,
@@ -141,7 +141,7 @@ pub struct InstanceView {
     pub version: Option<String>,
     /// A rule on its promotion.
     pub rule: Option<&'static str>,
-    /// Its status.
+    /// The location that the configuration gives it.
     pub location: Option<String>,
     /// Whether it could be promoted if its master died now.
     pub eligible: bool,

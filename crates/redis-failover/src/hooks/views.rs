@@ -16,13 +16,13 @@ pub struct HookView {
     pub name: String,
     /// `handler`, `script`, `webhook`, `xcodis` or `codis`.
     pub kind: &'static str,
-    /// What it is run on.
+    /// The events that it receives.
     pub events: Vec<HookEvent>,
-    /// How many wait for it, also for another try, or are on their way.
+    /// The number of events that are waiting or being delivered.
     pub queued: usize,
-    /// How often it was told something, or asked.
+    /// The number of successful calls.
     pub delivered: u64,
-    /// How often it was given up on, or failed when it was asked.
+    /// The number of calls that failed and are not retried.
     pub failed: u64,
     /// What went wrong last, a sentence; kept when it works again.
     pub last_error: Option<String>,

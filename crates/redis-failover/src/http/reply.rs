@@ -159,7 +159,7 @@ pub(super) struct Read<'a, T> {
     leader: Option<NodeId>,
     #[serde(serialize_with = "rfc3339::serialize")]
     as_of: Time,
-    /// How long ago the leader was last heard of, or a majority by the leader: what was agreed since is not shown.
+    /// The time since this node heard from the leader, or the leader from a majority. Later changes may be missing.
     stale_ms: Option<u64>,
     #[serde(flatten)]
     content: T,
