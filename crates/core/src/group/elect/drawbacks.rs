@@ -36,8 +36,13 @@ impl Drawback {
 
 /// The penalty of an instance among equally advanced candidates; 0 is none. An instance that drops data ranks after one that
 /// others cannot copy from.
-pub(super) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (bool, usize) {
-    (too_small(contest, facts).is_some(), cannot_read(contest, addr, facts).count())
+pub(super) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (bool, bool, usize) {
+    // The master may be too small itself. An instance of its size is no worse then, but one that fits the data is better.
+    let used = contest.watches.facts(&contest.entry.master).and_then(|master| master.memory);
+    let is_full =
+        facts.memory.zip(used).is_some_and(|(own, of)| !own.evicts && own.is_exceeded_by(of.used))
+            && !contest.policy.has(Mutation::MemoryIgnored);
+    (too_small(contest, facts).is_some(), is_full, cannot_read(contest, addr, facts).count())
 }
 
 /// All drawbacks of an instance.

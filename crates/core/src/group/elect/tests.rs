@@ -29,11 +29,11 @@ impl Case {
             tried: Vec::new(),
             emptied: false,
         };
-        case.corroborate(1, master(at(0)));
+        case.hear(1, master(at(0)));
         case
     }
 
-    fn corroborate(&mut self, port: u16, facts: Facts) {
+    fn hear(&mut self, port: u16, facts: Facts) {
         let addr = addr(port);
         let now = facts.asked_at;
         let mut watch = Watch::new(at(0), &addr, &self.policy);
@@ -48,7 +48,7 @@ impl Case {
         let mut facts = replica(at(10), &addr(1), DOWN);
         facts.run_id = Some(format!("run-{port}").into());
         change(&mut facts);
-        self.corroborate(port, facts);
+        self.hear(port, facts);
         self
     }
 
@@ -172,10 +172,7 @@ fn what_a_restarted_master_has_is_told_by_a_whole_copy_that_came_from_it() {
     ] {
         let mut case = Case::new();
         case.entry.master_run_id = Some("before".into());
-        case.corroborate(
-            1,
-            Facts { run_id: Some("before".into()), keys: Some(10), ..master(at(0)) },
-        );
+        case.hear(1, Facts { run_id: Some("before".into()), keys: Some(10), ..master(at(0)) });
         let watch = case.watches.get_mut(&addr(1)).expect("it was heard");
         watch.read(at(1), Facts { replication_id: Some(id("new")), ..master(at(1)) });
         case.replica(2, |facts| facts.offset = 90);
@@ -201,10 +198,7 @@ fn what_a_restarted_master_has_is_told_by_a_whole_copy_that_came_from_it() {
 fn who_slept_through_several_masters_has_no_newer_history() {
     let mut case = Case::new();
     case.entry.lineage = vec![id("new")];
-    case.corroborate(
-        1,
-        Facts { replication_id: Some(id("new")), keys: Some(10), ..master(at(5_000)) },
-    );
+    case.hear(1, Facts { replication_id: Some(id("new")), keys: Some(10), ..master(at(5_000)) });
     case.replica(2, |facts| {
         (facts.replication_id, facts.asked_at) = (Some(id("new")), at(6_000));
     });
@@ -225,10 +219,7 @@ fn what_a_restarted_master_passes_on_as_a_replica_is_not_its_history() {
         let mut case = Case::new();
         case.entry.master_run_id = Some("before".into());
         let replication_id = Some(id("new"));
-        case.corroborate(
-            1,
-            Facts { role, replication_id: replication_id.clone(), ..master(at(0)) },
-        );
+        case.hear(1, Facts { role, replication_id: replication_id.clone(), ..master(at(0)) });
         case.replica(2, |facts| facts.offset = 90);
         case.replica(3, |facts| {
             *facts = Facts { role: up(1), replication_id, keys: Some(10), ..facts.clone() };
@@ -240,7 +231,7 @@ fn what_a_restarted_master_passes_on_as_a_replica_is_not_its_history() {
 #[test]
 fn a_copy_of_what_a_master_without_its_data_has_now_is_no_rescue() {
     let mut case = Case { emptied: true, ..Case::new() };
-    case.corroborate(1, Facts { replication_id: Some(id("new")), ..master(at(9)) });
+    case.hear(1, Facts { replication_id: Some(id("new")), ..master(at(9)) });
     case.entry.lineage.insert(0, id("new"));
     case.replica(2, |facts| {
         facts.replication_id = Some(id("new"));
@@ -269,7 +260,7 @@ fn without_ids_the_address_decides() {
 fn a_former_master_that_came_back_is_no_candidate_but_one_promoted_by_hand_is() {
     let mut case = Case::new();
     case.entry.lineage = vec![id("new"), id("h")];
-    case.corroborate(1, Facts { replication_id: Some(id("new")), ..master(at(0)) });
+    case.hear(1, Facts { replication_id: Some(id("new")), ..master(at(0)) });
     case.replica(2, |facts| facts.role = Role::Master { replicas: Vec::new() });
     assert!(case.refusal(2).contains("a master with another replication history"));
     case.replica(2, |facts| {
@@ -339,7 +330,7 @@ fn max_lag_bytes_is_measured_against_the_last_known_offset() {
 fn the_newest_history_comes_before_a_larger_offset_in_an_older_one() {
     let mut case = Case::new();
     case.entry.lineage = vec![id("new"), id("h")];
-    case.corroborate(1, Facts { replication_id: Some(id("new")), ..master(at(0)) });
+    case.hear(1, Facts { replication_id: Some(id("new")), ..master(at(0)) });
     case.replica(2, |facts| facts.offset = 9_000);
     for (port, offset) in [(3, 50), (4, 70)] {
         case.replica(port, |facts| {
@@ -446,11 +437,11 @@ fn nobody_is_behind_for_being_read_before_the_master() {
     let mut case = Case::new();
     case.policy.max_lag_bytes = 10;
     for (offset, lag) in [(100, None), (80, Some("20 bytes behind"))] {
-        case.corroborate(1, master(at(0)));
+        case.hear(1, master(at(0)));
         case.replica(2, |facts| (facts.asked_at, facts.offset) = (at(7), offset));
         case.watches.note_lag(&addr(1), &addr(2));
         // Its master has taken writes since.
-        case.corroborate(1, Facts { offset: 5_000, ..master(at(9)) });
+        case.hear(1, Facts { offset: 5_000, ..master(at(9)) });
         assert_eq!(case.chosen(), Some(2).filter(|_| lag.is_none()));
         assert!(case.refusal(2).contains(lag.unwrap_or_default()), "{}", case.refusal(2));
     }
@@ -469,7 +460,7 @@ fn a_successor_whose_memory_is_too_small_comes_last_among_equals_and_is_better_t
     };
     let case = |master: Option<Memory>| {
         let mut case = Case::new();
-        case.corroborate(1, Facts { memory: master, ..crate::sample::master(at(0)) });
+        case.hear(1, Facts { memory: master, ..crate::sample::master(at(0)) });
         case.replica(2, small);
         case
     };
@@ -479,10 +470,12 @@ fn a_successor_whose_memory_is_too_small_comes_last_among_equals_and_is_better_t
     assert!(election.note.is_some_and(|note| note.contains("maxmemory")));
     // One that is behind would lose what the other has.
     assert_eq!(case(uses(60, 0)).replica(3, |facts| facts.offset = 90).chosen(), Some(2));
-    // What drops keys already goes on doing so, and what is not known is held against nobody.
-    for master in [uses(60, 50), None] {
-        assert_eq!(case(master).replica(3, |_| ()).chosen(), Some(2), "{master:?}");
-    }
+    assert_eq!(case(None).replica(3, |_| ()).chosen(), Some(2), "the size of the data is unknown");
+    assert_eq!(case(uses(60, 50)).replica(3, |_| ()).chosen(), Some(3), "the master was full too");
+    // A cache that evicts keys already goes on doing so.
+    let cache = Some(Memory { used: 60, max: 50, evicts: true });
+    let evicts = |facts: &mut Facts| (facts.priority, facts.memory) = (1, cache);
+    assert_eq!(case(cache).replica(2, evicts).replica(3, |_| ()).chosen(), Some(2));
 }
 
 #[test]
