@@ -3,13 +3,18 @@
 use secrecy::{ExposeSecret, SecretString};
 
 use super::{
-    Config, Credentials, EtcdConfig, GroupConfig, LogConfig, RaftConfig, WebhookConfig, ZkConfig,
+    Config, Credentials, EtcdConfig, GroupConfig, LogConfig, RaftConfig, SavedState, WebhookConfig,
+    ZkConfig,
 };
 
 impl Config {
     /// Applies all settings that can change while a node runs: groups, their rules and passwords, and the level of the
     /// log. Returns the names of other settings that differ. They do not change.
-    pub(crate) fn take_over(&mut self, new: Self) -> Vec<String> {
+    pub(crate) fn take_over(
+        &mut self,
+        new: Self,
+        is_registered: &dyn Fn(&str) -> bool,
+    ) -> Vec<String> {
         // Without `..`, so that a new setting cannot be forgotten here.
         let Self {
             addr,
@@ -83,7 +88,21 @@ impl Config {
         if !self.credentials.take_over(credentials) {
             kept.push("the login of the servers".to_owned());
         }
-        self.groups = groups.into_iter().map(|group| self.merged(group, &mut kept)).collect();
+        let mut groups: Vec<GroupConfig> =
+            groups.into_iter().map(|group| self.merged(group, is_registered, &mut kept)).collect();
+        for old in std::mem::take(&mut self.groups) {
+            // A group whose section was deleted or renamed stays registered, and still needs its rules and its login.
+            let stays = masters_state != SavedState::New
+                || groups.iter().any(|new| new.master == old.master);
+            if stays && is_registered(&old.name) && groups.iter().all(|new| new.name != old.name) {
+                kept.push(format!(
+                    "the settings of the group {}, which is still monitored",
+                    old.name
+                ));
+                groups.push(old);
+            }
+        }
+        self.groups = groups;
         self.masters = masters;
         self.masters_state = masters_state;
         self.policy = policy;
@@ -94,15 +113,22 @@ impl Config {
     }
 
     /// The new settings of a group, without those that need a restart.
-    fn merged(&self, mut new: GroupConfig, kept: &mut Vec<String>) -> GroupConfig {
+    fn merged(
+        &self,
+        mut new: GroupConfig,
+        is_registered: &dyn Fn(&str) -> bool,
+        kept: &mut Vec<String>,
+    ) -> GroupConfig {
         let old = self.groups.iter().find(|old| old.name == new.name);
         let scripts = old.and_then(|old| old.scripts.clone());
         if new.scripts != scripts {
             kept.push(format!("the scripts of the group {}", new.name));
             new.scripts = scripts;
         }
-        let Some(old) = old else { return new };
-        let mut login = old.credentials.clone();
+        if old.is_none() && !is_registered(&new.name) {
+            return new;
+        }
+        let mut login = old.and_then(|old| old.credentials.clone());
         let is_taken = match (&mut login, new.credentials.take()) {
             (Some(login), Some(new)) => login.take_over(new),
             (None, None) => true,
@@ -167,7 +193,7 @@ mod tests {
     /// Reloads `old` with `new`. Returns the settings that need a restart, and the resulting configuration.
     fn reload(old: &str, new: &str) -> (Vec<String>, Config) {
         let mut config = read(old);
-        let kept = config.take_over(read(new));
+        let kept = config.take_over(read(new), &|_| false);
         (kept, config)
     }
 
@@ -185,6 +211,12 @@ mod tests {
         let password = |group| bare(&config.credentials_of(group).password).map(str::to_owned);
         assert_eq!([password("a"), password("c:1")].map(Option::unwrap), ["y", "new"]);
         assert_eq!(config.credentials_of("b").user.as_deref(), Some("u"));
+    }
+
+    #[test]
+    fn a_login_for_a_group_that_was_registered_without_one_needs_a_restart() {
+        let new = read("[[group]]\nname = \"a\"\nmaster = \"a:1\"\nredis_password = \"x\"");
+        assert_eq!(read("").take_over(new, &|_| true), ["the login of the group a"]);
     }
 
     #[test]
@@ -215,7 +247,7 @@ mod tests {
             let (kept, mut config) = reload(old, new);
             assert_eq!(kept, [name], "{new}");
             assert_eq!(
-                config.take_over(read(new)),
+                config.take_over(read(new), &|_| false),
                 [name],
                 "it is named until the next start: {new}"
             );

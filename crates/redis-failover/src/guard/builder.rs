@@ -39,7 +39,7 @@ use crate::sentinel::{self, ClientLogins, Endpoint};
 use crate::start_error::StartError;
 use crate::tls::Certificates;
 
-use super::configured::{logins, policies, wanted};
+use super::configured::{logins, policies, wanted, warn_of_other_names};
 use super::reload::{Reloader, Source};
 use super::{Guard, until_stopped};
 
@@ -291,6 +291,8 @@ impl Builder {
             &stop,
             hello::follow(feed, Arc::clone(&published), rules.1.clone()),
         ));
+        let names = warn_of_other_names(config.groups.clone(), Arc::clone(&published));
+        tasks.push(until_stopped(&stop, names));
         let rounds = Rounds::new(doctor.clone(), Arc::clone(&published), cluster.clone());
         tasks.push(until_stopped(&stop, rounds.run()));
         if let Some(endpoint) = endpoint {

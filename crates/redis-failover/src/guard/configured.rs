@@ -1,6 +1,8 @@
 //! Translates the configuration for the core and for the connections to servers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use failover_core::event::{GroupSpec, Request};
 use failover_core::fleet::Policies;
@@ -8,6 +10,7 @@ use failover_core::node::GroupName;
 
 use crate::config::{Config, ConfigError, GroupConfig, SavedState};
 use crate::open_files::room;
+use crate::published::Published;
 use crate::redis::{Login, LoginsByGroup};
 use crate::start_error::StartError;
 
@@ -31,6 +34,24 @@ pub(super) fn wanted(config: &Config) -> Result<Option<Request>, StartError> {
         }
         SavedState::Existing => Request::Add(specs),
     }))
+}
+
+/// Warns of each `[[group]]` whose servers are registered under another name, because its settings then apply to nothing.
+/// Returns when all groups were found, which in a cluster takes a leader.
+pub(super) async fn warn_of_other_names(mut groups: Vec<GroupConfig>, published: Arc<Published>) {
+    while !groups.is_empty() {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let registered = published.groups();
+        let owners: BTreeMap<_, _> = registered
+            .iter()
+            .flat_map(|group| group.instances.iter().map(|one| (&one.addr, &group.name)))
+            .collect();
+        groups.retain(|GroupConfig { name, master, .. }| {
+if published.named(name).is_some() { return false; }
+let Some(owner) = owners.get(master) else { return true };
+tracing::warn!("the settings of the group {name} are not used, because {master} is monitored as {owner}: use that name, or remove that group first");
+false });
+    }
 }
 
 fn specs(config: &Config) -> Result<Vec<GroupSpec>, StartError> {

@@ -153,7 +153,7 @@ impl ReloaderInner {
             Err(_) => return Err(ReloadError::NotPossible),
         };
         let mut next = in_force.clone();
-        let needs_restart = next.take_over(new);
+        let needs_restart = next.take_over(new, &|name| self.published.named(name).is_some());
         let rules = self.rules(&next)?;
 
         let added = self.added(&next);

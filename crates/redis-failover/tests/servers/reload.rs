@@ -68,6 +68,37 @@ fn a_reload_adds_groups_and_changes_rules_and_names_the_rest() {
 }
 
 #[test]
+fn a_group_that_stays_registered_keeps_its_rules() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let named = |name| section(name, &group.master.addr()) + "max_down_time = 7\n";
+    let node = Configured::start(&named("one"), &[]);
+    node.program.wait_until_healthy("one", &group.addrs());
+    for text in [named("renamed"), String::new()] {
+        node.write(&text);
+        let answer = node.program.post("/v1/reload", "");
+        let kept = json!(["the settings of the group one, which is still monitored"]);
+        assert_eq!(answer.json["needs_restart"], kept, "{}", answer.body);
+        assert_eq!(node.max_down_time("one"), 7000);
+    }
+}
+
+#[test]
+fn a_group_that_was_renamed_in_the_file_is_warned_of_at_the_start() {
+    let (group, dir) = (Group::start(ServerKind::Redis, 1), temporary_dir());
+    let path = dir.path().join("failover.toml");
+    let call = |name| fs::write(&path, section(name, &group.master.addr())).expect("it is ours");
+    let mut cluster = common::Cluster::plan(1);
+    cluster.set_for(0, &format!("-config={}", path.display()));
+    call("one");
+    cluster.start_all();
+    cluster.wait_until_guarded("one", &group.addrs());
+    cluster.kill9(0);
+    call("renamed");
+    cluster.start(0);
+    cluster.node(0).wait_for_log("the settings of the group renamed are not used", PATIENCE);
+}
+
+#[test]
 fn a_mistake_is_answered_with_its_place_and_changes_nothing() {
     let group = Group::start(ServerKind::Redis, 1);
     let first = section("one", &group.master.addr());
