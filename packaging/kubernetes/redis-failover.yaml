@@ -7,11 +7,12 @@ data:
   failover.toml: |
     # Clients of Redis Sentinel.
     sentinel_addr = ":26379"
+    # operate_tokens_file = "/run/secrets/redis-failover/operate-tokens"
 
     [[group]]
     name = "sessions"
-    master = "redis-0.redis:6379"
-    replicas = ["redis-1.redis:6379", "redis-2.redis:6379"]
+    master = "redis-0.redis.default.svc:6379"
+    replicas = ["redis-1.redis.default.svc:6379", "redis-2.redis.default.svc:6379"]
 ---
 apiVersion: v1
 kind: Secret
@@ -94,6 +95,10 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
+            - name: REDIS_FAILOVER_SENTINEL_ANNOUNCE_ADDR
+              value: $(POD_NAME).redis-failover.$(POD_NAMESPACE).svc:26379
             - name: REDIS_FAILOVER_CONFIG
               value: /etc/redis-failover/failover.toml
             - name: REDIS_FAILOVER_NODE_ADDR
@@ -124,10 +129,13 @@ spec:
             limits: { memory: 256Mi }
           volumeMounts:
             - { name: settings, mountPath: /etc/redis-failover, readOnly: true }
+            - { name: secrets, mountPath: /run/secrets/redis-failover, readOnly: true }
             - { name: data, mountPath: /var/lib/redis-failover }
       volumes:
         - name: settings
           configMap: { name: redis-failover }
+        - name: secrets
+          secret: { secretName: redis-failover }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
