@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
-use failover_core::node::GroupName;
 use failover_core::notice::What;
 use failover_core::view::{GroupView, StatusView};
 use tokio::sync::Semaphore;
@@ -30,6 +29,11 @@ const CHECKED_AFTER: Duration = Duration::from_secs(4);
 const TOLD_AT_ONCE_MAX: usize = 16;
 /// Maximum time until all of them agree. What is missing then is logged.
 const TOLD_WITHIN: Duration = Duration::from_secs(15);
+
+/// `takeover` adds this to the quorum, which can be restored from the sum. No Sentinel can reach it, so it does not act, but
+/// still answers clients.
+#[cfg(feature = "cli")]
+pub(crate) const DISARMED: u32 = 1_000_000;
 
 /// What a Sentinel announces.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,21 +96,28 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
                 None => return,
                 Some(News::Missed) => {}
                 Some(News::Told(notice)) => {
-                    let What::MasterChanged { new_master, .. } = &notice.what else { continue };
+                    // A pause may have begun before the Sentinels were told.
+                    if !matches!(notice.what, What::MasterChanged { .. } | What::Resumed) {
+                        continue;
+                    }
                     let leads = published.leader().as_ref() == Some(published.node());
                     let after = if leads { TOLD_AFTER } else { CHECKED_AFTER };
                     let (published, room) = (Arc::clone(&published), Arc::clone(&room));
-                    let (master, login) = (new_master.clone(), logins.of(&notice.group));
+                    let login = logins.of(&notice.group);
                     tellings.spawn(async move {
                         sleep(after).await;
                         let _place = room.acquire().await;
                         let group = published.named(notice.group.as_str());
                         // During a pause others may act, perhaps these Sentinels.
                         let acts = |group: &Arc<GroupView>| {
-                            group.master == master && group.status != StatusView::Paused
+                            let is_outdated = matches!(
+                                &notice.what,
+                                What::MasterChanged { new_master, .. } if *new_master != group.master
+                            );
+                            !is_outdated && group.status != StatusView::Paused
                         };
                         if let Some(group) = group.filter(acts) {
-                            tell(group, master, login).await;
+                            tell(&group, login).await;
                         }
                     });
                 }
@@ -115,10 +126,10 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
     }
 }
 
-async fn tell(group: Arc<GroupView>, master: Addr, login: Login) {
-    let name: &GroupName = &group.name;
+async fn tell(group: &GroupView, login: Login) {
+    let GroupView { name, master, .. } = group;
     let mut heard = Announcements::default();
-    let telling = timeout(TOLD_WITHIN, tell_all(&group, &master, &login, &mut heard)).await;
+    let telling = timeout(TOLD_WITHIN, tell_all(group, master, login, &mut heard)).await;
     let Announcements { told, stale, .. } = heard;
     match telling {
         _ if told.is_empty() => {}
@@ -148,16 +159,15 @@ struct Announcements {
 async fn tell_all(
     group: &GroupView,
     master: &Addr,
-    login: &Login,
+    mut login: Login,
     heard: &mut Announcements,
 ) -> Result<(), Unanswered> {
-    let open = || Client::open(master, login.user.as_deref(), login.password.as_ref());
-    let mut client = open().await?;
+    let mut client = Client::log_in(master, &mut login).await?;
     let counted = client.ask(&["PUBSUB", "NUMSUB", CHANNEL]).await?;
     let Frame::Array(counted) = counted else { return Ok(()) };
     let Some(Frame::Integer(count @ 1..)) = counted.get(1) else { return Ok(()) };
     let count = usize::try_from(*count).unwrap_or(usize::MAX);
-    let mut listener = open().await?;
+    let mut listener = Client::log_in(master, &mut login).await?;
     listener.ask(&["SUBSCRIBE", CHANNEL]).await?;
     while heard.agreeing.len() < count {
         let Frame::Array(message) = listener.next(TOLD_WITHIN).await? else { continue };

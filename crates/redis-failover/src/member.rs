@@ -177,7 +177,10 @@ fn sentinel(config: &Config, node: &Addr, port: u16) -> Option<Addr> {
     if let Some(host) = announced.and_then(ListenAddr::host) {
         return Addr::new(host, port).ok();
     }
-    let host = config.sentinel_addr.as_ref().and_then(|addr| addr.host());
+    let addrs = config.sentinel_addr.iter().chain(&config.sentinel_more_addrs);
+    // A loopback address would lead clients to their own host.
+    let is_loopback = |host: &&str| Addr::new(host, port).is_ok_and(|addr| addr.is_loopback());
+    let host = addrs.filter_map(ListenAddr::host).min_by_key(is_loopback);
     let is_one = |host: &&str| host.parse::<IpAddr>().map_or(true, |ip| !ip.is_unspecified());
     Addr::new(host.filter(is_one).unwrap_or(node.host()), port).ok()
 }

@@ -394,14 +394,16 @@ impl Fleet {
         Ok(if_changed(name, group, format!("{what} in {name}"), entry))
     }
 
-    /// The group of that name, or all.
+    /// The group of that name, or all but those on which another program acts: two programs must not act by accident.
     fn selected<'a>(
         &'a self,
         name: Option<&'a GroupName>,
     ) -> Result<Vec<(&'a GroupName, &'a Group)>, Refusal> {
         match name {
             Some(name) => Ok(vec![(name, self.named(name)?)]),
-            None => Ok(self.all_guarded().collect()),
+            None => {
+                Ok(self.all_guarded().filter(|(_, group)| !group.is_left_to_others()).collect())
+            }
         }
     }
 

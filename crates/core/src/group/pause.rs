@@ -46,6 +46,13 @@ impl Group {
                 format!("another change of the group {name} must finish first; try again then");
             return Err((RefusalCode::Busy, why));
         }
+        let others_act = others_act || self.is_left_to_others();
+        if others_act && until.is_some() {
+            let why = format!(
+                "another program acts on the group {name}, so its pause cannot end by itself; nothing was changed"
+            );
+            return Err((RefusalCode::Refused, why));
+        }
         let at = match self.record.status {
             Status::Halted { .. } => {
                 let why = format!(
@@ -60,6 +67,11 @@ impl Group {
             status: Status::Paused { reason, until, at, others_act },
             ..self.record.draft()
         })
+    }
+
+    /// Whether the group is paused because another program acts on it.
+    pub(crate) fn is_left_to_others(&self) -> bool {
+        matches!(self.record.status, Status::Paused { others_act: true, .. })
     }
 
     /// Why, since when and until when it is paused, in one sentence.
@@ -130,7 +142,7 @@ impl Group {
 
     /// Adopts a master that another program made, when it has been one for a while. Returns whether it did.
     fn adopt_meanwhile(&mut self, ctx: &Leading<'_>) -> bool {
-        if !matches!(self.record.status, Status::Paused { others_act: true, .. }) {
+        if !self.is_left_to_others() {
             return false;
         }
         let is_other =

@@ -161,6 +161,16 @@ impl Import {
         if found.is_empty() {
             return Err(Failure::new(Exit::Refused, "the Sentinels monitor no group"));
         }
+        // A Sentinel never forgets a replica, so one that was moved is known in two groups.
+        let mut owners: BTreeMap<Addr, usize> = BTreeMap::new();
+        for addr in
+            found.values().flat_map(|one| one.replicas.iter().chain([&one.monitored.master]))
+        {
+            *owners.entry(addr.clone()).or_default() += 1;
+        }
+        for one in found.values_mut() {
+            one.replicas.retain(|addr| owners[addr] == 1);
+        }
         Ok(found.into_values().collect())
     }
 
@@ -186,7 +196,12 @@ impl Import {
                 Err(failure) => return Err(failure),
             }
         }
-        let group = self.look(name).await?;
+        let mut group = self.look(name).await?;
+        if self.paused && found.monitored.is_armed() {
+            // The nodes may have known the group before, and then it kept its status.
+            group.leave_to_others(&self.nodes, REASON).await?;
+            group = OurGroup::get(&self.nodes, name).await?;
+        }
         let problems = group.problems();
         let state = if group.is_paused() { "paused" } else { "active" };
         self.say(&format!("{name}: monitored and {state}, master {}", group.master));

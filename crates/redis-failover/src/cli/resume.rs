@@ -3,7 +3,7 @@
 use clap::{ArgMatches, Command};
 use hyper::Method;
 
-use super::answers::ShownGroup;
+use super::answers::{ShownGroup, ShownGroups};
 use super::consent::Plan;
 use super::nodes::segment;
 use super::operate::{self, ChangeRequest, Operator};
@@ -53,6 +53,14 @@ async fn resume(
     let change = ChangeRequest { method: Method::POST, path, body: None };
     let plan = Plan { title: format!("resume {which}"), steps, warnings: Vec::new() };
     let answer = operator.change(&change, &plan, output).await?;
-    output.answer(&answer, || clean(&format!("Resumed {which}.")));
+    let mut left = if named.is_none() { answer.read::<ShownGroups>()?.groups } else { Vec::new() };
+    left.retain(|group| group.status == "paused");
+    output.answer(&answer, || match left.is_empty() {
+        true => clean(&format!("Resumed {which}.")),
+        false => clean(&format!(
+            "Resumed all but {}: a group that another program acts on is resumed only by its name.",
+            operate::which(&left)
+        )),
+    });
     Ok(Exit::Done)
 }

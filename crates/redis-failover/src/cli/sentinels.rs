@@ -9,6 +9,7 @@ use super::Environment;
 use crate::config::{
     ConfigError, Origin, SecretString, parse_server, read_password, split_addresses,
 };
+use crate::hello::DISARMED;
 use crate::redis::{Client, Frame, Unanswered};
 
 const FROM: &str = "from";
@@ -17,10 +18,6 @@ const PASSWORD_FILE: &str = "sentinel-password-file";
 const PASSWORD_ENVIRONMENT: &str = "REDIS_FAILOVER_SENTINEL_PASSWORD";
 /// Maximum number of Sentinels that know each other. Redis recommends three or five.
 const SENTINELS_MAX: usize = 64;
-
-/// Added to the real quorum, which can be restored from the sum. No Sentinel can reach it, so it does not act, but
-/// still answers clients.
-const DISARMED: u64 = 1_000_000;
 
 /// The Sentinels to ask, and the login for them.
 #[derive(Clone, Debug)]
@@ -146,7 +143,15 @@ impl Sentinel {
     }
 
     pub(super) async fn id(&mut self) -> Result<String, String> {
-        let answer = self.ask(&["SENTINEL", "MYID"]).await?;
+        let answer = self.ask(&["SENTINEL", "MYID"]).await.map_err(|why| {
+            match why.contains("ERR Unknown") {
+                true => format!(
+                    "the Sentinel {} runs, but is older than Redis 6.2: upgrade it first",
+                    self.addr
+                ),
+                false => why,
+            }
+        })?;
         text(&answer).ok_or_else(|| format!("{} is no Sentinel: it has no id", self.addr))
     }
 
@@ -212,17 +217,17 @@ impl Monitored {
 
     /// Whether it can act.
     pub(super) fn is_armed(&self) -> bool {
-        self.quorum < DISARMED
+        self.quorum < u64::from(DISARMED)
     }
 
     /// Its real quorum.
     pub(super) fn quorum(&self) -> u64 {
-        self.quorum % DISARMED
+        self.quorum % u64::from(DISARMED)
     }
 
     /// The quorum with which it does not act.
     pub(super) fn disarmed_quorum(&self) -> u64 {
-        DISARMED + self.quorum()
+        u64::from(DISARMED) + self.quorum()
     }
 
     /// Whether it is replacing the master now. Without its quorum it cannot be elected to do so.

@@ -139,14 +139,7 @@ impl Takeover {
         plan.push("In between no failover is possible, usually for less than a second.".to_owned());
         consent::ask(&self.matches, &plan, "Go on?")?;
         let mut signals = signals();
-        if !group.is_paused() {
-            group
-                .leave_to_others(
-                    &self.nodes,
-                    "Sentinels act, until redis-failover takeover is done",
-                )
-                .await?;
-        }
+        self.pause(&group).await?;
         let mut changed = Vec::new();
         let disarmed = tokio::select! {
             disarmed = self.disarm(&mut changed) => disarmed,
@@ -179,6 +172,7 @@ impl Takeover {
         let posts = self.posts(&group).await.map_err(untouched)?;
         let is_armed = |post: &Post| post.monitored.is_armed();
         if posts.iter().all(is_armed) && group.is_paused() {
+            self.pause(&group).await?;
             return Ok(format!(
                 "The Sentinels act on {} already, and the nodes do not.",
                 group.name
@@ -310,21 +304,19 @@ impl Takeover {
         ))
     }
 
-    /// Pauses the group as soon as the present operation has ended.
+    /// Pauses the group as soon as the present operation has ended. This replaces an ordinary pause, which may end by itself.
     async fn pause(&self, group: &OurGroup) -> Result<(), Failure> {
         let until = Instant::now() + SETTLED_WITHIN;
         loop {
             let now = OurGroup::get(&self.nodes, &group.name).await?;
-            if now.is_paused() {
-                return Ok(());
-            }
+
             let is_busy = matches!(now.status.as_str(), "failing_over" | "switching_over");
             match now
                 .leave_to_others(&self.nodes, "Sentinels act on it; see redis-failover takeover")
                 .await
             {
-                Ok(()) => {}
-                // Without an answer it may have succeeded. The next check shows that.
+                Ok(()) => return Ok(()),
+                // The request can be repeated.
                 Err(failure) if !is_busy && failure.exit != Exit::Unknown => return Err(failure),
                 Err(failure) if Instant::now() > until => return Err(failure),
                 Err(_) => {}

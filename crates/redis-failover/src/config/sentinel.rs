@@ -64,6 +64,7 @@ pub(crate) fn read(path: &Path) -> Result<SentinelFile, ConfigError> {
             _ => node.add(line, &lines)?,
         }
     }
+    node.note_unprotected();
     let listen = node.listen(&start)?;
     Ok(SentinelFile { start, node, guarded, listen, dir: lines.dir })
 }
@@ -117,6 +118,11 @@ impl SentinelFile {
                 "the servers are reached over TLS: start this node with -redis_tls=on and -redis_ca_file, and with \
                  -redis_cert_file and -redis_key_file if the servers want a certificate",
             ));
+        }
+        if let Some(at) = &self.node.clients_speak_tls
+            && !config.sentinel_addr.as_ref().is_some_and(ListenAddr::is_tls)
+        {
+            return Err(at.error("for Sentinel clients with TLS, start this node with -sentinel_addr=tls://:26379, -tls_cert_file and -tls_key_file"));
         }
         let is_ours = |key| match (origins.get(key), self.listen.first()) {
             (Some(origin), Some((_, at))) => origin == at,

@@ -9,10 +9,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::login::Login;
 use super::resp::{Decoder, Frame, Limits, encode_command};
 
 /// Maximum time to connect, and for each answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The newest password, the same without spaces, and the previous one.
+const OTHER_PASSWORDS_MAX: usize = 3;
 
 /// An open connection. It is closed when it is dropped.
 #[derive(Debug)]
@@ -56,6 +59,17 @@ impl Client {
             client.ask(&words).await?;
         }
         Ok(client)
+    }
+
+    /// Connects to a server whose password may have been changed.
+    pub(crate) async fn log_in(addr: &Addr, login: &mut Login) -> Result<Self, Unanswered> {
+        for _ in 0..OTHER_PASSWORDS_MAX {
+            let opened = Self::open(addr, login.user.as_deref(), login.password.as_ref()).await;
+            if !matches!(opened, Err(Unanswered::Refused(_))) || !login.refused().await {
+                return opened;
+            }
+        }
+        Self::open(addr, login.user.as_deref(), login.password.as_ref()).await
     }
 
     /// Sends a command and waits for its answer.

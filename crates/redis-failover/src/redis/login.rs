@@ -93,6 +93,15 @@ impl Login {
         is_another
     }
 
+    /// The same login with the password that its file has now.
+    pub(crate) async fn newest(mut self) -> Self {
+        let last = self.password.take();
+        if !self.refused().await {
+            self.password = last;
+        }
+        self
+    }
+
     /// Replaces an older login. Its clones receive the new password.
     pub(super) fn succeed(&mut self, before: &Self) {
         before.passwords.learn(self.password.clone());

@@ -42,7 +42,7 @@ impl Logins {
     pub(super) fn of_stranger(&self, peer: Peer) -> Rights {
         match self.user(DEFAULT_USER.as_bytes()) {
             _ if self.has_password() => Rights::None,
-            Some(user) => rights_of(user),
+            Some(user) => self.rights_of(user, peer),
             None => self.access.of_stranger(peer),
         }
     }
@@ -65,18 +65,20 @@ impl Logins {
         } else {
             let user = self.user(user)?;
             let is_right = user.digests.as_ref().is_none_or(|known| known.contains(&digest));
-            is_right.then(|| rights_of(user))?
+            is_right.then(|| self.rights_of(user, peer))?
         };
         Some(Caller { name: name.into(), rights })
+    }
+
+    /// Everybody can be a user without a password, so tokens limit it like a client that has not logged in.
+    fn rights_of(&self, user: &SentinelUser, peer: Peer) -> Rights {
+        let rights = if user.may_change { Rights::All } else { Rights::Read };
+        if user.digests.is_some() { rights } else { rights.min(self.access.of_stranger(peer)) }
     }
 
     fn user(&self, name: &[u8]) -> Option<&SentinelUser> {
         self.users.iter().find(|user| user.name.as_bytes() == name)
     }
-}
-
-fn rights_of(user: &SentinelUser) -> Rights {
-    if user.may_change { Rights::All } else { Rights::Read }
 }
 
 impl Source for PasswordFile {

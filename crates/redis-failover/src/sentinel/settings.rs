@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use failover_core::event::{Answer, RefusalCode, Request, Tunable};
 use failover_core::node::GroupName;
-use failover_core::view::GroupView;
 use tokio::time::{Instant, sleep};
 
 use super::change::{ANSWER_TIMEOUT, refused};
@@ -15,6 +14,7 @@ use super::groups::unknown;
 use super::reply::Reply;
 use super::{Context, events, removals};
 use crate::config::ExposeSecret;
+use crate::redis::Login;
 
 /// Maximum time to try again while another change of the group is in progress, or a node has just started.
 const BUSY_MAX: Duration = Duration::from_secs(2);
@@ -23,11 +23,12 @@ const BUSY_PAUSE: Duration = Duration::from_millis(50);
 /// `SET name option value …`. An error changes nothing.
 pub(super) async fn set(context: &Context, args: &[Bytes]) -> Reply {
     let Some(group) = removals::settled(context, &text(&args[0])).await else { return unknown() };
+    let login = context.logins.of(&group.name).newest().await;
     let mut changes = Vec::new();
     for pair in args[1..].chunks(2) {
         let option = text(&pair[0]);
         let Some(value) = pair.get(1).map(text) else { return unknown_option(&option) };
-        match read(context, &group, &option, &value) {
+        match read(&login, &option, &value) {
             Ok(Some(setting)) => changes.push((setting, option, value)),
             Ok(None) => {}
             Err(refusal) => return refusal,
@@ -44,13 +45,7 @@ pub(super) async fn set(context: &Context, args: &[Bytes]) -> Reply {
 }
 
 /// The setting to change; `None` if the option has this value already and cannot be changed.
-fn read(
-    context: &Context,
-    group: &GroupView,
-    option: &str,
-    value: &str,
-) -> Result<Option<(Tunable, u64)>, Reply> {
-    let login = context.logins.of(&group.name);
+fn read(login: &Login, option: &str, value: &str) -> Result<Option<(Tunable, u64)>, Reply> {
     let is_so = |now: Option<&str>| now.unwrap_or_default() == value;
     let elsewhere = |setting: &str| {
         Err(refused(&format!(

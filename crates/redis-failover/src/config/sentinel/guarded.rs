@@ -8,6 +8,7 @@ use super::lines::{Line, Lines, Word};
 use super::node::{Node, is_yes, one};
 use crate::config::draft::GivenGroup;
 use crate::config::{ConfigError, Given, Origin, Setting, Value};
+use crate::hello::DISARMED;
 
 /// Sentinel's defaults for a group. Sentinel does not write default values to its file.
 const DOWN_AFTER_MS: u32 = 30_000;
@@ -47,7 +48,7 @@ impl Guarded {
             return Err(at.error("write sentinel monitor NAME HOST PORT QUORUM"));
         };
         let master = addr(host, port)?;
-        let quorum = (positive(quorum, "the quorum")?, quorum.at.clone());
+        let quorum = (positive(quorum, "the quorum")? % DISARMED, quorum.at.clone());
         let at = word.at.clone();
         let (settings, replicas) = (BTreeMap::new(), BTreeSet::new());
         self.groups

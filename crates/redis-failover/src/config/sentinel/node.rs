@@ -36,6 +36,8 @@ pub(super) struct Node {
     is_protected: bool,
     /// Where the file says that the servers are reached over TLS.
     pub(super) servers_speak_tls: Option<Origin>,
+    /// Where the file says that clients use TLS.
+    pub(super) clients_speak_tls: Option<Origin>,
     pub(super) users: Users,
     pub(super) log_level: Option<(&'static str, Origin)>,
     pub(super) log_file: Option<(PathBuf, Origin)>,
@@ -78,11 +80,8 @@ impl Node {
                     path => Some((lines.under_dir(path), file.at.clone())),
                 };
             }
-            "tls-port" if one(line)?.text != "0" => {
-                return Err(line.name.at.error(
-                    "for Sentinel clients with TLS, set tls-port 0 here, and start this node with \
-                     -sentinel_addr=tls://:26379, -tls_cert_file and -tls_key_file",
-                ));
+            "tls-port" => {
+                self.clients_speak_tls = (one(line)?.text != "0").then(|| line.name.at.clone());
             }
             "tls-replication" => {
                 self.servers_speak_tls = is_yes(one(line)?)?.then(|| line.name.at.clone());
@@ -109,6 +108,17 @@ impl Node {
         let about = format!("{name} is not used: ");
         if !self.notes.iter().any(|note| note.contains(&about)) {
             self.notes.push(format!("{at}: {about}{instead}"));
+        }
+    }
+
+    /// Redis 7 refuses other hosts in protected mode even with `bind`. Earlier versions do not, and neither does this program.
+    pub(super) fn note_unprotected(&mut self) {
+        let is_local = |word: &&Word| {
+            matches!(word.text.trim_start_matches('-'), "127.0.0.1" | "::1" | "localhost")
+        };
+        let open = self.binds.iter().find(|word| !is_local(word)).map(|word| word.at.clone());
+        if let Some(at) = open.filter(|_| self.is_protected && self.users.is_open()) {
+            self.note(&at, "protected-mode", "other hosts can connect here; set requirepass");
         }
     }
 

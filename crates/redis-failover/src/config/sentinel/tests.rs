@@ -171,7 +171,7 @@ fn what_is_not_possible_has_a_place_and_a_way_out() {
             "port 1 # mine",
             "1:1: port has one value, and 3 are given; a comment needs a line of its own",
         ),
-        ("tls-port 26379\nport 0", "1:1: for Sentinel clients with TLS, set tls-port 0"),
+        ("tls-port 26379\nport 0", "1:1: for Sentinel clients with TLS, start this node"),
         (
             "tls-replication yes",
             "1:1: the servers are reached over TLS: start this node with -redis_tls=on",
@@ -228,4 +228,13 @@ fn nobody_gets_more_rights_than_before() {
         rights,
         [("app", Some(1), false), ("default", Some(0), false), ("ops", Some(1), true)]
     );
+}
+
+#[test]
+fn protected_mode_that_does_not_hold_is_named() {
+    let is_named =
+        |text| load(text, CLUSTER).expect("it is valid").notes.concat().contains("protected-mode");
+    assert!(is_named("protected-mode yes\nbind 127.0.0.1 10.0.0.1"));
+    assert!(!is_named("protected-mode yes\nbind 127.0.0.1 -::1"));
+    assert!(!is_named("protected-mode yes\nbind 10.0.0.1\nrequirepass x"));
 }

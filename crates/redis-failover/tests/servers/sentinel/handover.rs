@@ -9,7 +9,7 @@ use super::talk::{Said, Talk};
 use super::trio::{DOWN_AFTER_MS, Numbers, Sentinel, three};
 use crate::common::child::{self, Owned};
 use crate::common::daemon::{Ended, instance};
-use crate::common::scenario::holds_for;
+use crate::common::scenario::{holds_for, switch_over};
 use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
 
 /// Longer than a Sentinel needs to replace a master.
@@ -173,7 +173,8 @@ fn a_group_is_taken_over_from_sentinels_and_given_back() {
     group.server_mut(&second).restart();
     cluster.wait_until_guarded("cache", &group.addrs());
 
-    // And back.
+    // And back, from an ordinary pause, during which the node would not follow the Sentinels.
+    assert_eq!(cluster.node(0).post("/v1/groups/cache/pause", "{}").status, 200);
     assert_ends(
         &run(&sentinels[1], &cluster, &["takeover", "--back", "cache"]),
         0,
@@ -189,6 +190,84 @@ fn a_group_is_taken_over_from_sentinels_and_given_back() {
     numbers.end(group.server(&last));
     let promoted: usize = group.servers().map(|server| server.times_promoted()).sum();
     assert_eq!(promoted, 3, "one for each master that died");
+}
+
+#[test]
+fn nodes_do_not_begin_to_act_beside_sentinels_by_accident() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let sentinel = Sentinel::start(ServerKind::Redis, &group, 1, "");
+    wait_until("the Sentinel answers", PATIENCE, || sentinel.master());
+    let mut cluster = Cluster::plan(1);
+    cluster.start_all();
+    let node = cluster.node(0);
+    assert_ends(&run(&sentinel, &cluster, &["import", "--active"]), 0, "monitored and active");
+    assert_ends(&run(&sentinel, &cluster, &["import"]), 0, "monitored and paused");
+    let timed = r#"{"until_at":"2099-01-01T00:00:00Z"}"#;
+    for (path, body, status) in [
+        ("/v1/groups/cache/pause", "{}", 200),
+        ("/v1/groups/cache/pause", timed, 409),
+        ("/v1/pause", timed, 200),
+        ("/v1/resume", "{}", 200),
+    ] {
+        assert_eq!(node.post(path, body).status, status, "{path} {body}");
+        let reason = node.get("/v1/groups/cache").json["group"]["status_reason"].to_string();
+        assert!(reason.contains("until it is resumed"), "{path} {body}: {reason}");
+    }
+    let resumed =
+        Daemon::run(&["resume", "--yes", &format!("--nodes=http://{}", node.http())], &[]);
+    assert_ends(&resumed, 0, "Resumed all but");
+}
+
+#[test]
+fn a_sentinel_is_told_after_a_pause_and_with_a_new_password() {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    for server in std::iter::once(&mut group.master).chain(&mut group.replicas) {
+        server.change_password("new");
+        server.cmd(&["CONFIG", "SET", "masterauth", "new"]);
+    }
+    let sentinel =
+        Sentinel::start(ServerKind::Redis, &group, 1_000_001, "sentinel auth-pass cache new\n");
+    let file = sentinel.file().with_file_name("password");
+    std::fs::write(&file, "old").expect("the directory is ours");
+    let node = Daemon::start(&[
+        &format!("-sentinel={}", sentinel.file().display()),
+        &format!("-redis_password_file={}", file.display()),
+    ]);
+    std::fs::write(&file, "new").expect("the directory is ours");
+    node.wait_until_healthy("cache", &group.addrs());
+    wait_until("the Sentinel knows the replica", PATIENCE, || {
+        sentinel.field("num-slaves").filter(|count| count == "1")
+    });
+    switch_over(&node, "cache", "{}");
+    wait_until("the group is paused", PATIENCE, || {
+        (node.post("/v1/groups/cache/pause", "{}").status == 200).then_some(())
+    });
+    // Longer than the node waits before it tells Sentinels.
+    std::thread::sleep(Duration::from_millis(1500));
+    assert_eq!(node.post("/v1/groups/cache/resume", "{}").status, 200);
+    wait_until("the Sentinel is told", PATIENCE, || {
+        sentinel.master().filter(|master| *master == group.replicas[0].addr())
+    });
+}
+
+#[test]
+fn users_of_the_file_do_not_lift_the_need_for_a_token() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let mut sentinel = Sentinel::start(ServerKind::Redis, &group, 1, "user app on >p +ping\n");
+    sentinel.stop();
+    let tokens = sentinel.file().with_file_name("tokens");
+    std::fs::write(&tokens, "ops 0123456789abcdef0123456789abcdef\n")
+        .expect("the directory is ours");
+    let _node = Daemon::start(&[
+        &format!("-sentinel={}", sentinel.file().display()),
+        &format!("-operate_tokens_file={}", tokens.display()),
+    ]);
+    let mut talk = wait_until("the node answers", PATIENCE, || Talk::try_to(&sentinel.addr()));
+    for before in ["PING", "AUTH default anything"] {
+        talk.ask(before);
+        let reply = format!("{:?}", talk.ask("SENTINEL REMOVE cache"));
+        assert!(reply.contains("-NOPERM"), "{before}: {reply}");
+    }
 }
 
 /// The master dies while the guardian changes.
