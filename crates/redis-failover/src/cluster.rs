@@ -10,7 +10,7 @@ use failover_core::event::Request;
 use failover_core::node::NodeId;
 use serde::Serialize;
 
-pub(crate) use self::listener::Listener;
+pub(crate) use self::listener::NodeListener;
 pub(crate) use self::several::Several;
 use crate::broker::{MemberView, NotChanged, Role};
 use crate::http_addr::HttpAddr;

@@ -237,7 +237,7 @@ pub enum LogFormat {
 }
 
 /// A validation error with its group and settings, which are used to look up its position.
-pub(crate) struct Problem {
+pub(crate) struct InvalidSetting {
     pub(crate) group: Option<usize>,
     pub(crate) keys: Vec<&'static str>,
     pub(crate) message: String,
@@ -334,9 +334,9 @@ impl Config {
     }
 
     /// What [`Config::validate`] checks, with what is needed to find where it was written.
-    pub(crate) fn check(&self) -> Result<(), Problem> {
+    pub(crate) fn check(&self) -> Result<(), InvalidSetting> {
         if self.addr.is_some() && !cfg!(feature = "http") {
-            return Err(Problem {
+            return Err(InvalidSetting {
                 group: None,
                 keys: vec!["addr"],
                 message: "addr is set, but this build serves no HTTP: it lacks the feature http"
@@ -346,7 +346,7 @@ impl Config {
         if let (Some(addr), Some(sentinel)) = (&self.addr, &self.sentinel_addr)
             && addr.overlaps(sentinel)
         {
-            return Err(Problem {
+            return Err(InvalidSetting {
                 group: None,
                 keys: vec!["sentinel_addr", "addr"],
                 message: format!(
@@ -357,17 +357,25 @@ impl Config {
         if let Some(path) = &self.sentinel_password_file
             && let Err(message) = read_password(path, "password")
         {
-            return Err(Problem { group: None, keys: vec!["sentinel_password_file"], message });
+            return Err(InvalidSetting {
+                group: None,
+                keys: vec!["sentinel_password_file"],
+                message,
+            });
         }
         self.check_tls()?;
         self.check_broker()?;
-        self.check_policy(&self.policy).map_err(|message| Problem::of_policy(None, message))?;
+        self.check_policy(&self.policy)
+            .map_err(|message| InvalidSetting::of_policy(None, message))?;
         for (index, group) in self.groups.iter().enumerate() {
             let Some(policy) = &group.policy else {
                 continue;
             };
             self.check_policy(policy).map_err(|message| {
-                Problem::of_policy(Some(index), format!("group \"{}\": {message}", group.name))
+                InvalidSetting::of_policy(
+                    Some(index),
+                    format!("group \"{}\": {message}", group.name),
+                )
             })?;
         }
         self.check_hooks()?;
@@ -413,7 +421,7 @@ impl GroupConfig {
     }
 }
 
-impl Problem {
+impl InvalidSetting {
     /// The message of a policy error names its settings, which is how their position is found.
     fn of_policy(group: Option<usize>, message: String) -> Self {
         let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';

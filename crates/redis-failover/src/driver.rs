@@ -26,7 +26,7 @@ use crate::fault;
 use crate::hooks::{Desk, FailoverPlan, Sights};
 use crate::journal::Journal;
 use crate::node_calls::{Inbound, NodeCalls};
-use crate::notice_log::{Level, NoticeLog};
+use crate::notice_log::{NoticeLevel, NoticeLog};
 use crate::published::Published;
 use crate::redis::{Instances, Order, OrderedBy};
 use crate::requests::Waiting;
@@ -437,10 +437,10 @@ impl Driver {
             && (*self.fleet.leadership() == Leadership::None || self.fleet.lacks_voters());
         let (level, sentence) = self.log.line(&notice, leaderless);
         match level {
-            Level::Debug => tracing::debug!(%group, "{sentence}"),
-            Level::Info => tracing::info!(%group, "{sentence}"),
-            Level::Warn => tracing::warn!(%group, "{sentence}"),
-            Level::Error => tracing::error!(%group, "{sentence}"),
+            NoticeLevel::Debug => tracing::debug!(%group, "{sentence}"),
+            NoticeLevel::Info => tracing::info!(%group, "{sentence}"),
+            NoticeLevel::Warn => tracing::warn!(%group, "{sentence}"),
+            NoticeLevel::Error => tracing::error!(%group, "{sentence}"),
         }
         self.sights.tell(&self.hooks, &self.fleet, &notice);
         // It fails if there are no subscribers.

@@ -15,10 +15,10 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::broker::external::{self, EtcdPlace, ExternalBroker, Where, Who, ZkPlace};
-use crate::broker::raft::{RaftBroker, Settings, random};
+use crate::broker::raft::{RaftBroker, RaftSettings, random};
 use crate::broker::{Broker, Ended};
 use crate::clock::Clock;
-use crate::cluster::{Cluster, Listener, Several};
+use crate::cluster::{Cluster, NodeListener, Several};
 use crate::config::{BrokerKind, Config, ListenAddr, SavedState};
 use crate::events::Events;
 use crate::http_addr::HttpAddr;
@@ -27,7 +27,7 @@ use crate::peers::{Lane, Peers, Secret};
 use crate::requests::Requests;
 use crate::resolve::Resolver;
 use crate::start_error::StartError;
-use crate::watched_files::Fault;
+use crate::watched_files::FileFault;
 
 /// Pause before the configured groups are registered again, if there was no leader.
 const REGISTER_RETRY: Duration = Duration::from_millis(200);
@@ -36,7 +36,7 @@ const REGISTER_RETRY: Duration = Duration::from_millis(200);
 const LOOPBACK: &str = "127.0.0.1";
 
 /// The parts of a member that the loop needs.
-pub(crate) struct Member {
+pub(crate) struct MemberParts {
     pub(crate) node: NodeId,
     pub(crate) broker: Broker,
     pub(crate) heard: mpsc::Receiver<Event>,
@@ -56,7 +56,7 @@ pub(crate) struct MemberContext {
     pub(crate) sentinel_port: Option<u16>,
 }
 
-impl Member {
+impl MemberParts {
     /// A single node. Its broker sends no events, and no other node calls it.
     pub(crate) fn alone(node: NodeId, http: Option<HttpAddr>) -> Self {
         let (_, heard) = mpsc::channel(1);
@@ -85,7 +85,7 @@ impl Member {
         if shares {
             let _ = secret.set(config.cluster_secret.clone());
         }
-        let unusable = |fault: Fault| StartError::Store(fault.message);
+        let unusable = |fault: FileFault| StartError::Store(fault.message);
         let (broker, heard) = match config.broker {
             BrokerKind::None | BrokerKind::Raft => {
                 let settings = settings(config, place.addr.clone());
@@ -109,7 +109,7 @@ impl Member {
         let several =
             Several::new(place.node.clone(), broker.clone(), node_calls.clone(), clock, served);
         let requests = around.requests.clone();
-        let listener = Listener::new(inbox, requests, clock, broker.clone(), several.clone());
+        let listener = NodeListener::new(inbox, requests, clock, broker.clone(), several.clone());
         let stopped = around.stop.subscribe();
         let here = (place.listener, place.addr);
         let serve = tokio::spawn(serve(here, secret, broker.clone(), listener, stopped));
@@ -201,7 +201,7 @@ fn external(
     let who = Who { node: here.node.clone(), addr: here.addr.clone(), http, run: here.run };
     let needs_secret = config.cluster_secret.is_none() && !config.cluster_open;
     let masters = config.all_groups().map(|group| group.master).collect();
-    let settings = external::Settings { place, who, needs_secret, masters };
+    let settings = external::StoreSettings { place, who, needs_secret, masters };
     let (external, heard) = ExternalBroker::start(settings, clock);
     (Broker::External(external), heard)
 }
@@ -211,7 +211,7 @@ async fn serve(
     (listener, me): (TcpListener, Addr),
     known: Secret,
     broker: Broker,
-    answering: Listener,
+    answering: NodeListener,
     mut stopped: watch::Receiver<bool>,
 ) {
     let secret = match (known.get(), &broker) {
@@ -258,7 +258,7 @@ async fn inherit(broker: ExternalBroker, requests: Requests, stop: Arc<watch::Se
     register(requests, request, stop).await;
 }
 
-async fn answer_talk(listener: &Listener, body: &[u8]) -> Vec<u8> {
+async fn answer_talk(listener: &NodeListener, body: &[u8]) -> Vec<u8> {
     let reply = match serde_json::from_slice::<Ask>(body) {
         Ok(ask) => listener.answer(ask).await,
         Err(error) => Reply::Refused(format!("the message cannot be read: {error}")),
@@ -311,8 +311,8 @@ pub(crate) async fn register(requests: Requests, request: Request, stop: Arc<wat
     }
 }
 
-fn settings(config: &Config, addr: Addr) -> Settings {
-    Settings {
+fn settings(config: &Config, addr: Addr) -> RaftSettings {
+    RaftSettings {
         addr,
         data_dir: config.raft.data_dir.clone().unwrap_or_default(),
         cluster: config.raft.cluster.clone(),

@@ -15,7 +15,7 @@ use self::repeats::Repeats;
 
 /// The level of a line in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Level {
+pub(crate) enum NoticeLevel {
     Debug,
     Info,
     Warn,
@@ -31,10 +31,10 @@ pub(crate) struct NoticeLog {
 
 impl NoticeLog {
     /// The line of a notice in the log.
-    pub(crate) fn line(&mut self, notice: &Notice, leaderless: bool) -> (Level, String) {
+    pub(crate) fn line(&mut self, notice: &Notice, leaderless: bool) -> (NoticeLevel, String) {
         let sentence = notice.sentence.clone();
         match (self.unsaid.level(notice, leaderless), self.repeats.note(notice)) {
-            (Level::Debug, _) | (_, None) => (Level::Debug, sentence),
+            (NoticeLevel::Debug, _) | (_, None) => (NoticeLevel::Debug, sentence),
             (level, Some(0)) => (level, sentence),
             (level, Some(more)) => {
                 (level, format!("{sentence} (repeated {more} times since the last line)"))
@@ -49,11 +49,11 @@ struct Unsaid(BTreeSet<GroupName>);
 
 impl Unsaid {
     /// The level of a notice. `leaderless`: the missing leader was already logged for the whole node.
-    fn level(&mut self, notice: &Notice, leaderless: bool) -> Level {
+    fn level(&mut self, notice: &Notice, leaderless: bool) -> NoticeLevel {
         let level = match notice.what.weight() {
-            Weight::Info => Level::Info,
-            Weight::Warning => Level::Warn,
-            Weight::Error => Level::Error,
+            Weight::Info => NoticeLevel::Info,
+            Weight::Warning => NoticeLevel::Warn,
+            Weight::Error => NoticeLevel::Error,
         };
         if notice.what == What::GroupRemoved {
             self.0.remove(&notice.group);
@@ -61,11 +61,11 @@ impl Unsaid {
         let What::Diagnosed { name, healthy } = &notice.what else { return level };
         if leaderless && name == Diagnosis::QuorumLost.name() {
             self.0.insert(notice.group.clone());
-            return Level::Debug;
+            return NoticeLevel::Debug;
         }
         // The recovery of a group is logged only if its problem was.
         let unsaid = self.0.remove(&notice.group);
-        if unsaid && *healthy { Level::Debug } else { level }
+        if unsaid && *healthy { NoticeLevel::Debug } else { level }
     }
 }
 
@@ -90,18 +90,18 @@ mod tests {
         let lost = |group| diagnosed(group, Diagnosis::QuorumLost, false);
         let well = |group| diagnosed(group, Diagnosis::Healthy, true);
         for group in ["a", "b"] {
-            assert_eq!(unsaid.level(&lost(group), true), Level::Debug);
+            assert_eq!(unsaid.level(&lost(group), true), NoticeLevel::Debug);
         }
-        assert_eq!(unsaid.level(&well("a"), false), Level::Debug);
-        assert_eq!(unsaid.level(&well("a"), false), Level::Info, "that is news");
+        assert_eq!(unsaid.level(&well("a"), false), NoticeLevel::Debug);
+        assert_eq!(unsaid.level(&well("a"), false), NoticeLevel::Info, "that is news");
         let dead = diagnosed("b", Diagnosis::MasterCrashed, false);
-        assert_eq!(unsaid.level(&dead, false), Level::Warn);
-        assert_eq!(unsaid.level(&well("b"), false), Level::Info, "it was unwell");
+        assert_eq!(unsaid.level(&dead, false), NoticeLevel::Warn);
+        assert_eq!(unsaid.level(&well("b"), false), NoticeLevel::Info, "it was unwell");
     }
 
     #[test]
     fn a_quorum_that_one_group_lacks_is_said_of_it() {
         let lost = diagnosed("a", Diagnosis::QuorumLost, false);
-        assert_eq!(Unsaid::default().level(&lost, false), Level::Warn);
+        assert_eq!(Unsaid::default().level(&lost, false), NoticeLevel::Warn);
     }
 }

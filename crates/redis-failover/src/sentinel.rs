@@ -66,7 +66,7 @@ use crate::tls::Certificates;
 use clients::Clients;
 use events::ChannelEvent;
 use lists::Lists;
-pub(crate) use login::Logins as ClientLogins;
+pub(crate) use login::ClientLogins;
 use removals::Removals;
 
 /// Connections at the same time, if there are enough descriptors.
@@ -79,7 +79,7 @@ const EVENTS_MAX: usize = 4096;
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Everything that answers are made from.
 #[derive(Debug)]
-pub(crate) struct Context {
+pub(crate) struct SentinelState {
     published: Arc<Published>,
     requests: Requests,
     cluster: Cluster,
@@ -162,7 +162,7 @@ impl ListenPlace {
     }
 }
 
-impl Context {
+impl SentinelState {
     /// Reads groups from `published` and their settings from the rules, and changes groups through `requests`.
     pub(crate) fn new(
         published: Arc<Published>,
@@ -238,7 +238,7 @@ impl Context {
 /// others when there is too little. Everything that other nodes or the loop need stays in the runtime of the caller.
 pub(crate) async fn serve(
     endpoint: Endpoint,
-    context: Context,
+    context: SentinelState,
     notices: broadcast::Sender<Notice>,
     mut stopped: watch::Receiver<bool>,
 ) {
@@ -270,7 +270,11 @@ pub(crate) async fn serve(
     let _ = ended.await;
 }
 
-fn hold_connections(endpoint: Endpoint, context: Arc<Context>, mut stopped: watch::Receiver<bool>) {
+fn hold_connections(
+    endpoint: Endpoint,
+    context: Arc<SentinelState>,
+    mut stopped: watch::Receiver<bool>,
+) {
     thread_priority::lower();
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -288,14 +292,14 @@ fn hold_connections(endpoint: Endpoint, context: Arc<Context>, mut stopped: watc
     runtime.shutdown_background();
 }
 
-async fn accept_all(endpoint: Endpoint, context: Arc<Context>) {
+async fn accept_all(endpoint: Endpoint, context: Arc<SentinelState>) {
     let places: Vec<ListenPlace> = std::iter::once(endpoint.first).chain(endpoint.more).collect();
     let connections_max = context.connections_max / places.len();
     let accepting = places.into_iter().map(|place| accept(place, &context, connections_max));
     futures_util::future::join_all(accepting).await;
 }
 
-async fn accept(place: ListenPlace, context: &Arc<Context>, connections_max: usize) {
+async fn accept(place: ListenPlace, context: &Arc<SentinelState>, connections_max: usize) {
     let listener = place.listener().await;
     if let Ok(addr) = listener.local_addr() {
         context.port.store(addr.port(), Ordering::Relaxed);

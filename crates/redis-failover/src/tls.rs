@@ -15,10 +15,10 @@ mod trust;
 mod without;
 
 #[cfg(feature = "tls")]
-pub(crate) use client::{Session, Tls};
+pub(crate) use client::{Tls, TlsSession};
 pub use config::{ListenTlsConfig, TlsConfig};
 #[cfg(feature = "tls")]
-pub(crate) use outgoing::{Opened, Outgoing};
+pub(crate) use outgoing::{Outgoing, OutgoingStream};
 #[cfg(feature = "tls")]
 pub(crate) use server::{Accepted, Certificates, has_certificate};
 #[cfg(feature = "https")]
@@ -26,4 +26,4 @@ pub(crate) use trust::trusted_by_system;
 #[cfg(not(feature = "tls"))]
 pub(crate) use without::has_certificate;
 #[cfg(not(feature = "tls"))]
-pub(crate) use without::{Accepted, Certificates, Opened, Outgoing, Session, Tls};
+pub(crate) use without::{Accepted, Certificates, Outgoing, OutgoingStream, Tls, TlsSession};

@@ -22,12 +22,12 @@ const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A mistake in a setting or its file.
 #[derive(Debug)]
-pub(crate) struct Fault {
+pub(crate) struct FileFault {
     pub(crate) key: &'static str,
     pub(crate) message: String,
 }
 
-impl Fault {
+impl FileFault {
     pub(crate) fn new(key: &'static str, message: impl Into<String>) -> Self {
         Self { key, message: message.into() }
     }
@@ -42,19 +42,19 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    fn read(key: &'static str, path: &Path) -> Result<Self, Fault> {
+    fn read(key: &'static str, path: &Path) -> Result<Self, FileFault> {
         let mut bytes = Vec::new();
         File::open(path)
             .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
             .map_err(|error| {
-                Fault::new(key, format!("{} cannot be read: {error}", path.display()))
+                FileFault::new(key, format!("{} cannot be read: {error}", path.display()))
             })?;
         Ok(Self { key, path: path.to_owned(), bytes })
     }
 
     /// A mistake in this file. `why` continues a sentence that begins with its path.
-    pub(crate) fn fault(&self, why: impl fmt::Display) -> Fault {
-        Fault::new(self.key, format!("{} {why}", self.path.display()))
+    pub(crate) fn fault(&self, why: impl fmt::Display) -> FileFault {
+        FileFault::new(self.key, format!("{} {why}", self.path.display()))
     }
 }
 
@@ -69,7 +69,7 @@ pub(crate) trait Source: Send + Sync + 'static {
     fn files(&self) -> Vec<(&'static str, &Path)>;
 
     /// Makes it from the contents of all files, which are in the order of [`Source::files`].
-    fn make(&self, files: &[Content]) -> Result<Self::Made, Fault>;
+    fn make(&self, files: &[Content]) -> Result<Self::Made, FileFault>;
 }
 
 /// Something that was made from files, and is made again when they change. A clone is the same one.
@@ -93,7 +93,7 @@ struct Last<T> {
 #[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "only certificates need all of it"))]
 impl<S: Source> Kept<S> {
     /// Reads the files.
-    pub(crate) fn new(source: S) -> Result<Self, Fault> {
+    pub(crate) fn new(source: S) -> Result<Self, FileFault> {
         let (files, digest) = read(&source)?;
         let made = source.make(&files)?;
         Ok(Self::with(source, made, digest, None))
@@ -107,7 +107,7 @@ impl<S: Source> Kept<S> {
         let made = read(&source).and_then(|(files, digest)| Ok((source.make(&files)?, digest)));
         match made {
             Ok((made, digest)) => Self::with(source, made, digest, None),
-            Err(Fault { key, message }) => {
+            Err(FileFault { key, message }) => {
                 tracing::error!(
                     "{key}: {message}; until that is repaired there are no {}",
                     source.name()
@@ -171,7 +171,7 @@ impl<S: Source> Kept<S> {
                 (last.made, last.digest, last.problem) = (Arc::new(made), digest, None);
                 tracing::info!("the {} changed; the new ones are used from now on", source.name());
             }
-            Err(Fault { key, message }) if last.problem.as_ref() != Some(&message) => {
+            Err(FileFault { key, message }) if last.problem.as_ref() != Some(&message) => {
                 tracing::warn!("{key}: {message}; the last good {} stay in use", source.name());
                 last.problem = Some(message);
             }
@@ -184,9 +184,9 @@ impl<S: Source> Kept<S> {
     }
 }
 
-fn read(source: &impl Source) -> Result<(Vec<Content>, [u8; 32]), Fault> {
+fn read(source: &impl Source) -> Result<(Vec<Content>, [u8; 32]), FileFault> {
     let files = source.files().into_iter().map(|(key, path)| Content::read(key, path));
-    let files = files.collect::<Result<Vec<_>, Fault>>()?;
+    let files = files.collect::<Result<Vec<_>, FileFault>>()?;
     let mut hash = Sha256::new();
     for file in &files {
         hash.update(file.bytes.len().to_le_bytes());
@@ -227,7 +227,7 @@ mod tests {
             vec![("number_file", &self.0)]
         }
 
-        fn make(&self, files: &[Content]) -> Result<u32, Fault> {
+        fn make(&self, files: &[Content]) -> Result<u32, FileFault> {
             let text = String::from_utf8_lossy(&files[0].bytes);
             text.parse().map_err(|_| files[0].fault("has no number"))
         }

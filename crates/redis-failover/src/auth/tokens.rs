@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 use crate::text_file;
-use crate::watched_files::{Content, Fault, Source};
+use crate::watched_files::{Content, FileFault, Source};
 
 /// Maximum length of a name in bytes, because it is shown in the history and the log.
 const NAME_BYTES_MAX: usize = 64;
@@ -53,7 +53,7 @@ impl Source for TokenFile {
         vec![(self.key, &self.path)]
     }
 
-    fn make(&self, files: &[Content]) -> Result<Tokens, Fault> {
+    fn make(&self, files: &[Content]) -> Result<Tokens, FileFault> {
         let file = &files[0];
         let tokens = parse(&file.bytes).map_err(|why| file.fault(why))?;
         let digest = |(name, token): (String, SecretString)| {

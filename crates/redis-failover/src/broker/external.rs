@@ -101,7 +101,7 @@ impl Who {
 
 /// The settings of the broker.
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
+pub(crate) struct StoreSettings {
     pub(crate) place: Where,
     pub(crate) who: Who,
     /// Whether the nodes share a secret that is kept in the store.
@@ -115,7 +115,7 @@ pub(crate) struct Settings {
 pub(crate) struct ExternalBroker(Arc<ExternalInner>);
 
 struct ExternalInner {
-    settings: Settings,
+    settings: StoreSettings,
     clock: Clock,
     told: mpsc::Sender<Event>,
     proposals: mpsc::Sender<PendingProposal>,
@@ -146,7 +146,7 @@ impl std::fmt::Debug for ExternalBroker {
 
 impl ExternalBroker {
     /// Connects to the store in the background, however long that takes. The first event is the record.
-    pub(crate) fn start(settings: Settings, clock: Clock) -> (Self, mpsc::Receiver<Event>) {
+    pub(crate) fn start(settings: StoreSettings, clock: Clock) -> (Self, mpsc::Receiver<Event>) {
         let (told, events) = mpsc::channel(EVENTS_MAX);
         let (proposals, proposed) = mpsc::channel(PROPOSALS_MAX);
         let this = Self(Arc::new(ExternalInner {

@@ -43,12 +43,12 @@ use self::bootstrap::Invited;
 use self::leadership::Watcher;
 use self::lease::Lease;
 use self::machine::{Applied, Machine};
-use self::message::{About, Answer, Ask, Fresh};
+use self::message::{About, Answer, Fresh, MemberCall};
 use self::network::{Contacts, Network};
 use self::propose::{Ours, Proposer};
-use self::store::{Cluster, Founder, Meta, Opened, Store, StoreThread};
+use self::store::{Founder, Meta, Opened, Store, StoreThread, StoredCluster};
 pub(crate) use self::types::random;
-use self::types::{MemberId, Origin, Raft};
+use self::types::{MemberId, ProcessRun, Raft};
 use crate::broker::Ended;
 use crate::clock::Clock;
 use crate::peers::{Lane, Peers};
@@ -70,7 +70,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The settings of a member.
 #[derive(Clone, Debug)]
-pub(crate) struct Settings {
+pub(crate) struct RaftSettings {
     /// The address it advertises.
     pub(crate) addr: Addr,
     /// The directory for persistent state.
@@ -87,7 +87,7 @@ pub(crate) struct Settings {
     pub(crate) election_max_ms: u64,
 }
 
-impl Settings {
+impl RaftSettings {
     /// The nodes of the cluster with this one, each once, in their order.
     fn list(&self) -> Vec<Addr> {
         let mut list = self.cluster.clone();
@@ -103,7 +103,7 @@ impl Settings {
 pub(crate) struct RaftBroker(Arc<RaftInner>);
 
 struct RaftInner {
-    settings: Settings,
+    settings: RaftSettings,
     config: Arc<Config>,
     peers: Peers,
     clock: Clock,
@@ -145,7 +145,7 @@ impl RaftBroker {
     /// # Errors
     /// A sentence, when the store cannot be opened or Raft not be started.
     pub(crate) async fn start(
-        settings: Settings,
+        settings: RaftSettings,
         peers: Peers,
         clock: Clock,
     ) -> Result<(Self, mpsc::Receiver<Event>), String> {
@@ -196,7 +196,7 @@ impl RaftBroker {
         let cluster = meta.cluster.ok_or("this node has no cluster")?;
         let mut store = self.store().ok_or("the node is stopping")?;
         store.resign(meta.id).await?;
-        let ours = Ours::new(Origin(random()?));
+        let ours = Ours::new(ProcessRun(random()?));
         let (machine, applied) = Machine::restore(store.clone(), ours.clone(), told.clone())?;
         let network = Network {
             own: meta.id,
@@ -275,15 +275,15 @@ impl RaftBroker {
         serde_json::to_vec(&answer).unwrap_or_default()
     }
 
-    async fn answer_to(&self, ask: Ask) -> Answer {
+    async fn answer_to(&self, ask: MemberCall) -> Answer {
         match ask {
-            Ask::Raft(ask) => match self.running() {
+            MemberCall::Raft(ask) => match self.running() {
                 Some(running) => Answer::Raft(running.network.answer(&running.raft, ask).await),
                 None => Answer::Refused("this node is not a member yet".to_owned()),
             },
-            Ask::Hello => self.introduce(),
-            Ask::Invite(cluster) => self.invited(cluster).await,
-            Ask::Join { cluster, id, addr } => self.joins(cluster, id, addr),
+            MemberCall::Hello => self.introduce(),
+            MemberCall::Invite(cluster) => self.invited(cluster).await,
+            MemberCall::Join { cluster, id, addr } => self.joins(cluster, id, addr),
         }
     }
 
@@ -302,7 +302,7 @@ impl RaftBroker {
     }
 
     /// Accepts an invitation, unless this node is a member of another cluster.
-    async fn invited(&self, cluster: Cluster) -> Answer {
+    async fn invited(&self, cluster: StoredCluster) -> Answer {
         let meta = self.meta();
         match meta.cluster {
             Some(own) if own.id == cluster.id => return Answer::Joined(meta.id),
@@ -322,7 +322,7 @@ impl RaftBroker {
     }
 
     /// Sends a message to another node, and waits for the answer.
-    async fn call(&self, to: &Addr, ask: &Ask, limit: Duration) -> Result<Answer, String> {
+    async fn call(&self, to: &Addr, ask: &MemberCall, limit: Duration) -> Result<Answer, String> {
         let body = serde_json::to_vec(ask).map_err(|error| error.to_string())?;
         let answer = self.0.peers.call(to, Lane::Raft, body, limit).await;
         let answer = answer.map_err(|error| error.to_string())?;
@@ -401,7 +401,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn config(settings: &Settings) -> Result<Config, String> {
+fn config(settings: &RaftSettings) -> Result<Config, String> {
     let config = Config {
         cluster_name: "redis-failover".to_owned(),
         heartbeat_interval: settings.heartbeat_ms,

@@ -14,7 +14,7 @@ use super::Environment;
 use crate::auth::first_token;
 use crate::config::{ConfigError, TlsConfig};
 use crate::http_addr::HttpAddr;
-use crate::tls::{Opened, Outgoing};
+use crate::tls::{Outgoing, OutgoingStream};
 
 /// The flags with a file, and their variables.
 const TOKEN_FILE: (&str, &str) = ("token-file", "REDIS_FAILOVER_TOKEN_FILE");
@@ -25,7 +25,7 @@ const KEY_FILE: (&str, &str) = ("key-file", "REDIS_FAILOVER_KEY_FILE");
 const HEADING: &str = "Nodes with a login or TLS";
 
 /// A connection to a node, encrypted or not.
-pub(super) type NodeStream = Either<TcpStream, Opened>;
+pub(super) type NodeStream = Either<TcpStream, OutgoingStream>;
 
 /// The login from the flags and the environment. Clones share their state.
 #[derive(Clone, Debug, Default)]

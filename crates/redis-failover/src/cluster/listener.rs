@@ -14,7 +14,7 @@ use crate::requests::Requests;
 
 /// Answers calls of other nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct Listener {
+pub(crate) struct NodeListener {
     inbox: mpsc::Sender<Inbound>,
     requests: Requests,
     clock: Clock,
@@ -22,7 +22,7 @@ pub(crate) struct Listener {
     cluster: Several,
 }
 
-impl Listener {
+impl NodeListener {
     pub(crate) fn new(
         inbox: mpsc::Sender<Inbound>,
         requests: Requests,

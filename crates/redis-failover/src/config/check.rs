@@ -6,11 +6,11 @@ use failover_core::addr::Addr;
 use failover_core::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MAX, Policy};
 
 use super::{
-    BrokerKind, Config, FAILOVER_TIMEOUT_MAX, Problem, SavedState, check_group_name, raft,
+    BrokerKind, Config, FAILOVER_TIMEOUT_MAX, InvalidSetting, SavedState, check_group_name, raft,
 };
 
 impl Config {
-    pub(super) fn check_broker(&self) -> Result<(), Problem> {
+    pub(super) fn check_broker(&self) -> Result<(), InvalidSetting> {
         match self.broker {
             BrokerKind::None => Ok(()),
             BrokerKind::Raft => self.raft.check(self.cluster_secret.is_some() || self.cluster_open),
@@ -20,9 +20,13 @@ impl Config {
     }
 
     /// With a store, a node is named by its address for other nodes, or else by the address of its HTTP API.
-    pub(super) fn check_name(&self) -> Result<(), Problem> {
+    pub(super) fn check_name(&self) -> Result<(), InvalidSetting> {
         let problem = |message| {
-            Err(Problem { group: None, keys: vec!["node_addr", "raft_addr", "addr"], message })
+            Err(InvalidSetting {
+                group: None,
+                keys: vec!["node_addr", "raft_addr", "addr"],
+                message,
+            })
         };
         match &self.raft.addr {
             Some(addr) if raft::is_any(addr) => problem(format!(
@@ -57,10 +61,10 @@ impl Config {
     }
 
     /// Each name belongs to one group, and each address is in one group.
-    pub(super) fn check_instances(&self) -> Result<(), Problem> {
+    pub(super) fn check_instances(&self) -> Result<(), InvalidSetting> {
         let count = self.masters.len() + self.groups.len();
         if count > GROUPS_MAX {
-            return Err(Problem::of_masters(format!(
+            return Err(InvalidSetting::of_masters(format!(
                 "masters and groups are {count}, but one node guards at most {GROUPS_MAX}"
             )));
         }
@@ -69,13 +73,13 @@ impl Config {
         for master in &self.masters {
             let name = master.to_string();
             if !names.insert(name.clone()) {
-                return Err(Problem::of_masters(format!("masters has {master} twice")));
+                return Err(InvalidSetting::of_masters(format!("masters has {master} twice")));
             }
             owners.insert(master, name);
         }
         for (index, group) in self.groups.iter().enumerate() {
             let name = &group.name;
-            let problem = |key, why: String| Problem {
+            let problem = |key, why: String| InvalidSetting {
                 group: Some(index),
                 // A group without a name has that of its master.
                 keys: vec![key, "master"],
@@ -109,7 +113,7 @@ impl Config {
             let name = &group.name;
             let owner = name.parse().ok().and_then(|addr: Addr| owners.get(&addr));
             if let Some(owner) = owner.filter(|owner| *owner != name) {
-                return Err(Problem {
+                return Err(InvalidSetting {
                     group: Some(index),
                     keys: vec!["name"],
                     message: format!(

@@ -8,7 +8,7 @@ use failover_core::node::GroupName;
 
 use super::external::{check_path, check_servers, check_session, path, with_port};
 use super::value::{Fault, Value};
-use super::{Config, Problem, check_group_name};
+use super::{Config, InvalidSetting, check_group_name};
 
 /// The default path of xcodis. Its own programs use no other one.
 const XCODIS_PATH: &str = "/zk/codis";
@@ -134,7 +134,7 @@ impl XcodisConfig {
         format!("{}/db_{}", path(self.zk_path.as_deref(), XCODIS_PATH), self.product)
     }
 
-    fn check(&self) -> Result<(), Problem> {
+    fn check(&self) -> Result<(), InvalidSetting> {
         let begun =
             [("xcodis_addr", !self.addr.is_empty()), ("xcodis_product", !self.product.is_empty())];
         if !check_whole("xcodis", &self.groups, &begun)? {
@@ -150,7 +150,7 @@ impl XcodisConfig {
 }
 
 impl CodisConfig {
-    fn check(&self) -> Result<(), Problem> {
+    fn check(&self) -> Result<(), InvalidSetting> {
         let begun = [
             ("codis_dashboard", self.dashboard.is_some()),
             ("codis_product", !self.product.is_empty()),
@@ -164,7 +164,7 @@ impl CodisConfig {
 }
 
 impl Config {
-    pub(super) fn check_codis(&self) -> Result<(), Problem> {
+    pub(super) fn check_codis(&self) -> Result<(), InvalidSetting> {
         self.xcodis.check()?;
         self.codis.check()
     }
@@ -175,7 +175,7 @@ fn check_whole(
     name: &str,
     groups: &GroupSet,
     begun: &[(&'static str, bool)],
-) -> Result<bool, Problem> {
+) -> Result<bool, InvalidSetting> {
     let (given, missing): (Vec<_>, Vec<_>) = begun.iter().partition(|(_, given)| *given);
     let groups_key = if name == "xcodis" { "xcodis_groups" } else { "codis_groups" };
     if groups.is_none() {
@@ -196,7 +196,7 @@ fn check_whole(
     }
 }
 
-fn check_product(key: &'static str, product: &str) -> Result<(), Problem> {
+fn check_product(key: &'static str, product: &str) -> Result<(), InvalidSetting> {
     let bad = |c: char| c == '/' || c.is_whitespace() || c.is_control();
     if product.len() > PRODUCT_BYTES_MAX || product.contains(bad) {
         return problem(
@@ -210,7 +210,7 @@ fn check_product(key: &'static str, product: &str) -> Result<(), Problem> {
     Ok(())
 }
 
-fn check_wait(key: &'static str, time: Duration) -> Result<(), Problem> {
+fn check_wait(key: &'static str, time: Duration) -> Result<(), InvalidSetting> {
     if !time.is_zero() && time <= WAIT_MAX {
         return Ok(());
     }
@@ -221,8 +221,8 @@ fn check_wait(key: &'static str, time: Duration) -> Result<(), Problem> {
     )
 }
 
-fn problem<T>(keys: &[&'static str], message: String) -> Result<T, Problem> {
-    Err(Problem { group: None, keys: keys.to_vec(), message })
+fn problem<T>(keys: &[&'static str], message: String) -> Result<T, InvalidSetting> {
+    Err(InvalidSetting { group: None, keys: keys.to_vec(), message })
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use super::sentinel::SentinelFile;
 use super::settings::Set;
 use super::value::Fault;
 use super::{
-    BrokerKind, Config, ConfigError, Credentials, FrontConfig, GroupConfig, Origin, Problem,
+    BrokerKind, Config, ConfigError, Credentials, FrontConfig, GroupConfig, InvalidSetting, Origin,
     Setting, TlsConfig, Value, WebhookConfig,
 };
 use crate::text_file;
@@ -399,7 +399,7 @@ pub(crate) fn password_in(bytes: &[u8]) -> Result<SecretString, &'static str> {
 
 /// The place of a problem: the first of its settings that was written somewhere. A default value has no place.
 fn locate(
-    problem: Problem,
+    problem: InvalidSetting,
     outer: &BTreeMap<&'static str, Origin>,
     groups: &[(BTreeMap<&'static str, Origin>, Origin)],
 ) -> ConfigError {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
-use super::{Problem, TlsConfig};
+use super::{InvalidSetting, TlsConfig};
 use crate::tls::Outgoing;
-use crate::watched_files::Fault;
+use crate::watched_files::FileFault;
 
 /// The default path in ZooKeeper, which the original uses.
 const ZK_BASE: &str = "/zk/redis/failover";
@@ -93,7 +93,7 @@ impl ZkConfig {
     }
 
     /// TLS for the connections; `None`: no TLS.
-    pub(crate) fn outgoing(&self) -> Result<Option<Outgoing>, Fault> {
+    pub(crate) fn outgoing(&self) -> Result<Option<Outgoing>, FileFault> {
         self.tls.as_ref().map(Outgoing::to_zookeeper).transpose()
     }
 
@@ -106,14 +106,14 @@ impl ZkConfig {
         self.session_timeout / MARGIN_PART
     }
 
-    pub(crate) fn check(&self) -> Result<(), Problem> {
+    pub(crate) fn check(&self) -> Result<(), InvalidSetting> {
         if self.addr.is_empty() {
             return problem(
                 &["zk_addr", "broker"],
                 "the broker \"zk\" needs zk_addr, the servers of the ensemble".to_owned(),
             );
         }
-        if let Err(Fault { key, message }) = self.outgoing() {
+        if let Err(FileFault { key, message }) = self.outgoing() {
             return problem(&[key, "zk_tls"], message);
         }
         check_servers("zk_addr", &self.addr)?;
@@ -145,14 +145,14 @@ impl EtcdConfig {
     }
 
     /// TLS for the connections; `None`: no TLS.
-    pub(crate) fn outgoing(&self) -> Result<Option<Outgoing>, Fault> {
+    pub(crate) fn outgoing(&self) -> Result<Option<Outgoing>, FileFault> {
         let is_tls = |addr: &String| addr.starts_with(HTTPS);
         if self.addr.iter().all(is_tls) {
             return Outgoing::to_etcd(&self.tls).map(Some);
         }
         if self.addr.iter().any(is_tls) || self.tls != TlsConfig::default() {
             let why = "etcd_addr asks for TLS, or a file for TLS is set: write https:// before every address";
-            return Err(Fault::new("etcd_addr", why));
+            return Err(FileFault::new("etcd_addr", why));
         }
         Ok(None)
     }
@@ -161,14 +161,14 @@ impl EtcdConfig {
         self.lease_ttl / MARGIN_PART
     }
 
-    pub(crate) fn check(&self) -> Result<(), Problem> {
+    pub(crate) fn check(&self) -> Result<(), InvalidSetting> {
         if self.addr.is_empty() {
             return problem(
                 &["etcd_addr", "broker"],
                 "the broker \"etcd\" needs etcd_addr, the servers of the cluster".to_owned(),
             );
         }
-        if let Err(Fault { key, message }) = self.outgoing() {
+        if let Err(FileFault { key, message }) = self.outgoing() {
             return problem(&[key, "etcd_addr"], message);
         }
         check_servers("etcd_addr", &self.servers())?;
@@ -195,11 +195,11 @@ pub(super) fn path(given: Option<&str>, default: &str) -> String {
     given.filter(|path| !path.is_empty()).unwrap_or(default).trim_end_matches('/').to_owned()
 }
 
-fn problem<T>(keys: &[&'static str], message: String) -> Result<T, Problem> {
-    Err(Problem { group: None, keys: keys.to_vec(), message })
+fn problem<T>(keys: &[&'static str], message: String) -> Result<T, InvalidSetting> {
+    Err(InvalidSetting { group: None, keys: keys.to_vec(), message })
 }
 
-pub(super) fn check_servers(key: &'static str, servers: &[String]) -> Result<(), Problem> {
+pub(super) fn check_servers(key: &'static str, servers: &[String]) -> Result<(), InvalidSetting> {
     let bad = |server: &&String| {
         server.is_empty() || server.contains(|c: char| c.is_whitespace() || "/,@".contains(c))
     };
@@ -211,7 +211,7 @@ pub(super) fn check_servers(key: &'static str, servers: &[String]) -> Result<(),
     }
 }
 
-pub(super) fn check_path(key: &'static str, path: &str) -> Result<(), Problem> {
+pub(super) fn check_path(key: &'static str, path: &str) -> Result<(), InvalidSetting> {
     let bad = |part: &str| {
         part.is_empty() || matches!(part, "." | "..") || part.contains(|c: char| c.is_control())
     };
@@ -234,7 +234,7 @@ pub(super) fn check_session(
     key: &'static str,
     time: Duration,
     min: Duration,
-) -> Result<(), Problem> {
+) -> Result<(), InvalidSetting> {
     if (min..=SESSION_MAX).contains(&time) {
         return Ok(());
     }
@@ -249,7 +249,7 @@ fn check_login(
     [user_key, password_key]: [&'static str; 2],
     user: Option<&str>,
     has_password: bool,
-) -> Result<(), Problem> {
+) -> Result<(), InvalidSetting> {
     match (user, has_password) {
         (Some(_), false) => problem(
             &[user_key],

@@ -9,7 +9,7 @@ use failover_core::policy::GROUP_NAME_BYTES_MAX;
 use failover_core::record::HookEvent;
 use secrecy::{ExposeSecret, SecretString};
 
-use super::{Config, Problem};
+use super::{Config, InvalidSetting};
 
 /// Maximum number of webhooks of a node.
 pub const WEBHOOKS_MAX: usize = 64;
@@ -129,12 +129,12 @@ impl Config {
         self.group(group).and_then(|group| group.scripts.as_ref()).unwrap_or(&self.scripts)
     }
 
-    pub(super) fn check_hooks(&self) -> Result<(), Problem> {
-        let whole = |key, message| Problem { group: None, keys: vec![key], message };
+    pub(super) fn check_hooks(&self) -> Result<(), InvalidSetting> {
+        let whole = |key, message| InvalidSetting { group: None, keys: vec![key], message };
         self.scripts.check().map_err(|(key, message)| whole(key, message))?;
         for (index, group) in self.groups.iter().enumerate() {
             let Some(scripts) = &group.scripts else { continue };
-            scripts.check().map_err(|(key, message)| Problem {
+            scripts.check().map_err(|(key, message)| InvalidSetting {
                 group: Some(index),
                 keys: vec![key],
                 message: format!("group \"{}\": {message}", group.name),

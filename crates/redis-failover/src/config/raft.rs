@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use failover_core::addr::Addr;
 
-use super::{Problem, SavedState};
+use super::{InvalidSetting, SavedState};
 
 /// Minimum and maximum time between two heartbeats of the leader.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(10);
@@ -68,7 +68,7 @@ impl RaftConfig {
     }
 
     /// `may_be_reached`: other hosts may reach the address, because the nodes have a secret or need none.
-    pub(super) fn check(&self, may_be_reached: bool) -> Result<(), Problem> {
+    pub(super) fn check(&self, may_be_reached: bool) -> Result<(), InvalidSetting> {
         let Some(addr) = &self.addr else {
             return Err(problem(
                 &["raft_addr", "broker"],
@@ -105,7 +105,7 @@ impl RaftConfig {
         self.check_times()
     }
 
-    fn check_cluster(&self) -> Result<(), Problem> {
+    fn check_cluster(&self) -> Result<(), InvalidSetting> {
         let refuse = |why| Err(problem(&["raft_cluster"], why));
         let mut seen = BTreeSet::new();
         for member in &self.cluster {
@@ -125,7 +125,7 @@ impl RaftConfig {
         Ok(())
     }
 
-    fn check_times(&self) -> Result<(), Problem> {
+    fn check_times(&self) -> Result<(), InvalidSetting> {
         let ms = |time: Duration| time.as_secs_f64() * 1000.0;
         let (heartbeat, min, max) =
             (ms(self.heartbeat), ms(self.election_min), ms(self.election_max));
@@ -167,8 +167,8 @@ impl RaftConfig {
     }
 }
 
-fn problem(keys: &[&'static str], message: impl Into<String>) -> Problem {
-    Problem { group: None, keys: keys.to_vec(), message: message.into() }
+fn problem(keys: &[&'static str], message: impl Into<String>) -> InvalidSetting {
+    InvalidSetting { group: None, keys: keys.to_vec(), message: message.into() }
 }
 
 pub(super) fn is_any(addr: &Addr) -> bool {

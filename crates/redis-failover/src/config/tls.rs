@@ -1,16 +1,16 @@
 //! Whether the settings for TLS fit together, and their files can be used.
 
-use super::{Config, Credentials, ListenAddr, Problem};
+use super::{Config, Credentials, InvalidSetting, ListenAddr};
 use crate::tls::{Certificates, ListenTlsConfig, Tls};
-use crate::watched_files::Fault;
+use crate::watched_files::FileFault;
 
 impl Config {
     /// The certificates that the listeners present to clients; `None`: nothing is configured.
-    pub(crate) fn certificates(&self) -> Result<Option<Certificates>, Problem> {
+    pub(crate) fn certificates(&self) -> Result<Option<Certificates>, InvalidSetting> {
         if self.tls == ListenTlsConfig::default() {
             return match self.listeners().find(|(_, addr)| addr.is_tls()) {
                 None => Ok(None),
-                Some((key, addr)) => Err(Problem {
+                Some((key, addr)) => Err(InvalidSetting {
                     group: None,
                     keys: vec![key],
                     message: format!(
@@ -19,8 +19,11 @@ impl Config {
                 }),
             };
         }
-        let problem =
-            |fault: Fault| Problem { group: None, keys: vec![fault.key], message: fault.message };
+        let problem = |fault: FileFault| InvalidSetting {
+            group: None,
+            keys: vec![fault.key],
+            message: fault.message,
+        };
         let has_tokens = self.operate_tokens_file.is_some() || self.read_tokens_file.is_some();
         Certificates::new(&self.tls, has_tokens).map(Some).map_err(problem)
     }
@@ -34,13 +37,13 @@ impl Config {
     }
 
     /// Whether all files can be used.
-    pub(super) fn check_tls(&self) -> Result<(), Problem> {
+    pub(super) fn check_tls(&self) -> Result<(), InvalidSetting> {
         self.certificates()?;
         let groups = self.groups.iter().enumerate();
         let own = groups.filter_map(|(at, group)| Some((Some(at), group.credentials.as_ref()?)));
         for (group, Credentials { tls, .. }) in own.chain([(None, &self.credentials)]) {
             let Some(tls) = tls else { continue };
-            Tls::new(tls).map_err(|fault| Problem {
+            Tls::new(tls).map_err(|fault| InvalidSetting {
                 group,
                 keys: vec![fault.key, "redis_tls"],
                 message: fault.message,

@@ -29,7 +29,7 @@ use crate::http;
 use crate::http_addr::HttpAddr;
 use crate::journal::Journal;
 use crate::listen::Listener;
-use crate::member::{self, Member, MemberContext};
+use crate::member::{self, MemberContext, MemberParts};
 use crate::notice_log::NoticeLog;
 use crate::published::Published;
 use crate::redis::{Instances, Logins, ProbeContext, Turns};
@@ -206,12 +206,12 @@ impl Builder {
         let http =
             config.addr.as_ref().zip(http_addr).and_then(|(addr, bound)| reached(addr, bound));
         let (member, mut tasks) = match config.broker {
-            BrokerKind::None => (Member::alone(NodeId::new(&config.node), http), Vec::new()),
+            BrokerKind::None => (MemberParts::alone(NodeId::new(&config.node), http), Vec::new()),
             BrokerKind::Raft | BrokerKind::Zk | BrokerKind::Etcd => {
-                Member::of_several(&config, &around, http).await?
+                MemberParts::of_several(&config, &around, http).await?
             }
         };
-        let Member { node, broker, heard, inbound, node_calls, cluster } = member;
+        let MemberParts { node, broker, heard, inbound, node_calls, cluster } = member;
         let MemberContext { clock, resolver, events, requests, stop, .. } = around;
         let published = Published::new(node.clone(), broker.clone(), clock);
         let published = Arc::new(published.with_fronts(!config.fronts.is_empty()));
@@ -296,7 +296,7 @@ impl Builder {
         let rounds = Rounds::new(doctor.clone(), Arc::clone(&published), cluster.clone());
         tasks.push(until_stopped(&stop, rounds.run()));
         if let Some(endpoint) = endpoint {
-            let context = sentinel::Context::new(
+            let context = sentinel::SentinelState::new(
                 Arc::clone(&published),
                 requests.clone(),
                 cluster.clone(),

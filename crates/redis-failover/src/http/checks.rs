@@ -14,7 +14,7 @@ use super::{Context, STALE_MAX};
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServerRole"))]
-pub(super) struct Role<'a> {
+pub(super) struct CheckedRole<'a> {
     addr: &'a Addr,
     group: Option<&'a str>,
     master: Option<&'a Addr>,
@@ -25,7 +25,7 @@ pub(super) struct Role<'a> {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Limits {
+pub(super) struct LagLimits {
     /// In bytes.
     lag: Option<u64>,
 }
@@ -47,10 +47,11 @@ pub(super) async fn primary(
 pub(super) async fn replica(
     State(context): State<Context>,
     which: Result<Path<String>, PathRejection>,
-    limits: Result<Query<Limits>, QueryRejection>,
+    limits: Result<Query<LagLimits>, QueryRejection>,
 ) -> Result<Response<Body>, Problem> {
     let addr = addr(which)?;
-    let Query(Limits { lag }) = limits.map_err(|error| Problem::bad_request(error.body_text()))?;
+    let Query(LagLimits { lag }) =
+        limits.map_err(|error| Problem::bad_request(error.body_text()))?;
     Ok(answer(&context, &addr, |group| {
         let instance = group.instances.iter().find(|instance| instance.addr == addr)?;
         if group.master == addr {
@@ -94,7 +95,7 @@ fn answer(
     let status = status_of(why.is_none());
     let (group, master) =
         (group.map(|group| group.name.as_str()), group.map(|group| &group.master));
-    reply::json(status, &Role { addr, group, master, role, why })
+    reply::json(status, &CheckedRole { addr, group, master, role, why })
 }
 
 #[derive(Serialize)]

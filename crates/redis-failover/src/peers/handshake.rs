@@ -23,7 +23,7 @@ use super::Lane;
 use super::encryption::{self, Invitation, Key};
 use super::seal::{Seal, Side, Transcript};
 use super::stream::Wire;
-use super::wire::{Garbage, Hello, HelloReply, NONCE_BYTES, Refusal, VERSION};
+use super::wire::{Garbage, Greeting, HelloReply, NONCE_BYTES, Refusal, VERSION};
 
 /// The seals of an open connection.
 pub(super) struct Seals {
@@ -62,7 +62,7 @@ pub(super) async fn open(
     to: &Addr,
     secret: Option<&SecretString>,
 ) -> Result<Seals, HandshakeError> {
-    let mut hello = Hello {
+    let mut hello = Greeting {
         lane,
         has_secret: secret.is_some(),
         nonce: nonce()?,
@@ -145,7 +145,7 @@ pub(super) async fn accept(
     room: &Arc<Semaphore>,
 ) -> Result<AcceptedCaller, HandshakeError> {
     let message = receive(wire).await?;
-    let hello = match Hello::decode(&message) {
+    let hello = match Greeting::decode(&message) {
         Ok(hello) => hello,
         Err(Garbage::Version(version)) => {
             let _ = send(wire, HelloReply::Refused(Refusal::Version).encode()).await;

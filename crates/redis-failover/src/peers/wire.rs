@@ -25,7 +25,7 @@ const INVITATION: u8 = 4;
 
 /// The first message of a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Hello {
+pub(super) struct Greeting {
     pub(super) lane: Lane,
     pub(super) has_secret: bool,
     pub(super) nonce: [u8; NONCE_BYTES],
@@ -74,7 +74,7 @@ pub(super) enum Garbage {
     Version(u16),
 }
 
-impl Hello {
+impl Greeting {
     /// Marks the nonce to show that this caller supports encryption.
     pub(super) fn offer_encryption(&mut self) {
         self.nonce[..ENCRYPTS.len()].copy_from_slice(ENCRYPTS);
@@ -277,7 +277,7 @@ pub(super) fn take_answer(mut frame: BytesMut) -> Option<(u64, CallStatus, Vec<u
 /// Reads any bytes as each kind of frame. What is understood must be written as it came.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn check(input: &[u8]) {
-    if let Ok(message) = Hello::decode(input) {
+    if let Ok(message) = Greeting::decode(input) {
         assert_eq!(message.encode(), input);
     }
     if let Ok(message) = HelloReply::decode(input) {
@@ -292,8 +292,8 @@ mod tests {
     use super::*;
     use crate::peers::encryption::KEY_BYTES;
 
-    fn hello() -> Hello {
-        Hello {
+    fn hello() -> Greeting {
+        Greeting {
             lane: Lane::Talk,
             has_secret: true,
             nonce: [7; NONCE_BYTES],
@@ -304,9 +304,9 @@ mod tests {
 
     #[test]
     fn messages_are_read_as_they_were_written() {
-        assert_eq!(Hello::decode(&hello().encode()), Ok(hello()));
-        let other = Hello { lane: Lane::Raft, has_secret: false, ..hello() };
-        assert_eq!(Hello::decode(&other.encode()), Ok(other));
+        assert_eq!(Greeting::decode(&hello().encode()), Ok(hello()));
+        let other = Greeting { lane: Lane::Raft, has_secret: false, ..hello() };
+        assert_eq!(Greeting::decode(&other.encode()), Ok(other));
         for reply in [
             HelloReply::Welcome { has_secret: true, nonce: [9; NONCE_BYTES] },
             HelloReply::Welcome { has_secret: false, nonce: [9; NONCE_BYTES] },
@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn earlier_releases_write_the_same() {
-        let hello = Hello { lane: Lane::Raft, ..hello() }.encode();
+        let hello = Greeting { lane: Lane::Raft, ..hello() }.encode();
         let expected = [
             &b"rf-node\n\0\x01\x01\0\x01"[..],
             &[7; NONCE_BYTES],
@@ -347,19 +347,19 @@ mod tests {
     fn what_is_no_message_is_refused() {
         let (hello, welcome) = (hello().encode(), HelloReply::Refused(Refusal::Full).encode());
         for length in 0..hello.len() {
-            assert_eq!(Hello::decode(&hello[..length]), Err(Garbage::Stranger), "{length}");
+            assert_eq!(Greeting::decode(&hello[..length]), Err(Garbage::Stranger), "{length}");
         }
         for length in 0..welcome.len() {
             assert_eq!(HelloReply::decode(&welcome[..length]), Err(Garbage::Stranger), "{length}");
         }
         let longer = [&hello[..], b"x"].concat();
-        assert_eq!(Hello::decode(&longer), Err(Garbage::Stranger));
-        assert_eq!(Hello::decode(&welcome), Err(Garbage::Stranger), "one is not the other");
+        assert_eq!(Greeting::decode(&longer), Err(Garbage::Stranger));
+        assert_eq!(Greeting::decode(&welcome), Err(Garbage::Stranger), "one is not the other");
         assert_eq!(HelloReply::decode(&hello), Err(Garbage::Stranger));
-        assert_eq!(Hello::decode(b"GET / HTTP/1.1\r\n\r\n"), Err(Garbage::Stranger));
+        assert_eq!(Greeting::decode(b"GET / HTTP/1.1\r\n\r\n"), Err(Garbage::Stranger));
         let mut newer = hello;
         newer[9] = 2;
-        assert_eq!(Hello::decode(&newer), Err(Garbage::Version(2)));
+        assert_eq!(Greeting::decode(&newer), Err(Garbage::Version(2)));
         assert_eq!(take_call(BytesMut::from(&[0; 7][..])), None);
         assert_eq!(take_answer(BytesMut::from(&[0; 8][..])), None);
         assert_eq!(take_answer(BytesMut::from(&[9; 9][..])), None);
@@ -379,14 +379,14 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn no_bytes_make_it_panic(bytes: Vec<u8>, at in 0..120_usize, byte: u8) {
-            let _ = Hello::decode(&bytes);
+            let _ = Greeting::decode(&bytes);
             let _ = HelloReply::decode(&bytes);
             let _ = take_answer(BytesMut::from(&bytes[..]));
             let mut altered = hello().encode();
             if let Some(place) = altered.get_mut(at) {
                 *place = byte;
             }
-            let _ = Hello::decode(&altered);
+            let _ = Greeting::decode(&altered);
         }
     }
 }

@@ -23,7 +23,7 @@ use super::dialogue::{Broken, Dialogue};
 use super::login::Login;
 use super::resp::Frame;
 use crate::clock::Clock;
-use crate::tls::Session;
+use crate::tls::TlsSession;
 
 /// A write of a few hundred bytes that takes longer will not succeed.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ pub(super) type ConnectionEvent = Result<(ProbeSeq, Probed), Broken>;
 pub(super) struct Connection {
     stream: TcpStream,
     /// The TLS session, if there is one.
-    tls: Option<Session>,
+    tls: Option<TlsSession>,
     pub(super) dialogue: Box<Dialogue>,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Connection {
 #[derive(Debug)]
 pub(super) struct Lent {
     pub(super) stream: net::TcpStream,
-    tls: Option<Session>,
+    tls: Option<TlsSession>,
     dialogue: Box<Dialogue>,
     /// There may be data that was not read yet.
     has_more: bool,
@@ -272,7 +272,7 @@ impl Lent {
 }
 
 /// The bytes to send for a text.
-fn encrypted<'a>(tls: &mut Option<Session>, text: &'a [u8]) -> Cow<'a, [u8]> {
+fn encrypted<'a>(tls: &mut Option<TlsSession>, text: &'a [u8]) -> Cow<'a, [u8]> {
     match tls {
         Some(tls) => Cow::Owned(tls.encrypt(text)),
         None => Cow::Borrowed(text),
@@ -282,7 +282,7 @@ fn encrypted<'a>(tls: &mut Option<Session>, text: &'a [u8]) -> Cow<'a, [u8]> {
 /// Reads data into `input`, and returns its length: zero if the server closed the connection.
 fn receive(
     socket: impl AsFd,
-    tls: &mut Option<Session>,
+    tls: &mut Option<TlsSession>,
     input: &mut BytesMut,
 ) -> io::Result<usize> {
     READ.with_borrow_mut(|room| {
@@ -303,7 +303,7 @@ fn receive(
 }
 
 /// Why a connection can no longer be used.
-fn broken(error: Option<&io::Error>, tls: &Option<Session>) -> Broken {
+fn broken(error: Option<&io::Error>, tls: &Option<TlsSession>) -> Broken {
     let is_garbage = |error: &&io::Error| error.kind() == io::ErrorKind::InvalidData;
     let why = error.filter(is_garbage).map(ToString::to_string);
     let why = why.or_else(|| tls.as_ref()?.why_ended());

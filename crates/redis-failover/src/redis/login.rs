@@ -11,7 +11,7 @@ use std::time::Duration;
 use secrecy::{ExposeSecret, SecretString};
 
 use crate::config::{Credentials, read_password};
-use crate::tls::{Session, Tls};
+use crate::tls::{Tls, TlsSession};
 
 /// Maximum time to read the file. If the disk hangs, the server must still be monitored.
 const READ_MAX: Duration = Duration::from_secs(1);
@@ -66,7 +66,7 @@ impl Login {
     }
 
     /// Starts TLS on a connection to the server at `host`, if it is to be encrypted.
-    pub(super) fn encrypt(&self, host: &str) -> Result<Option<Session>, String> {
+    pub(super) fn encrypt(&self, host: &str) -> Result<Option<TlsSession>, String> {
         let tls = self.tls.as_ref().filter(|_| !self.is_plain);
         tls.map(|tls| tls.begin(host)).transpose()
     }

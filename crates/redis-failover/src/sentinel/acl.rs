@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::commands::text;
-use super::reply::Reply;
+use super::reply::ClientReply;
 use super::session::Session;
 
 /// The categories of the commands in this program.
@@ -25,33 +25,35 @@ const HELP: &[&str] = &[
     "    Print this help.",
 ];
 
-pub(super) fn answer(session: &Session, what: &str, args: &[Bytes]) -> Reply {
+pub(super) fn answer(session: &Session, what: &str, args: &[Bytes]) -> ClientReply {
     let has_password = session.context.client_logins.has_password();
     match what {
-        "whoami" => Reply::text(&*session.caller.name),
-        "users" => Reply::texts(["default"]),
-        "list" if has_password => Reply::texts(["user default on ~* &* +@all"]),
-        "list" => Reply::texts(["user default on nopass ~* &* +@all"]),
-        "cat" => Reply::texts(CATEGORIES.iter().copied()),
+        "whoami" => ClientReply::text(&*session.caller.name),
+        "users" => ClientReply::texts(["default"]),
+        "list" if has_password => ClientReply::texts(["user default on ~* &* +@all"]),
+        "list" => ClientReply::texts(["user default on nopass ~* &* +@all"]),
+        "cat" => ClientReply::texts(CATEGORIES.iter().copied()),
         "getuser" if args.first().is_some_and(|name| text(name) == "default") => {
             details(has_password)
         }
-        "getuser" => Reply::Null,
-        _ => Reply::lines(HELP.iter().copied()),
+        "getuser" => ClientReply::Null,
+        _ => ClientReply::lines(HELP.iter().copied()),
     }
 }
 
 /// The user. Passwords are not shown.
-fn details(has_password: bool) -> Reply {
+fn details(has_password: bool) -> ClientReply {
     let flags: &[&str] = if has_password { &["on"] } else { &["on", "nopass"] };
-    let flags = Reply::Set(flags.iter().copied().map(Reply::text).collect());
+    let flags = ClientReply::Set(flags.iter().copied().map(ClientReply::text).collect());
     let fields = [
         ("flags", flags),
-        ("passwords", Reply::Array(Vec::new())),
-        ("commands", Reply::text("+@all")),
-        ("keys", Reply::text("~*")),
-        ("channels", Reply::text("&*")),
-        ("selectors", Reply::Array(Vec::new())),
+        ("passwords", ClientReply::Array(Vec::new())),
+        ("commands", ClientReply::text("+@all")),
+        ("keys", ClientReply::text("~*")),
+        ("channels", ClientReply::text("&*")),
+        ("selectors", ClientReply::Array(Vec::new())),
     ];
-    Reply::Map(fields.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
+    ClientReply::Map(
+        fields.into_iter().map(|(name, value)| (ClientReply::text(name), value)).collect(),
+    )
 }

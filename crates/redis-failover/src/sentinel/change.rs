@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use super::commands::text;
 use super::groups::{replicas_of, unknown};
-use super::reply::Reply;
-use super::{Context, events, removals, settings};
+use super::reply::ClientReply;
+use super::{SentinelState, events, removals, settings};
 use crate::glob;
 use crate::requests::patience;
 
@@ -24,18 +24,22 @@ pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 const FAILOVER_BEGUN: Duration = Duration::from_millis(500);
 
 /// `FAILOVER name`: a switchover if the master is up, otherwise a failover. `by` names the caller.
-pub(super) async fn failover(context: &Arc<Context>, by: Option<String>, args: &[Bytes]) -> Reply {
+pub(super) async fn failover(
+    context: &Arc<SentinelState>,
+    by: Option<String>,
+    args: &[Bytes],
+) -> ClientReply {
     let Some(group) = context.group(&text(&args[0])) else { return unknown() };
     // Valkey 9 has this option for a failover without lost writes, which is the default here.
     if args[1..].iter().any(|option| !option.eq_ignore_ascii_case(b"coordinated")) {
-        return Reply::error("ERR Unknown failover option specified");
+        return ClientReply::error("ERR Unknown failover option specified");
     }
     match group.status {
         StatusView::FailingOver | StatusView::SwitchingOver => return in_progress(),
         StatusView::Active | StatusView::Paused | StatusView::Halted => {}
     }
     if !replicas_of(&group).any(|replica| replica.eligible) {
-        return Reply::error("NOGOODSLAVE No suitable replica to promote");
+        return ClientReply::error("NOGOODSLAVE No suitable replica to promote");
     }
     let name = group.name.clone();
     let is_up = group.instances.first().is_some_and(|master| master.state == State::Up);
@@ -63,24 +67,26 @@ pub(super) async fn failover(context: &Arc<Context>, by: Option<String>, args: &
     match timeout(FAILOVER_BEGUN, work).await {
         Ok(Ok(Some(Answer::Refused { code: RefusalCode::Busy, .. }))) => in_progress(),
         Ok(Ok(Some(Answer::Refused { message, .. }))) => refused(&message),
-        Ok(_) | Err(_) => Reply::ok(),
+        Ok(_) | Err(_) => ClientReply::ok(),
     }
 }
 
-fn in_progress() -> Reply {
-    Reply::error("INPROG Failover already in progress")
+fn in_progress() -> ClientReply {
+    ClientReply::error("INPROG Failover already in progress")
 }
 
 /// `MONITOR name ip port quorum`. All nodes share one record, so a playbook may repeat the command on each of them.
-pub(super) async fn monitor(context: &Context, args: &[Bytes]) -> Reply {
+pub(super) async fn monitor(context: &SentinelState, args: &[Bytes]) -> ClientReply {
     let number = |arg: &Bytes| text(arg).parse::<i64>().ok();
-    let Some(quorum) = number(&args[3]) else { return Reply::error("ERR Invalid quorum") };
-    let Some(port) = number(&args[2]) else { return Reply::error("ERR Invalid port") };
+    let Some(quorum) = number(&args[3]) else { return ClientReply::error("ERR Invalid quorum") };
+    let Some(port) = number(&args[2]) else { return ClientReply::error("ERR Invalid port") };
     let Some(quorum) = u64::try_from(quorum).ok().filter(|quorum| *quorum > 0) else {
-        return Reply::error("ERR Quorum must be 1 or greater.");
+        return ClientReply::error("ERR Quorum must be 1 or greater.");
     };
-    let Ok(port) = u16::try_from(port) else { return Reply::error("ERR Invalid port number.") };
-    let invalid = || Reply::error("ERR Invalid IP address or hostname specified");
+    let Ok(port) = u16::try_from(port) else {
+        return ClientReply::error("ERR Invalid port number.");
+    };
+    let invalid = || ClientReply::error("ERR Invalid IP address or hostname specified");
     let Ok(master) = Addr::new(&text(&args[1]), port) else { return invalid() };
     let name = match GroupName::new(&text(&args[0])) {
         Ok(name) => name,
@@ -101,7 +107,7 @@ pub(super) async fn monitor(context: &Context, args: &[Bytes]) -> Reply {
         Some(group) if leads_to(&group, &master) => {
             return with_quorum(context, &name, quorum).await;
         }
-        Some(_) => return Reply::error("ERR Duplicate master name."),
+        Some(_) => return ClientReply::error("ERR Duplicate master name."),
         None => context.removals.forget(&name),
     }
     if master.socket().is_none() && context.resolver.resolve(&master).await.is_err() {
@@ -119,13 +125,13 @@ pub(super) async fn monitor(context: &Context, args: &[Bytes]) -> Reply {
 }
 
 /// Sets the quorum of a group that was added. The group is accepted even if this cluster cannot have that quorum.
-async fn with_quorum(context: &Context, name: &GroupName, quorum: u64) -> Reply {
-    if let Err(Reply::Error(why)) =
+async fn with_quorum(context: &SentinelState, name: &GroupName, quorum: u64) -> ClientReply {
+    if let Err(ClientReply::Error(why)) =
         settings::tune(context, name, &[(Tunable::Quorum, quorum)]).await
     {
         tracing::warn!(group = %name, "SENTINEL MONITOR asked for the quorum {quorum}, which is not used: {why}");
     }
-    Reply::ok()
+    ClientReply::ok()
 }
 
 /// Whether the address belongs to the group. A playbook still has the first master after a failover.
@@ -134,17 +140,17 @@ fn leads_to(group: &GroupView, addr: &Addr) -> bool {
 }
 
 /// `REMOVE name`. It can be repeated, and undone by `MONITOR` within 5 s; see `removals`.
-pub(super) fn remove(context: &Arc<Context>, name: &str) -> Reply {
+pub(super) fn remove(context: &Arc<SentinelState>, name: &str) -> ClientReply {
     let Some(group) = context.published.named(name) else { return unknown() };
     if context.published.leader().is_none() {
         return refused("no leader is known; nothing was removed");
     }
     removals::begin(context, &group.name);
-    Reply::ok()
+    ClientReply::ok()
 }
 
 /// `RESET pattern`: forgets the replicas that are down, which is why operators use it.
-pub(super) async fn reset(context: &Context, pattern: &str) -> Reply {
+pub(super) async fn reset(context: &SentinelState, pattern: &str) -> ClientReply {
     let groups = context.groups();
     let fits =
         |group: &&Arc<GroupView>| glob::fits(pattern.as_bytes(), group.name.as_str().as_bytes());
@@ -159,15 +165,15 @@ pub(super) async fn reset(context: &Context, pattern: &str) -> Reply {
             }
         }
     }
-    Reply::Integer(count)
+    ClientReply::Integer(count)
 }
 
 /// An error with a message of this program.
-pub(super) fn refused(why: &str) -> Reply {
-    Reply::error(format!("ERR {why}"))
+pub(super) fn refused(why: &str) -> ClientReply {
+    ClientReply::error(format!("ERR {why}"))
 }
 
-async fn ask(context: &Context, request: Request) -> Result<(), Reply> {
+async fn ask(context: &SentinelState, request: Request) -> Result<(), ClientReply> {
     match context.requests.ask_within(request, ANSWER_TIMEOUT).await {
         Some(Answer::Done | Answer::Replaced(_)) => Ok(()),
         Some(Answer::Refused { message, .. }) => Err(refused(&message)),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::reply::Reply;
+use super::reply::ClientReply;
 use super::session::Session;
 use super::{acl, change, connection, describe, groups, info, lists, node, settings};
 use crate::auth::Rights;
@@ -93,13 +93,13 @@ const CHANGES: &[&str] = &[
 const REPEATED_CHARS_MAX: usize = 128;
 
 /// Answers a request. An empty request has no answer.
-pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> Reply {
-    let Some((first, args)) = words.split_first() else { return Reply::Several(Vec::new()) };
+pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> ClientReply {
+    let Some((first, args)) = words.split_first() else { return ClientReply::Several(Vec::new()) };
     // A web page can make a browser send HTTP to this port. Redis closes such connections too.
     if first.eq_ignore_ascii_case(b"post") || first.eq_ignore_ascii_case(b"host:") {
         tracing::warn!("{} sent HTTP to sentinel_addr and was disconnected", session.client().addr);
         session.ends = true;
-        return Reply::Several(Vec::new());
+        return ClientReply::Several(Vec::new());
     }
     let (name, args) = match find(first, args) {
         Ok(found) => found,
@@ -107,10 +107,10 @@ pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> Reply {
     };
     match session.caller.rights {
         Rights::None if !["auth", "hello", "quit"].contains(&name) => {
-            return Reply::error("NOAUTH Authentication required.");
+            return ClientReply::error("NOAUTH Authentication required.");
         }
         Rights::Read if CHANGES.contains(&name) => {
-            return Reply::error(format!(
+            return ClientReply::error(format!(
                 "NOPERM User {} has no permissions to run the '{name}' command",
                 session.caller.name
             ));
@@ -118,7 +118,7 @@ pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> Reply {
         Rights::None | Rights::Read | Rights::All => {}
     }
     if session.is_listening_only() && !WHILE_SUBSCRIBED.contains(&name) {
-        return Reply::error(format!(
+        return ClientReply::error(format!(
             "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
              context"
         ));
@@ -148,7 +148,7 @@ pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> Reply {
     }
 }
 
-async fn sentinel(session: &Session, what: &str, args: &[Bytes]) -> Reply {
+async fn sentinel(session: &Session, what: &str, args: &[Bytes]) -> ClientReply {
     let (context, proto) = (&session.context, session.proto);
     let first = || args.first().map(text).unwrap_or_default();
     match what {
@@ -172,7 +172,7 @@ async fn sentinel(session: &Session, what: &str, args: &[Bytes]) -> Reply {
 }
 
 /// The full name of the command, and its arguments.
-fn find<'a>(first: &Bytes, args: &'a [Bytes]) -> Result<(&'static str, &'a [Bytes]), Reply> {
+fn find<'a>(first: &Bytes, args: &'a [Bytes]) -> Result<(&'static str, &'a [Bytes]), ClientReply> {
     let words = args.len() + 1;
     let command =
         COMMANDS.iter().find(|command| first.eq_ignore_ascii_case(command.name.as_bytes()));
@@ -185,7 +185,7 @@ fn find<'a>(first: &Bytes, args: &'a [Bytes]) -> Result<(&'static str, &'a [Byte
         let Some((name, arity)) = found else {
             let container = command.name.to_ascii_uppercase();
             let word = shortened(word);
-            return Err(Reply::error(format!(
+            return Err(ClientReply::error(format!(
                 "ERR unknown subcommand '{word}'. Try {container} HELP."
             )));
         };
@@ -199,11 +199,11 @@ fn fits(arity: i64, words: usize) -> bool {
     if arity < 0 { words >= -arity } else { words == arity }
 }
 
-fn wrong(name: &str) -> Reply {
-    Reply::error(format!("ERR wrong number of arguments for '{name}' command"))
+fn wrong(name: &str) -> ClientReply {
+    ClientReply::error(format!("ERR wrong number of arguments for '{name}' command"))
 }
 
-fn unknown(name: &Bytes, args: &[Bytes]) -> Reply {
+fn unknown(name: &Bytes, args: &[Bytes]) -> ClientReply {
     let mut repeated = String::new();
     for arg in args {
         if repeated.len() >= REPEATED_CHARS_MAX {
@@ -212,7 +212,9 @@ fn unknown(name: &Bytes, args: &[Bytes]) -> Reply {
         repeated.push_str(&format!("'{}' ", shortened(arg)));
     }
     let name = shortened(name);
-    Reply::error(format!("ERR unknown command '{name}', with args beginning with: {repeated}"))
+    ClientReply::error(format!(
+        "ERR unknown command '{name}', with args beginning with: {repeated}"
+    ))
 }
 
 fn shortened(word: &Bytes) -> String {
@@ -228,7 +230,7 @@ pub(super) fn text(word: &Bytes) -> String {
 mod tests {
     use super::*;
 
-    fn ask(request: &str) -> Result<&'static str, Reply> {
+    fn ask(request: &str) -> Result<&'static str, ClientReply> {
         let words: Vec<Bytes> =
             request.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         find(&words[0], &words[1..]).map(|(name, _)| name)
@@ -247,7 +249,7 @@ mod tests {
             ("SENTINEL masters x", "ERR wrong number of arguments for 'sentinel|masters' command"),
             ("CLIENT no-touch on", "ERR unknown subcommand 'no-touch'. Try CLIENT HELP."),
         ] {
-            assert_eq!(ask(request), Err(Reply::error(refusal)), "{request}");
+            assert_eq!(ask(request), Err(ClientReply::error(refusal)), "{request}");
         }
     }
 

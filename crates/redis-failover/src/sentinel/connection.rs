@@ -7,9 +7,9 @@ use failover_core::time::Time;
 
 use super::clients::SentinelClient;
 use super::commands::text;
-use super::reply::{Proto, Reply};
+use super::reply::{ClientReply, Proto};
 use super::session::Session;
-use super::{Context, SPOKEN_VERSION};
+use super::{SPOKEN_VERSION, SentinelState};
 use crate::auth::{Caller, Rights};
 
 /// Maximum length of the name of a connection or library, in bytes.
@@ -37,7 +37,7 @@ const HELP: &[&str] = &[
     "    Print this help.",
 ];
 
-pub(super) async fn answer(session: &mut Session, name: &str, args: &[Bytes]) -> Reply {
+pub(super) async fn answer(session: &mut Session, name: &str, args: &[Bytes]) -> ClientReply {
     let client = session.client();
     let now = session.context.now();
     match name {
@@ -46,54 +46,54 @@ pub(super) async fn answer(session: &mut Session, name: &str, args: &[Bytes]) ->
         "auth" => match log_in(session, args).await {
             Ok(caller) => {
                 session.caller = caller;
-                Reply::ok()
+                ClientReply::ok()
             }
             Err(refusal) => refusal,
         },
         "quit" => {
             session.ends = true;
-            Reply::ok()
+            ClientReply::ok()
         }
         "publish" => publish(args),
-        "shutdown" => Reply::error(
+        "shutdown" => ClientReply::error(
             "ERR SHUTDOWN is refused, because this node monitors masters and votes; stop its service or send SIGTERM",
         ),
-        "client|id" => Reply::Integer(client.id),
+        "client|id" => ClientReply::Integer(client.id),
         "client|getname" => match client.said().name.as_str() {
-            "" => Reply::Null,
-            name => Reply::text(name),
+            "" => ClientReply::Null,
+            name => ClientReply::text(name),
         },
         "client|setname" => {
             let named = set(&args[0], |name| client.said().name = name, "Client names");
-            named.err().unwrap_or_else(Reply::ok)
+            named.err().unwrap_or_else(ClientReply::ok)
         }
         "client|setinfo" => set_info(client, args),
-        "client|info" => Reply::Verbatim(client.line(now) + "\n"),
+        "client|info" => ClientReply::Verbatim(client.line(now) + "\n"),
         "client|list" => list(&session.context, args, now),
         "client|kill" => kill(session, args, now),
         // There are no keys to track or evict, but some clients require an OK.
-        "client|tracking" | "client|no-evict" => Reply::ok(),
-        "client|getredir" => Reply::Integer(-1),
-        "client|reply" if args[0].eq_ignore_ascii_case(b"on") => Reply::ok(),
-        "client|reply" => Reply::error("ERR only CLIENT REPLY ON is possible here"),
-        _ => Reply::lines(HELP.iter().copied()),
+        "client|tracking" | "client|no-evict" => ClientReply::ok(),
+        "client|getredir" => ClientReply::Integer(-1),
+        "client|reply" if args[0].eq_ignore_ascii_case(b"on") => ClientReply::ok(),
+        "client|reply" => ClientReply::error("ERR only CLIENT REPLY ON is possible here"),
+        _ => ClientReply::lines(HELP.iter().copied()),
     }
 }
 
-fn ping(session: &Session, args: &[Bytes]) -> Reply {
+fn ping(session: &Session, args: &[Bytes]) -> ClientReply {
     match args {
-        [] if session.is_listening_only() => Reply::texts(["pong", ""]),
-        [] => Reply::Simple("PONG".to_owned()),
+        [] if session.is_listening_only() => ClientReply::texts(["pong", ""]),
+        [] => ClientReply::Simple("PONG".to_owned()),
         [word] if session.is_listening_only() => {
-            Reply::Array(vec![Reply::text("pong"), Reply::Bulk(word.clone())])
+            ClientReply::Array(vec![ClientReply::text("pong"), ClientReply::Bulk(word.clone())])
         }
-        [word] => Reply::Bulk(word.clone()),
-        _ => Reply::error("ERR wrong number of arguments for 'ping' command"),
+        [word] => ClientReply::Bulk(word.clone()),
+        _ => ClientReply::error("ERR wrong number of arguments for 'ping' command"),
     }
 }
 
 /// `HELLO [version [AUTH user password] [SETNAME name]]`. An error changes nothing.
-async fn hello(session: &mut Session, args: &[Bytes]) -> Reply {
+async fn hello(session: &mut Session, args: &[Bytes]) -> ClientReply {
     let (mut proto, mut caller) = (session.proto, session.caller.clone());
     let mut name = None;
     let mut rest = args;
@@ -101,9 +101,11 @@ async fn hello(session: &mut Session, args: &[Bytes]) -> Reply {
         proto = match text(version).parse::<i64>() {
             Ok(2) => Proto::Resp2,
             Ok(3) => Proto::Resp3,
-            Ok(_) => return Reply::error("NOPROTO unsupported protocol version"),
+            Ok(_) => return ClientReply::error("NOPROTO unsupported protocol version"),
             Err(_) => {
-                return Reply::error("ERR Protocol version is not an integer or out of range");
+                return ClientReply::error(
+                    "ERR Protocol version is not an integer or out of range",
+                );
             }
         };
         rest = others;
@@ -123,12 +125,12 @@ async fn hello(session: &mut Session, args: &[Bytes]) -> Reply {
             }
             _ => {
                 let option = text(option);
-                return Reply::error(format!("ERR Syntax error in HELLO option '{option}'"));
+                return ClientReply::error(format!("ERR Syntax error in HELLO option '{option}'"));
             }
         };
     }
     if caller.rights == Rights::None {
-        return Reply::error(
+        return ClientReply::error(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> \
              <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
         );
@@ -141,52 +143,54 @@ async fn hello(session: &mut Session, args: &[Bytes]) -> Reply {
     }
     client.said().proto = proto;
     let fields = [
-        ("server", Reply::text("redis")),
-        ("version", Reply::text(SPOKEN_VERSION)),
-        ("proto", Reply::Integer(if proto == Proto::Resp3 { 3 } else { 2 })),
-        ("id", Reply::Integer(client.id)),
-        ("mode", Reply::text("sentinel")),
-        ("modules", Reply::Array(Vec::new())),
+        ("server", ClientReply::text("redis")),
+        ("version", ClientReply::text(SPOKEN_VERSION)),
+        ("proto", ClientReply::Integer(if proto == Proto::Resp3 { 3 } else { 2 })),
+        ("id", ClientReply::Integer(client.id)),
+        ("mode", ClientReply::text("sentinel")),
+        ("modules", ClientReply::Array(Vec::new())),
     ];
     (session.proto, session.caller) = (proto, caller);
-    Reply::Map(fields.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
+    ClientReply::Map(
+        fields.into_iter().map(|(name, value)| (ClientReply::text(name), value)).collect(),
+    )
 }
 
 /// `AUTH [user] password`. Without a password the replies are those of a server without one.
-async fn log_in(session: &Session, args: &[Bytes]) -> Result<Caller, Reply> {
+async fn log_in(session: &Session, args: &[Bytes]) -> Result<Caller, ClientReply> {
     let logins = &session.context.client_logins;
     let (user, password) = match args {
         [password] if logins.has_password() => (&b"default"[..], password),
         [_] => {
-            return Err(Reply::error(
+            return Err(ClientReply::error(
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
                  configuration is correct?",
             ));
         }
         [user, password] => (&**user, password),
-        _ => return Err(Reply::error("ERR syntax error")),
+        _ => return Err(ClientReply::error("ERR syntax error")),
     };
     let refusal = "WRONGPASS invalid username-password pair or user is disabled.";
-    logins.log_in(session.peer, user, password).await.ok_or_else(|| Reply::error(refusal))
+    logins.log_in(session.peer, user, password).await.ok_or_else(|| ClientReply::error(refusal))
 }
 
 /// Real Sentinels send their hello messages with it. These are accepted and ignored.
-fn publish(args: &[Bytes]) -> Reply {
+fn publish(args: &[Bytes]) -> ClientReply {
     match *args[0] == *b"__sentinel__:hello" {
-        true => Reply::Integer(1),
-        false => Reply::error("ERR Only HELLO messages are accepted by Sentinel instances."),
+        true => ClientReply::Integer(1),
+        false => ClientReply::error("ERR Only HELLO messages are accepted by Sentinel instances."),
     }
 }
 
 /// Stores a name if it is valid in `CLIENT LIST`.
-fn set(name: &Bytes, store: impl FnOnce(String), what: &str) -> Result<(), Reply> {
+fn set(name: &Bytes, store: impl FnOnce(String), what: &str) -> Result<(), ClientReply> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(Reply::error(format!(
+        return Err(ClientReply::error(format!(
             "ERR {what} cannot be longer than {NAME_BYTES_MAX} bytes"
         )));
     }
     if !name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
-        return Err(Reply::error(format!(
+        return Err(ClientReply::error(format!(
             "ERR {what} cannot contain spaces, newlines or special characters."
         )));
     }
@@ -194,22 +198,22 @@ fn set(name: &Bytes, store: impl FnOnce(String), what: &str) -> Result<(), Reply
     Ok(())
 }
 
-fn set_info(client: &SentinelClient, args: &[Bytes]) -> Reply {
+fn set_info(client: &SentinelClient, args: &[Bytes]) -> ClientReply {
     let option = text(&args[0]);
     let set = match option.to_ascii_lowercase().as_str() {
         "lib-name" => set(&args[1], |name| client.said().library = name, "lib-name"),
         "lib-ver" => set(&args[1], |version| client.said().library_version = version, "lib-ver"),
-        _ => Err(Reply::error(format!("ERR Unrecognized option '{option}'"))),
+        _ => Err(ClientReply::error(format!("ERR Unrecognized option '{option}'"))),
     };
-    set.err().unwrap_or_else(Reply::ok)
+    set.err().unwrap_or_else(ClientReply::ok)
 }
 
-fn list(context: &Context, args: &[Bytes], now: Time) -> Reply {
+fn list(context: &SentinelState, args: &[Bytes], now: Time) -> ClientReply {
     let wanted = match args {
         [] => ClientFilter::default(),
         [kind, ids @ ..] if kind.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
             let ids: Option<Vec<i64>> = ids.iter().map(|id| text(id).parse().ok()).collect();
-            let Some(ids) = ids else { return Reply::error("ERR Invalid client ID") };
+            let Some(ids) = ids else { return ClientReply::error("ERR Invalid client ID") };
             ClientFilter { ids, ..ClientFilter::default() }
         }
         [kind, of] if kind.eq_ignore_ascii_case(b"type") => {
@@ -218,21 +222,21 @@ fn list(context: &Context, args: &[Bytes], now: Time) -> Reply {
                 Err(refused) => return refused,
             }
         }
-        _ => return Reply::error("ERR syntax error"),
+        _ => return ClientReply::error("ERR syntax error"),
     };
     let clients = context.clients.all();
     let lines = clients.iter().filter(|client| wanted.fits(client));
-    Reply::Verbatim(lines.map(|client| client.line(now) + "\n").collect())
+    ClientReply::Verbatim(lines.map(|client| client.line(now) + "\n").collect())
 }
 
-fn kill(session: &mut Session, args: &[Bytes], now: Time) -> Reply {
+fn kill(session: &mut Session, args: &[Bytes], now: Time) -> ClientReply {
     let (wanted, old_form) = match args {
         [addr] => (ClientFilter { addr: Some(text(addr)), ..ClientFilter::default() }, true),
         options => {
             let mut wanted =
                 ClientFilter { skip_id: Some(session.client().id), ..ClientFilter::default() };
             for pair in options.chunks(2) {
-                let [option, value] = pair else { return Reply::error("ERR syntax error") };
+                let [option, value] = pair else { return ClientReply::error("ERR syntax error") };
                 wanted = match wanted.with(option, value, now) {
                     Ok(wanted) => wanted,
                     Err(refused) => return refused,
@@ -252,9 +256,9 @@ fn kill(session: &mut Session, args: &[Bytes], now: Time) -> Reply {
         }
     }
     match (old_form, killed) {
-        (true, 0) => Reply::error("ERR No such client"),
-        (true, _) => Reply::ok(),
-        (false, killed) => Reply::Integer(killed),
+        (true, 0) => ClientReply::error("ERR No such client"),
+        (true, _) => ClientReply::ok(),
+        (false, killed) => ClientReply::Integer(killed),
     }
 }
 
@@ -273,12 +277,12 @@ struct ClientFilter {
 }
 
 impl ClientFilter {
-    fn with(self, option: &Bytes, value: &Bytes, now: Time) -> Result<Self, Reply> {
+    fn with(self, option: &Bytes, value: &Bytes, now: Time) -> Result<Self, ClientReply> {
         let value = text(value);
         Ok(match text(option).to_ascii_lowercase().as_str() {
             "id" => match value.parse() {
                 Ok(id) if id > 0 => Self { ids: vec![id], ..self },
-                _ => return Err(Reply::error("ERR client-id should be greater than 0")),
+                _ => return Err(ClientReply::error("ERR client-id should be greater than 0")),
             },
             "addr" => Self { addr: Some(value), ..self },
             "laddr" => Self { local_addr: Some(value), ..self },
@@ -286,17 +290,19 @@ impl ClientFilter {
                 "normal" => Self { subscribed: Some(false), ..self },
                 "pubsub" => Self { subscribed: Some(true), ..self },
                 "master" | "primary" | "slave" | "replica" => Self { nobody: true, ..self },
-                _ => return Err(Reply::error(format!("ERR Unknown client type '{value}'"))),
+                _ => return Err(ClientReply::error(format!("ERR Unknown client type '{value}'"))),
             },
             "user" if value == "default" => self,
-            "user" => return Err(Reply::error(format!("ERR No such user '{value}'"))),
+            "user" => return Err(ClientReply::error(format!("ERR No such user '{value}'"))),
             "maxage" => match value.parse() {
                 Ok(secs) => Self { before: Some(now - Duration::from_secs(secs)), ..self },
-                Err(_) => return Err(Reply::error("ERR maxage is not an integer or out of range")),
+                Err(_) => {
+                    return Err(ClientReply::error("ERR maxage is not an integer or out of range"));
+                }
             },
             "skipme" if value.eq_ignore_ascii_case("no") => Self { skip_id: None, ..self },
             "skipme" if value.eq_ignore_ascii_case("yes") => self,
-            _ => return Err(Reply::error("ERR syntax error")),
+            _ => return Err(ClientReply::error("ERR syntax error")),
         })
     }
 

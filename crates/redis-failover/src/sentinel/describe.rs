@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::commands::{COMMANDS, Command, text};
-use super::reply::Reply;
+use super::reply::ClientReply;
 
 const HELP: &[&str] = &[
     "COMMAND <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
@@ -21,49 +21,51 @@ const HELP: &[&str] = &[
     "    Print this help.",
 ];
 
-pub(super) fn answer(what: &str, args: &[Bytes]) -> Reply {
+pub(super) fn answer(what: &str, args: &[Bytes]) -> ClientReply {
     match what {
-        "count" => Reply::Integer(i64::try_from(COMMANDS.len()).unwrap_or(i64::MAX)),
-        "docs" => Reply::Map(Vec::new()),
+        "count" => ClientReply::Integer(i64::try_from(COMMANDS.len()).unwrap_or(i64::MAX)),
+        "docs" => ClientReply::Map(Vec::new()),
         "list" => {
             let within = |command: &'static Command| command.within.iter().map(|(name, _)| *name);
-            Reply::texts(
+            ClientReply::texts(
                 COMMANDS.iter().flat_map(|all| std::iter::once(all.name).chain(within(all))),
             )
         }
-        "info" if args.is_empty() => Reply::Array(COMMANDS.iter().map(details).collect()),
-        "info" => Reply::Array(args.iter().map(|name| one(&text(name))).collect()),
-        _ => Reply::lines(HELP.iter().copied()),
+        "info" if args.is_empty() => ClientReply::Array(COMMANDS.iter().map(details).collect()),
+        "info" => ClientReply::Array(args.iter().map(|name| one(&text(name))).collect()),
+        _ => ClientReply::lines(HELP.iter().copied()),
     }
 }
 
-fn one(name: &str) -> Reply {
+fn one(name: &str) -> ClientReply {
     let found = COMMANDS.iter().find(|command| command.name.eq_ignore_ascii_case(name));
-    found.map_or(Reply::NullArray, details)
+    found.map_or(ClientReply::NullArray, details)
 }
 
-fn details(command: &Command) -> Reply {
+fn details(command: &Command) -> ClientReply {
     let within =
         command.within.iter().map(|(name, arity)| entry(command, name, *arity, Vec::new()));
     entry(command, command.name, command.arity, within.collect())
 }
 
 /// Name, arity, flags, first key, last key, step, categories, tips, key specifications, subcommands.
-fn entry(command: &Command, name: &str, arity: i64, within: Vec<Reply>) -> Reply {
+fn entry(command: &Command, name: &str, arity: i64, within: Vec<ClientReply>) -> ClientReply {
     let words = |words: &[&str], mark: &str| {
-        Reply::Set(words.iter().map(|word| Reply::Simple(format!("{mark}{word}"))).collect())
+        ClientReply::Set(
+            words.iter().map(|word| ClientReply::Simple(format!("{mark}{word}"))).collect(),
+        )
     };
-    let none = || Reply::Set(Vec::new());
-    Reply::Array(vec![
-        Reply::text(name),
-        Reply::Integer(arity),
+    let none = || ClientReply::Set(Vec::new());
+    ClientReply::Array(vec![
+        ClientReply::text(name),
+        ClientReply::Integer(arity),
         words(command.flags, ""),
-        Reply::Integer(0),
-        Reply::Integer(0),
-        Reply::Integer(0),
+        ClientReply::Integer(0),
+        ClientReply::Integer(0),
+        ClientReply::Integer(0),
         words(command.categories, "@"),
         none(),
         none(),
-        Reply::Array(within),
+        ClientReply::Array(within),
     ])
 }

@@ -17,7 +17,7 @@ use failover_core::view::{GroupView, State};
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep_until};
 
-use super::Context;
+use super::SentinelState;
 use crate::feed::{Feed, News};
 use crate::published::Published;
 
@@ -97,13 +97,13 @@ pub(super) async fn tell(
 }
 
 /// `SENTINEL RESET` of a group. There is no notice of it.
-pub(super) fn reset(context: &Context, group: &GroupView) {
+pub(super) fn reset(context: &SentinelState, group: &GroupView) {
     let text = master(&group.name, &group.master);
     let _ = context.events.send(Arc::new(ChannelEvent { channel: "+reset-master", text }));
 }
 
 /// `SENTINEL SET` of an option of a group. There is no notice of it.
-pub(super) fn set(context: &Context, group: &GroupView, option: &str, value: &str) {
+pub(super) fn set(context: &SentinelState, group: &GroupView, option: &str, value: &str) {
     let text = format!("{} {option} {value}", master(&group.name, &group.master));
     let _ = context.events.send(Arc::new(ChannelEvent { channel: "+set", text }));
 }

@@ -3,26 +3,26 @@
 use bytes::{Bytes, BytesMut};
 use failover_core::view::{GroupView, InstanceView, State};
 
-use super::Context;
+use super::SentinelState;
 use super::commands::text;
 use super::maps::{self, Common};
-use super::reply::{Proto, Reply, put_array_head};
+use super::reply::{ClientReply, Proto, put_array_head};
 use crate::broker::Role;
 
-pub(super) fn role(context: &Context) -> Reply {
+pub(super) fn role(context: &SentinelState) -> ClientReply {
     let names = context.groups().into_iter().map(|group| group.name.to_string());
-    Reply::Array(vec![Reply::text("sentinel"), Reply::texts(names)])
+    ClientReply::Array(vec![ClientReply::text("sentinel"), ClientReply::texts(names)])
 }
 
-pub(super) fn master(context: &Context, proto: Proto, name: &str) -> Reply {
+pub(super) fn master(context: &SentinelState, proto: Proto, name: &str) -> ClientReply {
     let Some(group) = context.group(name) else { return unknown() };
     let mut out = BytesMut::new();
     let policies = context.policies.load();
     maps::master(common(context, proto), &group, &policies.in_force(&group), &mut out);
-    Reply::Written(out.freeze())
+    ClientReply::Written(out.freeze())
 }
 
-pub(super) fn replicas(context: &Context, proto: Proto, name: &str) -> Reply {
+pub(super) fn replicas(context: &SentinelState, proto: Proto, name: &str) -> ClientReply {
     let Some(group) = context.group(name) else { return unknown() };
     let policies = context.policies.load();
     let policy = policies.in_force(&group);
@@ -32,10 +32,10 @@ pub(super) fn replicas(context: &Context, proto: Proto, name: &str) -> Reply {
     for replica in replicas {
         maps::replica(common(context, proto), replica, &policy, &mut out);
     }
-    Reply::Written(out.freeze())
+    ClientReply::Written(out.freeze())
 }
 
-pub(super) fn sentinels(context: &Context, proto: Proto, name: &str) -> Reply {
+pub(super) fn sentinels(context: &SentinelState, proto: Proto, name: &str) -> ClientReply {
     let Some(group) = context.group(name) else { return unknown() };
     let policies = context.policies.load();
     let policy = policies.in_force(&group);
@@ -45,33 +45,37 @@ pub(super) fn sentinels(context: &Context, proto: Proto, name: &str) -> Reply {
     for node in &nodes {
         maps::sentinel(common(context, proto), node, &policy, &mut out);
     }
-    Reply::Written(out.freeze())
+    ClientReply::Written(out.freeze())
 }
 
 /// An unknown name is not an error, but a null array. Clients then ask the next Sentinel.
-pub(super) fn address(context: &Context, name: &str) -> Reply {
-    context.group(name).map_or(Reply::NullArray, |group| {
-        Reply::texts([group.master.host().to_owned(), group.master.port().to_string()])
+pub(super) fn address(context: &SentinelState, name: &str) -> ClientReply {
+    context.group(name).map_or(ClientReply::NullArray, |group| {
+        ClientReply::texts([group.master.host().to_owned(), group.master.port().to_string()])
     })
 }
 
 /// `IS-MASTER-DOWN-BY-ADDR ip port epoch runid`, with which Sentinels also ask for a vote. They never get one: a Sentinel
 /// beside this program must not start a second failover.
-pub(super) fn is_down(context: &Context, args: &[Bytes]) -> Reply {
+pub(super) fn is_down(context: &SentinelState, args: &[Bytes]) -> ClientReply {
     let number = |arg: &Bytes| text(arg).parse::<i64>().ok();
     let (Some(port), Some(_)) = (number(&args[1]), number(&args[2])) else {
-        return Reply::error("ERR value is not an integer or out of range");
+        return ClientReply::error("ERR value is not an integer or out of range");
     };
     let host = text(&args[0]);
     let is_down = context.groups().iter().any(|group| {
         let is_meant = group.master.host() == host && i64::from(group.master.port()) == port;
         is_meant && group.instances.first().is_some_and(|master| master.state == State::Down)
     });
-    Reply::Array(vec![Reply::Integer(i64::from(is_down)), Reply::text("*"), Reply::Integer(0)])
+    ClientReply::Array(vec![
+        ClientReply::Integer(i64::from(is_down)),
+        ClientReply::text("*"),
+        ClientReply::Integer(0),
+    ])
 }
 
 /// Whether a failover would be possible now: enough nodes for the quorum, and a leader.
-pub(super) fn check_quorum(context: &Context, name: &str) -> Reply {
+pub(super) fn check_quorum(context: &SentinelState, name: &str) -> ClientReply {
     let Some(group) = context.group(name) else { return unknown() };
     let cluster = context.cluster.view();
     let me = context.published.node();
@@ -93,30 +97,31 @@ pub(super) fn check_quorum(context: &Context, name: &str) -> Reply {
             .push("Not enough available Sentinels to reach the majority and authorize a failover");
     }
     match missing.is_empty() {
-        true => Reply::Simple(format!(
+        true => ClientReply::Simple(format!(
             "OK {usable} usable Sentinels. Quorum and failover authorization can be reached"
         )),
-        false => {
-            Reply::error(format!("NOQUORUM {usable} usable Sentinels. {}", missing.join(". ")))
-        }
+        false => ClientReply::error(format!(
+            "NOQUORUM {usable} usable Sentinels. {}",
+            missing.join(". ")
+        )),
     }
 }
 
 /// `INFO-CACHE name …`: the fields of the last `INFO` that this program keeps. Unknown names are left out.
-pub(super) fn info_cache(context: &Context, args: &[Bytes]) -> Reply {
+pub(super) fn info_cache(context: &SentinelState, args: &[Bytes]) -> ClientReply {
     let mut reply = Vec::new();
     for group in args.iter().filter_map(|name| context.group(&text(name))) {
-        reply.push(Reply::text(group.name.as_str()));
-        reply.push(Reply::Array(group.instances.iter().map(said).collect()));
+        reply.push(ClientReply::text(group.name.as_str()));
+        reply.push(ClientReply::Array(group.instances.iter().map(said).collect()));
     }
-    Reply::Array(reply)
+    ClientReply::Array(reply)
 }
 
-fn said(instance: &InstanceView) -> Reply {
+fn said(instance: &InstanceView) -> ClientReply {
     let age_ms = instance.views.first().map_or(0, |view| view.age_ms);
-    let age = Reply::Integer(i64::try_from(age_ms).unwrap_or(i64::MAX));
+    let age = ClientReply::Integer(i64::try_from(age_ms).unwrap_or(i64::MAX));
     let (Some(version), false) = (&instance.version, instance.role == "unknown") else {
-        return Reply::Array(vec![age, Reply::Null]);
+        return ClientReply::Array(vec![age, ClientReply::Null]);
     };
     let mut info = format!("# Server\r\nredis_version:{version}\r\n");
     if let Some(run_id) = &instance.run_id {
@@ -139,17 +144,17 @@ fn said(instance: &InstanceView) -> Reply {
         info.push_str(&format!("master_replid:{id}\r\n"));
     }
     info.push_str(&format!("master_repl_offset:{offset}\r\n"));
-    Reply::Array(vec![age, Reply::text(info)])
+    ClientReply::Array(vec![age, ClientReply::text(info)])
 }
 
 pub(super) fn replicas_of(group: &GroupView) -> impl Iterator<Item = &InstanceView> {
     group.instances.iter().filter(|instance| instance.addr != group.master)
 }
 
-pub(super) fn unknown() -> Reply {
-    Reply::error("ERR No such master with that name")
+pub(super) fn unknown() -> ClientReply {
+    ClientReply::error("ERR No such master with that name")
 }
 
-fn common(context: &Context, proto: Proto) -> Common {
+fn common(context: &SentinelState, proto: Proto) -> Common {
     Common { proto, now: context.now(), others: context.cluster.neighbours().len() }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use failover_core::view::State;
 use rustix::time::{ClockId, clock_gettime};
 
-use super::reply::Reply;
-use super::{Context, SPOKEN_VERSION, maps};
+use super::reply::ClientReply;
+use super::{SPOKEN_VERSION, SentinelState, maps};
 
 /// In the order in which they are sent.
 const SECTIONS: [&str; 5] = ["server", "clients", "stats", "cpu", "sentinel"];
 
 /// `INFO [section …]`. Unknown sections are left out.
-pub(super) fn sections(context: &Context, wanted: &[String]) -> Reply {
+pub(super) fn sections(context: &SentinelState, wanted: &[String]) -> ClientReply {
     let wanted: Vec<String> = wanted.iter().map(|word| word.to_ascii_lowercase()).collect();
     let is_all = |word: &String| matches!(word.as_str(), "default" | "all" | "everything");
     let all = wanted.is_empty() || wanted.iter().any(is_all);
@@ -33,7 +33,7 @@ pub(super) fn sections(context: &Context, wanted: &[String]) -> Reply {
             _ => sentinel(context, &mut info),
         }
     }
-    Reply::text(info)
+    ClientReply::text(info)
 }
 
 /// Appends a line.
@@ -41,7 +41,7 @@ fn put(info: &mut String, lines: std::fmt::Arguments<'_>) {
     let _ = write!(info, "{lines}\r\n");
 }
 
-fn server(context: &Context, info: &mut String) {
+fn server(context: &SentinelState, info: &mut String) {
     let up = context.now().since(context.started).as_secs();
     put(info, format_args!("# Server"));
     put(info, format_args!("redis_version:{SPOKEN_VERSION}"));
@@ -56,14 +56,14 @@ fn server(context: &Context, info: &mut String) {
     put(info, format_args!("config_file:"));
 }
 
-fn clients(context: &Context, info: &mut String) {
+fn clients(context: &SentinelState, info: &mut String) {
     put(info, format_args!("# Clients"));
     put(info, format_args!("connected_clients:{}", context.clients.len()));
     put(info, format_args!("maxclients:{}", context.connections_max));
     put(info, format_args!("blocked_clients:0"));
 }
 
-fn stats(context: &Context, info: &mut String) {
+fn stats(context: &SentinelState, info: &mut String) {
     put(info, format_args!("# Stats"));
     put(info, format_args!("total_connections_received:{}", context.clients.ever()));
 }
@@ -77,7 +77,7 @@ fn cpu(info: &mut String) {
 }
 
 /// Groups are numbered in the order of their names.
-fn sentinel(context: &Context, info: &mut String) {
+fn sentinel(context: &SentinelState, info: &mut String) {
     let groups = context.groups();
     let sentinels = context.cluster.neighbours().len() + 1;
     put(info, format_args!("# Sentinel"));

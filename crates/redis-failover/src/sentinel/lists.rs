@@ -11,9 +11,9 @@ use bytes::{Bytes, BytesMut};
 use failover_core::view::GroupView;
 use tokio::sync::Semaphore;
 
-use super::Context;
+use super::SentinelState;
 use super::maps::{self, Common};
-use super::reply::{Proto, Reply, put_array_head};
+use super::reply::{ClientReply, Proto, put_array_head};
 
 /// The newest answer to `SENTINEL MASTERS` for each version of the protocol.
 #[derive(Debug)]
@@ -56,9 +56,9 @@ impl Lists {
 
 /// Makes an answer about all groups, one at a time, on a thread that neither the loop nor other clients need.
 pub(super) async fn long(
-    context: &Arc<Context>,
-    make: impl FnOnce(&Context) -> Reply + Send + 'static,
-) -> Reply {
+    context: &Arc<SentinelState>,
+    make: impl FnOnce(&SentinelState) -> ClientReply + Send + 'static,
+) -> ClientReply {
     let turn = Arc::clone(&context.lists.turn).acquire_owned().await;
     let context = Arc::clone(context);
     let work = move || {
@@ -67,32 +67,32 @@ pub(super) async fn long(
         drop(turn);
         reply
     };
-    let stopping = |_| Reply::error("ERR the program is stopping");
+    let stopping = |_| ClientReply::error("ERR the program is stopping");
     tokio::task::spawn_blocking(work).await.unwrap_or_else(stopping)
 }
 
 /// The answer to `SENTINEL MASTERS`.
-pub(super) async fn masters(context: &Arc<Context>, proto: Proto) -> Reply {
+pub(super) async fn masters(context: &Arc<SentinelState>, proto: Proto) -> ClientReply {
     let (version, others) = (context.version(), context.cluster.neighbours().len());
     let is_new = move |kept: &EncodedList| kept.version >= Some(version) && kept.others == others;
     let kept = context.lists.newest(proto);
     if is_new(&kept) {
-        return Reply::Written(kept.answer.clone());
+        return ClientReply::Written(kept.answer.clone());
     }
     long(context, move |context| {
         let kept = context.lists.newest(proto);
         // Another client may have made it in the meantime.
         if is_new(&kept) {
-            return Reply::Written(kept.answer.clone());
+            return ClientReply::Written(kept.answer.clone());
         }
         let kept = Arc::new(written(context, proto, others, &kept));
         context.lists.keep(proto, Arc::clone(&kept));
-        Reply::Written(kept.answer.clone())
+        ClientReply::Written(kept.answer.clone())
     })
     .await
 }
 
-fn written(context: &Context, proto: Proto, others: usize, old: &EncodedList) -> EncodedList {
+fn written(context: &SentinelState, proto: Proto, others: usize, old: &EncodedList) -> EncodedList {
     let version = context.version();
     let groups = context.groups();
     let policies = context.policies.load();

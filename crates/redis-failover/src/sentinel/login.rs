@@ -8,14 +8,14 @@ use sha2::{Digest as _, Sha256};
 
 use crate::auth::{Access, Caller, Peer, Rights};
 use crate::config::{SentinelUser, password_in};
-use crate::watched_files::{Content, Fault, Kept, Source};
+use crate::watched_files::{Content, FileFault, Kept, Source};
 
 /// The user of a client that names none.
 pub(super) const DEFAULT_USER: &str = "default";
 
 /// The accepted logins.
 #[derive(Debug, Default)]
-pub(crate) struct Logins {
+pub(crate) struct ClientLogins {
     file: Option<Kept<PasswordFile>>,
     /// If empty, only tokens and the password in the file are accepted.
     users: Vec<SentinelUser>,
@@ -26,7 +26,7 @@ pub(crate) struct Logins {
 #[derive(Debug)]
 struct PasswordFile(PathBuf);
 
-impl Logins {
+impl ClientLogins {
     /// Reads the file. If the file is unusable, no client can log in with its password.
     pub(crate) fn new(file: Option<PathBuf>, users: Vec<SentinelUser>, access: Access) -> Self {
         Self { file: file.map(|path| Kept::or_nothing(PasswordFile(path))), users, access }
@@ -93,7 +93,7 @@ impl Source for PasswordFile {
         vec![("sentinel_password_file", &self.0)]
     }
 
-    fn make(&self, files: &[Content]) -> Result<Self::Made, Fault> {
+    fn make(&self, files: &[Content]) -> Result<Self::Made, FileFault> {
         let password = password_in(&files[0].bytes).map_err(|why| files[0].fault(why))?;
         Ok(Some(Sha256::digest(password.expose_secret()).into()))
     }
@@ -108,7 +108,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("password");
         std::fs::write(&path, "first\n").expect("the directory is ours");
-        let logins = Logins::new(Some(path), Vec::new(), Access::default());
+        let logins = ClientLogins::new(Some(path), Vec::new(), Access::default());
         assert_eq!(logins.of_stranger(Peer::OF_HOST), Rights::None);
         for (name, password, rights) in [
             ("default", "first", Some(Rights::Read)),
@@ -119,9 +119,9 @@ mod tests {
             let caller = logins.log_in(Peer::OF_HOST, name.as_bytes(), password.as_bytes()).await;
             assert_eq!(caller.map(|caller| caller.rights), rights, "{name} {password}");
         }
-        let missing = Logins::new(Some(dir.path().join("no")), Vec::new(), Access::default());
+        let missing = ClientLogins::new(Some(dir.path().join("no")), Vec::new(), Access::default());
         assert!(missing.log_in(Peer::OF_HOST, b"default", b"").await.is_none());
-        assert_eq!(Logins::default().of_stranger(Peer::OF_HOST), Rights::All);
+        assert_eq!(ClientLogins::default().of_stranger(Peer::OF_HOST), Rights::All);
     }
 
     #[tokio::test(flavor = "current_thread")]
@@ -132,7 +132,7 @@ mod tests {
             may_change,
         };
         let users = vec![user("default", Some("a"), true), user("app", Some("b"), false)];
-        let logins = Logins::new(None, users, Access::default());
+        let logins = ClientLogins::new(None, users, Access::default());
         assert!(logins.has_password());
         for (name, password, rights) in [
             ("default", "a", Some(Rights::All)),
@@ -143,7 +143,7 @@ mod tests {
             let caller = logins.log_in(Peer::OF_HOST, name.as_bytes(), password.as_bytes()).await;
             assert_eq!(caller.map(|caller| caller.rights), rights, "{name} {password}");
         }
-        let logins = Logins::new(None, vec![user("default", None, false)], Access::default());
+        let logins = ClientLogins::new(None, vec![user("default", None, false)], Access::default());
         assert!(!logins.has_password());
         assert_eq!(logins.of_stranger(Peer::OF_HOST), Rights::Read);
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use failover_core::policy::Policy;
 
-use super::Context;
+use super::SentinelState;
 use super::commands::text;
-use super::reply::Reply;
+use super::reply::ClientReply;
 use crate::glob;
 
 const HELP: &[&str] = &[
@@ -52,37 +52,39 @@ const HELP: &[&str] = &[
     "    Print this help.",
 ];
 
-pub(super) fn answer(context: &Context, what: &str, args: &[Bytes]) -> Reply {
+pub(super) fn answer(context: &SentinelState, what: &str, args: &[Bytes]) -> ClientReply {
     match what {
-        "myid" => Reply::text(super::id_of(context.published.node())),
+        "myid" => ClientReply::text(super::id_of(context.published.node())),
         // Changes are stored before they are answered, and a node with broker none stores nothing.
-        "flushconfig" => Reply::ok(),
+        "flushconfig" => ClientReply::ok(),
         "pending-scripts" => pending_scripts(context),
         "debug" => debug(&context.policies.load().default, args),
         "config" => config(context, args),
         "simulate-failure" => simulate_failure(args),
-        _ => Reply::lines(HELP.iter().copied()),
+        _ => ClientReply::lines(HELP.iter().copied()),
     }
 }
 
 /// One entry for each pending run of a script on this node.
-fn pending_scripts(context: &Context) -> Reply {
+fn pending_scripts(context: &SentinelState) -> ClientReply {
     let scripts = context.hooks.all().into_iter().filter(|hook| hook.kind == "script");
     let entry = |name: String| {
         let fields = [
-            ("argv", Reply::texts([name])),
-            ("flags", Reply::text("scheduled")),
-            ("pid", Reply::text("0")),
-            ("run-delay", Reply::text("0")),
-            ("retry-num", Reply::text("0")),
+            ("argv", ClientReply::texts([name])),
+            ("flags", ClientReply::text("scheduled")),
+            ("pid", ClientReply::text("0")),
+            ("run-delay", ClientReply::text("0")),
+            ("retry-num", ClientReply::text("0")),
         ];
-        Reply::Map(fields.into_iter().map(|(name, value)| (Reply::text(name), value)).collect())
+        ClientReply::Map(
+            fields.into_iter().map(|(name, value)| (ClientReply::text(name), value)).collect(),
+        )
     };
-    Reply::Array(scripts.flat_map(|hook| vec![entry(hook.name); hook.queued]).collect())
+    ClientReply::Array(scripts.flat_map(|hook| vec![entry(hook.name); hook.queued]).collect())
 }
 
 /// The names of Sentinel with the times of this program; 0 if there is no such time.
-fn debug(policy: &Policy, args: &[Bytes]) -> Reply {
+fn debug(policy: &Policy, args: &[Bytes]) -> ClientReply {
     let fields = [
         ("INFO-PERIOD", policy.check_interval),
         ("PING-PERIOD", policy.check_interval),
@@ -100,12 +102,12 @@ fn debug(policy: &Policy, args: &[Bytes]) -> Reply {
     ];
     let Some(name) = args.first().map(text) else {
         let field = |(name, time): (&str, Duration)| {
-            (Reply::text(name), Reply::text(time.as_millis().to_string()))
+            (ClientReply::text(name), ClientReply::text(time.as_millis().to_string()))
         };
-        return Reply::Map(fields.into_iter().map(field).collect());
+        return ClientReply::Map(fields.into_iter().map(field).collect());
     };
     let is_known = fields.iter().any(|(known, _)| name.eq_ignore_ascii_case(known));
-    Reply::error(match args.get(1).map(text) {
+    ClientReply::error(match args.get(1).map(text) {
         Some(value) if is_known && value.parse::<u32>().is_ok_and(|ms| ms > 0) => {
             format!("ERR {name} cannot be changed here: it follows from the settings of this node")
         }
@@ -118,7 +120,7 @@ fn debug(policy: &Policy, args: &[Bytes]) -> Reply {
     })
 }
 
-fn config(context: &Context, args: &[Bytes]) -> Reply {
+fn config(context: &SentinelState, args: &[Bytes]) -> ClientReply {
     let (word, args) = (text(&args[0]).to_ascii_lowercase(), &args[1..]);
     let fields = [
         ("resolve-hostnames", "yes".to_owned()),
@@ -135,27 +137,31 @@ fn config(context: &Context, args: &[Bytes]) -> Reply {
                 args.iter().any(fits)
             };
             let asked = fields.into_iter().filter(|(name, _)| is_asked(name));
-            Reply::Map(asked.map(|(name, value)| (Reply::text(name), Reply::text(value))).collect())
+            ClientReply::Map(
+                asked
+                    .map(|(name, value)| (ClientReply::text(name), ClientReply::text(value)))
+                    .collect(),
+            )
         }
         ("set", [name, _, ..]) => {
             let name = text(name);
             match fields.iter().any(|(known, _)| name.eq_ignore_ascii_case(known)) {
-                true => Reply::error(format!(
+                true => ClientReply::error(format!(
                     "ERR {name} cannot be changed here: set sentinel_addr and node_addr, and restart this node"
                 )),
-                false => {
-                    Reply::error(format!("ERR Invalid argument '{name}' to SENTINEL CONFIG SET"))
-                }
+                false => ClientReply::error(format!(
+                    "ERR Invalid argument '{name}' to SENTINEL CONFIG SET"
+                )),
             }
         }
-        _ => Reply::error(
+        _ => ClientReply::error(
             "ERR Only SENTINEL CONFIG GET <param> [<param> <param> ...] / SET <param> <value> [<param> <value> ...] are \
              supported.",
         ),
     }
 }
 
-fn simulate_failure(args: &[Bytes]) -> Reply {
+fn simulate_failure(args: &[Bytes]) -> ClientReply {
     let words = ["crash-after-election", "crash-after-promotion"];
     let (mut helps, mut crashes) = (false, false);
     for arg in args {
@@ -164,10 +170,10 @@ fn simulate_failure(args: &[Bytes]) -> Reply {
         crashes |= words.contains(&arg.as_str());
     }
     match (helps, crashes) {
-        (true, _) => Reply::texts(words),
-        (false, true) => Reply::error(
+        (true, _) => ClientReply::texts(words),
+        (false, true) => ClientReply::error(
             "ERR a node can only be told at its start to fail on purpose; to try a failover, use SENTINEL FAILOVER",
         ),
-        (false, false) => Reply::error("ERR Unknown failure simulation specified"),
+        (false, false) => ClientReply::error("ERR Unknown failure simulation specified"),
     }
 }

@@ -14,7 +14,7 @@ use failover_core::node::GroupName;
 use failover_core::view::GroupView;
 use tokio::time::{Instant, sleep};
 
-use super::Context;
+use super::SentinelState;
 use super::change::ANSWER_TIMEOUT;
 
 /// Time in which a removed group can be added again and keeps its history.
@@ -126,7 +126,7 @@ impl Removals {
 }
 
 /// Hides a group, and removes it from the record after [`GRACE`] unless it is added again.
-pub(super) fn begin(context: &Arc<Context>, name: &GroupName) {
+pub(super) fn begin(context: &Arc<SentinelState>, name: &GroupName) {
     let Some(number) = context.removals.hide(name) else { return };
     let (context, name) = (Arc::clone(context), name.clone());
     tokio::spawn(async move {
@@ -149,7 +149,7 @@ pub(super) fn begin(context: &Arc<Context>, name: &GroupName) {
 }
 
 /// A group by its name. Waits for one that another node is replacing.
-pub(super) async fn settled(context: &Context, name: &str) -> Option<Arc<GroupView>> {
+pub(super) async fn settled(context: &SentinelState, name: &str) -> Option<Arc<GroupView>> {
     let until = Instant::now() + BACK_WITHIN;
     loop {
         let group = context.group(name);

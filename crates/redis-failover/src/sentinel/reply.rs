@@ -14,7 +14,7 @@ pub(super) enum Proto {
 
 /// A reply or a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Reply {
+pub(super) enum ClientReply {
     /// A short status, such as `OK`.
     Simple(String),
     /// An error. The first word is its code.
@@ -40,7 +40,7 @@ pub(super) enum Reply {
     Written(Bytes),
 }
 
-impl Reply {
+impl ClientReply {
     pub(super) fn ok() -> Self {
         Self::Simple("OK".to_owned())
     }
@@ -136,7 +136,7 @@ fn put_map_head(out: &mut BytesMut, pairs: usize, proto: Proto) {
     }
 }
 
-fn put_items(out: &mut BytesMut, kind: u8, items: &[Reply], proto: Proto) {
+fn put_items(out: &mut BytesMut, kind: u8, items: &[ClientReply], proto: Proto) {
     put_number(out, kind, items.len());
     items.iter().for_each(|item| item.write(proto, out));
 }
@@ -163,7 +163,7 @@ fn put_line(out: &mut BytesMut, kind: u8, text: &str) {
 mod tests {
     use super::*;
 
-    fn written(reply: &Reply, proto: Proto) -> String {
+    fn written(reply: &ClientReply, proto: Proto) -> String {
         let mut out = BytesMut::new();
         reply.write(proto, &mut out);
         String::from_utf8(out.to_vec()).expect("it is text")
@@ -171,21 +171,21 @@ mod tests {
 
     #[test]
     fn what_resp2_has_no_type_for_is_a_plain_list_or_text() {
-        let map = Reply::Map(vec![(Reply::text("a"), Reply::Integer(1))]);
+        let map = ClientReply::Map(vec![(ClientReply::text("a"), ClientReply::Integer(1))]);
         assert_eq!(written(&map, Proto::Resp2), "*2\r\n$1\r\na\r\n:1\r\n");
         assert_eq!(written(&map, Proto::Resp3), "%1\r\n$1\r\na\r\n:1\r\n");
-        assert_eq!(written(&Reply::NullArray, Proto::Resp2), "*-1\r\n");
-        assert_eq!(written(&Reply::Null, Proto::Resp2), "$-1\r\n");
-        assert_eq!(written(&Reply::Null, Proto::Resp3), "_\r\n");
-        let help = Reply::Verbatim("x".to_owned());
+        assert_eq!(written(&ClientReply::NullArray, Proto::Resp2), "*-1\r\n");
+        assert_eq!(written(&ClientReply::Null, Proto::Resp2), "$-1\r\n");
+        assert_eq!(written(&ClientReply::Null, Proto::Resp3), "_\r\n");
+        let help = ClientReply::Verbatim("x".to_owned());
         assert_eq!(written(&help, Proto::Resp2), "$1\r\nx\r\n");
         assert_eq!(written(&help, Proto::Resp3), "=5\r\ntxt:x\r\n");
-        let push = Reply::Push(vec![Reply::Integer(1)]);
+        let push = ClientReply::Push(vec![ClientReply::Integer(1)]);
         assert_eq!(written(&push, Proto::Resp3), ">1\r\n:1\r\n");
     }
 
     #[test]
     fn an_error_is_one_line_whatever_it_repeats() {
-        assert_eq!(written(&Reply::error("ERR a\r\nb"), Proto::Resp2), "-ERR a  b\r\n");
+        assert_eq!(written(&ClientReply::error("ERR a\r\nb"), Proto::Resp2), "-ERR a  b\r\n");
     }
 }

@@ -17,8 +17,8 @@ use tokio_io_timeout::TimeoutStream;
 use super::clients::{Registration, SentinelClient};
 use super::events::ChannelEvent;
 use super::login::DEFAULT_USER;
-use super::reply::{Proto, Reply};
-use super::{Context, commands, request};
+use super::reply::{ClientReply, Proto};
+use super::{SentinelState, commands, request};
 use crate::auth::{Caller, Peer};
 use crate::glob;
 use crate::listen::{Arrival, Stream, WITHOUT_TLS};
@@ -36,7 +36,7 @@ const REQUESTS_AT_ONCE_MAX: u32 = 8;
 
 /// One connection.
 pub(super) struct Session {
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<SentinelState>,
     pub(super) proto: Proto,
     pub(super) caller: Caller,
     pub(super) peer: Peer,
@@ -51,7 +51,7 @@ pub(super) struct Session {
 }
 
 /// Serves a client until it disconnects, breaks the protocol, is too slow, or is killed by `CLIENT KILL`.
-pub(super) async fn hold(arrival: Arrival, context: Arc<Context>) {
+pub(super) async fn hold(arrival: Arrival, context: Arc<SentinelState>) {
     let socket = &arrival.socket;
     let (Ok(addr), Ok(local_addr)) = (socket.peer_addr(), socket.local_addr()) else { return };
     let Ok(stream) = arrival.begin(WITHOUT_TLS).await else { return };
@@ -106,7 +106,7 @@ impl Session {
                 }
                 Ok(None) => {}
                 Err(broken) => {
-                    self.push(&Reply::error(broken.to_string()));
+                    self.push(&ClientReply::error(broken.to_string()));
                     return self.flush(&mut stream).await;
                 }
             }
@@ -128,7 +128,7 @@ impl Session {
 
     async fn answer(&mut self, words: &[Bytes], stream: &mut Timed<'_>) -> io::Result<()> {
         let reply = commands::answer(self, words).await;
-        if let Reply::Written(bytes) = reply {
+        if let ClientReply::Written(bytes) = reply {
             // Connections share long answers, so they are not copied.
             self.flush(stream).await?;
             stream.write_all(&bytes).await?;
@@ -141,7 +141,7 @@ impl Session {
         }
     }
 
-    fn push(&mut self, reply: &Reply) {
+    fn push(&mut self, reply: &ClientReply) {
         reply.write(self.proto, &mut self.out);
     }
 
@@ -176,28 +176,32 @@ impl Session {
     }
 
     fn tell(&mut self, event: &ChannelEvent) {
-        let (channel, text) = (event.channel.as_bytes(), Reply::text(&*event.text));
-        let name = Reply::text(event.channel);
+        let (channel, text) = (event.channel.as_bytes(), ClientReply::text(&*event.text));
+        let name = ClientReply::text(event.channel);
         if self.channels.contains(channel) {
-            self.push(&Reply::Push(vec![Reply::text("message"), name.clone(), text.clone()]));
+            self.push(&ClientReply::Push(vec![
+                ClientReply::text("message"),
+                name.clone(),
+                text.clone(),
+            ]));
         }
         let fitting = self.patterns.iter().filter(|pattern| glob::fits(pattern, channel));
         for pattern in fitting.cloned().collect::<Vec<_>>() {
-            let kind = Reply::text("pmessage");
-            let pattern = Reply::Bulk(pattern);
-            self.push(&Reply::Push(vec![kind, pattern, name.clone(), text.clone()]));
+            let kind = ClientReply::text("pmessage");
+            let pattern = ClientReply::Bulk(pattern);
+            self.push(&ClientReply::Push(vec![kind, pattern, name.clone(), text.clone()]));
         }
     }
 
     /// Subscribes to channels or patterns.
-    pub(super) fn subscribe(&mut self, words: &[Bytes], to_patterns: bool) -> Reply {
+    pub(super) fn subscribe(&mut self, words: &[Bytes], to_patterns: bool) -> ClientReply {
         if self.subscriptions() + words.len() > SUBSCRIPTIONS_MAX {
-            return Reply::error(format!(
+            return ClientReply::error(format!(
                 "ERR a connection can have {SUBSCRIPTIONS_MAX} subscriptions; nothing was subscribed"
             ));
         }
         if words.iter().any(|word| word.len() > CHANNEL_BYTES_MAX) {
-            return Reply::error(format!(
+            return ClientReply::error(format!(
                 "ERR a channel has at most {CHANNEL_BYTES_MAX} bytes here; nothing was subscribed"
             ));
         }
@@ -210,14 +214,14 @@ impl Session {
             // A copy, because a slice would keep the memory of the whole request.
             let word = Bytes::copy_from_slice(word);
             self.listed(to_patterns).insert(word.clone());
-            replies.push(self.subscribed(kind, Reply::Bulk(word)));
+            replies.push(self.subscribed(kind, ClientReply::Bulk(word)));
         }
         self.note();
-        Reply::Several(replies)
+        ClientReply::Several(replies)
     }
 
     /// Ends these subscriptions, or all of the kind if none is named.
-    pub(super) fn unsubscribe(&mut self, words: &[Bytes], from_patterns: bool) -> Reply {
+    pub(super) fn unsubscribe(&mut self, words: &[Bytes], from_patterns: bool) -> ClientReply {
         let kind = if from_patterns { "punsubscribe" } else { "unsubscribe" };
         let words = match words {
             [] => self.listed(from_patterns).iter().cloned().collect(),
@@ -226,25 +230,25 @@ impl Session {
         let mut replies = Vec::with_capacity(words.len().max(1));
         for word in words {
             self.listed(from_patterns).remove(&word);
-            replies.push(self.subscribed(kind, Reply::Bulk(word)));
+            replies.push(self.subscribed(kind, ClientReply::Bulk(word)));
         }
         if replies.is_empty() {
-            replies.push(self.subscribed(kind, Reply::Null));
+            replies.push(self.subscribed(kind, ClientReply::Null));
         }
         if self.subscriptions() == 0 {
             self.events = None;
         }
         self.note();
-        Reply::Several(replies)
+        ClientReply::Several(replies)
     }
 
     fn listed(&mut self, patterns: bool) -> &mut BTreeSet<Bytes> {
         if patterns { &mut self.patterns } else { &mut self.channels }
     }
 
-    fn subscribed(&self, kind: &str, what: Reply) -> Reply {
+    fn subscribed(&self, kind: &str, what: ClientReply) -> ClientReply {
         let count = i64::try_from(self.subscriptions()).unwrap_or(i64::MAX);
-        Reply::Push(vec![Reply::text(kind), what, Reply::Integer(count)])
+        ClientReply::Push(vec![ClientReply::text(kind), what, ClientReply::Integer(count)])
     }
 
     fn note(&self) {

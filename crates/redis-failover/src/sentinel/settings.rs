@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 use super::change::{ANSWER_TIMEOUT, refused};
 use super::commands::text;
 use super::groups::unknown;
-use super::reply::Reply;
-use super::{Context, events, removals};
+use super::reply::ClientReply;
+use super::{SentinelState, events, removals};
 use crate::config::ExposeSecret;
 use crate::redis::Login;
 
@@ -21,7 +21,7 @@ const BUSY_MAX: Duration = Duration::from_secs(2);
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
 /// `SET name option value …`. An error changes nothing.
-pub(super) async fn set(context: &Context, args: &[Bytes]) -> Reply {
+pub(super) async fn set(context: &SentinelState, args: &[Bytes]) -> ClientReply {
     let Some(group) = removals::settled(context, &text(&args[0])).await else { return unknown() };
     let login = context.logins.of(&group.name).newest().await;
     let mut changes = Vec::new();
@@ -41,11 +41,11 @@ pub(super) async fn set(context: &Context, args: &[Bytes]) -> Reply {
     for (_, option, value) in &changes {
         events::set(context, &group, option, value);
     }
-    Reply::ok()
+    ClientReply::ok()
 }
 
 /// The setting to change; `None` if the option has this value already and cannot be changed.
-fn read(login: &Login, option: &str, value: &str) -> Result<Option<(Tunable, u64)>, Reply> {
+fn read(login: &Login, option: &str, value: &str) -> Result<Option<(Tunable, u64)>, ClientReply> {
     let is_so = |now: Option<&str>| now.unwrap_or_default() == value;
     let elsewhere = |setting: &str| {
         Err(refused(&format!(
@@ -74,22 +74,24 @@ fn read(login: &Login, option: &str, value: &str) -> Result<Option<(Tunable, u64
     };
     match value.parse() {
         Ok(number) if number > 0 => Ok(Some((setting, number))),
-        Ok(_) | Err(_) => {
-            Err(Reply::error(format!("ERR Invalid argument '{value}' for SENTINEL SET '{option}'")))
-        }
+        Ok(_) | Err(_) => Err(ClientReply::error(format!(
+            "ERR Invalid argument '{value}' for SENTINEL SET '{option}'"
+        ))),
     }
 }
 
-fn unknown_option(option: &str) -> Reply {
-    Reply::error(format!("ERR Unknown option or number of arguments for SENTINEL SET '{option}'"))
+fn unknown_option(option: &str) -> ClientReply {
+    ClientReply::error(format!(
+        "ERR Unknown option or number of arguments for SENTINEL SET '{option}'"
+    ))
 }
 
 /// Changes settings of a group on all nodes. Values that it has already need no leader, so that a playbook can repeat them.
 pub(super) async fn tune(
-    context: &Context,
+    context: &SentinelState,
     name: &GroupName,
     wanted: &[(Tunable, u64)],
-) -> Result<(), Reply> {
+) -> Result<(), ClientReply> {
     let until = Instant::now() + BUSY_MAX;
     loop {
         let Some(group) = removals::settled(context, name.as_str()).await else {

@@ -8,7 +8,7 @@ use failover_core::view::{
     DiagnosisView, FencingView, GroupView, How, InstanceView, NodeView, Severity, State, StatusView,
 };
 
-use super::reply::{Proto, Reply};
+use super::reply::{ClientReply, Proto};
 use super::*;
 use crate::broker::Broker;
 use crate::clock::Clock;
@@ -67,7 +67,7 @@ fn group(name: &str, state: State, how: How) -> GroupView {
     }
 }
 
-fn context() -> Arc<Context> {
+fn context() -> Arc<SentinelState> {
     let node = NodeId::new("n");
     let broker = Broker::Solo { node: node.clone() };
     let published = Arc::new(Published::new(node.clone(), broker, Clock::start()));
@@ -76,7 +76,7 @@ fn context() -> Arc<Context> {
     let rules = (Arc::default(), Logins::default());
     let hooks = hooks::HookViews::default();
     let (resolver, password) = (Resolver::new(), ClientLogins::default());
-    Arc::new(Context::new(published, requests, cluster, rules, resolver, password, hooks))
+    Arc::new(SentinelState::new(published, requests, cluster, rules, resolver, password, hooks))
 }
 
 #[test]
@@ -106,7 +106,7 @@ async fn the_list_of_masters_is_written_once_and_again_only_where_it_changed() {
     context.published.publish(groups.map(|group| (group.name.clone(), Some(group))));
     let masters = async |proto| {
         let reply = lists::masters(&context, proto).await;
-        let Reply::Written(bytes) = reply else { panic!("{reply:?}") };
+        let ClientReply::Written(bytes) = reply else { panic!("{reply:?}") };
         bytes
     };
     let all = masters(Proto::Resp2).await;

@@ -13,7 +13,7 @@ use rustls::pki_types::ServerName;
 use super::Outgoing;
 use super::config::TlsConfig;
 use super::trust::{ANY_NAME, SettingNames, Trust};
-use crate::watched_files::{Fault, Kept};
+use crate::watched_files::{FileFault, Kept};
 
 static WORDS: SettingNames = SettingNames {
     name: "certificates for connections to servers",
@@ -34,7 +34,7 @@ pub(crate) struct Tls {
 
 impl Tls {
     /// Reads the files.
-    pub(crate) fn new(config: &TlsConfig) -> Result<Self, Fault> {
+    pub(crate) fn new(config: &TlsConfig) -> Result<Self, FileFault> {
         let trust = Kept::new(Trust::of(config, &WORDS))?;
         Ok(Self { config: Arc::new(config.clone()), trust })
     }
@@ -55,7 +55,7 @@ impl Tls {
     }
 
     /// Starts a session with the server at `host`.
-    pub(crate) fn begin(&self, host: &str) -> Result<Session, String> {
+    pub(crate) fn begin(&self, host: &str) -> Result<TlsSession, String> {
         let name = self.name_of(host);
         let session = ServerName::try_from(name.to_owned())
             .map_err(|_| format!("{name} is not a valid name for a certificate"))
@@ -63,13 +63,13 @@ impl Tls {
                 ClientConnection::new(self.trust.recent(), name).map_err(|error| error.to_string())
             })?;
         let (name, trust) = (name.to_owned(), self.trust.clone());
-        Ok(Session { tls: Box::new(session), name, trust, has_heard: false })
+        Ok(TlsSession { tls: Box::new(session), name, trust, has_heard: false })
     }
 }
 
 /// An encrypted session with one server.
 #[derive(Debug)]
-pub(crate) struct Session {
+pub(crate) struct TlsSession {
     tls: Box<ClientConnection>,
     /// The name that the certificate must have.
     name: String,
@@ -78,7 +78,7 @@ pub(crate) struct Session {
     has_heard: bool,
 }
 
-impl Session {
+impl TlsSession {
     /// The bytes to send for this text. Before the handshake has ended, they contain only the handshake.
     pub(crate) fn encrypt(&mut self, text: &[u8]) -> Vec<u8> {
         // The buffer has no limit.

@@ -11,7 +11,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::config::TlsConfig;
 use super::trust::{SettingNames, Trust};
-use crate::watched_files::{Fault, Kept};
+use crate::watched_files::{FileFault, Kept};
 
 static NODES: SettingNames = SettingNames {
     name: "certificates for connections to nodes",
@@ -44,7 +44,7 @@ static ZOOKEEPER: SettingNames = SettingNames {
 };
 
 /// An encrypted connection to another host.
-pub(crate) type Opened = Box<TlsStream<TcpStream>>;
+pub(crate) type OutgoingStream = Box<TlsStream<TcpStream>>;
 
 /// How these connections are encrypted, and which servers are trusted.
 #[derive(Clone, Debug)]
@@ -52,17 +52,17 @@ pub(crate) struct Outgoing(Kept<Trust>);
 
 impl Outgoing {
     /// To nodes. Reads the files.
-    pub(crate) fn to_nodes(config: &TlsConfig) -> Result<Self, Fault> {
+    pub(crate) fn to_nodes(config: &TlsConfig) -> Result<Self, FileFault> {
         Kept::new(Trust::of(config, &NODES)).map(Self)
     }
 
     /// To the servers of etcd. Reads the files.
-    pub(crate) fn to_etcd(config: &TlsConfig) -> Result<Self, Fault> {
+    pub(crate) fn to_etcd(config: &TlsConfig) -> Result<Self, FileFault> {
         Kept::new(Trust::of(config, &ETCD)).map(Self)
     }
 
     /// To the servers of ZooKeeper. Reads the files.
-    pub(crate) fn to_zookeeper(config: &TlsConfig) -> Result<Self, Fault> {
+    pub(crate) fn to_zookeeper(config: &TlsConfig) -> Result<Self, FileFault> {
         Kept::new(Trust::of(config, &ZOOKEEPER)).map(Self)
     }
 
@@ -72,13 +72,21 @@ impl Outgoing {
     }
 
     /// Does the TLS handshake with the server at `host`. The error is a sentence.
-    pub(crate) async fn begin(&self, host: &str, stream: TcpStream) -> Result<Opened, String> {
+    pub(crate) async fn begin(
+        &self,
+        host: &str,
+        stream: TcpStream,
+    ) -> Result<OutgoingStream, String> {
         let opened = self.connect(host, stream).await;
         opened.map_err(|error| self.explain(host, &error).unwrap_or_else(|| error.to_string()))
     }
 
     /// Like `begin`, but returns the raw error. [`Self::explain`] finds out whether TLS caused it.
-    pub(crate) async fn connect(&self, host: &str, stream: TcpStream) -> io::Result<Opened> {
+    pub(crate) async fn connect(
+        &self,
+        host: &str,
+        stream: TcpStream,
+    ) -> io::Result<OutgoingStream> {
         let trust = self.0.current().await;
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             let why = format!("{host} is not a valid name for a certificate");

@@ -5,10 +5,10 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::text_file;
-use crate::watched_files::{Content, Fault};
+use crate::watched_files::{Content, FileFault};
 
 /// All certificates of a file, at least one.
-pub(super) fn certificates(file: &Content) -> Result<Vec<CertificateDer<'static>>, Fault> {
+pub(super) fn certificates(file: &Content) -> Result<Vec<CertificateDer<'static>>, FileFault> {
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text(file)).collect();
     all.ok()
         .filter(|all| !all.is_empty())
@@ -16,14 +16,14 @@ pub(super) fn certificates(file: &Content) -> Result<Vec<CertificateDer<'static>
 }
 
 /// The private key of a file.
-pub(super) fn key(file: &Content) -> Result<PrivateKeyDer<'static>, Fault> {
+pub(super) fn key(file: &Content) -> Result<PrivateKeyDer<'static>, FileFault> {
     PrivateKeyDer::from_pem_slice(&text(file)).map_err(|_| {
         file.fault("has no private key in PEM form; one with a passphrase cannot be read")
     })
 }
 
 /// The certificates of a file as authorities that sign others.
-pub(super) fn authorities(file: &Content) -> Result<RootCertStore, Fault> {
+pub(super) fn authorities(file: &Content) -> Result<RootCertStore, FileFault> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(file)? {
         roots.add(certificate).map_err(|error| {
@@ -39,12 +39,12 @@ fn text(file: &Content) -> Vec<u8> {
 }
 
 /// One of two settings that need each other is missing.
-pub(super) fn half(given: &'static str, missing: &'static str) -> Fault {
-    Fault::new(given, format!("{given} needs {missing}, too"))
+pub(super) fn half(given: &'static str, missing: &'static str) -> FileFault {
+    FileFault::new(given, format!("{given} needs {missing}, too"))
 }
 
 /// A certificate and a key that are not a pair.
-pub(super) fn mismatch(cert: &Content, key: &Content, error: &rustls::Error) -> Fault {
+pub(super) fn mismatch(cert: &Content, key: &Content, error: &rustls::Error) -> FileFault {
     let (cert, path) = (cert.path.display(), key.path.display());
-    Fault::new(key.key, format!("{cert} and {path} do not fit together: {error}"))
+    FileFault::new(key.key, format!("{cert} and {path} do not fit together: {error}"))
 }

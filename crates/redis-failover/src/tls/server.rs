@@ -17,7 +17,7 @@ use tokio_rustls::server::TlsStream;
 use super::config::ListenTlsConfig;
 use super::pem;
 use crate::thread_priority;
-use crate::watched_files::{Content, Fault, Kept, Source};
+use crate::watched_files::{Content, FileFault, Kept, Source};
 
 /// An encrypted connection from a client.
 pub(crate) type Accepted = Box<TlsStream<TcpStream>>;
@@ -56,7 +56,7 @@ pub(crate) fn has_certificate(stream: &Accepted) -> bool {
 
 impl Certificates {
     /// Reads the files. Certificates of clients are optional if there are tokens to log in with.
-    pub(crate) fn new(config: &ListenTlsConfig, has_tokens: bool) -> Result<Self, Fault> {
+    pub(crate) fn new(config: &ListenTlsConfig, has_tokens: bool) -> Result<Self, FileFault> {
         let kept = Kept::new(Files(config.clone()))?;
         Ok(Self { kept, is_optional: has_tokens, worker: Arc::default() })
     }
@@ -119,7 +119,7 @@ impl Source for Files {
         all.into_iter().filter_map(|(key, path)| Some((key, path.as_deref()?))).collect()
     }
 
-    fn make(&self, files: &[Content]) -> Result<Configs, Fault> {
+    fn make(&self, files: &[Content]) -> Result<Configs, FileFault> {
         let file = |key| files.iter().find(|file| file.key == key);
         let (cert, key) = match (file("tls_cert_file"), file("tls_key_file")) {
             (Some(cert), Some(key)) => (cert, key),
@@ -131,7 +131,7 @@ impl Source for Files {
         let roots = clients.map(pem::authorities).transpose()?.map(Arc::new);
         let unusable = |error: &dyn std::fmt::Display| {
             let key = clients.map_or(cert.key, |file| file.key);
-            Fault::new(key, format!("TLS cannot be set up: {error}"))
+            FileFault::new(key, format!("TLS cannot be set up: {error}"))
         };
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = |is_optional: bool| {

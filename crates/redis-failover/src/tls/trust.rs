@@ -13,7 +13,7 @@ use rustls::{
 
 use super::config::TlsConfig;
 use super::pem;
-use crate::watched_files::{Content, Fault, Source};
+use crate::watched_files::{Content, FileFault, Source};
 
 /// Stands for any name of a server.
 pub(super) const ANY_NAME: &str = "*";
@@ -85,15 +85,15 @@ impl Source for Trust {
         all.into_iter().filter_map(|(key, path)| Some((key, path.as_deref()?))).collect()
     }
 
-    fn make(&self, files: &[Content]) -> Result<ClientConfig, Fault> {
+    fn make(&self, files: &[Content]) -> Result<ClientConfig, FileFault> {
         let words = self.words;
         let file = |key| files.iter().find(|file| file.key == key);
         let roots = match file(words.ca_file) {
             Some(file) => pem::authorities(file)?,
-            None => trusted_by_system().map_err(|why| Fault::new(words.tls, why))?,
+            None => trusted_by_system().map_err(|why| FileFault::new(words.tls, why))?,
         };
         let unusable = |error: &dyn std::fmt::Display| {
-            Fault::new(words.tls, format!("TLS cannot be set up: {error}"))
+            FileFault::new(words.tls, format!("TLS cannot be set up: {error}"))
         };
         // The provider is given here, so that the one of the process is neither needed nor changed.
         let provider = Arc::new(rustls::crypto::ring::default_provider());

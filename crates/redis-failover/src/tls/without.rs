@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use tokio::net::TcpStream;
 
 use super::config::{ListenTlsConfig, TlsConfig};
-use crate::watched_files::Fault;
+use crate::watched_files::FileFault;
 
 /// Cannot be constructed in this build.
 #[derive(Clone, Debug)]
@@ -33,12 +33,15 @@ pub(crate) fn has_certificate(_: &Accepted) -> bool {
     false
 }
 
-fn missing(key: &'static str) -> Fault {
-    Fault::new(key, format!("{key} is set, but this build speaks no TLS: it lacks the feature tls"))
+fn missing(key: &'static str) -> FileFault {
+    FileFault::new(
+        key,
+        format!("{key} is set, but this build speaks no TLS: it lacks the feature tls"),
+    )
 }
 
 impl Tls {
-    pub(crate) fn new(_: &TlsConfig) -> Result<Self, Fault> {
+    pub(crate) fn new(_: &TlsConfig) -> Result<Self, FileFault> {
         Err(missing("redis_tls"))
     }
 
@@ -74,15 +77,15 @@ impl Session {
 }
 
 impl Outgoing {
-    pub(crate) fn to_nodes(_: &TlsConfig) -> Result<Self, Fault> {
-        Err(Fault::new("--nodes", "this build speaks no TLS: it lacks the feature tls"))
+    pub(crate) fn to_nodes(_: &TlsConfig) -> Result<Self, FileFault> {
+        Err(FileFault::new("--nodes", "this build speaks no TLS: it lacks the feature tls"))
     }
 
-    pub(crate) fn to_etcd(_: &TlsConfig) -> Result<Self, Fault> {
-        Err(Fault::new("etcd_addr", "this build speaks no TLS: it lacks the feature tls"))
+    pub(crate) fn to_etcd(_: &TlsConfig) -> Result<Self, FileFault> {
+        Err(FileFault::new("etcd_addr", "this build speaks no TLS: it lacks the feature tls"))
     }
 
-    pub(crate) fn to_zookeeper(_: &TlsConfig) -> Result<Self, Fault> {
+    pub(crate) fn to_zookeeper(_: &TlsConfig) -> Result<Self, FileFault> {
         Err(missing("zk_tls"))
     }
 
@@ -106,7 +109,7 @@ impl Outgoing {
 }
 
 impl Certificates {
-    pub(crate) fn new(_: &ListenTlsConfig, _: bool) -> Result<Self, Fault> {
+    pub(crate) fn new(_: &ListenTlsConfig, _: bool) -> Result<Self, FileFault> {
         Err(missing("tls_cert_file"))
     }
 

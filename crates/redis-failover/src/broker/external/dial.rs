@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::tls::{Opened, Outgoing};
+use crate::tls::{Outgoing, OutgoingStream};
 
 /// A host that no longer answers is noticed after about five seconds.
 const KEEPALIVE_TIME: Duration = Duration::from_secs(2);
@@ -37,7 +37,7 @@ pub(super) async fn encrypt(
     stream: TcpStream,
     tls: &Outgoing,
     limit: Duration,
-) -> Result<Opened, String> {
+) -> Result<OutgoingStream, String> {
     let agreed = timeout(limit, tls.begin(host(server), stream)).await;
     agreed.map_err(|_| "it does not agree on TLS in time".to_owned())?
 }

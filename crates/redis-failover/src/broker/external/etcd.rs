@@ -26,7 +26,7 @@ use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Expect, Fence, Item, NotWritten, Op};
 use crate::config::EtcdConfig;
 use crate::tls::Outgoing;
-use crate::watched_files::Fault;
+use crate::watched_files::FileFault;
 
 /// This part of a lease is not used, because the clocks of two hosts differ.
 const DRIFT_PART: u32 = 8;
@@ -52,7 +52,7 @@ pub(crate) struct EtcdPlace {
 
 impl EtcdPlace {
     /// The place that a configuration names.
-    pub(crate) fn of(config: &EtcdConfig) -> Result<Self, Fault> {
+    pub(crate) fn of(config: &EtcdConfig) -> Result<Self, FileFault> {
         Ok(Self {
             servers: config.servers(),
             tls: config.outgoing()?,

@@ -22,7 +22,7 @@ pub(crate) struct Copy {
 }
 
 /// The content of a store.
-pub(crate) struct Found {
+pub(crate) struct FoundRecord {
     pub(crate) record: Record,
     /// The nodes that are running now.
     pub(crate) nodes: Vec<NodeId>,
@@ -42,7 +42,7 @@ impl Copy {
     ///
     /// # Errors
     /// A sentence, when it cannot be read.
-    pub(crate) async fn read(&mut self) -> Result<Found, String> {
+    pub(crate) async fn read(&mut self) -> Result<FoundRecord, String> {
         let loaded = timeout(COPY_TIMEOUT, self.watch.load()).await;
         let loaded = loaded.map_err(|_| "it was not read in time".to_owned())??;
         let items = match loaded {
@@ -64,7 +64,7 @@ impl Copy {
                 | ParsedPath::Other => {}
             }
         }
-        Ok(Found { record: groups.record(), nodes })
+        Ok(FoundRecord { record: groups.record(), nodes })
     }
 
     /// Writes a record to an empty place.

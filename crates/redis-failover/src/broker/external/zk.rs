@@ -23,7 +23,7 @@ use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Expect, Fence, NotWritten, Op};
 use crate::config::ZkConfig;
 use crate::tls::Outgoing;
-use crate::watched_files::Fault;
+use crate::watched_files::FileFault;
 
 /// How often this node tries to replace an entry with its own name.
 const PLACE_ATTEMPTS_MAX: usize = 5;
@@ -49,7 +49,7 @@ pub(crate) struct ZkPlace {
 
 impl ZkPlace {
     /// The place that a configuration names.
-    pub(crate) fn of(config: &ZkConfig) -> Result<Self, Fault> {
+    pub(crate) fn of(config: &ZkConfig) -> Result<Self, FileFault> {
         Ok(Self {
             servers: config.servers(),
             tls: config.outgoing()?,

@@ -15,8 +15,8 @@ use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::message::{About, Answer, Ask, Fresh};
-use super::store::{Cluster, Founder};
+use super::message::{About, Answer, Fresh, MemberCall};
+use super::store::{Founder, StoredCluster};
 use super::types::{MemberId, random, show};
 use super::{RaftBroker, lock};
 
@@ -36,7 +36,7 @@ const JOIN_INTERVAL: Duration = Duration::from_millis(500);
 const SAY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An invitation, and the channel for the number under which this node follows it.
-pub(super) type Invited = (Cluster, oneshot::Sender<MemberId>);
+pub(super) type Invited = (StoredCluster, oneshot::Sender<MemberId>);
 
 /// The last answer of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -179,7 +179,7 @@ impl RaftBroker {
                 }
                 BootstrapStep::Found(founders) => {
                     let id = random()?;
-                    let cluster = Cluster { id, list: list.clone(), founders };
+                    let cluster = StoredCluster { id, list: list.clone(), founders };
                     return self.begin_in(MemberId::first(&settings.addr), cluster).await;
                 }
                 BootstrapStep::Start(about) => {
@@ -206,7 +206,7 @@ impl RaftBroker {
     }
 
     /// Joins a cluster for the first time.
-    async fn begin_in(&self, id: MemberId, cluster: Cluster) -> Result<(), String> {
+    async fn begin_in(&self, id: MemberId, cluster: StoredCluster) -> Result<(), String> {
         let mut meta = self.meta();
         meta.id = id;
         meta.cluster = Some(cluster);
@@ -217,7 +217,7 @@ impl RaftBroker {
     }
 
     pub(super) async fn hello(&self, addr: &Addr, limit: Duration) -> Option<(Addr, LastAnswer)> {
-        match self.call(addr, &Ask::Hello, limit).await.ok()? {
+        match self.call(addr, &MemberCall::Hello, limit).await.ok()? {
             Answer::Fresh(fresh) => Some((addr.clone(), LastAnswer::Fresh(fresh))),
             Answer::Member(about) => Some((addr.clone(), LastAnswer::Member(about))),
             Answer::Raft(_)
@@ -239,7 +239,8 @@ impl RaftBroker {
         targets.sort();
         targets.dedup();
         targets.retain(|addr| *addr != settings.addr);
-        let join = Ask::Join { cluster: cluster.id, id: meta.id, addr: settings.addr.clone() };
+        let join =
+            MemberCall::Join { cluster: cluster.id, id: meta.id, addr: settings.addr.clone() };
         let mut said = RepeatedMessage::default();
         while self.running().is_some_and(|running| !running.votes(meta.id)) {
             if let Err(why) = self.ask_each(&targets, &join).await {
@@ -251,7 +252,7 @@ impl RaftBroker {
     }
 
     /// Asks one node after the other until one accepts the request.
-    async fn ask_each(&self, targets: &[Addr], join: &Ask) -> Result<(), String> {
+    async fn ask_each(&self, targets: &[Addr], join: &MemberCall) -> Result<(), String> {
         let mut why = "no other member answers".to_owned();
         for target in targets {
             let mut target = target.clone();
@@ -323,7 +324,7 @@ mod tests {
             founders.iter().map(|(from, nonce)| Founder { addr: addr(*from), nonce: *nonce });
         LastAnswer::Member(About {
             id: 7.into(),
-            cluster: Cluster { id: 9, list: Vec::new(), founders: founders.collect() },
+            cluster: StoredCluster { id: 9, list: Vec::new(), founders: founders.collect() },
             members: members
                 .iter()
                 .map(|from| (MemberId::first(&addr(*from)), addr(*from)))

@@ -8,7 +8,7 @@ use failover_core::record::Record;
 use openraft::{CommittedLeaderId, EntryPayload, Membership};
 
 use super::machine::replay;
-use super::store::{Cluster, Opened, Store, exists};
+use super::store::{Opened, Store, StoredCluster, exists};
 use super::types::{LogId, Member, MemberId, SnapshotMeta, StoredMembership, Vote, random};
 
 /// The term and the index of the first entry in a copied record.
@@ -54,7 +54,7 @@ pub(crate) async fn write(dir: &Path, addr: &Addr, record: &Record) -> Result<()
     let last = LogId::new(CommittedLeaderId::new(FIRST, id), FIRST);
     let members = BTreeMap::from([(id, Member { addr: addr.clone() })]);
     let membership = Membership::new(vec![BTreeSet::from([id])], members);
-    let cluster = Cluster { id: random()?, list: vec![addr.clone()], founders: Vec::new() };
+    let cluster = StoredCluster { id: random()?, list: vec![addr.clone()], founders: Vec::new() };
     let covers = SnapshotMeta {
         last_log_id: Some(last),
         last_membership: StoredMembership::new(Some(last), membership),

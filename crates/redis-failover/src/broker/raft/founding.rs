@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::bootstrap::{HELLO_TIMEOUT, LastAnswer, RepeatedMessage};
 use super::message::About;
-use super::store::Cluster;
+use super::store::StoredCluster;
 use super::types::{Member, MemberId, Raft, random, show};
 use super::{RaftBroker, RunningRaft};
 
@@ -45,7 +45,7 @@ fn not_begun(list: &[Addr]) -> String {
 
 impl RaftBroker {
     /// Makes sure that the cluster begins or is given up, if this node is one of its founders.
-    pub(super) async fn see_it_begin(&self, running: RunningRaft, cluster: Cluster) {
+    pub(super) async fn see_it_begin(&self, running: RunningRaft, cluster: StoredCluster) {
         let mut applied = running.applied.last();
         let mut said = RepeatedMessage::default();
         loop {
@@ -78,7 +78,7 @@ impl RaftBroker {
 
     /// Whether so many of the first members are in another cluster that this one can never have a majority. The other
     /// cluster must include this node.
-    async fn is_left_alone(&self, cluster: &Cluster) -> bool {
+    async fn is_left_alone(&self, cluster: &StoredCluster) -> bool {
         let own = &self.0.settings.addr;
         let others = cluster.list.iter().filter(|addr| *addr != own);
         let answers = join_all(others.map(|addr| self.hello(addr, HELLO_TIMEOUT))).await;

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::machine::Applied;
 use super::network::Network;
 use super::silence::{Patience, Silence};
-use super::store::Failure;
+use super::store::DiskFailure;
 use super::types::{LogId, Member, MemberId, Raft, StoredMembership, name};
 use crate::broker::Ended;
 
@@ -49,7 +49,7 @@ pub(crate) struct Watcher {
     /// The shortest silence after which a member starts an election.
     pub(crate) election_min: Duration,
     pub(crate) told: mpsc::Sender<Event>,
-    pub(crate) failure: Failure,
+    pub(crate) failure: DiskFailure,
     pub(crate) ended: watch::Sender<Option<Ended>>,
 }
 

@@ -15,8 +15,8 @@ use tokio::sync::{mpsc, watch};
 use super::propose::Ours;
 use super::store::Store;
 use super::types::{
-    Entry, LogId, Member, MemberId, Origin, Proposal, SnapshotMeta, StorageError, StoredMembership,
-    Types,
+    Entry, LogId, Member, MemberId, ProcessRun, Proposal, SnapshotMeta, StorageError,
+    StoredMembership, Types,
 };
 
 /// The state machine as openraft uses it.
@@ -92,7 +92,7 @@ pub(super) struct Replayed {
 pub(super) fn replay(store: &Store) -> Result<Replayed, String> {
     let (mut agreed, mut all) =
         (MachineState::of_snapshot(store)?, MachineState::of_snapshot(store)?);
-    let nobody = Ours::new(Origin(0));
+    let nobody = Ours::new(ProcessRun(0));
     // The first entry is the same on every member.
     let known = store.committed().map_or(0, |last| last.index);
     // The log still has some entries that are also in the snapshot.

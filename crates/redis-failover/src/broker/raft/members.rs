@@ -14,7 +14,7 @@ use openraft::{ChangeMembers, ServerState};
 use tokio::sync::MutexGuard;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::message::{Answer, Ask};
+use super::message::{Answer, MemberCall};
 use super::types::{Member, MemberId, name};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::{MemberView, NotChanged, Role};
@@ -170,7 +170,8 @@ impl RaftBroker {
         let mut newcomers = Vec::new();
         for addr in &self.0.settings.cluster {
             if running.at(addr).is_empty()
-                && let Ok(Answer::Fresh(_)) = self.call(addr, &Ask::Hello, INVITE_TIMEOUT).await
+                && let Ok(Answer::Fresh(_)) =
+                    self.call(addr, &MemberCall::Hello, INVITE_TIMEOUT).await
             {
                 newcomers.push(addr.clone());
             }
@@ -206,7 +207,7 @@ impl RaftBroker {
         out: BTreeSet<MemberId>,
     ) -> Result<(), NotChanged> {
         let Some(cluster) = self.meta().cluster else { return Err(no_leader()) };
-        let id = match self.call(addr, &Ask::Invite(cluster), INVITE_TIMEOUT).await {
+        let id = match self.call(addr, &MemberCall::Invite(cluster), INVITE_TIMEOUT).await {
             Ok(Answer::Joined(id)) => id,
             Ok(Answer::Refused(why)) => {
                 return Err(refused(format!("the node {addr} says: {why}")));

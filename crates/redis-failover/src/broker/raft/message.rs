@@ -3,19 +3,19 @@
 use failover_core::addr::Addr;
 use serde::{Deserialize, Serialize};
 
-use super::network::{self, Reply};
-use super::store::Cluster;
+use super::network::{self, RaftReply};
+use super::store::StoredCluster;
 use super::types::MemberId;
 
 /// A message to another node.
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum MemberCall {
     /// A message of openraft.
-    Raft(network::Ask),
+    Raft(network::RaftCall),
     /// Asks for the state of the node.
     Hello,
     /// From the leader: join this cluster.
-    Invite(Cluster),
+    Invite(StoredCluster),
     /// To the leader of this cluster: let this node vote, instead of the old member at its address.
     Join { cluster: u64, id: MemberId, addr: Addr },
 }
@@ -24,7 +24,7 @@ pub(crate) enum Ask {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
     /// An answer of openraft.
-    Raft(Reply),
+    Raft(RaftReply),
     /// The node is not a member of a cluster.
     Fresh(Fresh),
     /// The node is a member, or is about to become one.
@@ -52,7 +52,7 @@ pub(crate) struct Fresh {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct About {
     pub(crate) id: MemberId,
-    pub(crate) cluster: Cluster,
+    pub(crate) cluster: StoredCluster,
     /// The members that it knows. A founder may not know any yet.
     pub(crate) members: Vec<(MemberId, Addr)>,
 }

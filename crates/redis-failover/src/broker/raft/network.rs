@@ -28,7 +28,7 @@ const REFUSED_SAY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A message of Raft.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Ask {
+pub(crate) struct RaftCall {
     from: MemberId,
     to: MemberId,
     cluster: u64,
@@ -39,7 +39,7 @@ pub(crate) struct Ask {
 }
 
 #[cfg(test)]
-impl Ask {
+impl RaftCall {
     /// A message from a candidate.
     pub(super) fn candidate(
         from: MemberId,
@@ -60,7 +60,7 @@ enum Rpc {
 
 /// The reply to a Raft message.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Reply {
+pub(crate) enum RaftReply {
     Append {
         reply: AppendEntriesResponse<MemberId>,
         /// How long the member will not vote for another node, if it follows the sender.
@@ -195,16 +195,16 @@ pub(crate) struct Network {
 
 impl Network {
     /// Answers a message of another member.
-    pub(crate) async fn answer(&self, raft: &Raft, ask: Ask) -> Reply {
-        let Ask { from, to, cluster, leads, rpc } = ask;
+    pub(crate) async fn answer(&self, raft: &Raft, ask: RaftCall) -> RaftReply {
+        let RaftCall { from, to, cluster, leads, rpc } = ask;
         if cluster != self.cluster {
-            return Reply::Refused(format!(
+            return RaftReply::Refused(format!(
                 "this node belongs to the cluster {:016x}, and the message is for {cluster:016x}",
                 self.cluster
             ));
         }
         if to != self.own {
-            return Reply::Refused(format!(
+            return RaftReply::Refused(format!(
                 "this node is the member {}, and the message is for {to}, which it may have been before",
                 self.own
             ));
@@ -212,7 +212,7 @@ impl Network {
         self.contacts.member(from, self.clock.now());
         match self.serve(raft, from, leads, rpc).await {
             Ok(reply) => reply,
-            Err(why) => Reply::Refused(why),
+            Err(why) => RaftReply::Refused(why),
         }
     }
 
@@ -222,7 +222,7 @@ impl Network {
         from: MemberId,
         leads: bool,
         rpc: Rpc,
-    ) -> Result<Reply, String> {
+    ) -> Result<RaftReply, String> {
         let gone = |error: &dyn std::fmt::Display| format!("this node cannot answer: {error}");
         Ok(match rpc {
             Rpc::Append(request) => {
@@ -232,7 +232,7 @@ impl Network {
                     self.contacts.led(from, at);
                 }
                 let keeps_ms = u64::try_from(self.election_max.as_millis()).unwrap_or(u64::MAX);
-                Reply::Append { reply, keeps_ms }
+                RaftReply::Append { reply, keeps_ms }
             }
             Rpc::Vote(_) if !knows(raft, from) => {
                 return Err(format!(
@@ -242,15 +242,15 @@ impl Network {
             // In openraft, followers reject votes while they have a leader, but a leader steps down for any candidate.
             Rpc::Vote(_) if self.lease.holds(self.clock.now()) => {
                 let vote = raft.metrics().borrow().vote;
-                Reply::Vote(VoteResponse { vote, vote_granted: false, last_log_id: None })
+                RaftReply::Vote(VoteResponse { vote, vote_granted: false, last_log_id: None })
             }
             Rpc::Vote(request) => {
                 self.lease.forget(self.clock.now());
-                Reply::Vote(raft.vote(request).await.map_err(|error| gone(&error))?)
+                RaftReply::Vote(raft.vote(request).await.map_err(|error| gone(&error))?)
             }
             Rpc::Snapshot(chunk) => match raft.install_snapshot(chunk.try_into()?).await {
-                Ok(reply) => Reply::Snapshot(Ok(reply)),
-                Err(RaftError::APIError(error)) => Reply::Snapshot(Err(error)),
+                Ok(reply) => RaftReply::Snapshot(Ok(reply)),
+                Err(RaftError::APIError(error)) => RaftReply::Snapshot(Err(error)),
                 Err(RaftError::Fatal(error)) => return Err(gone(&error)),
             },
         })

@@ -14,7 +14,7 @@ use failover_core::record::Change;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::timeout;
 
-use super::types::{Batch, Changes, Origin, Proposal, Raft};
+use super::types::{Batch, Changes, ProcessRun, Proposal, Raft};
 
 /// Maximum number of proposals that wait for an entry.
 const WAITING_MAX: usize = 4096;
@@ -32,14 +32,14 @@ const END_TIMEOUT: Duration = Duration::from_secs(5);
 /// The proposals of this process that have not ended.
 #[derive(Clone)]
 pub(crate) struct Ours {
-    origin: Origin,
+    origin: ProcessRun,
     next: Arc<AtomicU64>,
     open: Arc<Mutex<BTreeMap<u64, ProposalId>>>,
 }
 
 impl Ours {
     /// For this run of this process.
-    pub(crate) fn new(origin: Origin) -> Self {
+    pub(crate) fn new(origin: ProcessRun) -> Self {
         Self { origin, next: Arc::new(AtomicU64::new(1)), open: Arc::default() }
     }
 
@@ -51,7 +51,7 @@ impl Ours {
     }
 
     /// Returns the id of a proposal, so that the caller can report its result. Each id is returned only once.
-    pub(super) fn end(&self, origin: Origin, number: u64) -> Option<ProposalId> {
+    pub(super) fn end(&self, origin: ProcessRun, number: u64) -> Option<ProposalId> {
         if origin != self.origin {
             return None;
         }
@@ -219,11 +219,11 @@ mod tests {
 
     #[test]
     fn a_proposal_ends_once_and_only_here() {
-        let ours = Ours::new(Origin(1));
+        let ours = Ours::new(ProcessRun(1));
         let number = ours.begin(ProposalId::Fleet(9));
-        assert_eq!(ours.end(Origin(2), number), None, "another process has the same number");
-        assert_eq!(ours.end(Origin(1), number), Some(ProposalId::Fleet(9)));
-        assert_eq!(ours.end(Origin(1), number), None);
+        assert_eq!(ours.end(ProcessRun(2), number), None, "another process has the same number");
+        assert_eq!(ours.end(ProcessRun(1), number), Some(ProposalId::Fleet(9)));
+        assert_eq!(ours.end(ProcessRun(1), number), None);
     }
 
     #[test]

@@ -21,9 +21,9 @@ use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub(crate) use disk::{Cluster, Founder, Meta, OpenError};
+pub(crate) use disk::{Founder, Meta, OpenError, StoredCluster};
 use file::StoreFile;
-pub(crate) use writer::Failure;
+pub(crate) use writer::DiskFailure;
 use writer::{DiskWriter, JOBS_MAX, OnWritten, WriteJob};
 
 use super::types::{Entry, LogId, MemberId, Membership, SnapshotMeta, StorageError, Types, Vote};
@@ -41,7 +41,7 @@ pub(crate) fn exists(dir: &Path) -> bool {
 pub(crate) struct Store {
     mirror: Arc<Mutex<Mirror>>,
     jobs: mpsc::Sender<WriteJob>,
-    failure: Failure,
+    failure: DiskFailure,
     written: Written,
     /// The member whose Raft uses this clone.
     own: Option<MemberId>,
@@ -143,7 +143,7 @@ impl Store {
 
     fn start(file: StoreFile, lock: File, mirror: Mirror) -> (Self, StoreThread) {
         let (sender, jobs) = mpsc::channel(JOBS_MAX);
-        let failure = Failure::default();
+        let failure = DiskFailure::default();
         let (last, written) = watch::channel(mirror.last_log_id());
         let writer =
             DiskWriter { file, _lock: lock, jobs, written: last, failure: failure.clone() };
@@ -155,7 +155,7 @@ impl Store {
     }
 
     /// Holds the reason once the store has failed.
-    pub(crate) fn failure(&self) -> Failure {
+    pub(crate) fn failure(&self) -> DiskFailure {
         self.failure.clone()
     }
 

@@ -41,8 +41,8 @@ fn addrs(count: usize) -> Vec<Addr> {
     listeners.iter().map(|listener| listener.local_addr().expect("address").into()).collect()
 }
 
-fn settings(addr: &Addr, cluster: &[Addr], dir: &TempDir) -> Settings {
-    Settings {
+fn settings(addr: &Addr, cluster: &[Addr], dir: &TempDir) -> RaftSettings {
+    RaftSettings {
         addr: addr.clone(),
         data_dir: dir.path().join(addr.port().to_string()),
         cluster: cluster.to_vec(),
@@ -53,12 +53,12 @@ fn settings(addr: &Addr, cluster: &[Addr], dir: &TempDir) -> Settings {
     }
 }
 
-async fn start(settings: Settings) -> Node {
+async fn start(settings: RaftSettings) -> Node {
     start_answering(settings, |broker, body| async move { broker.answer(&body).await }).await
 }
 
 /// A node that answers the others in this way.
-async fn start_answering<F, Fut>(settings: Settings, answer: F) -> Node
+async fn start_answering<F, Fut>(settings: RaftSettings, answer: F) -> Node
 where
     F: Fn(RaftBroker, Vec<u8>) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Vec<u8>> + Send + 'static,
@@ -445,7 +445,7 @@ async fn a_survivor_goes_on_with_the_record_and_without_the_others() {
         node.end().await;
     }
     let alone = [addrs[0].clone(), addrs[3].clone()];
-    let recovered = |addr: &Addr| Settings { cut_off: true, ..settings(addr, &alone, &dir) };
+    let recovered = |addr: &Addr| RaftSettings { cut_off: true, ..settings(addr, &alone, &dir) };
     let mut nodes = vec![start(recovered(&addrs[0])).await];
     until("it leads alone", &mut nodes, |nodes| whole(nodes, 1)).await;
     let cluster_id = nodes[0].broker.meta().cluster.expect("cluster").id;
@@ -527,7 +527,7 @@ async fn of_two_survivors_the_one_with_the_longer_log_is_followed() {
     let left = [first, late];
     let mut nodes = Vec::new();
     for addr in &left {
-        let settings = Settings { cut_off: true, ..settings(addr, &left, &dir) };
+        let settings = RaftSettings { cut_off: true, ..settings(addr, &left, &dir) };
         nodes.push(start(settings).await);
     }
     assert_eq!(nodes[0].broker.meta().cluster, nodes[1].broker.meta().cluster);

@@ -153,13 +153,13 @@ impl Default for Member {
 /// One run of one process. Only the run that made a proposal knows its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Origin(pub(crate) u64);
+pub(crate) struct ProcessRun(pub(crate) u64);
 
 /// Changes that are to be agreed, all or none of them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Proposal {
     /// Which run of which process proposed them.
-    pub(crate) origin: Origin,
+    pub(crate) origin: ProcessRun,
     /// The sequence number within that run.
     pub(crate) number: u64,
     /// Under which leadership they were decided.
@@ -278,7 +278,8 @@ mod tests {
     #[test]
     fn a_batch_names_its_version() {
         let changes = Changes::new(Vec::new()).expect("as JSON");
-        let proposal = Proposal { origin: Origin(u64::MAX), number: 7, token: Token(3), changes };
+        let proposal =
+            Proposal { origin: ProcessRun(u64::MAX), number: 7, token: Token(3), changes };
         let batch = Batch { proposals: [proposal].into() };
         let text = serde_json::to_string(&batch).expect("to text");
         assert!(text.starts_with(r#"{"version":"1","proposals":["#), "{text}");

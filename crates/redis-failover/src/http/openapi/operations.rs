@@ -210,7 +210,7 @@ fn nodes(document: &mut Document) {
                 "Whether a server is the master of its group",
             )
             .open_to_all()
-            .gives_state::<checks::Role<'_>>()
+            .gives_state::<checks::CheckedRole<'_>>()
             .end();
         document
             .on(method, "/v1/instances/{addr}/replica", "Whether clients can read from a replica")
@@ -220,7 +220,7 @@ fn nodes(document: &mut Document) {
                 json!({ "type": "integer", "minimum": 0 }),
             )
             .open_to_all()
-            .gives_state::<checks::Role<'_>>()
+            .gives_state::<checks::CheckedRole<'_>>()
             .end();
     }
     document

@@ -284,7 +284,7 @@ async fn silent_strangers_have_a_small_room_and_are_thrown_out_of_it() {
 #[tokio::test]
 async fn one_byte_at_a_time_is_too_slow() {
     let node = Node::start(None).await;
-    let hello = wire::Hello {
+    let hello = wire::Greeting {
         lane: Lane::Talk,
         has_secret: false,
         nonce: [0; wire::NONCE_BYTES],

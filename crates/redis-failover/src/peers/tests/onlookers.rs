@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::seal::{Side, Transcript};
 use super::secrets::Log;
-use super::wire::{Hello, HelloReply};
+use super::wire::{Greeting, HelloReply};
 use super::*;
 
 const SECRET: &str = "correct-horse-battery";
@@ -13,7 +13,7 @@ const SECRET: &str = "correct-horse-battery";
 /// The caller of the release before encryption, up to the first call.
 async fn earlier_caller(node: &Node, secret: &SecretString) -> (Wire, Seals) {
     let mut wire = stream::connect(node.socket()).await.expect("it listens");
-    let hello = Hello {
+    let hello = Greeting {
         lane: Lane::Talk,
         has_secret: true,
         nonce: [7; wire::NONCE_BYTES],
@@ -41,7 +41,7 @@ async fn earlier_answerer(listener: &TcpListener, secret: &SecretString) -> (Wir
     let (stream, _) = listener.accept().await.expect("somebody connects");
     let mut wire = Wire::new(stream);
     let hello = wire.reader.next().await.expect("a hello").expect("a frame");
-    Hello::decode(&hello).expect("it is understood");
+    Greeting::decode(&hello).expect("it is understood");
     let welcome = HelloReply::Welcome { has_secret: true, nonce: [7; wire::NONCE_BYTES] }.encode();
     wire.writer.send(welcome.clone().freeze()).await.expect("it reads");
     let transcript = Transcript { secret, hello: &hello, welcome: &welcome };
@@ -123,7 +123,7 @@ fn unchanged(frame: BytesMut) -> BytesMut {
 
 /// The hello of a release without encryption.
 fn without_the_offer(frame: BytesMut) -> BytesMut {
-    let mut hello = Hello::decode(&frame).expect("a hello");
+    let mut hello = Greeting::decode(&frame).expect("a hello");
     assert!(hello.offers_encryption());
     hello.nonce = [7; wire::NONCE_BYTES];
     hello.encode()

@@ -20,7 +20,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep};
 
 use super::super::dial;
-use crate::tls::{Opened, Outgoing};
+use crate::tls::{Outgoing, OutgoingStream};
 
 /// Maximum time to connect, and then for the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
@@ -43,7 +43,7 @@ struct RelayState {
     /// Why the last connection failed: a sentence.
     problem: Option<String>,
     /// An unused connection to any of the servers, and since when.
-    ready: Option<(Opened, Instant)>,
+    ready: Option<(OutgoingStream, Instant)>,
 }
 
 impl Relay {
@@ -136,7 +136,7 @@ impl RelayRoute {
     }
 
     /// Opens an encrypted connection to the server. The error is a sentence.
-    async fn connect(&self) -> Result<Opened, String> {
+    async fn connect(&self) -> Result<OutgoingStream, String> {
         let server = dial::connect(&self.server, CONNECT_TIMEOUT).await;
         let server = server.map_err(|why| self.describe(&why))?;
         let opened = dial::encrypt(&self.server, server, &self.tls, CONNECT_TIMEOUT).await;

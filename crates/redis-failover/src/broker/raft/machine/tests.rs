@@ -7,9 +7,9 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::broker::raft::store::Opened;
-use crate::broker::raft::types::{Batch, Changes, Origin};
+use crate::broker::raft::types::{Batch, Changes, ProcessRun};
 
-const OWN: Origin = Origin(1);
+const OWN: ProcessRun = ProcessRun(1);
 
 fn addr() -> Addr {
     "127.0.0.1:12000".parse().expect("address")
@@ -36,7 +36,7 @@ fn change(name: &str, expect: Revision) -> Change {
     }
 }
 
-fn proposal(origin: Origin, number: u64, term: u64, changes: Vec<Change>) -> Proposal {
+fn proposal(origin: ProcessRun, number: u64, term: u64, changes: Vec<Change>) -> Proposal {
     let changes = Changes::new(changes).expect("as JSON");
     Proposal { origin, number, token: Token(term), changes }
 }
@@ -64,9 +64,9 @@ async fn tells_what_happened_in_its_order_and_whose_it_was() {
     go_live(&machine, &applied, &mut told);
     let proposals = vec![
         proposal(OWN, 1, 5, vec![change("a", 0)]),
-        proposal(Origin(2), 1, 5, vec![change("b", 0)]),
+        proposal(ProcessRun(2), 1, 5, vec![change("b", 0)]),
         proposal(OWN, 2, 5, vec![change("a", 0)]),
-        proposal(Origin(2), 2, 5, vec![change("a", 0)]),
+        proposal(ProcessRun(2), 2, 5, vec![change("a", 0)]),
         proposal(OWN, 3, 4, vec![change("c", 0)]),
     ];
     machine.apply([entry(5, 1, proposals)]).await.expect("apply");

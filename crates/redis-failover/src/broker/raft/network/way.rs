@@ -15,7 +15,7 @@ use openraft::raft::{
 };
 use tokio::task::JoinHandle;
 
-use super::{Ask, Network, Reply, Rpc, accepted};
+use super::{Network, RaftCall, RaftReply, Rpc, accepted};
 use crate::broker::raft::message::{self, Answer};
 use crate::broker::raft::types::{LogId, Member, MemberId, Types, Vote, VoteRequest};
 use crate::peers::Lane;
@@ -86,7 +86,7 @@ impl MemberLink {
         &self,
         rpc: Rpc,
         limit: Duration,
-    ) -> Result<Reply, RaftCallError<E>> {
+    ) -> Result<RaftReply, RaftCallError<E>> {
         let Network { own, cluster, peers, clock, contacts, lease, .. } = &self.network;
         let leads = match &rpc {
             Rpc::Append(request) => {
@@ -96,14 +96,14 @@ impl MemberLink {
             Rpc::Vote(_) | Rpc::Snapshot(_) => false,
         };
         let (from, to, cluster) = (*own, self.to, *cluster);
-        let ask = message::Ask::Raft(Ask { from, to, cluster, leads, rpc });
+        let ask = message::MemberCall::Raft(RaftCall { from, to, cluster, leads, rpc });
         let body = serde_json::to_vec(&ask).map_err(|error| refused(error.to_string()))?;
         let answer = peers
             .call(&self.addr, Lane::Raft, body, limit)
             .await
             .map_err(|error| unreachable(error.to_string()))?;
         match serde_json::from_slice(&answer) {
-            Ok(Answer::Raft(Reply::Refused(why))) => {
+            Ok(Answer::Raft(RaftReply::Refused(why))) => {
                 let why = format!("the node {} refused a message of Raft: {why}", self.addr);
                 contacts.refuses(&why, clock.now());
                 // The identity of a member does not change within milliseconds.
@@ -142,7 +142,7 @@ impl MemberLink {
                 request.entries.last().map_or(request.prev_log_id, |entry| Some(entry.log_id));
             let sent = way.network.clock.now();
             let reply = way.call(Rpc::Append(request), limit).await?;
-            let Reply::Append { reply, keeps_ms } = reply else { return Err(way.another()) };
+            let RaftReply::Append { reply, keeps_ms } = reply else { return Err(way.another()) };
             if accepted(&reply) {
                 way.acked(term, sent, Duration::from_millis(keeps_ms));
             } else {
@@ -225,11 +225,13 @@ impl RaftNetwork<Types> for MemberLink {
         option: RPCOption,
     ) -> Result<InstallSnapshotResponse<MemberId>, RaftCallError<InstallSnapshotError>> {
         match self.call(Rpc::Snapshot(request.into()), option.hard_ttl()).await? {
-            Reply::Snapshot(Ok(reply)) => Ok(reply),
-            Reply::Snapshot(Err(error)) => {
+            RaftReply::Snapshot(Ok(reply)) => Ok(reply),
+            RaftReply::Snapshot(Err(error)) => {
                 Err(RPCError::RemoteError(RemoteError::new(self.to, RaftError::APIError(error))))
             }
-            Reply::Append { .. } | Reply::Vote(_) | Reply::Refused(_) => Err(self.another()),
+            RaftReply::Append { .. } | RaftReply::Vote(_) | RaftReply::Refused(_) => {
+                Err(self.another())
+            }
         }
     }
 
@@ -240,8 +242,10 @@ impl RaftNetwork<Types> for MemberLink {
     ) -> Result<VoteResponse<MemberId>, RaftCallError<Infallible>> {
         // The time-out of openraft is shorter, but counts only while this node is not paused.
         match self.call(Rpc::Vote(request), WRITE_TIMEOUT).await? {
-            Reply::Vote(reply) => Ok(reply),
-            Reply::Append { .. } | Reply::Snapshot(_) | Reply::Refused(_) => Err(self.another()),
+            RaftReply::Vote(reply) => Ok(reply),
+            RaftReply::Append { .. } | RaftReply::Snapshot(_) | RaftReply::Refused(_) => {
+                Err(self.another())
+            }
         }
     }
 
@@ -305,7 +309,7 @@ mod tests {
     async fn what_another_member_has_counts_when_this_disk_has_it_too() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = Addr::from(listener.local_addr().expect("address"));
-        let reply = Reply::Append { reply: AppendEntriesResponse::Success, keeps_ms: 8000 };
+        let reply = RaftReply::Append { reply: AppendEntriesResponse::Success, keeps_ms: 8000 };
         let reply = serde_json::to_vec(&Answer::Raft(reply)).expect("JSON");
         let answer = move |_, _| std::future::ready(reply.clone());
         tokio::spawn(Peers::serve(listener, addr.clone(), None, answer, pending()));

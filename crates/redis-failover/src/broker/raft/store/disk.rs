@@ -46,12 +46,12 @@ pub(crate) struct Meta {
     /// A random number, to tell two stores with the same address apart.
     pub(crate) nonce: u64,
     /// Its cluster, if it is a member.
-    pub(crate) cluster: Option<Cluster>,
+    pub(crate) cluster: Option<StoredCluster>,
 }
 
 /// A cluster as it was founded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Cluster {
+pub(crate) struct StoredCluster {
     /// A random number. Members ignore messages of other clusters.
     pub(crate) id: u64,
     /// The first members.

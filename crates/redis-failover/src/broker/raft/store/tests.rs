@@ -10,7 +10,7 @@ use super::file::{Name, StoreChange, StoreContent};
 use super::*;
 use crate::broker::raft::machine::Machine;
 use crate::broker::raft::propose::Ours;
-use crate::broker::raft::types::{Origin, StoredMembership};
+use crate::broker::raft::types::{ProcessRun, StoredMembership};
 
 fn addr() -> Addr {
     "127.0.0.1:12000".parse().expect("address")
@@ -58,7 +58,7 @@ impl StoreBuilder<Types, Store, Machine, TempDir> for Conformance {
         let store = open(dir.path()).store;
         let (told, _) = mpsc::channel(1);
         let (machine, _) =
-            Machine::restore(store.clone(), Ours::new(Origin(1)), told).expect("restore");
+            Machine::restore(store.clone(), Ours::new(ProcessRun(1)), told).expect("restore");
         Ok((dir, store, machine))
     }
 }
@@ -75,7 +75,8 @@ async fn keeps_everything_when_it_is_opened_again() {
     assert_eq!(meta.id, MemberId::first(&addr()));
     assert_eq!(meta.cluster, None);
     let founder = Founder { addr: addr(), nonce: meta.nonce };
-    meta.cluster = Some(Cluster { id: u64::MAX, list: vec![addr()], founders: vec![founder] });
+    meta.cluster =
+        Some(StoredCluster { id: u64::MAX, list: vec![addr()], founders: vec![founder] });
     meta.id = MemberId::another().expect("random");
     store.save_meta(&meta).await.expect("meta");
     let vote = Vote::new(3, 7.into());

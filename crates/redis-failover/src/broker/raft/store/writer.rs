@@ -64,7 +64,7 @@ pub(super) enum WriteJob {
 }
 
 /// Why the store no longer works: a sentence.
-pub(crate) type Failure = Arc<OnceLock<String>>;
+pub(crate) type DiskFailure = Arc<OnceLock<String>>;
 
 pub(super) struct DiskWriter {
     pub(super) file: StoreFile,
@@ -73,7 +73,7 @@ pub(super) struct DiskWriter {
     pub(super) jobs: mpsc::Receiver<WriteJob>,
     /// The last entry that is on disk.
     pub(super) written: watch::Sender<Option<LogId>>,
-    pub(super) failure: Failure,
+    pub(super) failure: DiskFailure,
 }
 
 impl DiskWriter {

@@ -14,7 +14,8 @@ async fn founded(members: &[&Addr], list: &[Addr], dir: &TempDir) {
         |opened: &Opened| Founder { addr: opened.meta.addr.clone(), nonce: opened.meta.nonce };
     let founders: Vec<Founder> = stores.iter().map(founder).collect();
     for Opened { store, thread, mut meta } in stores {
-        meta.cluster = Some(Cluster { id: 7, list: list.to_vec(), founders: founders.clone() });
+        meta.cluster =
+            Some(StoredCluster { id: 7, list: list.to_vec(), founders: founders.clone() });
         store.save_meta(&meta).await.expect("saved");
         drop(store);
         thread.join().await;

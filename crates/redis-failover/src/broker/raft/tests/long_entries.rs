@@ -16,7 +16,7 @@ async fn a_long_entry_is_sent_once_and_costs_nobody_the_lead() {
     let sent = Arc::new(AtomicUsize::new(0));
     let mut nodes = Vec::new();
     for addr in &addrs {
-        let settings = Settings {
+        let settings = RaftSettings {
             election_min_ms: ELECTION_MS,
             election_max_ms: 2 * ELECTION_MS,
             ..settings(addr, &addrs, &dir)

@@ -13,8 +13,8 @@ async fn ask_for_vote(of: &Node, candidate: MemberId) -> bool {
     let term = of.broker.term().expect("has a term") + 1;
     let last_log_id = *running.applied.last().borrow();
     let request = VoteRequest { vote: Vote::new(term, candidate), last_log_id };
-    let ask = network::Ask::candidate(candidate, of.id(), running.network.cluster, request);
-    let network::Reply::Vote(reply) = running.network.answer(&running.raft, ask).await else {
+    let ask = network::RaftCall::candidate(candidate, of.id(), running.network.cluster, request);
+    let network::RaftReply::Vote(reply) = running.network.answer(&running.raft, ask).await else {
         panic!("another answer")
     };
     reply.vote_granted
@@ -26,7 +26,7 @@ async fn a_leader_votes_for_nobody_while_its_lease_holds() {
     let addrs = addrs(3);
     let mut nodes = Vec::new();
     for addr in &addrs {
-        let patient = Settings {
+        let patient = RaftSettings {
             election_min_ms: ELECTION_MS,
             election_max_ms: 2 * ELECTION_MS,
             ..settings(addr, &addrs, &dir)

@@ -22,7 +22,7 @@ async fn write(
     let settings = settings(&addrs[own], addrs, dir);
     let Opened { mut store, thread, mut meta } =
         Store::open(&settings.data_dir, &addrs[own]).expect("open");
-    meta.cluster = Some(Cluster { id: 7, list: addrs.to_vec(), founders: Vec::new() });
+    meta.cluster = Some(StoredCluster { id: 7, list: addrs.to_vec(), founders: Vec::new() });
     store.save_meta(&meta).await.expect("saved");
     let members: BTreeMap<MemberId, Member> =
         addrs.iter().map(|addr| (MemberId::first(addr), Member { addr: addr.clone() })).collect();
@@ -31,7 +31,7 @@ async fn write(
         vec![Entry { log_id: LogId::default(), payload: EntryPayload::Membership(membership) }];
     for (index, (name, term, leader)) in (1..).zip(groups) {
         let proposal = Proposal {
-            origin: Origin(1),
+            origin: ProcessRun(1),
             number: index,
             token: Token(*term),
             changes: Changes::new(vec![change(name, 0)]).expect("as JSON"),
@@ -61,7 +61,7 @@ async fn what_was_never_agreed_does_not_outlast_what_was() {
         .await;
     let mut nodes = Vec::new();
     for addr in &addrs[..2] {
-        let settings = Settings { cut_off: true, ..settings(addr, &addrs[..2], &dir) };
+        let settings = RaftSettings { cut_off: true, ..settings(addr, &addrs[..2], &dir) };
         nodes.push(start(settings).await);
     }
     until("both have the same", &mut nodes, |nodes| whole(nodes, 3)).await;
