@@ -23,6 +23,9 @@ use fault::Fault;
 
 const NODES: usize = 3;
 const ROUNDS: u64 = 100;
+/// Then other servers are started, from the next seed. The data grow with each round, and a server is silent while they are
+/// compared.
+const ROUNDS_OF_A_SET: u64 = 20;
 /// Most faults of one round.
 const FAULTS_MAX: usize = 3;
 /// A group must be healthy again after this. A repair that failed is tried again after up to a minute.
@@ -48,11 +51,14 @@ struct Soak {
 fn main() {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse().ok());
     let seed = number("SOAK_SEED").unwrap_or_else(|| fastrand::u64(..1_000_000));
-    println!("SOAK_SEED={seed}");
-    let mut soak = Soak::start(seed);
+    let rounds = number("SOAK_ROUNDS").unwrap_or(ROUNDS);
     let mut lost = 0;
-    for round in 1..=number("SOAK_ROUNDS").unwrap_or(ROUNDS) {
-        lost += soak.round(round);
+    for set in 0..rounds.div_ceil(ROUNDS_OF_A_SET) {
+        println!("SOAK_SEED={}", seed + set);
+        let mut soak = Soak::start(seed + set);
+        for round in 1..=ROUNDS_OF_A_SET.min(rounds - set * ROUNDS_OF_A_SET) {
+            lost += soak.round(round);
+        }
     }
     println!("ok: {lost} writes were lost, each of them around a fault");
 }
