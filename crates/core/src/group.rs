@@ -237,6 +237,7 @@ impl Group {
             self.watches.note_standstills(&self.record.master);
         }
         self.note_settled();
+        self.note_keys_left();
         self.check_restart(ctx);
         self.note_second_masters();
         self.share_suspicion(ctx);

@@ -15,6 +15,8 @@ struct Member {
     settled: Option<Settled>,
     /// The writes that it accepts as a second master. Rarely set.
     second_master: Option<Box<SecondMaster>>,
+    /// The key count of the last process at this address that belonged to the group and has ended.
+    keys_left: u64,
     /// Its last repair failed.
     failing: Option<Failing>,
     /// It was told to reconnect to its master.
@@ -74,6 +76,15 @@ impl Members {
     /// Records that an instance is no longer a second master.
     pub(super) fn end_second_master(&mut self, addr: &Addr) -> Option<Box<SecondMaster>> {
         self.0.get_mut(addr)?.second_master.take()
+    }
+
+    /// How many keys the group is known to have left at an address.
+    pub(super) fn keys_left(&self, addr: &Addr) -> u64 {
+        self.0.get(addr).map_or(0, |member| member.keys_left)
+    }
+
+    pub(super) fn note_keys_left(&mut self, addr: &Addr, keys: u64) {
+        self.note(addr).keys_left = keys;
     }
 
     /// The recent failed repairs of an instance.

@@ -93,11 +93,24 @@ impl Group {
         }
     }
 
+    /// Records the size of each process of the group that has ended. Other processes do not count, or a foreign server would
+    /// vouch for itself by restarting.
+    pub(super) fn note_keys_left(&mut self) {
+        for (addr, watch) in &self.watches {
+            let Some((last, keys)) = watch.ended_at().zip(watch.keys_before(Time::ZERO)) else {
+                continue;
+            };
+            if last.history.as_ref().is_none_or(|id| self.record.lineage.contains(id)) {
+                self.members.note_keys_left(addr, keys);
+            }
+        }
+    }
+
     /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that
     /// loaded an append-only file cannot be identified in any other way.
     pub(super) fn holds_more_than_ever(&self, addr: &Addr) -> Option<(u64, u64)> {
         let (watch, master) = (self.watches.get(addr)?, self.master()?);
-        let most = master.keys_most().max(watch.keys_before(Time::ZERO).unwrap_or_default());
+        let most = master.keys_most().max(self.members.keys_left(addr));
         let keys = watch.keys_now().filter(|keys| *keys >= DOUBTED_KEYS_MIN)?;
         is_less(most, keys, EMPTY_SHARE).then_some((keys, most))
     }
