@@ -21,6 +21,7 @@ lint:
 	$(CARGO) fmt --all --check
 	rustfmt --edition 2024 --check fuzz/targets/*.rs
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(CARGO) clippy -p redis-failover --no-default-features -- -D warnings
 
 # The quick gate: format, lints, and the tests of the crate that decides.
 check: lint

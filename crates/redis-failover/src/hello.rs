@@ -32,7 +32,6 @@ const TOLD_WITHIN: Duration = Duration::from_secs(15);
 
 /// `takeover` adds this to the quorum, which can be restored from the sum. No Sentinel can reach it, so it does not act, but
 /// still answers clients.
-#[cfg(feature = "cli")]
 pub(crate) const DISARMED: u32 = 1_000_000;
 
 /// What a Sentinel announces.

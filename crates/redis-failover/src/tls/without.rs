@@ -14,7 +14,7 @@ pub(crate) enum Tls {}
 
 /// Cannot be constructed in this build.
 #[derive(Debug)]
-pub(crate) enum Session {}
+pub(crate) enum TlsSession {}
 
 /// Cannot be constructed in this build.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub(crate) enum Outgoing {}
 /// Never created in this build. The type only has to support reading and writing.
 pub(crate) type Accepted = TcpStream;
 /// A placeholder, like `Accepted`.
-pub(crate) type Opened = Box<TcpStream>;
+pub(crate) type OutgoingStream = Box<TcpStream>;
 
 pub(crate) fn has_certificate(_: &Accepted) -> bool {
     false
@@ -49,7 +49,7 @@ impl Tls {
         match *self {}
     }
 
-    pub(crate) fn begin(&self, _: &str) -> Result<Session, String> {
+    pub(crate) fn begin(&self, _: &str) -> Result<TlsSession, String> {
         match *self {}
     }
 
@@ -62,7 +62,7 @@ impl Tls {
     }
 }
 
-impl Session {
+impl TlsSession {
     pub(crate) fn encrypt(&mut self, _: &[u8]) -> Vec<u8> {
         match *self {}
     }
@@ -90,12 +90,12 @@ impl Outgoing {
     }
 
     #[expect(clippy::unused_async, reason = "it stands for one that waits")]
-    pub(crate) async fn begin(&self, _: &str, _: TcpStream) -> Result<Opened, String> {
+    pub(crate) async fn begin(&self, _: &str, _: TcpStream) -> Result<OutgoingStream, String> {
         match *self {}
     }
 
     #[expect(clippy::unused_async, reason = "it stands for one that waits")]
-    pub(crate) async fn connect(&self, _: &str, _: TcpStream) -> io::Result<Opened> {
+    pub(crate) async fn connect(&self, _: &str, _: TcpStream) -> io::Result<OutgoingStream> {
         match *self {}
     }
 
