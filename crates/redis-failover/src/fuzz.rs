@@ -39,7 +39,7 @@ pub fn nodes(input: &[u8]) {
     wire::check(input);
     pass_on::<node_calls::Ask>(input);
     pass_on::<node_calls::Reply>(input);
-    pass_on::<message::Ask>(input);
+    pass_on::<message::MemberCall>(input);
     pass_on::<message::Answer>(input);
 }
 
