@@ -67,6 +67,8 @@ impl World {
         // has seen since is indistinguishable from that master after it has loaded an append-only file.
         let most = self.servers.iter().map(|server| server.data().len()).max().unwrap_or_default();
         let keys = u64::try_from(most * 20 + 3_000).unwrap_or(u64::MAX);
+        // The group may have lost its data since the nodes counted that master.
+        let keys = keys.max(self.counts.acknowledged * 3);
         self.strangers.at[server] = Some(Stranger::new(self.rng.u64(..), guise, keys));
     }
 
