@@ -47,10 +47,15 @@ pub(super) async fn warn_of_other_names(mut groups: Vec<GroupConfig>, published:
             .flat_map(|group| group.instances.iter().map(|one| (&one.addr, &group.name)))
             .collect();
         groups.retain(|GroupConfig { name, master, .. }| {
-if published.named(name).is_some() { return false; }
-let Some(owner) = owners.get(master) else { return true };
-tracing::warn!("the settings of the group {name} are not used, because {master} is monitored as {owner}: use that name, or remove that group first");
-false });
+            if published.named(name).is_some() {
+                return false;
+            }
+            let Some(owner) = owners.get(master) else { return true };
+            tracing::warn!(
+                "the settings of the group {name} are not used, because {master} is monitored as {owner}: use that name, or remove that group first"
+            );
+            false
+        });
     }
 }
 
