@@ -481,6 +481,22 @@ fn what_cannot_be_is_refused_with_a_reason() {
 }
 
 #[test]
+fn a_silent_successor_is_not_blamed_for_its_link() {
+    let mut desk = Desk::new();
+    desk.server(REPLICA).silent = true;
+    desk.server(OTHER).silent = true;
+    // The dry run has both probed, and these probes become overdue.
+    desk.switch_over(None, true);
+    desk.pass(1_200);
+    for to in [Some(REPLICA), None] {
+        desk.switch_over(to, false);
+        desk.pass(10);
+        let (_, why) = desk.refused();
+        assert!(why.contains("127.0.0.1:2 does not answer"), "{why}");
+    }
+}
+
+#[test]
 fn a_candidate_that_is_behind_is_waited_for() {
     let mut desk = Desk::new();
     desk.server(REPLICA).offset = 50;

@@ -2,7 +2,7 @@
 //!
 //! Nothing here decides anything: it turns bytes into facts, and decisions into commands. `instances` has all servers
 //! for the loop, `probe` is the task of one server, and `slot` is what the two share. `dial` opens a `connection`,
-//! `login` has its password, and `dialogue` knows what was asked on it. `command` changes a server. `turns` decides
+//! `login` has its password, and `dialogue` knows what was asked on it. `command` carries out an `order`. `turns` decides
 //! when promoted servers save their configuration, and `snapshot` has a server copy its data. `interview` asks a server
 //! many questions on a connection of its own, and `client` is a simple connection, also for Sentinels. `resp` is the
 //! protocol, `info` reads the replies to `INFO`, and `flavor` has the commands of each kind of server.
@@ -17,6 +17,7 @@ mod info;
 mod instances;
 mod interview;
 mod login;
+mod order;
 mod probe;
 pub(crate) mod resp;
 mod slot;
@@ -33,6 +34,7 @@ pub(crate) use info::{ServerInfo, fields};
 pub(crate) use instances::{Instances, Logins, LoginsByGroup};
 pub(crate) use interview::{Interview, Mute};
 pub(crate) use login::Login;
-pub(crate) use probe::{Order, OrderedBy, ProbeContext};
+pub(crate) use order::{Order, OrderedBy};
+pub(crate) use probe::ProbeContext;
 pub(crate) use resp::Frame;
 pub(crate) use turns::Turns;

@@ -21,7 +21,8 @@ use tokio::io::unix::AsyncFd;
 
 use super::connection::Lent;
 use super::login::Login;
-use super::probe::{Order, ProbeContext, ProbeTask, told};
+use super::order::Order;
+use super::probe::{ProbeContext, ProbeTask, told};
 use crate::clock::Clock;
 use crate::tls::Tls;
 

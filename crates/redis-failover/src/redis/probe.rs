@@ -11,10 +11,8 @@ use std::time::Duration;
 
 use failover_core::action::Command;
 use failover_core::addr::Addr;
-use failover_core::event::{CommandId, CommandResult, Event, Health, ProbeSeq, Probed};
-use failover_core::node::{GroupName, Token};
+use failover_core::event::{CommandResult, Event, Health, ProbeSeq, Probed};
 use failover_core::time::Time;
-use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -23,6 +21,7 @@ use super::connection::{Connection, ConnectionEvent};
 use super::dial::{ConnectError, connect};
 use super::dialogue::{Broken, ReplyMeaning};
 use super::login::Login;
+use super::order::Order;
 use super::resp::Frame;
 use super::slot::{Slot, TaskWork};
 use super::snapshot;
@@ -39,45 +38,6 @@ const FRESH_AGE_MIN: Duration = Duration::from_millis(1500);
 /// or one that waits behind thousands of others in this node, could never answer. If the host is gone, the connection
 /// fails much earlier.
 const FRESH_AGE_MAX: Duration = Duration::from_secs(24);
-
-/// A command for a server.
-#[derive(Debug)]
-pub(crate) struct Order {
-    /// The process that the command is for, if it is known.
-    pub(crate) run_id: Option<Arc<str>>,
-    pub(crate) command: Command,
-    pub(crate) token: Token,
-    pub(crate) deadline: Time,
-    pub(crate) by: OrderedBy,
-}
-
-/// The sender of a command, which receives the result.
-#[derive(Debug)]
-pub(crate) enum OrderedBy {
-    /// The loop of this node, with the group and the number of the command.
-    Loop(GroupName, CommandId),
-    /// The leader, which cannot reach the server itself.
-    Leader(oneshot::Sender<CommandResult>),
-}
-
-impl OrderedBy {
-    /// Whether the command may be sent now, under the token with which it was decided.
-    pub(super) fn allows(&self, broker: &Broker, token: Token) -> bool {
-        match self {
-            Self::Loop(..) => broker.allows(token),
-            Self::Leader(_) => broker.allows_leader(token),
-        }
-    }
-
-    /// Sends the result of the command.
-    pub(super) async fn hear(self, events: &Events, result: CommandResult) {
-        match self {
-            Self::Loop(group, id) => events.send(Event::Commanded { group, id, result }).await,
-            // If the leader no longer waits, it has recorded the result as unknown.
-            Self::Leader(waiting) => drop(waiting.send(result)),
-        }
-    }
-}
 
 /// The handle of a server's task. Dropping it stops the task and closes its connections.
 #[derive(Debug)]
@@ -97,6 +57,7 @@ impl ProbeTask {
             slot: Arc::clone(&slot),
             main: None,
             fresh: None,
+            newest_probe: 0,
             fresh_age: FRESH_AGE_MIN,
             turn: None,
             snapshot: None,
@@ -137,6 +98,8 @@ struct Task {
     fresh_age: Duration,
     /// The newer connection. It is opened if the main one is silent, or if there is none.
     fresh: Option<NewConnection>,
+    /// The last probe that this task was asked for.
+    newest_probe: ProbeSeq,
     /// The time until a promoted server has to save its configuration, on a later connection if necessary.
     turn: Option<Pin<Box<Sleep>>>,
     /// A running request for a copy of all data.
@@ -245,6 +208,7 @@ impl Task {
     }
 
     async fn ask(&mut self, seq: ProbeSeq, fresh: bool) {
+        self.newest_probe = seq;
         if let Some(main) = self.main.as_mut().filter(|_| !fresh) {
             if main.ask(seq, self.around.clock.now()).await.is_err() {
                 self.main = None;
@@ -302,25 +266,7 @@ impl Task {
                     .and_then(|frame| connection.dialogue.take(frame, self.around.clock.now()))
                 {
                     Ok(ReplyMeaning::Probe(_, outcome)) => {
-                        let younger = self.fresh.take();
-                        self.login.note(true);
-                        self.fresh_age = FRESH_AGE_MIN;
-                        self.main = None;
-                        let is_refused = !lets_us_in(&outcome);
-                        if let Some(NewConnection {
-                            state: FreshState::Open(mut connection), ..
-                        }) = younger
-                            && !is_refused
-                        {
-                            // The next read notices if the connection has failed.
-                            let _ = connection.introduce().await;
-                            self.main = Some(connection);
-                        }
-                        self.probed(seq, outcome).await;
-                        if is_refused {
-                            self.login.refused().await;
-                        }
-                        return;
+                        return self.adopt_fresh(seq, outcome).await;
                     }
                     Ok(ReplyMeaning::Nothing | ReplyMeaning::Command(_)) => return,
                     Err(Broken::Ended) => Probed::Ended,
@@ -337,6 +283,29 @@ impl Task {
             self.login.note(false);
         }
         self.probed(seq, outcome).await;
+    }
+
+    /// The new connection has answered first, and replaces the main one.
+    async fn adopt_fresh(&mut self, seq: ProbeSeq, outcome: Probed) {
+        self.login.note(true);
+        self.fresh_age = FRESH_AGE_MIN;
+        self.main = None;
+        let is_refused = !lets_us_in(&outcome);
+        if let Some(FreshState::Open(mut connection)) = self.fresh.take().map(|fresh| fresh.state)
+            && !is_refused
+        {
+            // The next read notices if the connection has failed.
+            let _ = connection.introduce().await;
+            self.main = Some(connection);
+        }
+        self.probed(seq, outcome).await;
+        if is_refused {
+            self.login.refused().await;
+        }
+        if self.newest_probe > seq {
+            // It was sent on the connection that is closed now. Without an answer the server would count as silent.
+            self.ask(self.newest_probe, false).await;
+        }
     }
 
     async fn obey(&mut self, order: Order) {

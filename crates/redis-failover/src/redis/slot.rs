@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker};
 use failover_core::event::ProbeSeq;
 
 use super::connection::Connection;
-use super::probe::Order;
+use super::order::Order;
 
 #[derive(Debug, Default)]
 pub(super) struct Slot(Mutex<SlotContent>);

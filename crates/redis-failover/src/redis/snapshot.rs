@@ -10,7 +10,8 @@ use failover_core::event::CommandResult;
 
 use super::interview::{Interview, Mute};
 use super::login::Login;
-use super::probe::{Order, ProbeContext};
+use super::order::Order;
+use super::probe::ProbeContext;
 
 /// Carries out the order, and reports the result to its sender.
 pub(super) async fn make(addr: Addr, login: Login, around: Arc<ProbeContext>, order: Order) {

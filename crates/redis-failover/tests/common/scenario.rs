@@ -104,12 +104,15 @@ pub fn wait_for_diagnosis(daemon: &Daemon, name: &str, diagnosis: &str) -> Value
     daemon.wait_for(name, PATIENCE, |view| view["diagnosis"]["name"] == diagnosis)
 }
 
-/// Asks for a switchover, and again when it was undone: that happens rightly when a busy machine lets a server answer too
-/// late.
+/// Asks for a switchover, and again when a server answered too late: on a busy machine it is then rightly refused or
+/// undone.
 #[track_caller]
 pub fn switch_over(daemon: &Daemon, name: &str, body: &str) -> Value {
     wait_until(&format!("{name} has another master on request"), PATIENCE, || {
         let answer = daemon.post(&format!("/v1/groups/{name}/switchover"), body);
+        if answer.error_code() == Some("refused") && answer.body.contains("does not answer") {
+            return None;
+        }
         assert_eq!(answer.status, 200, "{}", answer.body);
         (answer.json["outcome"] != "undone").then_some(answer.json)
     })

@@ -3,7 +3,7 @@
 use crate::common;
 
 use common::dashboard::Dashboard;
-use common::scenario::{guard, wait_for_failover};
+use common::scenario::{guard, switch_over, wait_for_failover};
 use common::{Daemon, Group, PATIENCE, ServerKind, wait_until};
 use serde_json::Value;
 
@@ -47,8 +47,7 @@ fn the_dashboard_promotes_whoever_is_promoted_and_nobody_twice() {
     group.master.restart();
     group.master.wait_for_link(&group.replicas[0]);
     common::scenario::wait_until_guarded(&daemon, &old, &group.addrs());
-    let answer = daemon.post(&format!("/v1/groups/{old}/switchover"), "{}");
-    assert_eq!(answer.json["outcome"], "done", "{}", answer.body);
+    assert_eq!(switch_over(&daemon, &old, "{}")["outcome"], "done");
     wait_for_order(&dashboard, &[old.clone(), new.clone()]);
     assert_eq!(dashboard.promotions(), [promotion(&new), promotion(&old)]);
     let said = daemon.log() + &daemon.get("/v1/hooks").body;

@@ -351,8 +351,8 @@ fn the_acl_rule_is_enough_and_no_more() {
         fail_over(&daemon, &mut group);
         announce_until_told(&daemon, &group);
         drop(listeners);
-        let switched = daemon.post(&format!("/v1/groups/{name}/switchover"), "");
-        assert_eq!(switched.json["outcome"], "done", "{kind:?}: {}", switched.body);
+        let switched = common::scenario::switch_over(&daemon, &name, "");
+        assert_eq!(switched["outcome"], "done", "{kind:?}: {switched}");
         let mut used = BTreeSet::new();
         for server in group.servers() {
             assert_eq!(server.cmd(&["ACL", "LOG"]), "", "{kind:?} refused something");

@@ -260,9 +260,8 @@ fn a_switchover_and_its_way_back_are_followed() {
     let proxy = Proxy::start(&tree, "proxy_1", "online", Manner::Follows);
     let daemon = guard(&group, &flags(&tree.flags(&old)));
     let switch = |to: &str| {
-        let path = format!("/v1/groups/{old}/switchover");
-        let answer = daemon.post(&path, &format!(r#"{{"to":"{to}"}}"#));
-        assert_eq!(answer.json["outcome"], "done", "{}", answer.body);
+        let answer = common::scenario::switch_over(&daemon, &old, &format!(r#"{{"to":"{to}"}}"#));
+        assert_eq!(answer["outcome"], "done", "{answer}");
     };
     switch(&new);
     proxy.wait_for_master(&new);

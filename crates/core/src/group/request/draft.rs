@@ -42,18 +42,18 @@ impl Group {
             return refused(why);
         }
         let election = elect(&self.contest(ctx, None));
-        let linked = |addr: &Addr| {
-            let facts = self.watches.current(addr);
-            facts
-                .is_some_and(|facts| facts.link_up() && self.record.followed_by(facts) == Some(old))
+        let unlinked = |addr: &Addr| match self.watches.current(addr) {
+            None => Some("does not answer".to_owned()),
+            Some(facts) if facts.link_up() && self.record.follows_master(facts) => None,
+            Some(_) => Some(format!("has no established link to {old}")),
         };
         let target = match to {
             Some(to) => {
                 let target = self.named(to)?;
                 self.eligible(ctx.now, &target)
                     .map_err(|why| (RefusalCode::Refused, format!("{target} {why}")))?;
-                if !linked(&target) {
-                    return refused(format!("{target} has no established link to {old}"));
+                if let Some(why) = unlinked(&target) {
+                    return refused(format!("{target} {why}"));
                 }
                 target
             }
@@ -62,10 +62,10 @@ impl Group {
                 let first = election
                     .ranking
                     .iter()
-                    .find(|place| place.rank.is_some() && linked(&place.addr));
+                    .find(|place| place.rank.is_some() && unlinked(&place.addr).is_none());
                 match first {
                     Some(place) => place.addr.clone(),
-                    None => return refused(describe_no_successor(&election)),
+                    None => return refused(describe_no_successor(&election, unlinked)),
                 }
             }
         };
@@ -198,7 +198,7 @@ impl Group {
                 target
             }
             (None, Some(chosen)) => chosen.clone(),
-            (None, None) => return refused(describe_no_successor(&election)),
+            (None, None) => return refused(describe_no_successor(&election, |_| None)),
         };
         if let Some(facts) = self.facts_of(ctx.now, &target) {
             let against = drawbacks(&self.contest(ctx, None), &target, facts);
@@ -275,13 +275,17 @@ fn are(names: &[String]) -> String {
     format!("{} {}", names.join(", "), if names.len() == 1 { "is" } else { "are" })
 }
 
-fn describe_no_successor(election: &Election) -> String {
+/// `objection` says what speaks against a replica that the election allows.
+fn describe_no_successor(
+    election: &Election,
+    objection: impl Fn(&Addr) -> Option<String>,
+) -> String {
     let reasons: Vec<String> = election
         .ranking
         .iter()
-        .map(|place| match &place.refused {
-            Some(why) => format!("{} {why}", place.addr),
-            None => format!("{} has no established link", place.addr),
+        .filter_map(|place| {
+            let why = place.refused.clone().or_else(|| objection(&place.addr))?;
+            Some(format!("{} {why}", place.addr))
         })
         .collect();
     if reasons.is_empty() {

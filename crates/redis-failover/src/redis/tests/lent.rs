@@ -9,6 +9,8 @@ use failover_core::addr::Addr;
 use failover_core::event::{CommandResult, Event, ProbeSeq, Probed};
 use failover_core::instance::MinReplicas;
 use failover_core::node::{GroupName, NodeId};
+use tokio::io::{AsyncReadExt as _, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::common::scenario::on_each_kind;
 use super::common::{Options, PATIENCE, Server, ServerKind};
@@ -90,6 +92,21 @@ impl Loop {
                 (Event::Accepted { .. }, By::Task) => assert_eq!(self.seq, 1, "a new connection"),
                 (event, by) => panic!("{by:?} told {event:?}"),
             }
+        }
+    }
+
+    /// Passes bytes between a connection of the task and the server, until this probe is answered.
+    async fn relay_until_answered(&mut self, ours: &mut TcpStream, to: &Server, probe: ProbeSeq) {
+        let mut theirs = TcpStream::connect(to.addr()).await.expect("the server listens");
+        let answered = async {
+            while !matches!(
+                self.next().await.0,
+                Event::Probed { seq, outcome: Probed::Replied { .. }, .. } if seq == probe
+            ) {}
+        };
+        tokio::select! {
+            end = copy_bidirectional(ours, &mut theirs) => panic!("the connection ended: {end:?}"),
+            () = answered => {}
         }
     }
 
@@ -177,4 +194,24 @@ fn a_command_for_another_process_changes_nothing() {
         assert_eq!(server.info("replication")["role"], "master");
         assert!(server.cmd(&["SET", "key", "value"]).contains("OK"), "nor is it paused or fenced");
     });
+}
+
+#[tokio::test]
+async fn a_probe_on_a_connection_that_is_replaced_is_still_answered() {
+    let server = Server::start(ServerKind::Redis, &Options::new());
+    let relay = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let addr = relay.local_addr().expect("it listens").to_string().parse().expect("an address");
+    let mut driver = Loop { addr, ..Loop::of(&server) };
+    driver.instances.probe(&driver.group, &driver.addr, 1, true);
+    let (mut old, _) = relay.accept().await.expect("a connection");
+    driver.relay_until_answered(&mut old, &server, 1).await;
+
+    driver.instances.probe(&driver.group, &driver.addr, 2, true);
+    let (mut new, _) = relay.accept().await.expect("a connection");
+    driver.instances.probe(&driver.group, &driver.addr, 3, false);
+    let mut asked = Vec::new();
+    while !asked.ends_with(b"PING") {
+        asked.push(old.read_u8().await.expect("the old connection is still used"));
+    }
+    driver.relay_until_answered(&mut new, &server, 3).await;
 }
