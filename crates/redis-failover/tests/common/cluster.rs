@@ -103,6 +103,7 @@ impl Cluster {
     }
 
     fn of(nodes: Vec<Node>) -> Self {
+        super::turn::with_a_cluster();
         Self { nodes, args: Vec::new(), binary: Daemon::binary(), agree: Agree::Raft }
     }
 

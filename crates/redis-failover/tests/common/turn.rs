@@ -1,7 +1,8 @@
 //! Who runs beside whom. Tests run side by side, since they wait more than they work. One that needs the whole machine, because
-//! it measures what the program does under a load of its own, runs [`alone`].
+//! it measures what the program does under a load of its own, runs [`alone`]. Clusters work even while they wait, so only
+//! a few run at a time ([`with_a_cluster`]).
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
 /// How many tests are under way, or that one is alone.
@@ -65,5 +66,38 @@ pub fn alone() {
         let mut running = ENDED.wait_while(running(), is_busy);
         **running.as_mut().expect("nobody panics with the lock") = Running::Alone;
         *ours = Some(Turn);
+    });
+}
+
+/// With many more, processes wait for a processor longer than the program waits for a server, and it rightly decides otherwise
+/// than a test expects.
+const CLUSTERS_PER_CORE: usize = 2;
+
+static CLUSTERS: Mutex<usize> = Mutex::new(0);
+static CLUSTER_ENDED: Condvar = Condvar::new();
+
+/// Counts in [`CLUSTERS`] while it lives.
+#[derive(Debug)]
+struct ClusterTurn;
+
+impl Drop for ClusterTurn {
+    fn drop(&mut self) {
+        *CLUSTERS.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
+        CLUSTER_ENDED.notify_one();
+    }
+}
+
+/// This thread may run clusters until it ends. Waits while too many others do.
+pub fn with_a_cluster() {
+    thread_local!(static TURN: OnceCell<ClusterTurn> = const { OnceCell::new() });
+    beside_others();
+    TURN.with(|turn| {
+        turn.get_or_init(|| {
+            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            let is_full = |clusters: &mut usize| *clusters >= cores * CLUSTERS_PER_CORE;
+            let clusters = CLUSTERS.lock().unwrap_or_else(PoisonError::into_inner);
+            *CLUSTER_ENDED.wait_while(clusters, is_full).expect("nobody panics with the lock") += 1;
+            ClusterTurn
+        });
     });
 }

@@ -266,9 +266,8 @@ fn a_broker_that_restarts_quickly_costs_nobody_its_place() {
         let mut store = Store::start(agree, 1);
         let mut cluster = Cluster::plan_through(&store, 3);
         // A busy machine takes its time to start a server.
-        for long in LONG_SESSIONS {
-            cluster.set_for_all(long);
-        }
+        cluster.set_for_all("-zk_session_timeout_ms=40000");
+        cluster.set_for_all("-etcd_lease_ttl_ms=40000");
         cluster.start_all();
         let (_ports, addrs) = nobodies(2);
         register(&cluster, 1, &addrs[0]);

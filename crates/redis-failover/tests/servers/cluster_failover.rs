@@ -39,7 +39,8 @@ fn is_replaced_at_once(kind: ServerKind) -> bool {
     let name = group.master.addr();
     let cluster = guard(&group, &[]);
     let mut writer = Writer::start(&group);
-    let told: Vec<Told> = (0..3).map(|node| Told::start(cluster.node(node).http())).collect();
+    let told =
+        [0, 1, 2].map(|node| Told::start_each(TOLD_AFTER_MAX / 25, cluster.node(node).http()));
 
     let killed_at = group.master.kill9();
     let gap = writer.wait_for_gap(killed_at, &name, PATIENCE);

@@ -399,7 +399,8 @@ fn of_two_halves_of_five_nodes_only_the_larger_one_acts() {
                 stage.is_stale(*node).then_some(())
             });
             let refused = stage.cluster.node(*node).post("/master", "masters=127.0.0.1:1");
-            assert_eq!(refused.status, 503, "{}", refused.body);
+            // A request that was passed on to a leader on the other side has an unknown outcome.
+            assert!(matches!(refused.status, 503 | 504), "{}", refused.body);
         }
         holds_quiet(&stage.cluster, &stage.name, &stage.name, 0, 0);
 

@@ -14,7 +14,7 @@ use common::together::{
     QUIET, assert_complete, assert_promoted_once, came_to_fault, guard, guard_by,
     guard_with_faulty_leader, holds_quiet, holds_quiet_for, wait_until_settled,
 };
-use common::{Agree, Group, Options, PATIENCE, Server, ServerKind, Writer, wait_until};
+use common::{Agree, Group, Options, PATIENCE, Server, ServerKind, Writer};
 
 /// Longer than `max_down_time`, the lease and any election.
 const STOPPED: Duration = Duration::from_secs(5);
@@ -197,12 +197,11 @@ fn stops_under_its_promotion() -> bool {
     writer.wait_for_write(&new);
 
     let woken_at = group.replicas[0].cont();
-    let what = "it was promoted late, and is a replica again";
-    wait_until(what, PATIENCE, || {
-        let candidate = &group.replicas[0];
-        (candidate.times_promoted() > 0 && candidate.role() == "slave").then_some(())
-    });
     wait_until_settled(&cluster, &name, &group.replicas.iter().collect::<Vec<_>>(), &new);
+    if group.replicas[0].times_promoted() == 0 {
+        // The leader woke after the deadline of the command, and rightly did not send it.
+        return false;
+    }
     wait_for_entry(cluster.node(cluster.leader()), &name, ("demotion", &lost, "done"));
     writer.stop();
     if let Some(last) = writer.acknowledged_after(&lost, woken_at).last() {
