@@ -44,6 +44,8 @@ pub use listen::ListenAddr;
 pub use raft::RaftConfig;
 pub use secrecy::{ExposeSecret, SecretString};
 pub use sentinel::SentinelUser;
+#[cfg(feature = "cli")]
+pub(crate) use sentinel::guarded::keep_own_replicas;
 pub(crate) use sentinel::read as read_sentinel_file;
 #[cfg(feature = "cli")]
 pub(crate) use settings::SECTIONS;

@@ -161,16 +161,8 @@ impl Import {
         if found.is_empty() {
             return Err(Failure::new(Exit::Refused, "the Sentinels monitor no group"));
         }
-        // A Sentinel never forgets a replica, so one that was moved is known in two groups.
-        let mut owners: BTreeMap<Addr, usize> = BTreeMap::new();
-        for addr in
-            found.values().flat_map(|one| one.replicas.iter().chain([&one.monitored.master]))
-        {
-            *owners.entry(addr.clone()).or_default() += 1;
-        }
-        for one in found.values_mut() {
-            one.replicas.retain(|addr| owners[addr] == 1);
-        }
+        let servers = found.values_mut().map(|one| (&one.monitored.master, &mut one.replicas));
+        crate::config::keep_own_replicas(servers.collect());
         Ok(found.into_values().collect())
     }
 

@@ -6,7 +6,7 @@
 //! Every other source overrides this one: where a flag, the environment or the config file has a setting, it applies to all
 //! groups of this file.
 
-mod guarded;
+pub(super) mod guarded;
 mod lines;
 mod node;
 mod others;

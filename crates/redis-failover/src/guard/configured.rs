@@ -37,10 +37,13 @@ pub(super) fn wanted(config: &Config) -> Result<Option<Request>, StartError> {
 }
 
 /// Warns of each `[[group]]` whose servers are registered under another name, because its settings then apply to nothing.
-/// Returns when all groups were found, which in a cluster takes a leader.
+/// Returns when all groups were found, which in a cluster takes a leader, or after an hour.
 pub(super) async fn warn_of_other_names(mut groups: Vec<GroupConfig>, published: Arc<Published>) {
-    while !groups.is_empty() {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+    for doublings in 0..12 {
+        if groups.is_empty() {
+            return;
+        }
+        tokio::time::sleep(Duration::from_secs(1 << doublings)).await;
         let registered = published.groups();
         let owners: BTreeMap<_, _> = registered
             .iter()

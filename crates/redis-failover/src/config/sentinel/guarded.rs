@@ -186,22 +186,21 @@ impl Guarded {
 
     /// The groups with all their settings.
     pub(super) fn groups(mut self) -> Vec<GivenGroup> {
-        self.keep_own_replicas();
+        let servers = self.groups.values_mut().map(|group| (&group.master, &mut group.replicas));
+        keep_own_replicas(servers.collect());
         self.groups.into_iter().map(|(name, group)| group.given(name)).collect()
     }
+}
 
-    /// A Sentinel never forgets a replica. A replica that moved to another group is listed in both; the servers report which
-    /// group it is in now.
-    fn keep_own_replicas(&mut self) {
-        let mut owners: BTreeMap<Addr, usize> = BTreeMap::new();
-        for group in self.groups.values() {
-            for addr in group.replicas.iter().chain([&group.master]) {
-                *owners.entry(addr.clone()).or_default() += 1;
-            }
-        }
-        for group in self.groups.values_mut() {
-            group.replicas.retain(|addr| owners.get(addr) == Some(&1));
-        }
+/// Removes the replicas that are also in another of these groups, given as master and replicas. A Sentinel never forgets a
+/// replica, so one that was moved is listed twice. The servers report which group it is in now.
+pub(crate) fn keep_own_replicas(groups: Vec<(&Addr, &mut BTreeSet<Addr>)>) {
+    let mut owners: BTreeMap<Addr, usize> = BTreeMap::new();
+    for addr in groups.iter().flat_map(|(master, replicas)| replicas.iter().chain([*master])) {
+        *owners.entry(addr.clone()).or_default() += 1;
+    }
+    for (_, replicas) in groups {
+        replicas.retain(|addr| owners[addr] == 1);
     }
 }
 
