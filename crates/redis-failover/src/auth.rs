@@ -99,13 +99,17 @@ impl Access {
 
     /// The rights of a client that has not logged in.
     pub(crate) fn of_stranger(&self, peer: Peer) -> Rights {
-        let lacks_certificate = self.wants_certificates && peer.is_encrypted;
         match self.has_tokens() {
             _ if peer.has_certificate => Rights::Read,
             false => Rights::All,
-            true if self.read.is_none() && !lacks_certificate => Rights::Read,
+            true if self.read.is_none() && !self.misses_certificate(peer) => Rights::Read,
             true => Rights::None,
         }
+    }
+
+    /// Whether the client was asked for a certificate, and showed none. Only a token makes up for that.
+    pub(crate) fn misses_certificate(&self, peer: Peer) -> bool {
+        self.wants_certificates && peer.is_encrypted && !peer.has_certificate
     }
 
     /// Looks up the owner of a token. If `name` is given, the owner must have that name.

@@ -181,12 +181,16 @@ async fn converse(to: &Addr, wire: Wire, seals: Seals, first: Call, calls: &mut 
     let pending = SharedCalls::default();
     let Wire { mut reader, mut writer } = wire;
     let Seals { mut outgoing, mut incoming } = seals;
+    let mut first = Some(first);
     let why = tokio::select! {
         // First, so that a connection that ended meanwhile is not written to.
         biased;
         why = read(to, &mut reader, &mut incoming, &pending) => why,
-        why = write(to, &mut writer, &mut outgoing, first, calls, &pending) => why,
+        why = write(to, &mut writer, &mut outgoing, &mut first, calls, &pending) => why,
     };
+    if let Some(unsent) = first {
+        refuse(unsent, &why);
+    }
     let mut pending = lock(&pending);
     for (_, reply) in std::mem::take(&mut pending.replies) {
         let _ = reply.send(Err(CallError::Unknown(why.clone())));
@@ -232,13 +236,12 @@ async fn write(
     to: &Addr,
     writer: &mut stream::Writer,
     seal: &mut Seal,
-    first: Call,
+    first: &mut Option<Call>,
     calls: &mut Calls,
     pending: &SharedCalls,
 ) -> String {
-    let mut next = Some(first);
     loop {
-        let call = match next.take().map_or_else(|| calls.try_recv(), Ok) {
+        let call = match first.take().map_or_else(|| calls.try_recv(), Ok) {
             Ok(call) => call,
             Err(_) => {
                 // The queue is empty, so flush the buffered frames.

@@ -53,6 +53,9 @@ impl ClientLogins {
         if let Some(caller) = self.access.log_in(Some(name), password).await {
             return Some(caller);
         }
+        if self.access.misses_certificate(peer) {
+            return None;
+        }
         // Digests are compared, so that the time does not tell how much of a password is right.
         let digest: [u8; 32] = Sha256::digest(password).into();
         let rights = if let Some(file) = &self.file {

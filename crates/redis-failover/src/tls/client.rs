@@ -93,7 +93,10 @@ impl TlsSession {
         input: &mut BytesMut,
     ) -> Result<Vec<u8>, String> {
         while !arrived.is_empty() {
-            self.tls.read_tls(&mut arrived).map_err(|error| error.to_string())?;
+            if self.tls.read_tls(&mut arrived).map_err(|error| error.to_string())? == 0 {
+                // The server has ended the session, and nothing after that is read.
+                break;
+            }
             let state = self
                 .tls
                 .process_new_packets()
@@ -160,5 +163,34 @@ mod tests {
             assert_eq!(fault.key, key);
             assert!(fault.message.contains(words), "{}", fault.message);
         }
+    }
+
+    #[tokio::test]
+    async fn bytes_after_the_end_of_a_session_are_ignored() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let own = rcgen::generate_simple_self_signed(["db".to_owned()]).expect("a certificate");
+        let ca_file = written(dir.path(), "ca", &own.cert.pem());
+        let tls = Tls::new(&TlsConfig { ca_file, ..TlsConfig::default() }).expect("a certificate");
+        let mut session = tls.begin("db").expect("a name");
+        let config = rustls::ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![own.cert.der().clone()], own.signing_key.into())
+            .expect("they fit together");
+        let mut server = rustls::ServerConnection::new(Arc::new(config)).expect("a session");
+        server.writer().write_all(b"+PONG").expect("it has a buffer");
+
+        let (mut sent, mut input) = (session.encrypt(b"PING"), BytesMut::new());
+        while server.is_handshaking() {
+            server.read_tls(&mut &sent[..]).expect("it has a buffer");
+            server.process_new_packets().expect("it is TLS");
+            if !server.is_handshaking() {
+                server.send_close_notify();
+            }
+            let mut reply = Vec::new();
+            server.write_tls(&mut reply).expect("it is memory");
+            sent = session.decrypt(&reply, &mut input).expect("it is TLS");
+        }
+        assert_eq!(session.decrypt(b"more", &mut input), Ok(Vec::new()));
+        assert_eq!(input, "+PONG");
     }
 }

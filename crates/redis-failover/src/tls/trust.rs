@@ -147,6 +147,18 @@ impl SettingNames {
             Error::AlertReceived(AlertDescription::BadCertificate) if is_anonymous => {
                 self.if_anonymous()
             }
+            Error::AlertReceived(
+                alert @ (AlertDescription::BadCertificate
+                | AlertDescription::CertificateExpired
+                | AlertDescription::CertificateRevoked
+                | AlertDescription::CertificateUnknown
+                | AlertDescription::UnsupportedCertificate
+                | AlertDescription::UnknownCA
+                | AlertDescription::DecryptError),
+            ) if !is_anonymous => format!(
+                "it refuses the certificate in {} ({alert:?}): check its authority and its dates",
+                self.cert_file
+            ),
             Error::AlertReceived(alert) => {
                 format!("it ends TLS, and gives as the reason {alert:?}")
             }

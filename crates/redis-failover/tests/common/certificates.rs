@@ -30,9 +30,19 @@ impl Authority {
 
     /// Files with a certificate for this name or address, and its key.
     pub fn sign(&self, name: &str) -> (PathBuf, PathBuf) {
+        self.sign_as(DnType::CommonName, name)
+    }
+
+    /// The same without a common name.
+    pub fn sign_without_cn(&self, name: &str) -> (PathBuf, PathBuf) {
+        self.sign_as(DnType::OrganizationName, name)
+    }
+
+    fn sign_as(&self, subject: DnType, name: &str) -> (PathBuf, PathBuf) {
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
-        params.distinguished_name.push(DnType::CommonName, name);
+        params.distinguished_name.remove(DnType::CommonName);
+        params.distinguished_name.push(subject, name);
         let signed = params.signed_by(&key, &self.issuer).expect("a certificate");
         let file = |end: &str, text: String| {
             let path = self.dir.path().join(format!("{name}.{end}"));

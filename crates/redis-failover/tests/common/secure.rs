@@ -1,6 +1,6 @@
 //! Clients that speak TLS.
 
-use std::io::{self, BufReader, Read as _, Write as _};
+use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -59,6 +59,14 @@ impl Secure {
         read_response(&mut BufReader::new(stream))
     }
 
+    /// Posts JSON on a connection of its own.
+    pub fn post(&self, path: &str, body: &str) -> io::Result<Response> {
+        let mut stream = self.connect();
+        let head = format!("host: {}\r\ncontent-length: {}", self.addr, body.len());
+        write!(stream, "POST {path} HTTP/1.1\r\n{head}\r\n\r\n{body}")?;
+        read_response(&mut BufReader::new(stream))
+    }
+
     pub fn get(&self, path: &str) -> io::Result<Response> {
         self.ask("GET", path, "")
     }
@@ -70,8 +78,8 @@ impl Secure {
 }
 
 /// The same on a connection that is kept.
-pub fn command(stream: &mut Stream, line: &str) -> io::Result<String> {
-    write!(stream, "{line}\r\n")?;
+pub fn command(stream: &mut (impl Read + Write), line: &str) -> io::Result<String> {
+    stream.write_all(format!("{line}\r\n").as_bytes())?;
     let mut reply = Vec::new();
     while !reply.ends_with(b"\r\n") {
         let mut byte = [0];

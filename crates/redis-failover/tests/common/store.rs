@@ -9,8 +9,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use serde_json::{Value, json};
+
 use super::child::{self, Owned};
-use super::http::Client;
+use super::http::{Client, Response};
 use super::ports::Port;
 use super::{PATIENCE, temporary_dir, wait_until};
 
@@ -83,7 +85,10 @@ fn on_each(brokers: Vec<Agree>, play: impl Fn(Agree) + Sync) {
     std::thread::scope(|scope| {
         for agree in brokers {
             let play = &play;
-            scope.spawn(move || play(agree));
+            scope.spawn(move || {
+                super::turn::with_a_cluster();
+                play(agree);
+            });
         }
     });
 }
@@ -103,9 +108,16 @@ struct StoreServer {
     /// For clients, and between the servers.
     ports: Vec<Port>,
     dir: tempfile::TempDir,
+    /// It joins servers that already run.
+    joins: bool,
 }
 
 impl StoreServer {
+    fn new() -> Self {
+        let ports = (0..3).map(|_| Port::take()).collect();
+        Self { process: None, ports, dir: temporary_dir(), joins: false }
+    }
+
     fn port(&self, at: usize) -> u16 {
         self.ports[at].number()
     }
@@ -123,12 +135,7 @@ impl Store {
     }
 
     fn start_as(agree: Agree, servers: usize, is_installed: bool) -> Self {
-        let server = |_| StoreServer {
-            process: None,
-            ports: (0..3).map(|_| Port::take()).collect(),
-            dir: temporary_dir(),
-        };
-        let servers: Vec<StoreServer> = (0..servers).map(server).collect();
+        let servers: Vec<StoreServer> = (0..servers).map(|_| StoreServer::new()).collect();
         let all = 0..servers.len();
         let mut store = Self { agree, servers, is_installed };
         for at in all.clone() {
@@ -164,9 +171,38 @@ impl Store {
 
     /// Where clients reach the servers.
     pub fn addrs(&self) -> String {
-        let addrs: Vec<String> =
-            self.servers.iter().map(|server| format!("127.0.0.1:{}", server.port(0))).collect();
-        addrs.join(",")
+        (0..self.servers.len()).map(|at| self.addr(at)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Where clients reach one server.
+    pub fn addr(&self, at: usize) -> String {
+        format!("127.0.0.1:{}", self.servers[at].port(0))
+    }
+
+    /// Asks the first server of an etcd, as another program would.
+    #[track_caller]
+    pub fn ask(&self, path: &str, body: &Value) -> Value {
+        let answer = self.post(0, path, body).expect("it answers");
+        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+        answer.json
+    }
+
+    fn post(&self, at: usize, path: &str, body: &Value) -> Option<Response> {
+        let client = Client::new(self.addr(at).parse().expect("an address"));
+        client.with_limit(PATIENCE).request("POST", path, &body.to_string()).ok()
+    }
+
+    /// Adds a server to an etcd that does not vote, and returns its address.
+    pub fn add_learner(&mut self) -> String {
+        let (at, server) = (self.servers.len(), StoreServer { joins: true, ..StoreServer::new() });
+        let url = format!("http://127.0.0.1:{}", server.port(1));
+        self.ask("/v3/cluster/member/add", &json!({ "peerURLs": [url], "isLearner": true }));
+        self.servers.push(server);
+        self.launch(at);
+        wait_until("the learner answers", PATIENCE, || {
+            self.post(at, "/v3/maintenance/status", &json!({})).filter(|it| it.status == 200)
+        });
+        self.addr(at)
     }
 
     /// `kill -9` of one server.
@@ -253,9 +289,16 @@ impl Store {
             command.arg(format!("--{flag}={}", url(server.port(1))));
         }
         command.arg(format!("--initial-cluster={}", all.join(",")));
+        if server.joins {
+            command.arg("--initial-cluster-state=existing");
+        }
         // Leases of two seconds are granted, and another leader is there in one.
         if !self.is_installed {
             command.args(["--heartbeat-interval=50", "--election-timeout=500"]);
+            // Or no member can be added in the first five seconds.
+            command.arg("--strict-reconfig-check=false");
+            // Checking a password at the usual cost takes a busy machine longer than a login lasts.
+            command.arg("--bcrypt-cost=4");
             command.arg(format!("--auth-token-ttl={}", LOGIN_TTL.as_secs()));
         }
         command

@@ -3,14 +3,11 @@
 
 use crate::common;
 
-use std::net::SocketAddr;
-
 use serde_json::{Value, json};
 use zookeeper_client::{Acl, AuthId, Client as ZkClient, CreateMode, Error as ZkError, Permission};
 
-use common::http::Client;
 use common::scenario::wait_until_guarded;
-use common::store::{LOGIN_TTL, on_each_outer};
+use common::store::on_each_outer;
 use common::together::{
     guard_by, register, start_guard, wait_for_diagnosis_at, wait_until_settled,
 };
@@ -91,15 +88,6 @@ fn a_node_that_could_not_join_at_first_joins_later() {
     wait_until("both vote", PATIENCE, || (cluster.member_addrs(0).len() == 2).then_some(()));
 }
 
-/// Asks an etcd as another program would.
-fn etcd(addrs: &str, path: &str, body: &Value) -> Value {
-    let addr: SocketAddr = addrs.parse().expect("one address");
-    let answer = Client::new(addr).with_limit(PATIENCE).request("POST", path, &body.to_string());
-    let answer = answer.expect("it answers");
-    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-    answer.json
-}
-
 /// Tools of the original read the list of masters, who leads and who would: they go on reading them. And what it
 /// guarded is guarded on, without being named again.
 #[test]
@@ -175,83 +163,39 @@ fn zookeeper_lets_only_whoever_has_the_login_change_anything() {
     assert!(owner.get(&format!("{base}/secret")).is_ok_and(|secret| secret.len() == 64));
 }
 
-/// An etcd that asks for a login gets it, also again after a token has run out, and without one says so.
 #[test]
-fn etcd_with_users_is_logged_in_to() {
-    if !Agree::Etcd.is_there() {
+fn a_store_that_refuses_decisions_is_named_in_the_log() {
+    if !Agree::Zk.is_there() {
         return;
     }
-    let store = Store::start(Agree::Etcd, 1);
-    let addrs = store.addrs();
-    let prefix = Store::new_place();
-    let call = |path: &str, body: Value| etcd(&addrs, path, &body);
-    call("/v3/auth/user/add", json!({ "name": "root", "password": "top" }));
-    call("/v3/auth/role/add", json!({ "name": "root" }));
-    call("/v3/auth/user/grant", json!({ "user": "root", "role": "root" }));
-    call("/v3/auth/user/add", json!({ "name": "guard", "password": "horse battery" }));
-    call("/v3/auth/role/add", json!({ "name": "guards" }));
-    let base64 = |text: &str| {
-        use base64::Engine as _;
-        base64::engine::general_purpose::STANDARD.encode(text)
-    };
-    let (key, range_end) = (base64(&format!("{prefix}/")), base64(&format!("{prefix}0")));
-    let perm = json!({ "permType": "READWRITE", "key": key, "range_end": range_end });
-    call("/v3/auth/role/grant", json!({ "name": "guards", "perm": perm }));
-    call("/v3/auth/user/grant", json!({ "user": "guard", "role": "guards" }));
-    call("/v3/auth/enable", json!({}));
-
-    let group = Group::start(ServerKind::Redis, 1);
-    let name = group.master.addr();
-    let flags = [
-        format!("-etcd_addr={addrs}"),
-        format!("-etcd_prefix={prefix}"),
-        format!("-masters={name}"),
-    ];
-    let mut flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let stranger = Daemon::start(&flags);
-    wait_until("it says why nobody acts", PATIENCE, || {
-        let health = stranger.get("/v1/health").json;
-        health["problems"].to_string().contains("etcd").then_some(())
+    let mut cluster = Cluster::plan_by(Agree::Zk, 1);
+    cluster.start_all();
+    let zk = Zk::connect(&Store::shared(Agree::Zk).addrs(), None);
+    let groups = format!("{}/groups", cluster.setting("-zk_path").expect("it was set"));
+    let read_only = [Acl::new(Permission::READ, AuthId::anyone())];
+    zk.runtime.block_on(zk.client.set_acl(&groups, &read_only, None)).expect("anybody may");
+    wait_until("the log names the refusal", PATIENCE, || {
+        assert_ne!(cluster.node(0).post("/master", "masters=127.0.0.1:1").status, 200);
+        cluster.log(0).contains("zk did not store a decision").then_some(())
     });
-    assert_eq!(stranger.get("/v1/health").status, 503);
-    flags.push("-etcd_user=guard");
-    let env = [("REDIS_FAILOVER_ETCD_PASSWORD", "horse battery")];
-    let node = Daemon::start_with(&Daemon::binary(), &flags, &env);
-    wait_until_guarded(&node, &name, &group.addrs());
-    assert!(!node.log().contains("horse battery"));
-    a_login_that_ended_is_renewed(&addrs, &flags, &env, &node);
-    let wrong = [("REDIS_FAILOVER_ETCD_PASSWORD", "stapler")];
-    let node = Daemon::start_with(&Daemon::binary(), &flags, &wrong);
-    node.wait_for_log("refuses the login of guard", PATIENCE);
-    assert!(!node.log().contains("stapler"));
 }
 
-/// Whoever only listens is not told that its login ended until it has to listen anew.
-fn a_login_that_ended_is_renewed(
-    addrs: &str,
-    flags: &[&str],
-    env: &[(&str, &str)],
-    leader: &Daemon,
-) {
-    let wire = Wire::to(addrs);
-    let through = format!("-etcd_addr={}", wire.addr());
-    let mut flags = flags.to_vec();
-    flags[0] = &through;
-    let follower = Daemon::start_with(&Daemon::binary(), &flags, env);
-    let masters = || follower.get("/master").body;
-    wait_until("it listens", PATIENCE, || (!masters().is_empty()).then_some(()));
-    // Asking whether a login has ended would renew it.
-    std::thread::sleep(LOGIN_TTL * 2);
-    wire.break_off();
-    wait_until("its connections end", PATIENCE, || {
-        let health = follower.get("/v1/health").json;
-        health["problems"].to_string().contains("etcd").then_some(())
-    });
-    wire.mend();
-    let added = Server::start(ServerKind::Redis, &common::Options::new()).addr();
-    let answer = leader.post(&format!("/master?masters={added}"), "");
-    assert_eq!(answer.status, 200, "{}", answer.body);
-    wait_until("it hears on", PATIENCE, || masters().contains(&added).then_some(()));
+#[test]
+fn a_login_that_protects_nothing_and_a_replaced_secret_are_reported() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let (addrs, base) = (Store::shared(Agree::Zk).addrs(), Store::new_place());
+    let stranger = Zk::connect(&addrs, None);
+    stranger.create(&format!("{base}/masters"), "[]");
+    stranger.create(&format!("{base}/secret"), "the old one");
+    let flags = [&format!("-zk_addr={addrs}"), &format!("-zk_path={base}"), "-zk_user=guard"];
+    let env = [("REDIS_FAILOVER_ZK_PASSWORD", "horse battery")];
+    let node = Daemon::start_with(&Daemon::binary(), &flags, &env);
+    node.wait_for_log("everyone can still change it", PATIENCE);
+    node.wait_for_log("this node leads", PATIENCE);
+    stranger.set(&format!("{base}/secret"), "the new one").expect("it is open");
+    node.wait_for_log("was replaced in the store: restart this node", PATIENCE);
 }
 
 /// The first server that is named may hang: then another one is asked, also in a session that only begins.
@@ -322,9 +266,9 @@ fn a_node_of_etcd_catches_up_with_what_it_missed_also_when_that_was_compacted() 
         register(&cluster, 0, addr);
         if is_compacted {
             let range = json!({ "key": "AA==" });
-            let now = etcd(&store.addrs(), "/v3/kv/range", &range)["header"]["revision"].clone();
+            let now = store.ask("/v3/kv/range", &range)["header"]["revision"].clone();
             let compact = json!({ "revision": now, "physical": true });
-            etcd(&store.addrs(), "/v3/kv/compaction", &compact);
+            store.ask("/v3/kv/compaction", &compact);
         }
         assert!(!cluster.masters(1).contains(addr), "it cannot know");
         wire.mend();

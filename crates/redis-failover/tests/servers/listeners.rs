@@ -117,6 +117,33 @@ fn commands_reach_nodes_that_want_a_certificate() {
     assert!(plain.stderr.contains("https://"), "{}", plain.stderr);
 }
 
+#[test]
+fn a_token_replaces_a_certificate_and_a_password_does_not() {
+    let (authority, dir, port) = (Authority::new(), common::temporary_dir(), Port::take());
+    let mut flags = shown(&authority.sign(HERE)).to_vec();
+    flags.push(format!("-tls_client_ca_file={}", text(&authority.file())));
+    flags.push(format!("-sentinel_addr=tls://{HERE}:{}", port.number()));
+    for (flag, line) in [("operate_tokens_file", "ops token"), ("sentinel_password_file", "word")] {
+        let path = dir.path().join(flag);
+        fs::write(&path, line).expect("the directory is ours");
+        flags.push(format!("-{flag}={}", text(&path)));
+    }
+    let daemon = start(&flags);
+    let own = authority.sign("client");
+    for (certificate, login, is_let_in) in [
+        (Some(&own), "AUTH word", true),
+        (None, "AUTH word", false),
+        (None, "AUTH ops token", true),
+    ] {
+        let sentinel = ([127, 0, 0, 1], port.number()).into();
+        let reply = Secure::new(sentinel, &authority.file(), certificate).command(login);
+        assert_eq!(reply.expect("a reply") == "+OK", is_let_in, "{login} with {certificate:?}");
+    }
+    let stranger = Secure::new(daemon.http(), &authority.file(), None);
+    assert_eq!(stranger.get("/master").expect("an answer").status, 401);
+    assert_eq!(stranger.get("/v1/live").expect("an answer").status, 200);
+}
+
 /// Commands follow what nodes say of each other.
 #[test]
 fn nodes_name_each_other_with_the_right_scheme() {

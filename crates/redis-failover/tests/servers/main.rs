@@ -27,6 +27,7 @@ mod doctor;
 mod drift;
 mod embedding;
 mod emptied;
+mod etcd_users;
 mod examples;
 mod failover;
 mod fencing;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use crate::common;
+use crate::etcd_users::{PASSWORD, enable_users};
 
 use common::certificates::{Authority, text};
 use common::child::{self, Owned};
@@ -14,6 +15,7 @@ use common::scenario::{
     assert_left_alone, failovers, on_each_kind, wait_for_demotion, wait_for_failover,
     wait_until_guarded,
 };
+use common::secure::Secure;
 use common::{Agree, Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
 
 /// The program with these files, guarding this master.
@@ -84,6 +86,9 @@ fn what_is_wrong_with_tls_is_named_and_kills_nobody() {
         assert_ne!(view["diagnosis"]["name"], "DeadMaster", "{view}");
         assert_left_alone(&daemon, master);
     }
+    let without_tls = Daemon::start(&["-check_interval=100", &format!("-masters={}", addrs[0])]);
+    without_tls.wait_for(&addrs[0], PATIENCE, |view| view.to_string().contains("TLS"));
+    assert_left_alone(&without_tls, &addrs[0]);
     // With the name that they have they are guarded, and with any name, too.
     for name in ["db.internal", "*"] {
         let name = format!("-redis_server_name={name}");
@@ -91,6 +96,23 @@ fn what_is_wrong_with_tls_is_named_and_kills_nobody() {
         wait_until_guarded(&daemon, &addrs[0], &addrs);
         assert!(failovers(&daemon, &addrs[0]).is_empty());
     }
+}
+
+#[test]
+fn a_renewed_certificate_is_shown_to_the_servers_without_a_restart() {
+    let (authority, former) = (Authority::new(), Authority::new());
+    let group = Encrypted::start(ServerKind::Redis, &authority, "127.0.0.1", 1);
+    let (addrs, (cert, key)) = (group.addrs(), former.sign("node"));
+    let flags =
+        [format!("-redis_cert_file={}", text(&cert)), format!("-redis_key_file={}", text(&key))];
+    let daemon = guard(&addrs[0], &authority, &[&flags[0], &flags[1]]);
+    daemon.wait_for(&addrs[0], PATIENCE, |view| {
+        view.to_string().contains("refuses the certificate in redis_cert_file")
+    });
+    let renewed = authority.sign("node");
+    fs::copy(renewed.0, cert).expect("the directory is ours");
+    fs::copy(renewed.1, key).expect("the directory is ours");
+    wait_until_guarded(&daemon, &addrs[0], &addrs);
 }
 
 /// While a group is moved some of its servers are reached with TLS and some without.
@@ -128,7 +150,7 @@ fn etcd(authority: &Authority, ports: &[Port; 2], dir: &Path) -> Owned {
     let (clients, peers) =
         (format!("https://127.0.0.1:{clients}"), format!("http://127.0.0.1:{peers}"));
     let mut command = child::command("etcd");
-    command.args(["--name=e", "--client-cert-auth", "--heartbeat-interval=50"]);
+    command.args(["--name=e", "--client-cert-auth", "--heartbeat-interval=50", "--bcrypt-cost=4"]);
     for (flag, value) in [
         ("data-dir", text(dir)),
         ("listen-client-urls", &clients),
@@ -162,9 +184,12 @@ fn nodes_agree_through_an_etcd_that_wants_certificates() {
             format!("-etcd_ca_file={}", text(&authority.file())),
             format!("-masters={}", group.master.addr()),
             "-check_interval=100".to_owned(),
+            "-etcd_prefix=/guard".to_owned(),
+            "-etcd_user=guard".to_owned(),
         ];
         flags.extend_from_slice(more);
-        Daemon::start(&flags.iter().map(String::as_str).collect::<Vec<_>>())
+        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+        Daemon::start_with(&Daemon::binary(), &flags, &PASSWORD)
     };
     let stranger = start(&[]);
     stranger.wait_for_log("set etcd_cert_file and etcd_key_file", PATIENCE);
@@ -174,6 +199,23 @@ fn nodes_agree_through_an_etcd_that_wants_certificates() {
     let daemon = start(&own);
     let name = group.master.addr();
     wait_until_guarded(&daemon, &name, &group.addrs());
+
+    // With users, etcd wants another certificate. The node says so, and uses it without a restart.
+    let nameless = authority.sign_without_cn("nameless");
+    let addr = ([127, 0, 0, 1], ports[0].number()).into();
+    let admin = Secure::new(addr, &authority.file(), Some(&nameless));
+    enable_users("/guard", |path, body| {
+        let answer = admin.post(path, &body.to_string()).expect("it answers");
+        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+    });
+    wait_until("the node names the cause", PATIENCE, || {
+        daemon.get("/v1/health").body.contains("common name (CN)").then_some(())
+    });
+    fs::copy(&nameless.0, &cert).expect("the directory is ours");
+    fs::copy(&nameless.1, &key).expect("the directory is ours");
+    wait_until("it works again", PATIENCE, || {
+        (daemon.get("/v1/health").status == 200).then_some(())
+    });
     group.wait_in_step();
     group.master.kill9();
     assert_eq!(wait_for_failover(&daemon, &name)["outcome"], "done");

@@ -7,7 +7,7 @@ use failover_core::addr::Addr;
 use failover_core::event::Event;
 use failover_core::node::{Leadership, NodeId};
 use failover_core::time::Time;
-use secrecy::SecretString;
+use secrecy::{ExposeSecret as _, SecretString};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
@@ -97,11 +97,11 @@ impl ExternalBroker {
                         pause = RETRY_MIN;
                     }
                     match end {
-                        Some(why) => self.say(&mut heard, why),
+                        Some(why) => self.report_no_session(&mut heard, &why),
                         None => break,
                     }
                 }
-                Err(why) => self.say(&mut heard, why),
+                Err(why) => self.report_no_session(&mut heard, &why),
             }
             tokio::select! {
                 () = sleep(pause) => pause = (pause * 2).min(RETRY_MAX),
@@ -173,6 +173,9 @@ impl ExternalBroker {
                 () = stopped(&mut stopping) => return None,
                 Some(why) = lose.recv() => return Some(why),
                 end = served.writer.ended() => {
+                    if let Err(NotWritten::Refused(why)) = &end {
+                        self.warn(heard, format!("did not store a decision: {why}"));
+                    }
                     let (events, index) = served.writer.end(end, &mut heard.groups);
                     self.tell(events).await;
                     if let Some(index) = index {
@@ -312,8 +315,13 @@ impl ExternalBroker {
 
     fn learn_secret(&self, item: Option<&Item>) {
         let text = item.and_then(|item| String::from_utf8(item.value.clone()).ok());
-        if let Some(text) = text.filter(|text| !text.is_empty()) {
-            self.0.secret.send_replace(Some(SecretString::from(text)));
+        let Some(text) = text.filter(|text| !text.is_empty()) else { return };
+        let before = self.0.secret.send_replace(Some(SecretString::from(text.as_str())));
+        if self.0.settings.needs_secret && before.is_some_and(|old| old.expose_secret() != text) {
+            tracing::error!(
+                "the secret of the nodes was replaced in the store: restart this node, or it cannot talk to nodes that start \
+                 from now on"
+            );
         }
     }
 
@@ -433,16 +441,20 @@ impl ExternalBroker {
         *lock(&self.0.problem) = Some(format!("no node can act without {}: {why}", self.name()));
     }
 
-    /// Logs a problem when it is new, and again after a while.
-    fn say(&self, heard: &mut LastingState, why: String) {
-        self.is_troubled(&why);
+    fn report_no_session(&self, heard: &mut LastingState, why: &str) {
+        self.is_troubled(why);
+        self.warn(heard, format!("is without a session: {why}; it is tried again"));
+    }
+
+    /// Logs a problem of the store when it is new, and again after a while.
+    fn warn(&self, heard: &mut LastingState, why: String) {
         let now = self.0.clock.now();
         let again = match &heard.said {
             Some((said, at)) => *said != why || now.since(*at) >= SAY_INTERVAL,
             None => true,
         };
         if again {
-            tracing::warn!("{} is without a session: {why}; it is tried again", self.name());
+            tracing::warn!("{} {why}", self.name());
             heard.said = Some((why, now));
         }
     }

@@ -117,6 +117,7 @@ impl ZkSession {
 
     pub(super) async fn announce(&self, who: &Who) -> Result<Fence, String> {
         self.prepare().await?;
+        self.warn_if_open().await;
         let node = text(&NodeInfo::of(who));
         self.take_place(&layout::node(&who.node), &node).await?;
         let info = CandidateInfo {
@@ -139,6 +140,22 @@ impl ZkSession {
     /// Creates the nodes that must exist before any write.
     pub(super) async fn prepare(&self) -> Result<(), String> {
         self.lay_out().await.map_err(|error| self.broken("cannot be initialized", &error))
+    }
+
+    /// What was created without a login stays open. It is not closed here, which would lock out nodes that have no login yet.
+    async fn warn_if_open(&self) {
+        let is_open =
+            |acl: &Acl| acl.scheme() == "world" && acl.permission().has(Permission::WRITE);
+        if self.has_login
+            && let Ok((acls, _)) = self.client.get_acl(&self.at(layout::MASTERS)).await
+            && acls.iter().any(is_open)
+        {
+            tracing::warn!(
+                "{} in ZooKeeper was created without zk_user, so everyone can still change it: see \"Adding a login to \
+                 ZooKeeper\" in docs/security.md",
+                self.base
+            );
+        }
     }
 
     async fn lay_out(&self) -> Result<(), Error> {

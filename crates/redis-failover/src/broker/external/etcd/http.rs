@@ -11,8 +11,8 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
-use hyper::{Request, Response};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde::Deserialize;
@@ -157,7 +157,7 @@ impl Http {
         match EtcdRefusal::of(&body) {
             Some(refusal) => Err(self.refused(server, &token, refusal)),
             None if status.is_success() => Ok(body),
-            None => Err(RequestError::Unknown(format!("it answers with HTTP status {status}"))),
+            None => Err(RequestError::Unknown(self.not_understood(server, status, &body))),
         }
     }
 
@@ -189,7 +189,7 @@ impl Http {
             let body = self.whole(server, response).await?;
             Err(match EtcdRefusal::of(&body) {
                 Some(refusal) => self.refused(server, &token, refusal),
-                None => RequestError::Unknown(format!("it answers with HTTP status {status}")),
+                None => RequestError::Unknown(self.not_understood(server, status, &body)),
             })
         };
         let late = |_| RequestError::Unknown("etcd did not start to answer".to_owned());
@@ -221,6 +221,22 @@ impl Http {
         RequestError::Refused(refusal)
     }
 
+    /// Describes an answer that is not from etcd's API, such as that of a proxy. The next request goes to another server. The
+    /// body is not shown, because it may repeat a login.
+    fn not_understood(&self, server: usize, status: StatusCode, body: &[u8]) -> String {
+        self.turn_away_from(server);
+        // A new connection uses the present certificate.
+        lock(&self.idle).clear();
+        let name = &self.servers[server];
+        if body.starts_with(b"CommonName") {
+            return format!(
+                "etcd at {name} has users, and then refuses a certificate with a common name (CN): use one without it as \
+                 etcd_cert_file, and set etcd_user"
+            );
+        }
+        format!("{name} answers with HTTP status {status}, and not like the JSON gateway of etcd")
+    }
+
     /// Makes the next request log in again, unless another one already did.
     fn forget(&self, token: &Token) {
         let mut known = lock(&self.token);
@@ -242,6 +258,7 @@ impl Http {
         let body = json!({ "name": user, "password": password.expose_secret() });
         let (server, connection, response) =
             self.send("/v3/auth/authenticate", &body, &None, true).await?;
+        let status = response.status();
         let body = self.whole(server, response).await?;
         self.keep(server, connection);
         let token = match (EtcdRefusal::of(&body), serde_json::from_slice(&body)) {
@@ -270,8 +287,7 @@ impl Http {
             }
             (None, Ok(Authenticated { token })) => Some(Arc::new(SecretString::from(token))),
             (None, Err(_)) => {
-                let why = "etcd's answer to the login is not understood".to_owned();
-                return Err(RequestError::NotSent(why));
+                return Err(RequestError::NotSent(self.not_understood(server, status, &body)));
             }
         };
         *lock(&self.token) = Some(token.clone());
@@ -348,6 +364,8 @@ impl Http {
         let mut request = Request::post(path)
             .header(HOST, &self.servers[server])
             .header(CONTENT_TYPE, "application/json")
+            // Without this header, etcd takes the name in its own certificate for the user of a request that has no login.
+            .header(ACCEPT, "application/json")
             // Without this header, a server that has lost the others answers with old data.
             .header("Grpc-Metadata-hasleader", "true");
         if let Some(token) = token {

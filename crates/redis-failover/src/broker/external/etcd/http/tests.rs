@@ -94,3 +94,15 @@ async fn a_login_does_no_harm_where_there_are_no_users_yet() {
     let answer: Value = http.call("/v3/kv/range", &json!({})).await.expect("an answer");
     assert_eq!(answer["count"], "1");
 }
+
+#[tokio::test]
+async fn a_proxy_without_its_server_is_left_for_another_address() {
+    let proxy = server(|_, _| (503, "<html>")).await;
+    let whole = server(|_, _| (200, r#"{"token":"new"}"#)).await;
+    for login in [None, Some(("guard".to_owned(), SecretString::from("pw")))] {
+        let http = Http::new(&[proxy.clone(), whole.clone()], 0, login);
+        let why = http.call::<Value>("/v3/kv/range", &json!({})).await.expect_err("not etcd");
+        assert!(why.to_string().contains("HTTP status 503"), "{why}");
+        http.call::<Value>("/v3/kv/range", &json!({})).await.expect("an answer");
+    }
+}
