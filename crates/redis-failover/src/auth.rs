@@ -14,7 +14,7 @@ use tokio_util::either::Either;
 use crate::config::{Config, ListenAddr};
 use crate::listen::Stream;
 use crate::tls;
-use crate::watched_files::Kept;
+use crate::watched_files::WatchedFiles;
 use tokens::TokenFile;
 #[cfg(feature = "cli")]
 pub(crate) use tokens::first_token;
@@ -48,8 +48,8 @@ pub(crate) struct Peer {
 /// The access rules. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Access {
-    operate: Option<Kept<TokenFile>>,
-    read: Option<Kept<TokenFile>>,
+    operate: Option<WatchedFiles<TokenFile>>,
+    read: Option<WatchedFiles<TokenFile>>,
     /// Clients with TLS are asked for a certificate.
     wants_certificates: bool,
 }
@@ -83,7 +83,7 @@ impl Peer {
 impl Access {
     pub(crate) fn new(config: &Config) -> Self {
         let file = |key, path: &Option<PathBuf>| {
-            path.clone().map(|path| Kept::or_nothing(TokenFile { key, path }))
+            path.clone().map(|path| WatchedFiles::or_nothing(TokenFile { key, path }))
         };
         Self {
             operate: file("operate_tokens_file", &config.operate_tokens_file),

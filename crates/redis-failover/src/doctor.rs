@@ -40,7 +40,7 @@ const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Examines groups.
 #[derive(Clone, Debug)]
-pub(crate) struct Doctor {
+pub(crate) struct Examiner {
     clock: Clock,
     resolver: Resolver,
     logins: Logins,
@@ -48,7 +48,7 @@ pub(crate) struct Doctor {
     turns: Arc<Semaphore>,
 }
 
-impl Doctor {
+impl Examiner {
     pub(crate) fn new(
         clock: Clock,
         resolver: Resolver,

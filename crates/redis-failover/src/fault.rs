@@ -34,12 +34,12 @@ const POINTS: [&str; 13] = [
 #[derive(Debug)]
 struct InjectedFault {
     point: &'static str,
-    kind: Kind,
+    kind: FaultKind,
     fired: AtomicBool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum FaultKind {
     Exit,
     Stop,
     Fail,
@@ -76,12 +76,12 @@ fn parse_one(part: &str) -> Result<InjectedFault, String> {
         format!("{VARIABLE}: there is no point \"{name}\"; there are {}", POINTS.join(", "))
     })?;
     let kind = match kind.split_once(':') {
-        None if kind == "exit" => Kind::Exit,
-        None if kind == "stop" => Kind::Stop,
-        None if kind == "fail" => Kind::Fail,
+        None if kind == "exit" => FaultKind::Exit,
+        None if kind == "stop" => FaultKind::Stop,
+        None if kind == "fail" => FaultKind::Fail,
         Some(("sleep", ms)) => ms
             .parse()
-            .map(|ms| Kind::Sleep(Duration::from_millis(ms)))
+            .map(|ms| FaultKind::Sleep(Duration::from_millis(ms)))
             .map_err(|_| format!("{VARIABLE}: \"{ms}\" is not a number of milliseconds"))?,
         Some(_) | None => {
             return Err(format!("{VARIABLE}: \"{kind}\" is not exit, stop, fail or sleep:MS"));
@@ -103,8 +103,8 @@ pub(crate) async fn point(name: &'static str) -> Result<(), String> {
         // Written directly, because waiting lines of the log are lost when the fault ends or stops the process.
         let _ = writeln!(std::io::stderr(), "fault at {name}: {:?}", fault.kind);
         match fault.kind {
-            Kind::Exit => std::process::exit(1),
-            Kind::Stop => {
+            FaultKind::Exit => std::process::exit(1),
+            FaultKind::Stop => {
                 let _ = rustix::process::kill_process(
                     rustix::process::getpid(),
                     rustix::process::Signal::STOP,
@@ -112,8 +112,8 @@ pub(crate) async fn point(name: &'static str) -> Result<(), String> {
                 // Any thread may receive the signal. This one waits, so that it does not continue before that.
                 std::thread::sleep(STOP_LIMIT);
             }
-            Kind::Fail => return Err(format!("the fault point {name} was told to fail")),
-            Kind::Sleep(duration) => tokio::time::sleep(duration).await,
+            FaultKind::Fail => return Err(format!("the fault point {name} was told to fail")),
+            FaultKind::Sleep(duration) => tokio::time::sleep(duration).await,
         }
     }
     Ok(())
@@ -126,10 +126,10 @@ mod tests {
     #[test]
     fn reads_points_and_faults() {
         let faults = parse("before-repoint=exit,after-result-commit=sleep:250").expect("valid");
-        assert_eq!(faults[0].kind, Kind::Exit);
+        assert_eq!(faults[0].kind, FaultKind::Exit);
         assert_eq!(
             (faults[1].point, faults[1].kind),
-            ("after-result-commit", Kind::Sleep(Duration::from_millis(250)))
+            ("after-result-commit", FaultKind::Sleep(Duration::from_millis(250)))
         );
         assert!(parse("").expect("empty").is_empty());
         for wrong in [

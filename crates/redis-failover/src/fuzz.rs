@@ -1,4 +1,4 @@
-//! Lets the targets in `fuzz/` reach the parsers that are not public. Only `cargo fuzz` builds this.
+//! Lets the targets in `fuzz/` reach the parsers that are not public. Tests build it too, so that it cannot break unnoticed.
 
 use bytes::BytesMut;
 use failover_core::time::Time;
@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use crate::broker::raft::message;
 use crate::peers::wire;
-use crate::redis::resp::{Decoder, Limits};
+use crate::redis::resp::{Decoder, ReplyLimits};
 use crate::redis::{ServerInfo, replication};
 use crate::{node_calls, sentinel};
 
@@ -19,7 +19,7 @@ pub fn resp(input: &[u8]) {
     let piece_bytes = usize::from(input.last().copied().unwrap_or_default()) + 1;
     let replies = |piece_bytes| {
         let mut decoder = Decoder::new();
-        let next = |buffer: &mut _| decoder.decode(buffer, &Limits::DEFAULT);
+        let next = |buffer: &mut _| decoder.decode(buffer, &ReplyLimits::DEFAULT);
         // As text, because a double that is not a number does not equal itself.
         format!("{:?}", in_pieces(input, piece_bytes, next))
     };
@@ -40,7 +40,7 @@ pub fn nodes(input: &[u8]) {
     pass_on::<node_calls::Ask>(input);
     pass_on::<node_calls::Reply>(input);
     pass_on::<message::MemberCall>(input);
-    pass_on::<message::Answer>(input);
+    pass_on::<message::MemberAnswer>(input);
 }
 
 /// Everything that `next` reads before its first error.

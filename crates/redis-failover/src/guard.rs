@@ -51,7 +51,7 @@ pub struct Guard {
     http_addr: Option<SocketAddr>,
     sentinel_port: Option<u16>,
     #[cfg(feature = "http")]
-    http: http::Context,
+    http: http::ApiState,
 }
 
 impl Guard {

@@ -50,7 +50,7 @@ use tokio::sync::{Semaphore, broadcast};
 
 use crate::auth::Access;
 use crate::cluster::Cluster;
-use crate::doctor::{Doctor, Rounds};
+use crate::doctor::{Examiner, Rounds};
 use crate::feed::Feed;
 use crate::guard::Reloader;
 use crate::hooks;
@@ -60,7 +60,7 @@ use crate::requests::{Requests, patience};
 #[cfg(feature = "cli")]
 pub(crate) use health::problems;
 use metrics::Metrics;
-use reply::{Code, Problem};
+use reply::{ErrorCode, Problem};
 pub(crate) use server::serve;
 
 /// Longest request body.
@@ -122,11 +122,11 @@ impl Default for Limits {
 
 /// The shared state of the routes.
 #[derive(Clone, Debug)]
-pub(crate) struct Context {
+pub(crate) struct ApiState {
     published: Arc<Published>,
     requests: Requests,
     cluster: Cluster,
-    doctor: Doctor,
+    doctor: Examiner,
     rounds: Rounds,
     limits: Limits,
     lists: Arc<Semaphore>,
@@ -141,13 +141,13 @@ pub(crate) struct Context {
     access: Access,
 }
 
-impl Context {
+impl ApiState {
     /// Reads use `published` and writes use `requests`. `cluster` lists and changes members, and `doctor` checks groups.
     pub(crate) fn new(
         published: Arc<Published>,
         requests: Requests,
         cluster: Cluster,
-        doctor: Doctor,
+        doctor: Examiner,
     ) -> Self {
         let hooks = hooks::HookViews::default();
         let metrics = Arc::new(Metrics::new(Arc::clone(&published), hooks.clone()));
@@ -222,7 +222,7 @@ impl Context {
         request: event::Request,
     ) -> Result<Option<Box<event::Replacement>>, Problem> {
         if let Some(why) = self.cluster.refuses(&request) {
-            return Err(Problem::new(Code::Refused, why));
+            return Err(Problem::new(ErrorCode::Refused, why));
         }
         let limit = self.limits.answer_timeout + patience(&request);
         match self.requests.ask_within(request, limit).await {
@@ -232,7 +232,7 @@ impl Context {
                 Err(Problem::new(code.into(), message).with_leader(self))
             }
             None => Err(Problem::new(
-                Code::UnknownOutcome,
+                ErrorCode::UnknownOutcome,
                 "no answer came in time; it may still happen: read the history",
             )
             .with_leader(self)),
@@ -241,7 +241,7 @@ impl Context {
 }
 
 /// All routes.
-pub(crate) fn router(context: Context) -> Router {
+pub(crate) fn router(context: ApiState) -> Router {
     let own_pages_only = from_fn_with_state(Arc::clone(&context.names), origin::guard);
     let who_may = from_fn_with_state(context.access.clone(), login::guard);
     // Load balancers and supervisors have no login.
@@ -287,20 +287,20 @@ pub(crate) fn router(context: Context) -> Router {
 }
 
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-struct Hooks {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Hooks"))]
+struct HooksAnswer {
     hooks: Vec<hooks::HookView>,
 }
 
 /// `/v1/hooks`: the hooks of this node and their state.
-async fn list_hooks(State(context): State<Context>) -> Response<Body> {
-    reply::read(&context.published, Hooks { hooks: context.hooks.all() })
+async fn list_hooks(State(context): State<ApiState>) -> Response<Body> {
+    reply::read(&context.published, HooksAnswer { hooks: context.hooks.all() })
 }
 
 /// Serves a file of the page, or 404.
 async fn other_path(request: Request) -> Result<Response<Body>, Problem> {
     page::find(&request).ok_or_else(|| {
-        Problem::new(Code::NotFound, format!("nothing is served at {}", request.uri().path()))
+        Problem::new(ErrorCode::NotFound, format!("nothing is served at {}", request.uri().path()))
     })
 }
 
@@ -308,7 +308,7 @@ async fn other_path(request: Request) -> Result<Response<Body>, Problem> {
 async fn wrong_method(request: Request) -> Problem {
     let (method, path) = (request.method(), request.uri().path());
     Problem::new(
-        Code::MethodNotAllowed,
+        ErrorCode::MethodNotAllowed,
         format!("{method} is not possible at {path}; the header Allow says what is"),
     )
 }

@@ -76,7 +76,7 @@ mod events;
 pub mod fault;
 mod feed;
 pub mod front;
-#[cfg(fuzzing)]
+#[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod glob;
 mod guard;

@@ -73,7 +73,7 @@ pub(crate) trait Source: Send + Sync + 'static {
 }
 
 /// Something that was made from files, and is made again when they change. A clone is the same one.
-pub(crate) struct Kept<S: Source>(Arc<SharedFiles<S>>);
+pub(crate) struct WatchedFiles<S: Source>(Arc<SharedFiles<S>>);
 
 struct SharedFiles<S: Source> {
     source: S,
@@ -91,7 +91,7 @@ struct Last<T> {
 }
 
 #[cfg_attr(not(feature = "tls"), allow(dead_code, reason = "only certificates need all of it"))]
-impl<S: Source> Kept<S> {
+impl<S: Source> WatchedFiles<S> {
     /// Reads the files.
     pub(crate) fn new(source: S) -> Result<Self, FileFault> {
         let (files, digest) = read(&source)?;
@@ -195,13 +195,13 @@ fn read(source: &impl Source) -> Result<(Vec<Content>, [u8; 32]), FileFault> {
     Ok((files, hash.finalize().into()))
 }
 
-impl<S: Source> Clone for Kept<S> {
+impl<S: Source> Clone for WatchedFiles<S> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
-impl<S: Source> fmt::Debug for Kept<S> {
+impl<S: Source> fmt::Debug for WatchedFiles<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Kept").field("name", &self.0.source.name()).finish_non_exhaustive()
     }
@@ -233,7 +233,7 @@ mod tests {
         }
     }
 
-    async fn seen(kept: &Kept<Number>) -> u32 {
+    async fn seen(kept: &WatchedFiles<Number>) -> u32 {
         kept.last().looked_at -= LOOK_INTERVAL;
         let (first, second) = tokio::join!(kept.current(), kept.current());
         assert_eq!(first, second, "callers at the same time");
@@ -245,11 +245,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("number");
         let write = |text: &str| fs::write(&path, text).expect("the directory is ours");
-        assert_eq!(Kept::new(Number(path.clone())).expect_err("no file").key, "number_file");
-        let late = Kept::or_nothing(Number(path.clone()));
+        assert_eq!(
+            WatchedFiles::new(Number(path.clone())).expect_err("no file").key,
+            "number_file"
+        );
+        let late = WatchedFiles::or_nothing(Number(path.clone()));
         write("1");
         assert_eq!(seen(&late).await, 1);
-        let kept = Kept::new(Number(path.clone())).expect("a number");
+        let kept = WatchedFiles::new(Number(path.clone())).expect("a number");
         write("2");
         assert_eq!(*kept.recent(), 1, "not looked at again at once");
         assert_eq!(seen(&kept).await, 2);

@@ -43,7 +43,7 @@ use self::bootstrap::Invited;
 use self::leadership::Watcher;
 use self::lease::Lease;
 use self::machine::{Applied, Machine};
-use self::message::{About, Answer, Fresh, MemberCall};
+use self::message::{About, Fresh, MemberAnswer, MemberCall};
 use self::network::{Contacts, Network};
 use self::propose::{Ours, Proposer};
 use self::store::{Founder, Meta, Opened, Store, StoreThread, StoredCluster};
@@ -270,16 +270,18 @@ impl RaftBroker {
     pub(crate) async fn answer(&self, body: &[u8]) -> Vec<u8> {
         let answer = match serde_json::from_slice(body) {
             Ok(ask) => self.answer_to(ask).await,
-            Err(error) => Answer::Refused(format!("the message cannot be read: {error}")),
+            Err(error) => MemberAnswer::Refused(format!("the message cannot be read: {error}")),
         };
         serde_json::to_vec(&answer).unwrap_or_default()
     }
 
-    async fn answer_to(&self, ask: MemberCall) -> Answer {
+    async fn answer_to(&self, ask: MemberCall) -> MemberAnswer {
         match ask {
             MemberCall::Raft(ask) => match self.running() {
-                Some(running) => Answer::Raft(running.network.answer(&running.raft, ask).await),
-                None => Answer::Refused("this node is not a member yet".to_owned()),
+                Some(running) => {
+                    MemberAnswer::Raft(running.network.answer(&running.raft, ask).await)
+                }
+                None => MemberAnswer::Refused("this node is not a member yet".to_owned()),
             },
             MemberCall::Hello => self.introduce(),
             MemberCall::Invite(cluster) => self.invited(cluster).await,
@@ -288,26 +290,26 @@ impl RaftBroker {
     }
 
     /// Returns the identity and state of this node.
-    fn introduce(&self) -> Answer {
+    fn introduce(&self) -> MemberAnswer {
         let meta = self.meta();
         let Some(cluster) = meta.cluster else {
-            return Answer::Fresh(Fresh { nonce: meta.nonce, list: self.0.settings.list() });
+            return MemberAnswer::Fresh(Fresh { nonce: meta.nonce, list: self.0.settings.list() });
         };
         let members = self.running().map(|running| {
             let seen = running.raft.metrics().borrow().clone();
             let nodes = seen.membership_config.nodes();
             nodes.map(|(id, member)| (*id, member.addr.clone())).collect()
         });
-        Answer::Member(About { id: meta.id, cluster, members: members.unwrap_or_default() })
+        MemberAnswer::Member(About { id: meta.id, cluster, members: members.unwrap_or_default() })
     }
 
     /// Accepts an invitation, unless this node is a member of another cluster.
-    async fn invited(&self, cluster: StoredCluster) -> Answer {
+    async fn invited(&self, cluster: StoredCluster) -> MemberAnswer {
         let meta = self.meta();
         match meta.cluster {
-            Some(own) if own.id == cluster.id => return Answer::Joined(meta.id),
+            Some(own) if own.id == cluster.id => return MemberAnswer::Joined(meta.id),
             Some(_) => {
-                return Answer::Refused(
+                return MemberAnswer::Refused(
                     "this node is a member of another cluster: stop it and remove its raft_data_dir first".to_owned(),
                 );
             }
@@ -316,13 +318,18 @@ impl RaftBroker {
         let (joined, number) = oneshot::channel();
         let waits = self.0.invites.try_send((cluster, joined)).is_ok();
         match number.await {
-            Ok(id) if waits => Answer::Joined(id),
-            _ => Answer::Refused("this node is already joining another cluster".to_owned()),
+            Ok(id) if waits => MemberAnswer::Joined(id),
+            _ => MemberAnswer::Refused("this node is already joining another cluster".to_owned()),
         }
     }
 
     /// Sends a message to another node, and waits for the answer.
-    async fn call(&self, to: &Addr, ask: &MemberCall, limit: Duration) -> Result<Answer, String> {
+    async fn call(
+        &self,
+        to: &Addr,
+        ask: &MemberCall,
+        limit: Duration,
+    ) -> Result<MemberAnswer, String> {
         let body = serde_json::to_vec(ask).map_err(|error| error.to_string())?;
         let answer = self.0.peers.call(to, Lane::Raft, body, limit).await;
         let answer = answer.map_err(|error| error.to_string())?;

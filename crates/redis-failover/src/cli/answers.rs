@@ -40,13 +40,13 @@ pub(super) struct ShownGroup {
     pub(super) master: String,
     pub(super) status: String,
     pub(super) status_reason: Option<String>,
-    pub(super) diagnosis: Diagnosis,
+    pub(super) diagnosis: ShownDiagnosis,
     pub(super) quorum: u64,
     pub(super) instances: Vec<ShownInstance>,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-pub(super) struct Diagnosis {
+pub(super) struct ShownDiagnosis {
     pub(super) name: String,
     pub(super) reason: String,
     #[serde(deserialize_with = "moment")]

@@ -24,7 +24,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// A node's report of a completed or planned change of master.
 #[derive(Clone, Debug, Deserialize)]
-pub(super) struct Replacement {
+pub(super) struct ReplacementReport {
     pub(super) id: Option<String>,
     pub(super) group: String,
     pub(super) old_master: String,
@@ -85,8 +85,8 @@ pub(super) fn read(
             let mut dry_run = wish.clone();
             dry_run.insert("dry_run".to_owned(), json!(true));
             let answer = nodes.ask(&Method::POST, &path, Some(&dry_run.into()), limit).await?;
-            let planned: Replacement = answer.read()?;
-            let Replacement { group, old_master, new_master, .. } = &planned;
+            let planned: ReplacementReport = answer.read()?;
+            let ReplacementReport { group, old_master, new_master, .. } = &planned;
             let title = format!("{kind} of {group} from {old_master} to {new_master}");
             let plan = Plan { title, steps: planned.plan, warnings: planned.warnings };
             if is_dry_run {
@@ -104,7 +104,7 @@ pub(super) fn read(
         if output.json {
             output.say(&answer.text());
         }
-        let done: Replacement =
+        let done: ReplacementReport =
             answer.read().map_err(|failure| Failure { exit: Exit::Unknown, ..failure })?;
         let said = done.said(kind)?;
         if !output.json {
@@ -115,7 +115,7 @@ pub(super) fn read(
     })))
 }
 
-impl Replacement {
+impl ReplacementReport {
     /// The result as readable text.
     fn said(&self, kind: &str) -> Result<Vec<Text>, Failure> {
         let Self { group, old_master, new_master, reason, .. } = self;

@@ -14,7 +14,7 @@ use super::history::{self, ShownHistory};
 use super::nodes::{self, Nodes, segment};
 use super::output::{self, Output, Tone, age, bytes};
 use super::overview::{self, GroupHealth};
-use super::replace::Replacement;
+use super::replace::ReplacementReport;
 use super::table::{Row, Table, Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::ConfigError;
@@ -118,7 +118,7 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
 }
 
 /// The replica that the leader would promote if the master failed now.
-async fn next_master(nodes: &Nodes, group: &str) -> Option<Replacement> {
+async fn next_master(nodes: &Nodes, group: &str) -> Option<ReplacementReport> {
     let path = format!("/v1/groups/{}/failover", segment(group));
     let dry_run = json!({ "force": true, "dry_run": true });
     nodes.ask(&Method::POST, &path, Some(&dry_run), DRY_RUN_TIMEOUT).await.ok()?.read().ok()

@@ -52,7 +52,7 @@ pub(crate) fn read(path: &Path) -> Result<SentinelFile, ConfigError> {
     let lines = Lines::read(path)?;
     let start = Origin::File { path: path.into(), line: 1, column: 1 };
     let (mut node, mut guarded) = (Node::default(), Guarded::default());
-    let is_of_group = |line: &&lines::Line| line.name.text == "sentinel";
+    let is_of_group = |line: &&lines::DirectiveLine| line.name.text == "sentinel";
     for line in lines.lines.iter().filter(is_of_group) {
         if line.args.first().is_some_and(|word| word.text.eq_ignore_ascii_case("monitor")) {
             guarded.add_group(&line.args)?;

@@ -12,7 +12,7 @@ use failover_core::node::GroupName;
 use failover_core::time::Time;
 use failover_core::view::{GroupView, StatusView};
 
-use super::Doctor;
+use super::Examiner;
 use crate::cluster::Cluster;
 use crate::published::Published;
 
@@ -26,7 +26,7 @@ const AGAIN_AFTER: Duration = Duration::from_secs(600);
 /// Examines one group after the other.
 #[derive(Clone, Debug)]
 pub(crate) struct Rounds {
-    doctor: Doctor,
+    doctor: Examiner,
     published: Arc<Published>,
     cluster: Cluster,
 }
@@ -39,7 +39,7 @@ struct LastExamination {
 }
 
 impl Rounds {
-    pub(crate) fn new(doctor: Doctor, published: Arc<Published>, cluster: Cluster) -> Self {
+    pub(crate) fn new(doctor: Examiner, published: Arc<Published>, cluster: Cluster) -> Self {
         Self { doctor, published, cluster }
     }
 

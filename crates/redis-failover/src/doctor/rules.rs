@@ -33,10 +33,10 @@ pub(super) struct Case<'a> {
     pub(super) examined: &'a [Examined],
 }
 
-type Rule = fn(&Case<'_>) -> Vec<Finding>;
+type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [Rule; 33] = [
+const RULES: [DoctorRule; 33] = [
     access::announced_address,
     access::login,
     access::missing_rights,

@@ -15,7 +15,7 @@ use tokio::sync::{broadcast, oneshot, watch};
 use crate::auth::{self, Access};
 use crate::clock::Clock;
 use crate::config::{BrokerKind, Config, ConfigError, ListenAddr};
-use crate::doctor::{Doctor, Rounds};
+use crate::doctor::{Examiner, Rounds};
 use crate::driver::{Driver, FIRST_REQUEST};
 use crate::events::Events;
 use crate::feed::Feed;
@@ -231,7 +231,7 @@ impl Builder {
         tasks.push(tokio::spawn(work));
         tasks.push(until_stopped(&stop, async move { clock.follow().await }));
         let rules = (Arc::new(ArcSwap::from_pointee(policies.clone())), logins.clone());
-        let doctor = Doctor::new(clock, resolver.clone(), logins.clone(), Arc::clone(&rules.0));
+        let doctor = Examiner::new(clock, resolver.clone(), logins.clone(), Arc::clone(&rules.0));
         let mut first = broker.first_events();
         match wanted {
             None => {}
@@ -328,7 +328,7 @@ impl Builder {
             }));
         }
         #[cfg(feature = "http")]
-        let http = http::Context::new(Arc::clone(&published), requests.clone(), cluster, doctor)
+        let http = http::ApiState::new(Arc::clone(&published), requests.clone(), cluster, doctor)
             .with_hooks(desk.views().clone())
             .with_names(&config.http_names)
             .with_access(access)

@@ -84,7 +84,7 @@ impl Desk {
             node: around.node.clone(),
             clock: around.clock,
         };
-        let work = Work {
+        let work = DeskWork {
             lines,
             views,
             leads: None,
@@ -177,7 +177,7 @@ struct Outstanding {
 
 type EventKey = (GroupName, u64);
 
-struct Work {
+struct DeskWork {
     lines: Vec<HookQueue>,
     views: HookViews,
     leads: Option<Token>,
@@ -192,7 +192,7 @@ struct Work {
     around: HookContext,
 }
 
-impl Work {
+impl DeskWork {
     async fn run(mut self, mut inbox: mpsc::Receiver<DeskMessage>) {
         let mut stop = self.around.stop.clone();
         loop {

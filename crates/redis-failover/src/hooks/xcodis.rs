@@ -27,9 +27,9 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriteResult};
 
-use self::link::Link;
+use self::link::XcodisLink;
 use self::lock::{HeldLocks, Lock};
-use self::tree::{Action, ActionTarget, Paths, Server, XcodisPlan};
+use self::tree::{ActionTarget, Paths, ProxyAction, XcodisPlan, XcodisServer};
 use crate::config::{GroupSet, XcodisConfig};
 use crate::view::GroupView;
 use crate::{
@@ -62,7 +62,7 @@ pub(super) struct Xcodis {
     groups: GroupSet,
     lock_timeout: Duration,
     ack_timeout: Duration,
-    link: Link,
+    link: XcodisLink,
     held: HeldLocks,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Xcodis {
 struct XcodisGroup {
     id: i64,
     /// By the names of their nodes, with the versions of the values.
-    servers: BTreeMap<String, (Server, i32)>,
+    servers: BTreeMap<String, (XcodisServer, i32)>,
 }
 
 impl Proxy for Xcodis {
@@ -126,7 +126,7 @@ impl Xcodis {
             groups: config.groups.clone(),
             lock_timeout: config.lock_timeout,
             ack_timeout: config.ack_timeout,
-            link: Link::open(config.servers().join(","), config.session_timeout),
+            link: XcodisLink::open(config.servers().join(","), config.session_timeout),
             held: HeldLocks::default(),
         }
     }
@@ -201,16 +201,16 @@ impl Xcodis {
         found: &XcodisGroup,
         change: &MasterChange,
         update: &ProxyUpdate<'_>,
-    ) -> Result<tree::Sent, String> {
+    ) -> Result<tree::WrittenAction, String> {
         let receivers = self.online(client).await?;
         let set = match found.plan(change) {
             XcodisPlan::Done => BTreeMap::new(),
             XcodisPlan::Change(set) => set,
         };
-        let mut after: BTreeMap<&str, &Server> =
+        let mut after: BTreeMap<&str, &XcodisServer> =
             found.servers.iter().map(|(node, (server, _))| (node.as_str(), server)).collect();
         after.extend(set.iter().map(|(node, server)| (node.as_str(), server)));
-        let action = Action {
+        let action = ProxyAction {
             kind: tree::GROUP_CHANGED.to_owned(),
             desc: format!(
                 "redis-failover: {} to {} in epoch {}",
@@ -249,7 +249,9 @@ impl Xcodis {
             Err(_) => return Err(silent()),
         };
         match results.into_iter().next_back() {
-            Some(MultiWriteResult::Create { path, .. }) => Ok(tree::Sent { path, receivers }),
+            Some(MultiWriteResult::Create { path, .. }) => {
+                Ok(tree::WrittenAction { path, receivers })
+            }
             Some(_) | None => {
                 Err("ZooKeeper does not say under which name it has the action".to_owned())
             }
@@ -358,7 +360,7 @@ impl Xcodis {
         client: &Client,
         id: i64,
         change: &MasterChange,
-    ) -> Result<Option<tree::Sent>, String> {
+    ) -> Result<Option<tree::WrittenAction>, String> {
         let mut names = children(client, &self.paths.actions()).await?;
         names.retain(|name| tree::is_action(name));
         names.sort_by(|one, other| other.cmp(one));
@@ -366,10 +368,12 @@ impl Xcodis {
             let path = format!("{}/{name}", self.paths.actions());
             let Some((value, _)) = value(client, &path).await? else { continue };
             // Actions for slots have another format.
-            let Ok(action) = serde_json::from_slice::<Action>(&value) else { continue };
+            let Ok(action) = serde_json::from_slice::<ProxyAction>(&value) else { continue };
             if action.kind == tree::GROUP_CHANGED && action.target.id == id {
                 let says = action.target.is_mastered_by(&change.new_master);
-                return Ok(says.then_some(tree::Sent { path, receivers: action.receivers }));
+                return Ok(
+                    says.then_some(tree::WrittenAction { path, receivers: action.receivers })
+                );
             }
         }
         Ok(None)
@@ -403,7 +407,7 @@ impl XcodisGroup {
         );
     }
 
-    fn node_of(&self, addr: &Addr) -> Option<(&str, &Server)> {
+    fn node_of(&self, addr: &Addr) -> Option<(&str, &XcodisServer)> {
         let found = self.servers.iter().find(|(node, _)| tree::is(node, addr));
         found.map(|(node, (server, _))| (node.as_str(), server))
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Number;
 use tokio::time::timeout;
 
-use super::reply::{Code, Problem};
+use super::reply::{ErrorCode, Problem};
 use super::{BODY_BYTES_MAX, BODY_BYTES_THROWN_AWAY_MAX, Limits};
 
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -90,8 +90,9 @@ pub(super) fn moment(
 }
 
 async fn read_all(mut body: Body) -> Result<Vec<u8>, Problem> {
-    let too_large =
-        || Problem::new(Code::TooLarge, format!("the body is longer than {BODY_BYTES_MAX} bytes"));
+    let too_large = || {
+        Problem::new(ErrorCode::TooLarge, format!("the body is longer than {BODY_BYTES_MAX} bytes"))
+    };
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > BODY_BYTES_THROWN_AWAY_MAX {
         return Err(too_large());

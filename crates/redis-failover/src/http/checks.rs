@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::health::STANDING_STILL_MAX;
 use super::reply::{self, Problem};
-use super::{Context, STALE_MAX};
+use super::{ApiState, STALE_MAX};
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServerRole"))]
@@ -33,7 +33,7 @@ pub(super) struct LagLimits {
 /// Whether the server is the recorded master of its group. This is also valid without a quorum, because no node can replace
 /// the master then.
 pub(super) async fn primary(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
     let addr = addr(which)?;
@@ -45,7 +45,7 @@ pub(super) async fn primary(
 
 /// Whether the server is a replica that clients can read from.
 pub(super) async fn replica(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
     limits: Result<Query<LagLimits>, QueryRejection>,
 ) -> Result<Response<Body>, Problem> {
@@ -76,7 +76,7 @@ fn addr(which: Result<Path<String>, PathRejection>) -> Result<Addr, Problem> {
 }
 
 fn answer(
-    context: &Context,
+    context: &ApiState,
     addr: &Addr,
     against: impl FnOnce(&GroupView) -> Option<String>,
 ) -> Response<Body> {
@@ -106,13 +106,13 @@ pub(super) struct NodeState {
 }
 
 /// Whether the program works. If it does, a restart would not help, whatever the state of the cluster is.
-pub(super) async fn live(State(context): State<Context>) -> Response<Body> {
+pub(super) async fn live(State(context): State<ApiState>) -> Response<Body> {
     let stands = context.published.standing_still() >= STANDING_STILL_MAX;
     answer_for_node(stands.then_some("the decision loop of this node has not run for seconds"))
 }
 
 /// Whether the answers of this node are up to date.
-pub(super) async fn ready(State(context): State<Context>) -> Response<Body> {
+pub(super) async fn ready(State(context): State<ApiState>) -> Response<Body> {
     let published = &context.published;
     answer_for_node(if published.standing_still() >= STANDING_STILL_MAX {
         Some("the decision loop of this node has not run for seconds")

@@ -8,13 +8,13 @@ use failover_core::addr::Addr;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::reply::{self, Code, Problem};
-use super::{Context, body};
+use super::reply::{self, ErrorCode, Problem};
+use super::{ApiState, body};
 use crate::broker::{MemberView, NotChanged};
 
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct Members {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Members"))]
+pub(super) struct MembersAnswer {
     members: Vec<MemberView>,
 }
 
@@ -29,18 +29,18 @@ pub(super) struct NewMember {
     replaces: Option<Addr>,
 }
 
-pub(super) async fn show(State(context): State<Context>) -> Response<Body> {
+pub(super) async fn show(State(context): State<ApiState>) -> Response<Body> {
     reply::read(&context.published, context.cluster.view())
 }
 
-pub(super) async fn members(State(context): State<Context>) -> Response<Body> {
+pub(super) async fn members(State(context): State<ApiState>) -> Response<Body> {
     let members = context.cluster.view().members;
-    reply::read(&context.published, Members { members })
+    reply::read(&context.published, MembersAnswer { members })
 }
 
 /// Adds a node, and shows the new members.
 pub(super) async fn add(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let NewMember { addr, replaces } = body::required(request.into_body(), &context.limits).await?;
@@ -56,7 +56,7 @@ pub(super) async fn add(
 
 /// Removes a member, and shows the remaining ones.
 pub(super) async fn remove(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     member: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
     let Path(member) = member.map_err(|error| Problem::bad_request(error.body_text()))?;
@@ -70,12 +70,12 @@ pub(super) async fn remove(
 
 /// Waits for a change. It continues if the client disconnects, so that it is never left incomplete.
 async fn change(
-    context: &Context,
+    context: &ApiState,
     work: impl Future<Output = Result<(), NotChanged>> + Send + 'static,
 ) -> Result<(), Problem> {
     let unknown = |why: &str| {
         let message = format!("{why}; the change may still happen: check /v1/cluster");
-        Err(Problem::new(Code::UnknownOutcome, message).with_leader(context))
+        Err(Problem::new(ErrorCode::UnknownOutcome, message).with_leader(context))
     };
     match timeout(context.limits.answer_timeout, tokio::spawn(work)).await {
         Ok(Ok(Ok(()))) => Ok(()),

@@ -10,9 +10,9 @@ use failover_core::addr::Addr;
 use failover_core::node::GroupName;
 use serde::Serialize;
 
-use super::Context;
+use super::ApiState;
 use super::groups::{find, named};
-use super::reply::{self, Code, Problem};
+use super::reply::{self, ErrorCode, Problem};
 use crate::doctor::Finding;
 
 #[derive(Serialize)]
@@ -24,14 +24,14 @@ pub(super) struct Findings<'a> {
 }
 
 pub(super) async fn show(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
     let group = find(&context, &named(which)?)?;
     let findings = context.doctor.examine(&group, &context.cluster.view()).await;
     let findings = findings.ok_or_else(|| {
         let why = "too many groups are being examined here; ask again in a moment, or another node";
-        Problem::new(Code::Busy, why)
+        Problem::new(ErrorCode::Busy, why)
     })?;
     let (group, master) = (&group.name, &group.master);
     Ok(reply::read(&context.published, Findings { group, master, findings }))

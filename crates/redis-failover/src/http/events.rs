@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
-use super::Context;
-use super::reply::{Code, Problem};
+use super::ApiState;
+use super::reply::{ErrorCode, Problem};
 use crate::feed::{Feed, News};
 
 /// After this time without an event, an empty line is sent, so that both sides notice a dead connection.
@@ -38,15 +38,15 @@ pub(super) struct Wanted {
 
 /// The groups that a client begins with, or that changed without a log line.
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct Groups {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Groups"))]
+pub(super) struct GroupsEvent {
     groups: Vec<Arc<GroupView>>,
 }
 
 /// Something that happened to a group, as it appears in the log.
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct Change<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Change"))]
+pub(super) struct ChangeEvent<'a> {
     /// When it happened.
     #[serde(serialize_with = "rfc3339::serialize")]
     at: Time,
@@ -74,12 +74,13 @@ struct Subscriber {
 }
 
 pub(super) async fn listen(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     wanted: Result<Query<Wanted>, QueryRejection>,
 ) -> Result<Response<Body>, Problem> {
     let Query(Wanted { group, updates }) =
         wanted.map_err(|error| Problem::bad_request(error.body_text()))?;
-    let full = || Problem::new(Code::Busy, "too many clients listen to this node; ask another one");
+    let full =
+        || Problem::new(ErrorCode::Busy, "too many clients listen to this node; ask another one");
     let place = Arc::clone(&context.listeners).try_acquire_owned().map_err(|_| full())?;
     let feed = context.feed().ok_or_else(full)?;
     let listener = Subscriber {
@@ -100,7 +101,7 @@ pub(super) async fn listen(
         .header(header::CONTENT_TYPE, "text/event-stream")
         .header(header::CACHE_CONTROL, "no-store")
         .body(Body::from_stream(events));
-    response.map_err(|error| Problem::new(Code::Refused, error.to_string()))
+    response.map_err(|error| Problem::new(ErrorCode::Refused, error.to_string()))
 }
 
 impl Subscriber {
@@ -113,7 +114,7 @@ impl Subscriber {
                         groups.iter().map(|group| (group.name.clone(), group.clone())).collect();
                 }
                 self.compare_at = Instant::now() + self.compare_every;
-                return Some(self.event("snapshot", &Groups { groups }));
+                return Some(self.event("snapshot", &GroupsEvent { groups }));
             }
             let silence_ends = Instant::now() + SILENCE_MAX;
             let wake_at = match self.sent {
@@ -150,7 +151,7 @@ impl Subscriber {
             };
         }
         let Notice { at, group: name, sentence, .. } = notice;
-        self.event("change", &Change { at: *at, name, sentence, group })
+        self.event("change", &ChangeEvent { at: *at, name, sentence, group })
     }
 
     /// The groups that have changed since they were sent, if there are any.
@@ -163,7 +164,7 @@ impl Subscriber {
             !before.is_some_and(|before| Arc::ptr_eq(before, group) || is_same(before, group))
         });
         sent.extend(groups.iter().map(|group| (group.name.clone(), Arc::clone(group))));
-        (!groups.is_empty()).then(|| self.event("update", &Groups { groups }))
+        (!groups.is_empty()).then(|| self.event("update", &GroupsEvent { groups }))
     }
 
     fn event(&mut self, kind: &str, data: &impl Serialize) -> Bytes {

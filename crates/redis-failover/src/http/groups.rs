@@ -13,42 +13,44 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::reply::{self, Problem};
-use super::{Context, body};
+use super::{ApiState, body};
 
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct Groups {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Groups"))]
+pub(super) struct GroupsAnswer {
     groups: Vec<Arc<GroupView>>,
 }
 
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct Group {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Group"))]
+pub(super) struct GroupAnswer {
     group: Arc<GroupView>,
 }
 
-pub(super) async fn list(State(context): State<Context>) -> Result<Response<Body>, Problem> {
-    reply::list(context, |published| reply::read(published, Groups { groups: published.groups() }))
-        .await
+pub(super) async fn list(State(context): State<ApiState>) -> Result<Response<Body>, Problem> {
+    reply::list(context, |published| {
+        reply::read(published, GroupsAnswer { groups: published.groups() })
+    })
+    .await
 }
 
 /// The response to a change of a group: its new state.
-pub(super) fn changed(context: &Context, name: &GroupName) -> Result<Response<Body>, Problem> {
+pub(super) fn changed(context: &ApiState, name: &GroupName) -> Result<Response<Body>, Problem> {
     let group = find(context, name.as_str())?;
-    Ok(reply::read(&context.published, Group { group }))
+    Ok(reply::read(&context.published, GroupAnswer { group }))
 }
 
 pub(super) async fn one(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
     let group = find(&context, &named(which)?)?;
-    Ok(reply::read(&context.published, Group { group }))
+    Ok(reply::read(&context.published, GroupAnswer { group }))
 }
 
 /// Resumes a group and returns its new state. The body is optional; its fields are reserved for later versions.
 pub(super) async fn resume(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
@@ -63,6 +65,6 @@ pub(super) fn named(which: Result<Path<String>, PathRejection>) -> Result<String
     which.map(|Path(which)| which).map_err(|error| Problem::bad_request(error.body_text()))
 }
 
-pub(super) fn find(context: &Context, which: &str) -> Result<Arc<GroupView>, Problem> {
+pub(super) fn find(context: &ApiState, which: &str) -> Result<Arc<GroupView>, Problem> {
     context.published.group(which).ok_or_else(|| Problem::unknown_group(which))
 }

@@ -15,7 +15,7 @@ use failover_core::node::NodeId;
 use failover_core::view::{GroupView, StatusView};
 use serde::Serialize;
 
-use super::{Context, HEALTH_PROBLEMS_MAX, reply};
+use super::{ApiState, HEALTH_PROBLEMS_MAX, reply};
 use crate::open_files::room;
 use crate::published::Published;
 use crate::restored::restored;
@@ -24,8 +24,8 @@ use crate::restored::restored;
 pub(super) const STANDING_STILL_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct Health<'a> {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Health"))]
+pub(super) struct HealthAnswer<'a> {
     ok: bool,
     version: &'static str,
     node: &'a NodeId,
@@ -35,11 +35,11 @@ pub(super) struct Health<'a> {
     problems: Vec<String>,
 }
 
-pub(super) async fn show(State(context): State<Context>) -> Response<Body> {
+pub(super) async fn show(State(context): State<ApiState>) -> Response<Body> {
     let published = &context.published;
     let leader = published.leader();
     let ok = leader.is_some() && published.standing_still() < STANDING_STILL_MAX;
-    let health = Health {
+    let health = HealthAnswer {
         ok,
         version: env!("CARGO_PKG_VERSION"),
         node: published.node(),

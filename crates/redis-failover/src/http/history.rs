@@ -14,12 +14,12 @@ use failover_core::view::GroupView;
 use serde::Serialize;
 
 use super::reply::{self, Problem};
-use super::{Context, HISTORY_LIMIT, HISTORY_LIMIT_MAX, body};
+use super::{ApiState, HISTORY_LIMIT, HISTORY_LIMIT_MAX, body};
 
 /// One entry as programs read it. The record's own form has moments as numbers and does not name the group.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "HistoryEntry"))]
-struct Entry<'a> {
+struct HistoryAnswerEntry<'a> {
     id: &'a str,
     group: &'a GroupName,
     kind: Kind,
@@ -43,12 +43,12 @@ struct Entry<'a> {
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct History<'a> {
-    history: Vec<Entry<'a>>,
+    history: Vec<HistoryAnswerEntry<'a>>,
 }
 
 /// The history of one group, or of all groups if `group=` is missing or empty.
 pub(super) async fn list(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     uri: Uri,
 ) -> Result<Response<Body>, Problem> {
     let group = body::value(uri.query(), "group")?.filter(|group| !group.is_empty());
@@ -83,8 +83,8 @@ fn newest(groups: &[Arc<GroupView>], limit: usize) -> History<'_> {
     History { history: entries.into_iter().map(shape).collect() }
 }
 
-fn shape<'a>((group, entry): (&'a GroupName, &'a HistoryEntry)) -> Entry<'a> {
-    Entry {
+fn shape<'a>((group, entry): (&'a GroupName, &'a HistoryEntry)) -> HistoryAnswerEntry<'a> {
+    HistoryAnswerEntry {
         id: &entry.id,
         group,
         kind: entry.kind,

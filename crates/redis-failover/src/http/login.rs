@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::reply::{Code, Problem};
+use super::reply::{ErrorCode, Problem};
 use crate::auth::{Access, Caller, Peer, Rights};
 
 /// The challenge that makes browsers show a login prompt.
@@ -99,14 +99,14 @@ fn shown(header: &HeaderValue) -> Option<PresentedLogin> {
 
 /// The answer that asks for a login.
 fn challenge(peer: Peer, why: impl Into<String>) -> Response<Body> {
-    let mut response = Problem::new(Code::Unauthorized, why).into_response();
+    let mut response = Problem::new(ErrorCode::Unauthorized, why).into_response();
     let scheme = HeaderValue::from_static(if peer.is_private { BASIC } else { BEARER });
     response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
     response
 }
 
 fn refuse(access: &Access, peer: Peer, caller: Option<&Caller>, needed: Rights) -> Response<Body> {
-    let forbidden = |why: String| Problem::new(Code::Forbidden, why).into_response();
+    let forbidden = |why: String| Problem::new(ErrorCode::Forbidden, why).into_response();
     match caller {
         Some(caller) => forbidden(format!(
             "{} may only read; a change needs a token of operate_tokens_file; nothing was done",

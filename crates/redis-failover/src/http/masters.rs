@@ -18,8 +18,8 @@ use failover_core::view::GroupView;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::reply::{Code, Problem};
-use super::{Context, body};
+use super::reply::{ErrorCode, Problem};
+use super::{ApiState, body};
 use crate::config::{parse_server, split_addresses};
 
 const FIELD: &str = "masters";
@@ -30,7 +30,7 @@ const HEARD_WITHIN: Duration = Duration::from_millis(500);
 
 /// The recorded masters of all groups, sorted by the names of the groups, including masters that are down and halted
 /// groups. The header `Age` has the age of the answer, because a node that is cut off may still name an old master.
-pub(super) async fn list(State(context): State<Context>) -> Response<Body> {
+pub(super) async fn list(State(context): State<ApiState>) -> Response<Body> {
     let age = context.published.age();
     let masters: Vec<String> =
         context.published.groups().iter().map(|group| group.master.to_string()).collect();
@@ -43,7 +43,7 @@ pub(super) async fn list(State(context): State<Context>) -> Response<Body> {
 
 /// Adds masters. The answer has the problems that would make the first failover fail; it is empty if there are none.
 pub(super) async fn add(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let specs = specs(&items(&context, request).await?)?;
@@ -62,7 +62,7 @@ pub(super) async fn add(
     })
 }
 
-async fn examine(context: &Context, master: &Addr) -> String {
+async fn examine(context: &ApiState, master: &Addr) -> String {
     let heard = timeout(HEARD_WITHIN, async {
         loop {
             let groups = context.published.groups();
@@ -85,7 +85,7 @@ fn has(group: &GroupView, addr: &Addr) -> bool {
 }
 
 pub(super) async fn replace(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     request: Request,
 ) -> Result<StatusCode, Problem> {
     let specs = specs(&items(&context, request).await?)?;
@@ -95,7 +95,7 @@ pub(super) async fn replace(
 }
 
 pub(super) async fn remove(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     request: Request,
 ) -> Result<StatusCode, Problem> {
     let which = items(&context, request).await?;
@@ -109,12 +109,12 @@ pub(super) async fn remove(
 }
 
 /// Refuses a new master that no replica could follow. Otherwise this would be noticed only at the first failover.
-pub(super) async fn fit(context: &Context, specs: &[GroupSpec]) -> Result<(), Problem> {
+pub(super) async fn fit(context: &ApiState, specs: &[GroupSpec]) -> Result<(), Problem> {
     let groups = context.published.groups();
     let is_known = |addr: &Addr| groups.iter().any(|group| has(group, addr));
     let masters = specs.iter().map(|spec| &spec.master).filter(|addr| !is_known(addr));
     match context.doctor.unfit(masters).await {
-        Some(why) => Err(Problem::new(Code::Refused, format!("{why}; nothing was changed"))),
+        Some(why) => Err(Problem::new(ErrorCode::Refused, format!("{why}; nothing was changed"))),
         None => Ok(()),
     }
 }
@@ -124,7 +124,7 @@ fn names_a_group(item: &str) -> bool {
 }
 
 /// The items in the client's list, at least one.
-async fn items(context: &Context, request: Request) -> Result<Vec<String>, Problem> {
+async fn items(context: &ApiState, request: Request) -> Result<Vec<String>, Problem> {
     let (head, body) = request.into_parts();
     let body = body::read(body, &context.limits).await?;
     let in_query = body::values(head.uri.query().unwrap_or_default().as_bytes(), FIELD);

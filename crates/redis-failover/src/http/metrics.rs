@@ -23,8 +23,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::Context;
-use super::reply::{Code, Problem};
+use super::ApiState;
+use super::reply::{ErrorCode, Problem};
 use crate::feed::{Feed, News};
 use crate::hooks;
 use crate::published::Published;
@@ -123,15 +123,15 @@ fn ends(notice: &Notice) -> bool {
     )
 }
 
-pub(super) async fn show(State(context): State<Context>) -> Result<Response<Body>, Problem> {
+pub(super) async fn show(State(context): State<ApiState>) -> Result<Response<Body>, Problem> {
     let mut text = String::new();
     encode(&mut text, &context.metrics.registry).map_err(|error| {
-        Problem::new(Code::Busy, format!("the metrics cannot be written: {error}"))
+        Problem::new(ErrorCode::Busy, format!("the metrics cannot be written: {error}"))
     })?;
     Response::builder()
         .header(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")
         .body(Body::from(text))
-        .map_err(|error| Problem::new(Code::Busy, error.to_string()))
+        .map_err(|error| Problem::new(ErrorCode::Busy, error.to_string()))
 }
 
 /// The present values.

@@ -18,7 +18,7 @@ use serde_json::{Map, Value};
 
 use super::groups::{changed, find, list, named};
 use super::reply::Problem;
-use super::{Context, body};
+use super::{ApiState, body};
 
 /// Longest reason of a pause, in bytes: it is shown in one line, and stored by every node.
 const REASON_BYTES_MAX: usize = 1024;
@@ -46,7 +46,7 @@ pub(super) struct NewRule {
 }
 
 pub(super) async fn pause(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
@@ -57,7 +57,7 @@ pub(super) async fn pause(
 }
 
 pub(super) async fn pause_all(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let asked = asked(&context, None, request).await?;
@@ -66,7 +66,7 @@ pub(super) async fn pause_all(
 }
 
 pub(super) async fn resume_all(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     body::optional::<Map<String, Value>>(request.into_body(), &context.limits).await?;
@@ -76,7 +76,7 @@ pub(super) async fn resume_all(
 
 /// Forgets a permanently removed replica.
 pub(super) async fn forget(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
     let (name, addr) = instance(&context, which)?;
@@ -86,7 +86,7 @@ pub(super) async fn forget(
 
 /// Sets a rule on the promotion of an instance.
 pub(super) async fn set_rule(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<(String, String)>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
@@ -100,7 +100,7 @@ pub(super) async fn set_rule(
 
 /// Removes the promotion rule of an instance. Also succeeds if there is no rule.
 pub(super) async fn end_rule(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
     let (name, addr) = instance(&context, which)?;
@@ -110,7 +110,7 @@ pub(super) async fn end_rule(
 
 /// The group and the address that a path names.
 fn instance(
-    context: &Context,
+    context: &ApiState,
     which: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<(GroupName, Addr), Problem> {
     let Path((group, addr)) = which.map_err(|error| Problem::bad_request(error.body_text()))?;
@@ -132,7 +132,7 @@ pub(super) fn check_reason(reason: Option<&str>) -> Result<(), Problem> {
 }
 
 async fn asked(
-    context: &Context,
+    context: &ApiState,
     group: Option<GroupName>,
     request: Request,
 ) -> Result<event::Request, Problem> {

@@ -15,7 +15,7 @@ use axum::middleware::Next;
 use axum::response::IntoResponse;
 
 use super::login::changes_nothing;
-use super::reply::{Code, Problem};
+use super::reply::{ErrorCode, Problem};
 
 /// Accepts requests from programs and from this node's page, and all read-only requests.
 pub(super) async fn guard(
@@ -25,7 +25,7 @@ pub(super) async fn guard(
 ) -> Response<Body> {
     match check(request.method(), request.headers(), &names) {
         Ok(()) => next.run(request).await,
-        Err(message) => Problem::new(Code::Refused, message).into_response(),
+        Err(message) => Problem::new(ErrorCode::Refused, message).into_response(),
     }
 }
 

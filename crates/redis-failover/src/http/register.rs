@@ -17,8 +17,8 @@ use tokio::time::{sleep, timeout};
 use super::groups::{changed, named};
 use super::masters::fit;
 use super::operate::check_reason;
-use super::reply::{Code, Problem};
-use super::{Context, body};
+use super::reply::{ErrorCode, Problem};
+use super::{ApiState, body};
 use crate::config::{parse_server, split_addresses};
 
 /// Maximum time until this node shows a committed change.
@@ -44,7 +44,7 @@ pub(super) struct NewGroup {
 
 /// Registers a group. The request is idempotent, so scripts may repeat it.
 pub(super) async fn add(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
@@ -77,7 +77,7 @@ pub(super) async fn add(
         Ok(()) => changed(&context, &name),
         // An address that is known already adds nothing.
         Err(_) => Err(Problem::new(
-            Code::Refused,
+            ErrorCode::Refused,
             format!("{master} belongs to a group with another name: see GET /v1/groups"),
         )),
     }

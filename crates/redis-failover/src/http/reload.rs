@@ -5,13 +5,13 @@ use axum::extract::{Request, State};
 use axum::http::Response;
 use serde_json::{Map, Value};
 
-use super::reply::{self, Code, Problem};
-use super::{Context, body};
+use super::reply::{self, ErrorCode, Problem};
+use super::{ApiState, body};
 use crate::guard::ReloadError;
 
 /// The body is optional; its fields are reserved for later versions.
 pub(super) async fn reload(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     body::optional::<Map<String, Value>>(request.into_body(), &context.limits).await?;
@@ -25,7 +25,7 @@ pub(super) async fn reload(
             Err(Problem::new(refused.code.into(), refused.message).with_leader(&context))
         }
         Err(error @ (ReloadError::NotPossible | ReloadError::Config(_))) => {
-            Err(Problem::new(Code::Refused, format!("{error}; nothing was changed")))
+            Err(Problem::new(ErrorCode::Refused, format!("{error}; nothing was changed")))
         }
     }
 }

@@ -13,12 +13,12 @@ use failover_core::event::{self, SWITCHOVER_TIMEOUT, SWITCHOVER_TIMEOUTS};
 
 use super::groups::{find, named};
 use super::reply::{self, Problem};
-use super::{Context, body, login};
+use super::{ApiState, body, login};
 
 #[derive(Debug, Default, serde::Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Switchover"))]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Switchover {
+pub(super) struct SwitchoverBody {
     /// The new master; without it the best replica.
     to: Option<Addr>,
     /// How long writes may wait; 5,000 without it.
@@ -46,12 +46,12 @@ fn millis(duration: &Duration) -> u64 {
 }
 
 pub(super) async fn switchover(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let (which, by) = (named(which)?, login::name(&request));
-    let Switchover { to, timeout_ms, dry_run } =
+    let SwitchoverBody { to, timeout_ms, dry_run } =
         body::optional(request.into_body(), &context.limits).await?;
     let timeout = timeout_ms.map_or(SWITCHOVER_TIMEOUT, Duration::from_millis);
     if !SWITCHOVER_TIMEOUTS.contains(&timeout) {
@@ -66,7 +66,7 @@ pub(super) async fn switchover(
 }
 
 pub(super) async fn failover(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
@@ -77,7 +77,7 @@ pub(super) async fn failover(
     answer(&context, event::Request::Failover { group, to, force, dry_run, by }).await
 }
 
-async fn answer(context: &Context, request: event::Request) -> Result<Response<Body>, Problem> {
+async fn answer(context: &ApiState, request: event::Request) -> Result<Response<Body>, Problem> {
     match context.ask_for(request).await? {
         Some(mut replaced) => {
             if replaced.dry_run {
@@ -88,7 +88,7 @@ async fn answer(context: &Context, request: event::Request) -> Result<Response<B
             Ok(reply::json(StatusCode::OK, &replaced))
         }
         None => Err(Problem::new(
-            reply::Code::UnknownOutcome,
+            reply::ErrorCode::UnknownOutcome,
             "the answer says nothing of its end: read the history",
         )),
     }

@@ -8,13 +8,13 @@ use failover_core::node::NodeId;
 use failover_core::time::{Time, rfc3339};
 use serde::Serialize;
 
-use super::Context;
+use super::ApiState;
 use crate::http_addr::HttpAddr;
 use crate::published::Published;
 
 /// The machine-readable error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Code {
+pub(super) enum ErrorCode {
     /// The request is invalid.
     BadRequest,
     /// The request needs a valid login.
@@ -45,7 +45,7 @@ pub(super) enum Code {
     UnknownOutcome,
 }
 
-impl Code {
+impl ErrorCode {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::BadRequest => "bad_request",
@@ -80,7 +80,7 @@ impl Code {
     }
 }
 
-impl From<RefusalCode> for Code {
+impl From<RefusalCode> for ErrorCode {
     fn from(code: RefusalCode) -> Self {
         match code {
             RefusalCode::UnknownGroup => Self::UnknownGroup,
@@ -98,28 +98,28 @@ impl From<RefusalCode> for Code {
 /// Why a request was not carried out.
 #[derive(Clone, Debug)]
 pub(super) struct Problem {
-    code: Code,
+    code: ErrorCode,
     message: String,
     leader: Option<HttpAddr>,
 }
 
 impl Problem {
-    pub(super) fn new(code: Code, message: impl Into<String>) -> Self {
+    pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), leader: None }
     }
 
     /// Adds the leader's address, if it is known, because the leader executes all changes.
-    pub(super) fn with_leader(self, context: &Context) -> Self {
+    pub(super) fn with_leader(self, context: &ApiState) -> Self {
         Self { leader: context.cluster.leader_http(), ..self }
     }
 
     pub(super) fn bad_request(message: impl Into<String>) -> Self {
-        Self::new(Code::BadRequest, message)
+        Self::new(ErrorCode::BadRequest, message)
     }
 
     pub(super) fn unknown_group(which: &str) -> Self {
         Self::new(
-            Code::UnknownGroup,
+            ErrorCode::UnknownGroup,
             format!("no group is named {which:?}, and none has it as its master's address"),
         )
     }
@@ -174,7 +174,7 @@ pub(super) fn read(published: &Published, content: impl Serialize) -> Response<B
 
 /// Builds a response covering all groups on a blocking thread, so that it does not delay the loop or other clients.
 pub(super) async fn list(
-    context: Context,
+    context: ApiState,
     make: impl FnOnce(&Published) -> Response<Body> + Send + 'static,
 ) -> Result<Response<Body>, Problem> {
     let turn = context.lists.acquire_owned().await.expect("the semaphore is never closed");
@@ -186,7 +186,7 @@ pub(super) async fn list(
     };
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|_| Problem::new(Code::Busy, "the program is stopping"))
+        .map_err(|_| Problem::new(ErrorCode::Busy, "the program is stopping"))
 }
 
 pub(super) fn json(status: StatusCode, content: &impl Serialize) -> Response<Body> {

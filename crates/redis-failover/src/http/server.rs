@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_io_timeout::TimeoutStream;
 
-use super::{Context, HEAD_BYTES_MAX, Limits, router};
+use super::{ApiState, HEAD_BYTES_MAX, Limits, router};
 use crate::auth::Peer;
 use crate::listen::{Arrival, Listener};
 
@@ -39,7 +39,7 @@ static WITHOUT_TLS: LazyLock<String> = LazyLock::new(|| {
 /// [`Limits::stop_timeout`], and closes the rest. Dropping the future closes everything at once.
 pub(crate) async fn serve(
     listener: Listener,
-    context: Context,
+    context: ApiState,
     shutdown: impl Future<Output = ()>,
 ) {
     let limits = context.limits;

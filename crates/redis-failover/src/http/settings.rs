@@ -13,17 +13,17 @@ use serde_json::{Map, Value};
 
 use super::groups::{find, named};
 use super::reply::{self, Problem};
-use super::{Context, body};
+use super::{ApiState, body};
 
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct Settings {
-    settings: BTreeMap<&'static str, Setting>,
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Settings"))]
+pub(super) struct SettingsAnswer {
+    settings: BTreeMap<&'static str, SettingAnswer>,
 }
 
 #[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-struct Setting {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Setting"))]
+struct SettingAnswer {
     /// What is in force.
     value: u64,
     /// `request` if it was changed at run time, else `configuration`.
@@ -31,7 +31,7 @@ struct Setting {
 }
 
 pub(super) async fn show(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
     let group = find(&context, &named(which)?)?;
@@ -39,7 +39,7 @@ pub(super) async fn show(
 }
 
 pub(super) async fn change(
-    State(context): State<Context>,
+    State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
@@ -69,12 +69,12 @@ fn read((name, value): (&String, &Value)) -> Result<(Tunable, Option<u64>), Prob
     }
 }
 
-fn answer(context: &Context, group: &GroupView) -> Response<Body> {
+fn answer(context: &ApiState, group: &GroupView) -> Response<Body> {
     let policy = context.doctor.policy_of(group);
     let settings = Tunable::ALL.into_iter().map(|setting| {
         let is_given = group.settings.get(setting).is_some();
         let from = if is_given { "request" } else { "configuration" };
-        (setting.name(), Setting { value: setting.value(&policy, group), from })
+        (setting.name(), SettingAnswer { value: setting.value(&policy, group), from })
     });
-    reply::read(&context.published, Settings { settings: settings.collect() })
+    reply::read(&context.published, SettingsAnswer { settings: settings.collect() })
 }

@@ -25,11 +25,11 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 
-use super::{Context, router};
+use super::{ApiState, router};
 use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::doctor::Doctor;
+use crate::doctor::Examiner;
 use crate::published::Published;
 use crate::redis::Logins;
 use crate::requests::{Requests, Waiting};
@@ -47,7 +47,7 @@ enum Loop {
 }
 
 struct Rig {
-    context: Context,
+    context: ApiState,
     published: Arc<Published>,
     asked: Arc<Mutex<Vec<event::Request>>>,
 }
@@ -93,9 +93,9 @@ impl Rig {
         });
         let cluster = Cluster::Alone { node: NodeId::new("a"), http: None };
         let (logins, policies) = (Logins::default(), Arc::default());
-        let doctor = Doctor::new(Clock::start(), Resolver::new(), logins, policies);
+        let doctor = Examiner::new(Clock::start(), Resolver::new(), logins, policies);
         Self {
-            context: Context::new(Arc::clone(&published), requests, cluster, doctor),
+            context: ApiState::new(Arc::clone(&published), requests, cluster, doctor),
             published,
             asked,
         }

@@ -23,7 +23,7 @@ use super::Lane;
 use super::encryption::{self, Invitation, Key};
 use super::seal::{Seal, Side, Transcript};
 use super::stream::Wire;
-use super::wire::{Garbage, Greeting, HelloReply, NONCE_BYTES, Refusal, VERSION};
+use super::wire::{Garbage, Greeting, HandshakeRefusal, HelloReply, NONCE_BYTES, VERSION};
 
 /// The seals of an open connection.
 pub(super) struct Seals {
@@ -82,10 +82,10 @@ pub(super) async fn open(
         (None, HelloReply::Invitation(_)) => return Err(Garbage::Stranger.into()),
         (None, HelloReply::Welcome { has_secret: false, .. }) => Seals::plain(),
         (None, HelloReply::Welcome { has_secret: true, .. }) => {
-            return Err(refused(Refusal::NoSecret));
+            return Err(refused(HandshakeRefusal::NoSecret));
         }
         (Some(_), HelloReply::Welcome { has_secret: false, .. }) => {
-            return Err(refused(Refusal::Secret));
+            return Err(refused(HandshakeRefusal::Secret));
         }
         (Some(secret), HelloReply::Welcome { has_secret: true, .. }) => {
             prove(wire, Transcript { secret, hello: &hello, welcome: &welcome }).await?
@@ -123,7 +123,7 @@ fn not_proved(frame: &[u8]) -> HandshakeError {
     match HelloReply::decode(frame) {
         Ok(HelloReply::Refused(refusal)) => refused(refusal),
         Ok(HelloReply::Welcome { .. } | HelloReply::Invitation(_)) | Err(_) => {
-            refused(Refusal::WrongSecret)
+            refused(HandshakeRefusal::WrongSecret)
         }
     }
 }
@@ -148,17 +148,17 @@ pub(super) async fn accept(
     let hello = match Greeting::decode(&message) {
         Ok(hello) => hello,
         Err(Garbage::Version(version)) => {
-            let _ = send(wire, HelloReply::Refused(Refusal::Version).encode()).await;
+            let _ = send(wire, HelloReply::Refused(HandshakeRefusal::Version).encode()).await;
             return Err(Garbage::Version(version).into());
         }
         Err(Garbage::Stranger) => return Err(Garbage::Stranger.into()),
     };
     let from = &hello.from;
     let refusal = match secret {
-        _ if from.parse().as_ref() == Ok(here.me) => Some(Refusal::Itself),
-        _ if !here.is(&hello.to) => Some(Refusal::Elsewhere),
-        Some(_) if !hello.has_secret => Some(Refusal::NoSecret),
-        None if hello.has_secret => Some(Refusal::Secret),
+        _ if from.parse().as_ref() == Ok(here.me) => Some(HandshakeRefusal::Itself),
+        _ if !here.is(&hello.to) => Some(HandshakeRefusal::Elsewhere),
+        Some(_) if !hello.has_secret => Some(HandshakeRefusal::NoSecret),
+        None if hello.has_secret => Some(HandshakeRefusal::Secret),
         Some(_) | None => None,
     };
     if let Some(refusal) = refusal {
@@ -173,10 +173,10 @@ pub(super) async fn accept(
         Some(secret) => examine(wire, secret, &message).await?,
     };
     let Some((last, seals)) = proved else {
-        return Err(refuse(wire, Refusal::WrongSecret, from).await);
+        return Err(refuse(wire, HandshakeRefusal::WrongSecret, from).await);
     };
     let Ok(place) = Arc::clone(room).try_acquire_owned() else {
-        return Err(refuse(wire, Refusal::Full, from).await);
+        return Err(refuse(wire, HandshakeRefusal::Full, from).await);
     };
     send(wire, last).await?;
     wire.open_up();
@@ -223,7 +223,7 @@ async fn examine(
 }
 
 /// Sends the refusal to the caller, and returns the message for the local log.
-async fn refuse(wire: &mut Wire, refusal: Refusal, from: &str) -> HandshakeError {
+async fn refuse(wire: &mut Wire, refusal: HandshakeRefusal, from: &str) -> HandshakeError {
     let _ = send(wire, HelloReply::Refused(refusal).encode()).await;
     // This text is untrusted, so it is logged only if it is a valid address.
     let name = match from.parse::<Addr>() {
@@ -231,29 +231,29 @@ async fn refuse(wire: &mut Wire, refusal: Refusal, from: &str) -> HandshakeError
         Err(_) => String::new(),
     };
     let why = match refusal {
-        Refusal::NoSecret => "has no cluster_secret, but this node has one",
-        Refusal::Secret => "has a cluster_secret, but this node has none",
-        Refusal::WrongSecret => "has another cluster_secret than this node",
-        Refusal::Elsewhere => "asks for a node with another address than this one",
-        Refusal::Itself => {
+        HandshakeRefusal::NoSecret => "has no cluster_secret, but this node has one",
+        HandshakeRefusal::Secret => "has a cluster_secret, but this node has none",
+        HandshakeRefusal::WrongSecret => "has another cluster_secret than this node",
+        HandshakeRefusal::Elsewhere => "asks for a node with another address than this one",
+        HandshakeRefusal::Itself => {
             "is this node itself, which looked for another one: the name of that one leads here"
         }
-        Refusal::Full => "has no place: as many nodes are connected as this one takes",
-        Refusal::Version => "speaks another version of the protocol between nodes",
+        HandshakeRefusal::Full => "has no place: as many nodes are connected as this one takes",
+        HandshakeRefusal::Version => "speaks another version of the protocol between nodes",
     };
     HandshakeError { why: format!("{why}{name}"), is_mistake: true }
 }
 
 /// The log message for a refusal, on the calling side.
-fn refused(refusal: Refusal) -> HandshakeError {
+fn refused(refusal: HandshakeRefusal) -> HandshakeError {
     let why = match refusal {
-        Refusal::NoSecret => "has a cluster_secret, but this node has none",
-        Refusal::Secret => "has no cluster_secret, but this node has one",
-        Refusal::WrongSecret => "has another cluster_secret than this node",
-        Refusal::Elsewhere => "is not there: another node answers at that address",
-        Refusal::Itself => "is not there: its name leads to this node itself",
-        Refusal::Full => "accepts no more connections",
-        Refusal::Version => "speaks another version of the protocol between nodes",
+        HandshakeRefusal::NoSecret => "has a cluster_secret, but this node has none",
+        HandshakeRefusal::Secret => "has no cluster_secret, but this node has one",
+        HandshakeRefusal::WrongSecret => "has another cluster_secret than this node",
+        HandshakeRefusal::Elsewhere => "is not there: another node answers at that address",
+        HandshakeRefusal::Itself => "is not there: its name leads to this node itself",
+        HandshakeRefusal::Full => "accepts no more connections",
+        HandshakeRefusal::Version => "speaks another version of the protocol between nodes",
     };
     HandshakeError { why: why.to_owned(), is_mistake: true }
 }

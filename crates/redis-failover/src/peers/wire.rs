@@ -43,12 +43,12 @@ pub(super) enum HelloReply {
     /// Both have a secret and can encrypt, and this is the first key. Sent only to a caller that offered encryption.
     Invitation(Key),
     /// The connection is refused and will be closed.
-    Refused(Refusal),
+    Refused(HandshakeRefusal),
 }
 
 /// Why a connection is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum HandshakeRefusal {
     /// The called node has a secret and the caller has none.
     NoSecret,
     /// The called node has no secret and the caller has one.
@@ -140,13 +140,13 @@ impl HelloReply {
             Self::Refused(refusal) => {
                 let mut out = begin(REFUSED);
                 out.put_u8(match refusal {
-                    Refusal::NoSecret => 0,
-                    Refusal::Secret => 1,
-                    Refusal::WrongSecret => 2,
-                    Refusal::Elsewhere => 3,
-                    Refusal::Full => 4,
-                    Refusal::Version => 5,
-                    Refusal::Itself => 6,
+                    HandshakeRefusal::NoSecret => 0,
+                    HandshakeRefusal::Secret => 1,
+                    HandshakeRefusal::WrongSecret => 2,
+                    HandshakeRefusal::Elsewhere => 3,
+                    HandshakeRefusal::Full => 4,
+                    HandshakeRefusal::Version => 5,
+                    HandshakeRefusal::Itself => 6,
                 });
                 out
             }
@@ -159,13 +159,13 @@ impl HelloReply {
             WELCOME => Self::Welcome { has_secret: take_bool(input)?, nonce: take_bytes(input)? },
             INVITATION => Self::Invitation(take_bytes(input)?),
             REFUSED => Self::Refused(match take_u8(input)? {
-                0 => Refusal::NoSecret,
-                1 => Refusal::Secret,
-                2 => Refusal::WrongSecret,
-                3 => Refusal::Elsewhere,
-                4 => Refusal::Full,
-                5 => Refusal::Version,
-                6 => Refusal::Itself,
+                0 => HandshakeRefusal::NoSecret,
+                1 => HandshakeRefusal::Secret,
+                2 => HandshakeRefusal::WrongSecret,
+                3 => HandshakeRefusal::Elsewhere,
+                4 => HandshakeRefusal::Full,
+                5 => HandshakeRefusal::Version,
+                6 => HandshakeRefusal::Itself,
                 _ => return Err(Garbage::Stranger),
             }),
             _ => return Err(Garbage::Stranger),
@@ -311,13 +311,13 @@ mod tests {
             HelloReply::Welcome { has_secret: true, nonce: [9; NONCE_BYTES] },
             HelloReply::Welcome { has_secret: false, nonce: [9; NONCE_BYTES] },
             HelloReply::Invitation([5; KEY_BYTES]),
-            HelloReply::Refused(Refusal::NoSecret),
-            HelloReply::Refused(Refusal::Secret),
-            HelloReply::Refused(Refusal::WrongSecret),
-            HelloReply::Refused(Refusal::Elsewhere),
-            HelloReply::Refused(Refusal::Full),
-            HelloReply::Refused(Refusal::Version),
-            HelloReply::Refused(Refusal::Itself),
+            HelloReply::Refused(HandshakeRefusal::NoSecret),
+            HelloReply::Refused(HandshakeRefusal::Secret),
+            HelloReply::Refused(HandshakeRefusal::WrongSecret),
+            HelloReply::Refused(HandshakeRefusal::Elsewhere),
+            HelloReply::Refused(HandshakeRefusal::Full),
+            HelloReply::Refused(HandshakeRefusal::Version),
+            HelloReply::Refused(HandshakeRefusal::Itself),
         ] {
             assert_eq!(HelloReply::decode(&reply.encode()), Ok(reply));
         }
@@ -340,12 +340,16 @@ mod tests {
         let welcome = HelloReply::Welcome { has_secret: true, nonce: [9; NONCE_BYTES] }.encode();
         let expected = [&b"rf-node\n\0\x01\x02\x01"[..], &[9; NONCE_BYTES]];
         assert_eq!(welcome[..], expected.concat());
-        assert_eq!(HelloReply::Refused(Refusal::Full).encode()[..], b"rf-node\n\0\x01\x03\x04"[..]);
+        assert_eq!(
+            HelloReply::Refused(HandshakeRefusal::Full).encode()[..],
+            b"rf-node\n\0\x01\x03\x04"[..]
+        );
     }
 
     #[test]
     fn what_is_no_message_is_refused() {
-        let (hello, welcome) = (hello().encode(), HelloReply::Refused(Refusal::Full).encode());
+        let (hello, welcome) =
+            (hello().encode(), HelloReply::Refused(HandshakeRefusal::Full).encode());
         for length in 0..hello.len() {
             assert_eq!(Greeting::decode(&hello[..length]), Err(Garbage::Stranger), "{length}");
         }
@@ -369,7 +373,7 @@ mod tests {
     fn damaged_messages_are_read_or_refused() {
         let (hello, nonce) = (hello().encode(), [7; NONCE_BYTES]);
         let welcome = HelloReply::Welcome { has_secret: true, nonce }.encode();
-        let refused = HelloReply::Refused(Refusal::Full).encode();
+        let refused = HelloReply::Refused(HandshakeRefusal::Full).encode();
         let invitation = HelloReply::Invitation([5; KEY_BYTES]).encode();
         for input in crate::damage::damaged(&[&hello, &welcome, &refused, &invitation]) {
             check(&input);

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::login::Login;
-use super::resp::{Decoder, Frame, Limits, encode_command};
+use super::resp::{Decoder, Frame, ReplyLimits, encode_command};
 
 /// Maximum time to connect, and for each answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -92,7 +92,7 @@ impl Client {
         let silent = |why: &str| Unanswered::Silent(why.to_owned());
         let read = async {
             loop {
-                match self.decoder.decode(&mut self.input, &Limits::DEFAULT) {
+                match self.decoder.decode(&mut self.input, &ReplyLimits::DEFAULT) {
                     Ok(Some(frame)) => return Ok(frame),
                     Ok(None) => {}
                     Err(error) => return Err(silent(&error.to_string())),

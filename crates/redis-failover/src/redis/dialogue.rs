@@ -17,7 +17,7 @@ use secrecy::ExposeSecret;
 use super::flavor::{ErrorKind, MIN_REPLICAS_NAMES, ServerError, Words, min_replicas};
 use super::info::{self, Dependence, ServerInfo};
 use super::login::Login;
-use super::resp::{Decoder, Frame, Limits, encode_command};
+use super::resp::{Decoder, Frame, ReplyLimits, encode_command};
 
 /// The name of this program in `CLIENT LIST`.
 const CLIENT_NAME: &str = "redis-failover";
@@ -287,7 +287,7 @@ impl Dialogue {
 
     /// The next reply, if it has arrived. The replies to one probe usually arrive together.
     pub(super) fn received(&mut self) -> Option<Result<Frame, Broken>> {
-        match self.decoder.decode(&mut self.input, &Limits::DEFAULT) {
+        match self.decoder.decode(&mut self.input, &ReplyLimits::DEFAULT) {
             Ok(Some(frame)) => {
                 if self.input.is_empty() {
                     // Thousands of idle connections should not keep their buffers.

@@ -62,7 +62,7 @@ pub(crate) struct Words {
     /// `CLIENT SETNAME` sets the name of a connection.
     pub(crate) client_name: bool,
     /// How writes can be paused without pausing reads.
-    pub(crate) write_pause: WritePause,
+    pub(crate) write_pause: PauseCommands,
     /// The two settings with which a server refuses writes if too few replicas acknowledge them: the number of
     /// replicas, and the maximum age of their acknowledgement in seconds. `None` if it has no such settings.
     pub(crate) min_replicas: Option<[&'static str; 2]>,
@@ -79,7 +79,7 @@ pub(crate) struct Words {
 
 /// How writes can be paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WritePause {
+pub(crate) enum PauseCommands {
     /// Only together with reads.
     None,
     /// `CLIENT PAUSE … WRITE` for a time, or until `CLIENT UNPAUSE`.
@@ -99,7 +99,7 @@ const ALL_REDIS: Words = Words {
     client_kill_types: &["normal", "pubsub"],
     config_rewrite: true,
     client_name: true,
-    write_pause: WritePause::Timed,
+    write_pause: PauseCommands::Timed,
     min_replicas: Some(["min-replicas-to-write", "min-replicas-max-lag"]),
     scattered: false,
     restart: false,
@@ -114,7 +114,7 @@ const LEDISDB: Words = Words {
     // It has the command, but does not save the role.
     config_rewrite: false,
     client_name: false,
-    write_pause: WritePause::ReadOnly,
+    write_pause: PauseCommands::ReadOnly,
     min_replicas: None,
     scattered: true,
     restart: true,
@@ -159,7 +159,7 @@ impl Words {
     /// Makes a server refuse writes without following another one, if it has such a state.
     #[must_use]
     pub(crate) fn part(&self) -> Option<Vec<Bytes>> {
-        let is_there = self.write_pause == WritePause::ReadOnly;
+        let is_there = self.write_pause == PauseCommands::ReadOnly;
         is_there.then(|| command(&[&[self.replicaof][..], &READ_ONLY].concat()))
     }
 
@@ -174,9 +174,9 @@ impl Words {
     #[must_use]
     pub(crate) fn pause_writes(&self, ms: u64) -> Option<Vec<Bytes>> {
         match self.write_pause {
-            WritePause::None => None,
-            WritePause::Timed => Some(command(&["CLIENT", "PAUSE", &ms.to_string(), "WRITE"])),
-            WritePause::ReadOnly => self.part(),
+            PauseCommands::None => None,
+            PauseCommands::Timed => Some(command(&["CLIENT", "PAUSE", &ms.to_string(), "WRITE"])),
+            PauseCommands::ReadOnly => self.part(),
         }
     }
 
@@ -215,9 +215,9 @@ impl Words {
     #[must_use]
     pub(crate) fn resume_writes(&self) -> Option<Vec<Bytes>> {
         match self.write_pause {
-            WritePause::None => None,
-            WritePause::Timed => Some(command(&["CLIENT", "UNPAUSE"])),
-            WritePause::ReadOnly => Some(self.promote()),
+            PauseCommands::None => None,
+            PauseCommands::Timed => Some(command(&["CLIENT", "UNPAUSE"])),
+            PauseCommands::ReadOnly => Some(self.promote()),
         }
     }
 
@@ -246,7 +246,7 @@ impl Words {
         }
         // `CLIENT PAUSE` of older servers has no `WRITE`, and would also pause this program.
         if version < Version::new(6, 2, 0) {
-            words.write_pause = WritePause::None;
+            words.write_pause = PauseCommands::None;
         }
         if version < Version::new(2, 8, 12) {
             words.client_kill_types = &[];

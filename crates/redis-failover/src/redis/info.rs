@@ -13,7 +13,7 @@ use failover_core::instance::{Facts, Flavor, Link, ReplicationId, Role};
 use failover_core::time::Time;
 use memchr::{memchr, memchr_iter};
 
-use super::flavor::{Version, Words, WritePause, shortened};
+use super::flavor::{PauseCommands, Version, Words, shortened};
 use super::resp::Frame;
 
 mod usage;
@@ -253,7 +253,7 @@ pub(crate) fn replication(
     let facts = Facts {
         // This value is not in this section. The connection reads it once.
         ping_period_secs: None,
-        can_pause_writes: server.words.write_pause != WritePause::None,
+        can_pause_writes: server.words.write_pause != PauseCommands::None,
         read_only: is_master && server.read_only,
         log_is_empty: server.flavor == Flavor::Ledisdb && is_zero(fields.last_log_id) && offset > 0,
         keys: None,

@@ -13,7 +13,7 @@ use super::flavor::ServerError;
 
 /// The size limits of one reply. Exceeding a limit is a protocol error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Limits {
+pub(crate) struct ReplyLimits {
     /// The longest string with an announced length.
     pub(crate) bulk_bytes_max: usize,
     /// The longest simple string or error, its type and line end included.
@@ -26,7 +26,7 @@ pub(crate) struct Limits {
     pub(crate) depth_max: usize,
 }
 
-impl Limits {
+impl ReplyLimits {
     /// Real replies are far smaller: `INFO` of a busy server takes 16 KiB, and `ROLE` of a master with a thousand replicas
     /// has about four thousand elements.
     pub(crate) const DEFAULT: Self = Self {
@@ -165,7 +165,7 @@ impl Decoder {
     pub(crate) fn decode(
         &mut self,
         buffer: &mut BytesMut,
-        limits: &Limits,
+        limits: &ReplyLimits,
     ) -> Result<Option<Frame>, ProtocolError> {
         while let Some(piece) = self.piece(buffer, limits)? {
             let reply = match piece {
@@ -185,7 +185,7 @@ impl Decoder {
         &mut self,
         kind: Aggregate,
         missing: usize,
-        limits: &Limits,
+        limits: &ReplyLimits,
     ) -> Result<Option<Frame>, ProtocolError> {
         if self.open.len() >= limits.depth_max {
             return Err(ProtocolError::TooDeep(limits.depth_max));
@@ -215,7 +215,7 @@ impl Decoder {
     fn piece(
         &mut self,
         buffer: &mut BytesMut,
-        limits: &Limits,
+        limits: &ReplyLimits,
     ) -> Result<Option<Piece>, ProtocolError> {
         let Some(&kind) = buffer.first() else {
             return Ok(None);
@@ -257,7 +257,11 @@ impl Decoder {
     }
 
     /// The length of the first line, including its ending. Bytes that were already searched are skipped.
-    fn line(&mut self, buffer: &BytesMut, limits: &Limits) -> Result<Option<usize>, ProtocolError> {
+    fn line(
+        &mut self,
+        buffer: &BytesMut,
+        limits: &ReplyLimits,
+    ) -> Result<Option<usize>, ProtocolError> {
         let reply_rest = limits.reply_bytes_max.saturating_sub(self.reply_bytes);
         let window = buffer.len().min(limits.line_bytes_max).min(reply_rest);
         let unsearched = buffer.get(self.searched_bytes..window).unwrap_or(&[]);
@@ -286,7 +290,7 @@ impl Decoder {
         kind: Blob,
         line_bytes: usize,
         buffer: &mut BytesMut,
-        limits: &Limits,
+        limits: &ReplyLimits,
     ) -> Result<Option<Piece>, ProtocolError> {
         let text = &buffer[1..line_bytes - 2];
         if text == b"-1" && matches!(kind, Blob::Bulk) {
@@ -323,7 +327,7 @@ impl Decoder {
         &mut self,
         text: &[u8],
         values_per_item: usize,
-        limits: &Limits,
+        limits: &ReplyLimits,
     ) -> Result<usize, ProtocolError> {
         let values = length(text)?.saturating_mul(values_per_item);
         self.reply_elements = self.reply_elements.saturating_add(values);

@@ -8,7 +8,7 @@ use super::{acl, change, connection, describe, groups, info, lists, node, settin
 use crate::auth::Rights;
 
 /// One command, or a container of subcommands.
-pub(super) struct Command {
+pub(super) struct CommandSpec {
     pub(super) name: &'static str,
     /// Number of words with the name, or the negative minimum.
     pub(super) arity: i64,
@@ -19,16 +19,16 @@ pub(super) struct Command {
     pub(super) within: &'static [(&'static str, i64)],
 }
 
-const fn command(name: &'static str, arity: i64) -> Command {
-    Command { name, arity, flags: &["fast"], categories: &["fast", "connection"], within: &[] }
+const fn command(name: &'static str, arity: i64) -> CommandSpec {
+    CommandSpec { name, arity, flags: &["fast"], categories: &["fast", "connection"], within: &[] }
 }
 
-const fn subscription(name: &'static str, arity: i64) -> Command {
-    Command { flags: &["pubsub"], categories: &["pubsub", "slow"], ..command(name, arity) }
+const fn subscription(name: &'static str, arity: i64) -> CommandSpec {
+    CommandSpec { flags: &["pubsub"], categories: &["pubsub", "slow"], ..command(name, arity) }
 }
 
-const fn container(name: &'static str, within: &'static [(&'static str, i64)]) -> Command {
-    Command {
+const fn container(name: &'static str, within: &'static [(&'static str, i64)]) -> CommandSpec {
+    CommandSpec {
         flags: &["admin"],
         categories: &["admin", "slow", "dangerous"],
         within,
@@ -39,7 +39,7 @@ const fn container(name: &'static str, within: &'static [(&'static str, i64)]) -
 /// All commands, sorted by name.
 // A table is easier to read with one line for each command.
 #[rustfmt::skip]
-pub(super) static COMMANDS: &[Command] = &[
+pub(super) static COMMANDS: &[CommandSpec] = &[
     container("acl", &[
         ("acl|cat", -2), ("acl|getuser", 3), ("acl|help", 2), ("acl|list", 2), ("acl|users", 2), ("acl|whoami", 2),
     ]),
@@ -49,7 +49,7 @@ pub(super) static COMMANDS: &[Command] = &[
         ("client|kill", -3), ("client|list", -2), ("client|no-evict", 3), ("client|reply", 3), ("client|setinfo", 4),
         ("client|setname", 3), ("client|tracking", -3),
     ]),
-    Command { within: &[
+    CommandSpec { within: &[
         ("command|count", 2), ("command|docs", -2), ("command|help", 2), ("command|info", -2), ("command|list", -2),
     ], ..command("command", -1) },
     command("hello", -1),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::commands::{COMMANDS, Command, text};
+use super::commands::{COMMANDS, CommandSpec, text};
 use super::reply::ClientReply;
 
 const HELP: &[&str] = &[
@@ -26,7 +26,8 @@ pub(super) fn answer(what: &str, args: &[Bytes]) -> ClientReply {
         "count" => ClientReply::Integer(i64::try_from(COMMANDS.len()).unwrap_or(i64::MAX)),
         "docs" => ClientReply::Map(Vec::new()),
         "list" => {
-            let within = |command: &'static Command| command.within.iter().map(|(name, _)| *name);
+            let within =
+                |command: &'static CommandSpec| command.within.iter().map(|(name, _)| *name);
             ClientReply::texts(
                 COMMANDS.iter().flat_map(|all| std::iter::once(all.name).chain(within(all))),
             )
@@ -42,14 +43,14 @@ fn one(name: &str) -> ClientReply {
     found.map_or(ClientReply::NullArray, details)
 }
 
-fn details(command: &Command) -> ClientReply {
+fn details(command: &CommandSpec) -> ClientReply {
     let within =
         command.within.iter().map(|(name, arity)| entry(command, name, *arity, Vec::new()));
     entry(command, command.name, command.arity, within.collect())
 }
 
 /// Name, arity, flags, first key, last key, step, categories, tips, key specifications, subcommands.
-fn entry(command: &Command, name: &str, arity: i64, within: Vec<ClientReply>) -> ClientReply {
+fn entry(command: &CommandSpec, name: &str, arity: i64, within: Vec<ClientReply>) -> ClientReply {
     let words = |words: &[&str], mark: &str| {
         ClientReply::Set(
             words.iter().map(|word| ClientReply::Simple(format!("{mark}{word}"))).collect(),

@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::auth::{Access, Caller, Peer, Rights};
 use crate::config::{SentinelUser, password_in};
-use crate::watched_files::{Content, FileFault, Kept, Source};
+use crate::watched_files::{Content, FileFault, Source, WatchedFiles};
 
 /// The user of a client that names none.
 pub(super) const DEFAULT_USER: &str = "default";
@@ -16,7 +16,7 @@ pub(super) const DEFAULT_USER: &str = "default";
 /// The accepted logins.
 #[derive(Debug, Default)]
 pub(crate) struct ClientLogins {
-    file: Option<Kept<PasswordFile>>,
+    file: Option<WatchedFiles<PasswordFile>>,
     /// If empty, only tokens and the password in the file are accepted.
     users: Vec<SentinelUser>,
     access: Access,
@@ -29,7 +29,7 @@ struct PasswordFile(PathBuf);
 impl ClientLogins {
     /// Reads the file. If the file is unusable, no client can log in with its password.
     pub(crate) fn new(file: Option<PathBuf>, users: Vec<SentinelUser>, access: Access) -> Self {
-        Self { file: file.map(|path| Kept::or_nothing(PasswordFile(path))), users, access }
+        Self { file: file.map(|path| WatchedFiles::or_nothing(PasswordFile(path))), users, access }
     }
 
     /// Whether the default user has a password.

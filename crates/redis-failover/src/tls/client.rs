@@ -13,7 +13,7 @@ use rustls::pki_types::ServerName;
 use super::Outgoing;
 use super::config::TlsConfig;
 use super::trust::{ANY_NAME, SettingNames, Trust};
-use crate::watched_files::{FileFault, Kept};
+use crate::watched_files::{FileFault, WatchedFiles};
 
 static WORDS: SettingNames = SettingNames {
     name: "certificates for connections to servers",
@@ -29,13 +29,13 @@ static WORDS: SettingNames = SettingNames {
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
     config: Arc<TlsConfig>,
-    trust: Kept<Trust>,
+    trust: WatchedFiles<Trust>,
 }
 
 impl Tls {
     /// Reads the files.
     pub(crate) fn new(config: &TlsConfig) -> Result<Self, FileFault> {
-        let trust = Kept::new(Trust::of(config, &WORDS))?;
+        let trust = WatchedFiles::new(Trust::of(config, &WORDS))?;
         Ok(Self { config: Arc::new(config.clone()), trust })
     }
 
@@ -73,7 +73,7 @@ pub(crate) struct TlsSession {
     tls: Box<ClientConnection>,
     /// The name that the certificate must have.
     name: String,
-    trust: Kept<Trust>,
+    trust: WatchedFiles<Trust>,
     /// Whether the server has sent anything.
     has_heard: bool,
 }

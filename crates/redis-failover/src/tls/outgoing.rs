@@ -11,7 +11,7 @@ use tokio_rustls::client::TlsStream;
 
 use super::config::TlsConfig;
 use super::trust::{SettingNames, Trust};
-use crate::watched_files::{FileFault, Kept};
+use crate::watched_files::{FileFault, WatchedFiles};
 
 static NODES: SettingNames = SettingNames {
     name: "certificates for connections to nodes",
@@ -48,26 +48,26 @@ pub(crate) type OutgoingStream = Box<TlsStream<TcpStream>>;
 
 /// How these connections are encrypted, and which servers are trusted.
 #[derive(Clone, Debug)]
-pub(crate) struct Outgoing(Kept<Trust>);
+pub(crate) struct Outgoing(WatchedFiles<Trust>);
 
 impl Outgoing {
     /// To nodes. Reads the files.
     pub(crate) fn to_nodes(config: &TlsConfig) -> Result<Self, FileFault> {
-        Kept::new(Trust::of(config, &NODES)).map(Self)
+        WatchedFiles::new(Trust::of(config, &NODES)).map(Self)
     }
 
     /// To the servers of etcd. Reads the files.
     pub(crate) fn to_etcd(config: &TlsConfig) -> Result<Self, FileFault> {
-        Kept::new(Trust::of(config, &ETCD)).map(Self)
+        WatchedFiles::new(Trust::of(config, &ETCD)).map(Self)
     }
 
     /// To the servers of ZooKeeper. Reads the files.
     pub(crate) fn to_zookeeper(config: &TlsConfig) -> Result<Self, FileFault> {
-        Kept::new(Trust::of(config, &ZOOKEEPER)).map(Self)
+        WatchedFiles::new(Trust::of(config, &ZOOKEEPER)).map(Self)
     }
 
     /// With the files of another kind of connection.
-    pub(super) fn with(trust: Kept<Trust>) -> Self {
+    pub(super) fn with(trust: WatchedFiles<Trust>) -> Self {
         Self(trust)
     }
 

@@ -17,7 +17,7 @@ use tokio_rustls::server::TlsStream;
 use super::config::ListenTlsConfig;
 use super::pem;
 use crate::thread_priority;
-use crate::watched_files::{Content, FileFault, Kept, Source};
+use crate::watched_files::{Content, FileFault, Source, WatchedFiles};
 
 /// An encrypted connection from a client.
 pub(crate) type Accepted = Box<TlsStream<TcpStream>>;
@@ -25,7 +25,7 @@ pub(crate) type Accepted = Box<TlsStream<TcpStream>>;
 /// The certificate of the listeners, and which client certificates they accept. Clones share the files.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificates {
-    kept: Kept<Files>,
+    kept: WatchedFiles<Files>,
     /// Clients need no certificate, because they can log in.
     is_optional: bool,
     /// Started for the first client.
@@ -57,7 +57,7 @@ pub(crate) fn has_certificate(stream: &Accepted) -> bool {
 impl Certificates {
     /// Reads the files. Certificates of clients are optional if there are tokens to log in with.
     pub(crate) fn new(config: &ListenTlsConfig, has_tokens: bool) -> Result<Self, FileFault> {
-        let kept = Kept::new(Files(config.clone()))?;
+        let kept = WatchedFiles::new(Files(config.clone()))?;
         Ok(Self { kept, is_optional: has_tokens, worker: Arc::default() })
     }
 

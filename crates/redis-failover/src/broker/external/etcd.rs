@@ -23,7 +23,7 @@ use self::http::{Http, RequestError};
 pub(super) use self::watch::EtcdWatch;
 use super::Who;
 use super::layout::{self, CandidateInfo, NodeInfo};
-use super::store::{Expect, Fence, Item, NotWritten, Op};
+use super::store::{Candidacy, Expect, Item, NotWritten, Op};
 use crate::config::EtcdConfig;
 use crate::tls::Outgoing;
 use crate::watched_files::FileFault;
@@ -221,7 +221,7 @@ impl EtcdSession {
         Ok((session, watch))
     }
 
-    pub(super) async fn announce(&self, who: &Who) -> Result<Fence, String> {
+    pub(super) async fn announce(&self, who: &Who) -> Result<Candidacy, String> {
         let ttl_s = self.ttl.as_millis().div_ceil(1000);
         let broken = |error: RequestError| {
             format!("etcd did not register this node as a candidate: {error}")
@@ -248,7 +248,7 @@ impl EtcdSession {
         let candidate = put(&path, &serde_json::to_value(&info).map_err(text)?);
         let body = json!({ "compare": [], "success": [node, candidate] });
         let written: Transaction = self.http.call("/v3/kv/txn", &body).await.map_err(broken)?;
-        Ok(Fence { path, created: written.header.revision })
+        Ok(Candidacy { path, created: written.header.revision })
     }
 
     pub(super) fn lease(&self) -> Duration {
@@ -271,7 +271,11 @@ impl EtcdSession {
         if kept.result.ttl == 0 { Err(NotWritten::Fenced) } else { Ok(()) }
     }
 
-    pub(super) async fn write(&self, fence: Option<&Fence>, ops: &[Op]) -> Result<u64, NotWritten> {
+    pub(super) async fn write(
+        &self,
+        fence: Option<&Candidacy>,
+        ops: &[Op],
+    ) -> Result<u64, NotWritten> {
         let mut compare = Vec::new();
         let mut success = Vec::new();
         let mut failure = Vec::new();

@@ -18,7 +18,7 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A store from which, or to which, a record is copied.
 pub(crate) struct Copy {
     session: StoreSession,
-    watch: super::store::Watch,
+    watch: super::store::StoreWatch,
 }
 
 /// The content of a store.

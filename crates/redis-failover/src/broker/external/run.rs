@@ -15,7 +15,9 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use super::absent::Absent;
 use super::groups::{StoredGroups, put};
 use super::layout::{self, LeaderInfo, ParsedPath};
-use super::store::{Expect, Fence, Item, NotWritten, StoreNews, StoreSession, Update, Watch};
+use super::store::{
+    Candidacy, Expect, Item, NotWritten, StoreNews, StoreSession, StoreWatch, Update,
+};
 use super::write::{PendingProposal, ProposalWriter};
 use super::{ExternalBroker, lock};
 use crate::broker::Ended;
@@ -67,8 +69,8 @@ impl LastingState {
 /// A session and its state.
 struct Served {
     session: Arc<StoreSession>,
-    watch: Watch,
-    own: Fence,
+    watch: StoreWatch,
+    own: Candidacy,
     writer: ProposalWriter,
     /// Whether this node, as the leader, has written that it leads.
     is_announced: bool,
@@ -197,7 +199,7 @@ impl ExternalBroker {
         }
     }
 
-    async fn load(&self, watch: &mut Watch) -> StoreNews {
+    async fn load(&self, watch: &mut StoreWatch) -> StoreNews {
         match timeout(LOAD_TIMEOUT, watch.load()).await {
             Ok(Ok(news)) => news,
             Ok(Err(why)) => StoreNews::Lost(why),

@@ -11,14 +11,14 @@ use failover_core::node::{Leadership, NodeId, Token};
 use failover_core::time::Time;
 
 use super::layout::{CandidateInfo, MemberInfo, NodeInfo, ParsedPath};
-use super::store::{Fence, Item};
+use super::store::{Candidacy, Item};
 
 /// How long a confirmation of the leader is valid. A command takes less time.
 const CONFIRMED_MAX: Duration = Duration::from_millis(250);
 
 /// A node that could lead.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Candidate {
+struct LeaderCandidate {
     path: String,
     node: NodeId,
     /// The run of the node. The original does not write it.
@@ -29,7 +29,7 @@ struct Candidate {
 #[derive(Debug, Default)]
 pub(super) struct Standing {
     /// The candidates by age: the oldest one leads.
-    candidates: BTreeMap<u64, Candidate>,
+    candidates: BTreeMap<u64, LeaderCandidate>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     members: BTreeMap<NodeId, MemberInfo>,
     session: Option<SessionStanding>,
@@ -41,7 +41,7 @@ pub(super) struct Standing {
 /// This node's session.
 #[derive(Debug)]
 struct SessionStanding {
-    own: Fence,
+    own: Candidacy,
     lease: Duration,
     /// When the last renewal was sent that proved the candidacy of this node.
     renewed: Option<Time>,
@@ -51,7 +51,7 @@ struct SessionStanding {
 
 impl Standing {
     /// A new session began. Forgets the state of the one before.
-    pub(super) fn begin(&mut self, own: Fence, lease: Duration) {
+    pub(super) fn begin(&mut self, own: Candidacy, lease: Duration) {
         self.session = Some(SessionStanding { own, lease, renewed: None, is_read: false });
         self.confirmed = None;
     }
@@ -98,7 +98,7 @@ impl Standing {
                     let info: Option<CandidateInfo> = read(Some(item));
                     let run = info.as_ref().and_then(|info| info.run);
                     let node = info.map_or_else(|| NodeId::new(path), |info| info.name());
-                    let candidate = Candidate { path: path.to_owned(), node, run };
+                    let candidate = LeaderCandidate { path: path.to_owned(), node, run };
                     self.candidates.insert(item.created, candidate);
                 }
             }
@@ -121,7 +121,7 @@ impl Standing {
 
     /// The store answered a request that was sent at that time. With `renewed`, that also proved the candidacy of this
     /// node.
-    pub(super) fn answered(&mut self, sent: Time, renewed: Option<&Fence>) {
+    pub(super) fn answered(&mut self, sent: Time, renewed: Option<&Candidacy>) {
         self.contact = self.contact.max(Some(sent));
         if let Some(session) = &mut self.session
             && renewed == Some(&session.own)
@@ -136,7 +136,7 @@ impl Standing {
     }
 
     /// The candidacy of this node, if it is the first one.
-    pub(super) fn leading(&self) -> Option<&Fence> {
+    pub(super) fn leading(&self) -> Option<&Candidacy> {
         let own = &self.session.as_ref()?.own;
         let first = *self.candidates.first_key_value()?.0;
         (first == own.created).then_some(own)
@@ -180,7 +180,7 @@ impl Standing {
     }
 
     /// Whether the process of a candidate is still the current run of its node, as far as is known.
-    fn is_alive(&self, candidate: &Candidate) -> bool {
+    fn is_alive(&self, candidate: &LeaderCandidate) -> bool {
         candidate
             .run
             .is_none_or(|run| self.nodes.get(&candidate.node).is_some_and(|node| node.run == run))
@@ -252,8 +252,8 @@ mod tests {
         (format!("candidates/{created}"), Item { value, created, version: 0, changed: created })
     }
 
-    fn fence(created: u64) -> Fence {
-        Fence { path: format!("candidates/{created}"), created }
+    fn fence(created: u64) -> Candidacy {
+        Candidacy { path: format!("candidates/{created}"), created }
     }
 
     /// The candidate 7, with these others.

@@ -92,7 +92,7 @@ pub(super) enum Expect {
 
 /// The candidate that a write belongs to. The write succeeds only while this candidate leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fence {
+pub(super) struct Candidacy {
     pub(super) path: String,
     pub(super) created: u64,
 }
@@ -119,7 +119,7 @@ pub(super) enum StoreSession {
 
 /// The source of news.
 #[derive(Debug)]
-pub(super) enum Watch {
+pub(super) enum StoreWatch {
     Zk(zk::ZkWatch),
     Etcd(etcd::EtcdWatch),
 }
@@ -129,15 +129,15 @@ impl StoreSession {
     ///
     /// # Errors
     /// The reason as a sentence.
-    pub(super) async fn open(place: &Where) -> Result<(Self, Watch), String> {
+    pub(super) async fn open(place: &Where) -> Result<(Self, StoreWatch), String> {
         match place {
             Where::Zk(place) => {
                 let (session, watch) = ZkSession::open(place).await?;
-                Ok((Self::Zk(session), Watch::Zk(watch)))
+                Ok((Self::Zk(session), StoreWatch::Zk(watch)))
             }
             Where::Etcd(place) => {
                 let (session, watch) = EtcdSession::open(place).await?;
-                Ok((Self::Etcd(session), Watch::Etcd(watch)))
+                Ok((Self::Etcd(session), StoreWatch::Etcd(watch)))
             }
         }
     }
@@ -157,7 +157,7 @@ impl StoreSession {
     ///
     /// # Errors
     /// The reason as a sentence.
-    pub(super) async fn announce(&self, who: &Who) -> Result<Fence, String> {
+    pub(super) async fn announce(&self, who: &Who) -> Result<Candidacy, String> {
         match self {
             Self::Zk(zk) => zk.announce(who).await,
             Self::Etcd(etcd) => etcd.announce(who).await,
@@ -184,7 +184,7 @@ impl StoreSession {
     ///
     /// # Errors
     /// If the renewal was not acknowledged.
-    pub(super) async fn renew(&self, leads: Option<&Fence>) -> Result<(), NotWritten> {
+    pub(super) async fn renew(&self, leads: Option<&Candidacy>) -> Result<(), NotWritten> {
         match self {
             Self::Zk(zk) => zk.renew(leads).await,
             Self::Etcd(etcd) => etcd.renew().await,
@@ -195,7 +195,11 @@ impl StoreSession {
     ///
     /// # Errors
     /// If nothing was written, or the outcome is unknown.
-    pub(super) async fn write(&self, fence: Option<&Fence>, ops: &[Op]) -> Result<u64, NotWritten> {
+    pub(super) async fn write(
+        &self,
+        fence: Option<&Candidacy>,
+        ops: &[Op],
+    ) -> Result<u64, NotWritten> {
         match self {
             Self::Zk(zk) => zk.write(fence, ops).await,
             Self::Etcd(etcd) => etcd.write(fence, ops).await,
@@ -233,7 +237,7 @@ impl StoreSession {
     }
 }
 
-impl Watch {
+impl StoreWatch {
     /// Waits for the next news.
     pub(super) async fn next(&mut self) -> StoreNews {
         match self {

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::groups::{StoredGroups, WritePlan};
-use super::store::{Fence, NotWritten, OPS_MAX, StoreSession, WRITE_BYTES_MAX};
+use super::store::{Candidacy, NotWritten, OPS_MAX, StoreSession, WRITE_BYTES_MAX};
 
 /// Maximum number of changes in one part. With its history each change takes up to three operations, and the end of a
 /// write takes two more.
@@ -105,7 +105,7 @@ impl ProposalWriter {
         &mut self,
         acting: Option<Token>,
         groups: &StoredGroups,
-        (session, fence): (&Arc<StoreSession>, &Fence),
+        (session, fence): (&Arc<StoreSession>, &Candidacy),
     ) -> Vec<Event> {
         let mut events = Vec::new();
         if self.is_writing() {

@@ -20,7 +20,7 @@ use self::relay::Relay;
 pub(super) use self::watch::ZkWatch;
 use super::Who;
 use super::layout::{self, CandidateInfo, NodeInfo};
-use super::store::{Expect, Fence, NotWritten, Op};
+use super::store::{Candidacy, Expect, NotWritten, Op};
 use crate::config::ZkConfig;
 use crate::tls::Outgoing;
 use crate::watched_files::FileFault;
@@ -115,7 +115,7 @@ impl ZkSession {
         Ok((session, watch))
     }
 
-    pub(super) async fn announce(&self, who: &Who) -> Result<Fence, String> {
+    pub(super) async fn announce(&self, who: &Who) -> Result<Candidacy, String> {
         self.prepare().await?;
         self.warn_if_open().await;
         let node = text(&NodeInfo::of(who));
@@ -134,7 +134,7 @@ impl ZkSession {
             })?;
         let path = format!("{LOCK}{sequence}");
         self.own().push(path.clone());
-        Ok(Fence { path, created: number(stat.czxid) })
+        Ok(Candidacy { path, created: number(stat.czxid) })
     }
 
     /// Creates the nodes that must exist before any write.
@@ -209,7 +209,7 @@ impl ZkSession {
         self.timeout / 8
     }
 
-    pub(super) async fn renew(&self, leads: Option<&Fence>) -> Result<(), NotWritten> {
+    pub(super) async fn renew(&self, leads: Option<&Candidacy>) -> Result<(), NotWritten> {
         match leads {
             Some(fence) => {
                 let value = fence.created.to_string().into_bytes();
@@ -221,7 +221,11 @@ impl ZkSession {
         }
     }
 
-    pub(super) async fn write(&self, fence: Option<&Fence>, ops: &[Op]) -> Result<u64, NotWritten> {
+    pub(super) async fn write(
+        &self,
+        fence: Option<&Candidacy>,
+        ops: &[Op],
+    ) -> Result<u64, NotWritten> {
         let mut writer = self.client.new_multi_writer();
         let built = (|| {
             if let Some(fence) = fence {

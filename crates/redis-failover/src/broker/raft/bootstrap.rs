@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::message::{About, Answer, Fresh, MemberCall};
+use super::message::{About, Fresh, MemberAnswer, MemberCall};
 use super::store::{Founder, StoredCluster};
 use super::types::{MemberId, random, show};
 use super::{RaftBroker, lock};
@@ -218,13 +218,13 @@ impl RaftBroker {
 
     pub(super) async fn hello(&self, addr: &Addr, limit: Duration) -> Option<(Addr, LastAnswer)> {
         match self.call(addr, &MemberCall::Hello, limit).await.ok()? {
-            Answer::Fresh(fresh) => Some((addr.clone(), LastAnswer::Fresh(fresh))),
-            Answer::Member(about) => Some((addr.clone(), LastAnswer::Member(about))),
-            Answer::Raft(_)
-            | Answer::Joined(_)
-            | Answer::Noted
-            | Answer::Elsewhere(_)
-            | Answer::Refused(_) => None,
+            MemberAnswer::Fresh(fresh) => Some((addr.clone(), LastAnswer::Fresh(fresh))),
+            MemberAnswer::Member(about) => Some((addr.clone(), LastAnswer::Member(about))),
+            MemberAnswer::Raft(_)
+            | MemberAnswer::Joined(_)
+            | MemberAnswer::Noted
+            | MemberAnswer::Elsewhere(_)
+            | MemberAnswer::Refused(_) => None,
         }
     }
 
@@ -259,14 +259,17 @@ impl RaftBroker {
             // The leader may change meanwhile. The next attempt finds the new one.
             for _ in 0..2 {
                 match self.call(&target, join, HELLO_TIMEOUT).await {
-                    Ok(Answer::Noted) => return Ok(()),
-                    Ok(Answer::Elsewhere(leader)) => target = leader,
-                    Ok(Answer::Refused(refused)) => {
+                    Ok(MemberAnswer::Noted) => return Ok(()),
+                    Ok(MemberAnswer::Elsewhere(leader)) => target = leader,
+                    Ok(MemberAnswer::Refused(refused)) => {
                         why = format!("{target} says: {refused}");
                         break;
                     }
                     Ok(
-                        Answer::Raft(_) | Answer::Fresh(_) | Answer::Member(_) | Answer::Joined(_),
+                        MemberAnswer::Raft(_)
+                        | MemberAnswer::Fresh(_)
+                        | MemberAnswer::Member(_)
+                        | MemberAnswer::Joined(_),
                     )
                     | Err(_) => break,
                 }

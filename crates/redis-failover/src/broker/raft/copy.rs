@@ -9,7 +9,7 @@ use openraft::{CommittedLeaderId, EntryPayload, Membership};
 
 use super::machine::replay;
 use super::store::{Opened, Store, StoredCluster, exists};
-use super::types::{LogId, Member, MemberId, SnapshotMeta, StoredMembership, Vote, random};
+use super::types::{LogId, MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, random};
 
 /// The term and the index of the first entry in a copied record.
 const FIRST: u64 = 1;
@@ -52,7 +52,7 @@ pub(crate) async fn write(dir: &Path, addr: &Addr, record: &Record) -> Result<()
     let opened = open(dir, addr).await?;
     let id = MemberId::first(addr);
     let last = LogId::new(CommittedLeaderId::new(FIRST, id), FIRST);
-    let members = BTreeMap::from([(id, Member { addr: addr.clone() })]);
+    let members = BTreeMap::from([(id, RaftMember { addr: addr.clone() })]);
     let membership = Membership::new(vec![BTreeSet::from([id])], members);
     let cluster = StoredCluster { id: random()?, list: vec![addr.clone()], founders: Vec::new() };
     let covers = SnapshotMeta {

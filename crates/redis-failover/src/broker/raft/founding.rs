@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::bootstrap::{HELLO_TIMEOUT, LastAnswer, RepeatedMessage};
 use super::message::About;
 use super::store::StoredCluster;
-use super::types::{Member, MemberId, Raft, random, show};
+use super::types::{MemberId, Raft, RaftMember, random, show};
 use super::{RaftBroker, RunningRaft};
 
 /// Time that a founder waits for the first entry before it acts. The one with the lowest address writes it at once.
@@ -29,8 +29,8 @@ pub(super) async fn write_first(raft: &Raft, list: &[Addr]) -> Result<(), String
     if raft.is_initialized().await.map_err(|error| failed(&error))? {
         return Ok(());
     }
-    let member = |addr: &Addr| (MemberId::first(addr), Member { addr: addr.clone() });
-    let members: BTreeMap<MemberId, Member> = list.iter().map(member).collect();
+    let member = |addr: &Addr| (MemberId::first(addr), RaftMember { addr: addr.clone() });
+    let members: BTreeMap<MemberId, RaftMember> = list.iter().map(member).collect();
     raft.initialize(members).await.map_err(|error| failed(&error))
 }
 

@@ -16,7 +16,7 @@ use super::machine::Applied;
 use super::network::Network;
 use super::silence::{Patience, Silence};
 use super::store::DiskFailure;
-use super::types::{LogId, Member, MemberId, Raft, StoredMembership, name};
+use super::types::{LogId, MemberId, Raft, RaftMember, StoredMembership, name};
 use crate::broker::Ended;
 
 /// How often the lease is checked, and whether this node should start an election.
@@ -30,10 +30,10 @@ const CALM_LOOKS_MIN: u32 = 3;
 const SILENT_ELECTIONS: u32 = 2;
 const SILENT_STILL_TIMES: u32 = 5;
 
-type MemberMetrics = RaftMetrics<MemberId, Member>;
+type MemberMetrics = RaftMetrics<MemberId, RaftMember>;
 
 /// A term that this node leads.
-struct Reign {
+struct LedTerm {
     term: u64,
     /// The end of its log when it began to lead. A restarted leader leads at once, before it knows which part of its
     /// log was agreed.
@@ -116,7 +116,7 @@ impl Watcher {
     fn look(
         &self,
         seen: &MemberMetrics,
-        reign: &mut Option<Reign>,
+        reign: &mut Option<LedTerm>,
         applied: Option<&LogId>,
         (now, silent): (Time, Duration),
     ) -> Leadership {
@@ -134,7 +134,7 @@ impl Watcher {
                 Some(reign) if reign.term == term => reign.log_index,
                 Some(_) | None => {
                     let log_index = seen.last_log_index;
-                    *reign = Some(Reign { term, log_index });
+                    *reign = Some(LedTerm { term, log_index });
                     log_index
                 }
             };

@@ -13,7 +13,7 @@ use failover_core::node::Token;
 use failover_core::time::Time;
 use openraft::Membership;
 
-use super::types::{Member, MemberId};
+use super::types::{MemberId, RaftMember};
 
 /// This part of the election time-out is not used, because the clocks of two hosts differ.
 const DRIFT_PART: u32 = 8;
@@ -85,7 +85,7 @@ impl Lease {
     }
 
     /// Sets the voters.
-    pub(crate) fn set_voters(&self, membership: &Membership<MemberId, Member>) {
+    pub(crate) fn set_voters(&self, membership: &Membership<MemberId, RaftMember>) {
         let configs = membership.get_joint_config();
         let mut state = self.state();
         let mut both = state.configs.iter().zip(configs);

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use super::propose::Ours;
 use super::store::Store;
 use super::types::{
-    Entry, LogId, Member, MemberId, ProcessRun, Proposal, SnapshotMeta, StorageError,
+    LogEntry, LogId, MemberId, ProcessRun, Proposal, RaftMember, SnapshotMeta, StorageError,
     StoredMembership, Types,
 };
 
@@ -78,7 +78,7 @@ pub(super) struct Replayed {
     /// The last entry in that part.
     pub(super) last: Option<LogId>,
     /// Later entries, which may or may not have been agreed.
-    pub(super) rest: Vec<Entry>,
+    pub(super) rest: Vec<LogEntry>,
     /// The record including these entries.
     pub(super) all: Record,
     /// The members according to that record.
@@ -151,7 +151,7 @@ impl MachineState {
         Ok(Self { record, last, membership, live: false })
     }
 
-    fn apply(&mut self, entry: Entry, ours: &Ours, told: &mut Vec<Event>) {
+    fn apply(&mut self, entry: LogEntry, ours: &Ours, told: &mut Vec<Event>) {
         let term = entry.log_id.leader_id.term;
         self.last = Some(entry.log_id);
         match entry.payload {
@@ -206,14 +206,15 @@ impl RaftStateMachine<Types> for Machine {
 
     async fn applied_state(
         &mut self,
-    ) -> Result<(Option<LogId>, openraft::StoredMembership<MemberId, Member>), StorageError> {
+    ) -> Result<(Option<LogId>, openraft::StoredMembership<MemberId, RaftMember>), StorageError>
+    {
         let state = self.shared.state();
         Ok((state.last, state.membership.clone()))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<()>, StorageError>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
+        I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let (mut results, mut told) = (Vec::new(), Vec::new());

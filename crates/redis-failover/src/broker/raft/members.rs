@@ -14,8 +14,8 @@ use openraft::{ChangeMembers, ServerState};
 use tokio::sync::MutexGuard;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::message::{Answer, MemberCall};
-use super::types::{Member, MemberId, name};
+use super::message::{MemberAnswer, MemberCall};
+use super::types::{MemberId, RaftMember, name};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::{MemberView, NotChanged, Role};
 
@@ -33,7 +33,7 @@ const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
 const TIDY_INTERVAL: Duration = Duration::from_secs(1);
 
 type Changing<'a> = MutexGuard<'a, ()>;
-type MembershipWrite<T> = Result<T, RaftError<MemberId, ClientWriteError<MemberId, Member>>>;
+type MembershipWrite<T> = Result<T, RaftError<MemberId, ClientWriteError<MemberId, RaftMember>>>;
 
 impl RaftBroker {
     /// All members by address.
@@ -119,21 +119,21 @@ impl RaftBroker {
     }
 
     /// Answers a node that has the address of a member and wants to vote.
-    pub(super) fn joins(&self, cluster: u64, id: MemberId, addr: Addr) -> Answer {
+    pub(super) fn joins(&self, cluster: u64, id: MemberId, addr: Addr) -> MemberAnswer {
         let Some(running) = self.running() else {
-            return Answer::Refused("this node is not a member yet".to_owned());
+            return MemberAnswer::Refused("this node is not a member yet".to_owned());
         };
         if running.network.cluster != cluster {
-            return Answer::Refused("this node belongs to another cluster".to_owned());
+            return MemberAnswer::Refused("this node belongs to another cluster".to_owned());
         }
         if self.leading().is_err() {
             return match running.leader() {
-                Some(leader) => Answer::Elsewhere(leader),
-                None => Answer::Refused("there is no leader now".to_owned()),
+                Some(leader) => MemberAnswer::Elsewhere(leader),
+                None => MemberAnswer::Refused("there is no leader now".to_owned()),
             };
         }
         if running.at(&addr).is_empty() {
-            return Answer::Refused(format!(
+            return MemberAnswer::Refused(format!(
                 "no member has the address {addr}: add it with POST /v1/cluster/members {{\"addr\":\"{addr}\"}}"
             ));
         }
@@ -147,7 +147,7 @@ impl RaftBroker {
                 tracing::warn!("{addr} could not be added again: {error}");
             }
         });
-        Answer::Noted
+        MemberAnswer::Noted
     }
 
     /// Completes and starts changes of the members while this node leads.
@@ -170,7 +170,7 @@ impl RaftBroker {
         let mut newcomers = Vec::new();
         for addr in &self.0.settings.cluster {
             if running.at(addr).is_empty()
-                && let Ok(Answer::Fresh(_)) =
+                && let Ok(MemberAnswer::Fresh(_)) =
                     self.call(addr, &MemberCall::Hello, INVITE_TIMEOUT).await
             {
                 newcomers.push(addr.clone());
@@ -208,16 +208,16 @@ impl RaftBroker {
     ) -> Result<(), NotChanged> {
         let Some(cluster) = self.meta().cluster else { return Err(no_leader()) };
         let id = match self.call(addr, &MemberCall::Invite(cluster), INVITE_TIMEOUT).await {
-            Ok(Answer::Joined(id)) => id,
-            Ok(Answer::Refused(why)) => {
+            Ok(MemberAnswer::Joined(id)) => id,
+            Ok(MemberAnswer::Refused(why)) => {
                 return Err(refused(format!("the node {addr} says: {why}")));
             }
             Ok(
-                Answer::Raft(_)
-                | Answer::Fresh(_)
-                | Answer::Member(_)
-                | Answer::Noted
-                | Answer::Elsewhere(_),
+                MemberAnswer::Raft(_)
+                | MemberAnswer::Fresh(_)
+                | MemberAnswer::Member(_)
+                | MemberAnswer::Noted
+                | MemberAnswer::Elsewhere(_),
             ) => {
                 return Err(refused(format!("the node {addr} sent an unexpected answer")));
             }
@@ -306,7 +306,7 @@ impl RunningRaft {
         addr: &Addr,
         out: BTreeSet<MemberId>,
     ) -> Result<(), NotChanged> {
-        let learner = ChangeMembers::AddNodes([(id, Member { addr: addr.clone() })].into());
+        let learner = ChangeMembers::AddNodes([(id, RaftMember { addr: addr.clone() })].into());
         self.change_keeping(learner).await?;
         self.promote(id, addr, out).await
     }
@@ -349,7 +349,7 @@ impl RunningRaft {
     }
 
     /// Changes the members. Those that lose their vote are removed.
-    async fn change(&self, change: ChangeMembers<MemberId, Member>) -> Result<(), NotChanged> {
+    async fn change(&self, change: ChangeMembers<MemberId, RaftMember>) -> Result<(), NotChanged> {
         let written = timeout(AGREE_TIMEOUT, self.raft.change_membership(change, false)).await;
         ended(written)
     }
@@ -357,7 +357,7 @@ impl RunningRaft {
     /// Changes the members, and keeps those without a vote.
     async fn change_keeping(
         &self,
-        change: ChangeMembers<MemberId, Member>,
+        change: ChangeMembers<MemberId, RaftMember>,
     ) -> Result<(), NotChanged> {
         let written = timeout(AGREE_TIMEOUT, self.raft.change_membership(change, true)).await;
         ended(written)

@@ -22,7 +22,7 @@ pub(crate) enum MemberCall {
 
 /// The answer to a message.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum MemberAnswer {
     /// An answer of openraft.
     Raft(RaftReply),
     /// The node is not a member of a cluster.

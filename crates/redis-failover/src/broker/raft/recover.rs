@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 
 use super::machine::{Replayed, replay};
 use super::store::{Meta, Store};
-use super::types::{Member, MemberId, SnapshotMeta, StoredMembership, Vote, show};
+use super::types::{MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, show};
 
 /// Removes all members that are not in the list. Does nothing if there are none.
 ///
@@ -22,7 +22,7 @@ use super::types::{Member, MemberId, SnapshotMeta, StoredMembership, Vote, show}
 pub(super) async fn recover(store: &Store, meta: &mut Meta, list: &[Addr]) -> Result<(), String> {
     let Replayed { record, last, mut rest, all, membership: saved } = replay(store)?;
     let Some(cluster) = &mut meta.cluster else { return Ok(()) };
-    let voters: BTreeMap<MemberId, Member> = saved
+    let voters: BTreeMap<MemberId, RaftMember> = saved
         .voter_ids()
         .filter_map(|id| Some((id, saved.membership().get_node(&id)?.clone())))
         .collect();
@@ -31,12 +31,12 @@ pub(super) async fn recover(store: &Store, meta: &mut Meta, list: &[Addr]) -> Re
     if cut_off.is_empty() {
         return Ok(());
     }
-    let mut members: BTreeMap<MemberId, Member> = voters
+    let mut members: BTreeMap<MemberId, RaftMember> = voters
         .iter()
         .filter(|(_, member)| list.contains(&member.addr))
         .map(|(id, member)| (*id, member.clone()))
         .collect();
-    members.insert(meta.id, Member { addr: meta.addr.clone() });
+    members.insert(meta.id, RaftMember { addr: meta.addr.clone() });
     tracing::warn!(
         groups = all.len(),
         "raft_cluster_state = new: the record is kept, {} are cut off, and the members are {} now",

@@ -26,7 +26,9 @@ use file::StoreFile;
 pub(crate) use writer::DiskFailure;
 use writer::{DiskWriter, JOBS_MAX, OnWritten, WriteJob};
 
-use super::types::{Entry, LogId, MemberId, Membership, SnapshotMeta, StorageError, Types, Vote};
+use super::types::{
+    LogEntry, LogId, MemberId, Membership, SnapshotMeta, StorageError, Types, Vote,
+};
 
 /// Maximum total size in bytes of entries that are sent to a follower at once, unless one entry alone is larger.
 const SENT_BYTES_MAX: usize = 1 << 20;
@@ -79,7 +81,7 @@ struct AppendedEntries {
 
 /// An entry and its encoded length.
 struct SizedEntry {
-    entry: Entry,
+    entry: LogEntry,
     bytes: usize,
 }
 
@@ -94,7 +96,7 @@ impl Mirror {
         last.or(self.purged)
     }
 
-    fn push(&mut self, entry: Entry, bytes: usize) {
+    fn push(&mut self, entry: LogEntry, bytes: usize) {
         if let EntryPayload::Membership(members) = &entry.payload {
             self.members = Some(members.clone());
         }
@@ -225,7 +227,7 @@ impl Store {
         &self,
         covers: &SnapshotMeta,
         record: Arc<[u8]>,
-        rest: Vec<Entry>,
+        rest: Vec<LogEntry>,
         vote: &Vote,
         meta: &Meta,
     ) -> Result<(), String> {
@@ -259,7 +261,7 @@ impl Store {
     }
 
     /// Everything in the log, and the last vote.
-    pub(super) fn log_and_vote(&self) -> (Vec<Entry>, Vote) {
+    pub(super) fn log_and_vote(&self) -> (Vec<LogEntry>, Vote) {
         let vote = self.mirror().vote.unwrap_or_default();
         (self.entries(.., usize::MAX), vote)
     }
@@ -294,7 +296,7 @@ impl Store {
         self.mirror.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take(&self, entries: impl IntoIterator<Item = Entry>) -> Result<AppendedEntries, String> {
+    fn take(&self, entries: impl IntoIterator<Item = LogEntry>) -> Result<AppendedEntries, String> {
         let mut queued = Vec::new();
         let mut mirror = self.mirror();
         for entry in entries {
@@ -307,7 +309,7 @@ impl Store {
         Ok(AppendedEntries { entries: queued, last: mirror.last_log_id(), ahead })
     }
 
-    fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Vec<Entry> {
+    fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Vec<LogEntry> {
         let mut bytes = 0;
         let mut entries = Vec::new();
         for kept in self.mirror().log.range(range).map(|(_, kept)| kept) {
@@ -336,7 +338,7 @@ impl RaftLogReader<Types> for Store {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> Result<Vec<LogEntry>, StorageError> {
         Ok(self.entries(range, usize::MAX))
     }
 
@@ -344,7 +346,7 @@ impl RaftLogReader<Types> for Store {
         &mut self,
         start: u64,
         end: u64,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> Result<Vec<LogEntry>, StorageError> {
         Ok(self.entries(start..end, SENT_BYTES_MAX))
     }
 }
@@ -390,7 +392,7 @@ impl RaftLogStorage<Types> for Store {
         flushed: LogFlushed<Types>,
     ) -> Result<(), StorageError>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
+        I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let fail = |why| error(why, StorageIOError::write_logs);

@@ -29,26 +29,26 @@ openraft::declare_raft_types!(
         D = Batch,
         R = (),
         NodeId = MemberId,
-        Node = Member,
+        Node = RaftMember,
         Entry = openraft::Entry<Types>,
         SnapshotData = Cursor<Vec<u8>>,
         AsyncRuntime = Runtime,
 );
 
 /// One entry of the log.
-pub(crate) type Entry = openraft::Entry<Types>;
+pub(crate) type LogEntry = openraft::Entry<Types>;
 /// The position of an entry in the log.
 pub(crate) type LogId = openraft::LogId<MemberId>;
 /// The member that another one voted for, or follows.
 pub(crate) type Vote = openraft::Vote<MemberId>;
 /// The members.
-pub(crate) type Membership = openraft::Membership<MemberId, Member>;
+pub(crate) type Membership = openraft::Membership<MemberId, RaftMember>;
 /// The members, and the position of their entry in the log.
-pub(crate) type StoredMembership = openraft::StoredMembership<MemberId, Member>;
+pub(crate) type StoredMembership = openraft::StoredMembership<MemberId, RaftMember>;
 /// A request for a vote.
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<MemberId>;
 /// The last entry and the members in a snapshot.
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<MemberId, Member>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<MemberId, RaftMember>;
 /// An error of the store. It ends Raft.
 pub(crate) type StorageError = openraft::StorageError<MemberId>;
 /// A running member.
@@ -79,7 +79,7 @@ impl MemberId {
 }
 
 /// The name of a member: its address, which stays the same when it gets another number.
-pub(crate) fn name(member: &Member) -> NodeId {
+pub(crate) fn name(member: &RaftMember) -> NodeId {
     NodeId::new(&member.addr.to_string())
 }
 
@@ -138,13 +138,13 @@ impl From<u64> for MemberId {
 
 /// What is known of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Member {
+pub(crate) struct RaftMember {
     /// Where the other nodes reach it.
     pub(crate) addr: Addr,
 }
 
 /// openraft requires a default value, which stands for no member.
-impl Default for Member {
+impl Default for RaftMember {
     fn default() -> Self {
         Self { addr: Addr::from(SocketAddr::from(([0, 0, 0, 0], 1))) }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use failover_core::addr::Addr;
 
-use super::lines::{Line, Lines, Word};
+use super::lines::{DirectiveLine, Lines, Word};
 use super::node::{Node, is_yes, one};
 use crate::config::draft::GivenGroup;
 use crate::config::{ConfigError, Given, Origin, Setting, Value};
@@ -59,7 +59,7 @@ impl Guarded {
     /// Parses every other line.
     pub(super) fn add(
         &mut self,
-        line: &Line,
+        line: &DirectiveLine,
         lines: &Lines,
         node: &mut Node,
     ) -> Result<(), ConfigError> {
@@ -67,7 +67,7 @@ impl Guarded {
             return Err(line.name.at.error("this line has nothing behind sentinel"));
         };
         let word = what.text.to_ascii_lowercase();
-        let whole = || Line { name: what.clone(), args: args.to_vec() };
+        let whole = || DirectiveLine { name: what.clone(), args: args.to_vec() };
         match word.as_str() {
             "monitor" => {}
             // The saved state of the Sentinel itself.

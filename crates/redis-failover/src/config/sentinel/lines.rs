@@ -22,7 +22,7 @@ pub(super) struct Word {
 }
 
 /// A directive with its arguments, which may be passwords.
-pub(super) struct Line {
+pub(super) struct DirectiveLine {
     pub(super) name: Word,
     pub(super) args: Vec<Word>,
 }
@@ -30,7 +30,7 @@ pub(super) struct Line {
 /// All lines of the file and of the files that it includes, and the directory that it chooses with `dir`.
 #[derive(Default)]
 pub(super) struct Lines {
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<DirectiveLine>,
     pub(super) dir: Option<PathBuf>,
 }
 
@@ -141,7 +141,7 @@ fn decode(path: &Arc<Path>, bytes: &[u8]) -> Result<String, ConfigError> {
 }
 
 /// A line as words; `None` for a comment or an empty line.
-fn split(path: &Arc<Path>, line: usize, text: &str) -> Result<Option<Line>, ConfigError> {
+fn split(path: &Arc<Path>, line: usize, text: &str) -> Result<Option<DirectiveLine>, ConfigError> {
     if text.trim().is_empty() || text.trim_start().starts_with('#') {
         return Ok(None);
     }
@@ -159,7 +159,7 @@ fn split(path: &Arc<Path>, line: usize, text: &str) -> Result<Option<Line>, Conf
     if let Some((at, why)) = text_file::mistaken(text).filter(|_| !name.text.is_ascii()) {
         return Err(origin(at).error(why));
     }
-    Ok(Some(Line { name, args: words.collect() }))
+    Ok(Some(DirectiveLine { name, args: words.collect() }))
 }
 
 type LineError = (usize, &'static str);

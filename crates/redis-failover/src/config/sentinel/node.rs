@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use super::lines::{Line, Lines, Word};
+use super::lines::{DirectiveLine, Lines, Word};
 use super::users::Users;
 use crate::config::{ConfigError, ListenAddr, Origin};
 
@@ -49,7 +49,7 @@ pub(super) struct Node {
 
 impl Node {
     /// Parses one directive.
-    pub(super) fn add(&mut self, line: &Line, lines: &Lines) -> Result<(), ConfigError> {
+    pub(super) fn add(&mut self, line: &DirectiveLine, lines: &Lines) -> Result<(), ConfigError> {
         let name = line.name.text.as_str();
         match name {
             "port" => {
@@ -91,7 +91,7 @@ impl Node {
         Ok(())
     }
 
-    fn leave_out(&mut self, line: &Line) {
+    fn leave_out(&mut self, line: &DirectiveLine) {
         let name = line.name.text.as_str();
         let value = line.args.first().map(|word| word.text.to_ascii_lowercase());
         match LEFT_OUT.iter().find(|(known, _, _)| *known == name) {
@@ -172,7 +172,7 @@ impl Node {
 }
 
 /// The only argument of a directive.
-pub(super) fn one(line: &Line) -> Result<&Word, ConfigError> {
+pub(super) fn one(line: &DirectiveLine) -> Result<&Word, ConfigError> {
     match line.args.as_slice() {
         [word] => Ok(word),
         words => Err(line.name.at.error(format!(

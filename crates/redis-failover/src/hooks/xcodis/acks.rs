@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep_until, timeout};
 use zookeeper_client::{Client, Error};
 
-use super::tree::{self, Sent};
+use super::tree::{self, WrittenAction};
 use super::{ANSWER_LIMIT, Xcodis, silent, value};
 use crate::ProxyUpdate;
 
@@ -25,7 +25,7 @@ impl Xcodis {
     pub(super) async fn acknowledged(
         &self,
         client: &Client,
-        action: &Sent,
+        action: &WrittenAction,
         (limit, update): (Duration, &ProxyUpdate<'_>),
     ) -> Result<(), String> {
         let deadline = Instant::now() + limit;

@@ -14,7 +14,7 @@ const OPEN_LIMIT: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(500);
 
 /// A handle to the session. Dropping it closes the session.
-pub(super) struct Link {
+pub(super) struct XcodisLink {
     state: watch::Receiver<LinkState>,
     work: JoinHandle<()>,
 }
@@ -28,7 +28,7 @@ enum LinkState {
     Away(String),
 }
 
-impl Link {
+impl XcodisLink {
     pub(super) fn open(servers: String, session_timeout: Duration) -> Self {
         let (tell, state) = watch::channel(LinkState::Beginning);
         Self { state, work: tokio::spawn(keep(servers, session_timeout, tell)) }
@@ -49,7 +49,7 @@ impl Link {
     }
 }
 
-impl Drop for Link {
+impl Drop for XcodisLink {
     fn drop(&mut self) {
         self.work.abort();
     }

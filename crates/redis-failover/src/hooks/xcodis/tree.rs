@@ -66,7 +66,7 @@ impl Paths {
 
 /// A server of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Server {
+pub(super) struct XcodisServer {
     /// `master`, `slave` or `offline`.
     #[serde(rename = "type")]
     pub(super) kind: String,
@@ -78,7 +78,7 @@ pub(super) struct Server {
 
 /// An action for the proxies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Action {
+pub(super) struct ProxyAction {
     #[serde(rename = "type")]
     pub(super) kind: String,
     #[serde(default)]
@@ -100,12 +100,12 @@ pub(super) struct ActionTarget {
     #[serde(default)]
     pub(super) product_name: String,
     #[serde(default, deserialize_with = "or_none")]
-    pub(super) servers: Vec<Server>,
+    pub(super) servers: Vec<XcodisServer>,
 }
 
 /// An action that was written.
 #[derive(Clone, Debug)]
-pub(super) struct Sent {
+pub(super) struct WrittenAction {
     pub(super) path: String,
     pub(super) receivers: Vec<String>,
 }
@@ -124,13 +124,13 @@ pub(super) enum XcodisPlan {
     /// Nothing: the group already has this master and no other.
     Done,
     /// Set these values, and create missing nodes.
-    Change(BTreeMap<String, Server>),
+    Change(BTreeMap<String, XcodisServer>),
 }
 
 /// The changes when one server replaces another as the master. Other masters of the group are set offline, because a
 /// proxy uses the first master that it finds.
 pub(super) fn plan(
-    servers: BTreeMap<&str, &Server>,
+    servers: BTreeMap<&str, &XcodisServer>,
     group_id: i64,
     (old, new): (&Addr, &Addr),
 ) -> XcodisPlan {
@@ -140,9 +140,9 @@ pub(super) fn plan(
         return XcodisPlan::Done;
     }
     let mut set = BTreeMap::new();
-    let mut to = |node: &str, server: &Server, kind: &str| {
+    let mut to = |node: &str, server: &XcodisServer, kind: &str| {
         if server.kind != kind {
-            set.insert(node.to_owned(), Server { kind: kind.to_owned(), ..server.clone() });
+            set.insert(node.to_owned(), XcodisServer { kind: kind.to_owned(), ..server.clone() });
         }
     };
     let mut has_new = false;
@@ -157,7 +157,7 @@ pub(super) fn plan(
     if !has_new {
         // A replica that xcodis does not know. It is added, because the group would have no master otherwise.
         let (kind, addr, rest) = (MASTER.to_owned(), new.to_string(), Map::new());
-        set.insert(addr.clone(), Server { kind, group_id, addr, rest });
+        set.insert(addr.clone(), XcodisServer { kind, group_id, addr, rest });
     }
     XcodisPlan::Change(set)
 }
@@ -203,14 +203,14 @@ mod tests {
         format!("127.0.0.1:{port}").parse().expect("an address")
     }
 
-    fn server(port: u16, kind: &str) -> (String, Server) {
+    fn server(port: u16, kind: &str) -> (String, XcodisServer) {
         let text = format!(r#"{{"type":"{kind}","group_id":1,"addr":"127.0.0.1:{port}"}}"#);
         (format!("127.0.0.1:{port}"), read(text.as_bytes(), "here").expect("a server"))
     }
 
     /// The kinds of the servers that change.
     fn changed(servers: &[(u16, &str)], old: u16, new: u16) -> Option<Vec<(String, String)>> {
-        let servers: BTreeMap<String, Server> =
+        let servers: BTreeMap<String, XcodisServer> =
             servers.iter().map(|(port, kind)| server(*port, kind)).collect();
         let servers = servers.iter().map(|(node, server)| (node.as_str(), server)).collect();
         match plan(servers, 1, (&addr(old), &addr(new))) {
@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn values_are_those_of_xcodis() {
         let text = r#"{"type":"slave","group_id":7,"addr":"127.0.0.1:6381","note":"mine"}"#;
-        let server: Server = read(text.as_bytes(), "x").expect("a server");
+        let server: XcodisServer = read(text.as_bytes(), "x").expect("a server");
         assert_eq!(super::text(&server), text.as_bytes(), "what else is there is kept");
         let target = r#"{"id":1,"product_name":"test","servers":null}"#;
         for (receivers, count) in [
@@ -260,10 +260,10 @@ mod tests {
             let text = format!(
                 r#"{{"type":"group_changed","desc":"","target":{target},"ts":"1",{receivers}}}"#
             );
-            let action: Action = read(text.as_bytes(), "x").expect("an action");
+            let action: ProxyAction = read(text.as_bytes(), "x").expect("an action");
             assert_eq!(action.receivers.len(), count, "{text}");
         }
-        let why = read::<Server>(b"{", "/zk/codis/x").expect_err("it is cut");
+        let why = read::<XcodisServer>(b"{", "/zk/codis/x").expect_err("it is cut");
         assert!(why.starts_with("/zk/codis/x in ZooKeeper is not what xcodis writes"), "{why}");
     }
 

@@ -9,7 +9,7 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::operations::describe;
-use crate::http::reply::{Code, Error};
+use crate::http::reply::{Error, ErrorCode};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/openapi/openapi.json");
 const SCHEMAS: &str = "/components/schemas";
@@ -33,7 +33,7 @@ pub(super) struct Operation<'a> {
     parameters: Vec<Value>,
     body: Option<Value>,
     answers: BTreeMap<u16, Value>,
-    errors: Vec<Code>,
+    errors: Vec<ErrorCode>,
     is_open: bool,
 }
 
@@ -54,27 +54,32 @@ impl Document {
         path: &'static str,
         summary: &'static str,
     ) -> Operation<'_> {
-        let mut errors = vec![Code::Unauthorized];
+        let mut errors = vec![ErrorCode::Unauthorized];
         let names = path.split(['{', '}']).skip(1).step_by(2);
         let addr = self.read.subschema_for::<Addr>().to_value();
         let parameters: Vec<Value> = names.map(|name| path_parameter(name, &addr)).collect();
         if !parameters.is_empty() {
-            errors.push(Code::BadRequest);
+            errors.push(ErrorCode::BadRequest);
         }
         if path.contains("{group}") {
-            errors.push(Code::UnknownGroup);
+            errors.push(ErrorCode::UnknownGroup);
         }
         if !matches!(method, "get" | "options") {
             errors.extend([
-                Code::Forbidden,
-                Code::BadRequest,
-                Code::TooLarge,
-                Code::Refused,
-                Code::Busy,
+                ErrorCode::Forbidden,
+                ErrorCode::BadRequest,
+                ErrorCode::TooLarge,
+                ErrorCode::Refused,
+                ErrorCode::Busy,
             ]);
-            errors.extend([Code::Halted, Code::NoLeader, Code::NoQuorum, Code::UnknownOutcome]);
+            errors.extend([
+                ErrorCode::Halted,
+                ErrorCode::NoLeader,
+                ErrorCode::NoQuorum,
+                ErrorCode::UnknownOutcome,
+            ]);
             if path.contains("{addr}") {
-                errors.push(Code::UnknownInstance);
+                errors.push(ErrorCode::UnknownInstance);
             }
         }
         let (body, answers) = (None, BTreeMap::new());
@@ -138,7 +143,7 @@ impl Operation<'_> {
         self.parameters.push(json!({
             "name": name, "in": "query", "description": description, "schema": schema
         }));
-        self.errors.push(Code::BadRequest);
+        self.errors.push(ErrorCode::BadRequest);
         self
     }
 
@@ -195,13 +200,13 @@ impl Operation<'_> {
 
     /// Marks the operation as needing no login.
     pub(super) fn open_to_all(mut self) -> Self {
-        self.errors.retain(|code| *code != Code::Unauthorized);
+        self.errors.retain(|code| *code != ErrorCode::Unauthorized);
         self.is_open = true;
         self
     }
 
     /// Adds a possible error.
-    pub(super) fn fails(mut self, code: Code) -> Self {
+    pub(super) fn fails(mut self, code: ErrorCode) -> Self {
         self.errors.push(code);
         self
     }

@@ -6,9 +6,9 @@ use serde_json::{Map, Value, json};
 use super::make::Document;
 use crate::cluster::ClusterView;
 use crate::guard::Reloaded;
-use crate::http::reply::{Code, Read};
+use crate::http::reply::{ErrorCode, Read};
 use crate::http::{
-    HISTORY_LIMIT, HISTORY_LIMIT_MAX, Hooks, checks, cluster, doctor, events, groups, health,
+    HISTORY_LIMIT, HISTORY_LIMIT_MAX, HooksAnswer, checks, cluster, doctor, events, groups, health,
     history, operate, register, replace, settings,
 };
 
@@ -47,20 +47,20 @@ fn masters(document: &mut Document) {
 }
 
 fn groups(document: &mut Document) {
-    document.on("get", "/v1/groups", "All groups").gives::<Read<'_, groups::Groups>>().end();
+    document.on("get", "/v1/groups", "All groups").gives::<Read<'_, groups::GroupsAnswer>>().end();
     document
         .on("get", "/v1/groups/{group}", "A group with its instances and its diagnosis")
-        .gives::<Read<'_, groups::Group>>()
+        .gives::<Read<'_, groups::GroupAnswer>>()
         .end();
     document
         .on("put", "/v1/groups/{group}", "Monitor a group under this name")
         .takes::<register::NewGroup>()
-        .gives::<Read<'_, groups::Group>>()
+        .gives::<Read<'_, groups::GroupAnswer>>()
         .end();
     document
         .on("get", "/v1/groups/{group}/doctor", "What would make a failover of the group fail")
         .gives::<Read<'_, doctor::Findings<'_>>>()
-        .fails(Code::Busy)
+        .fails(ErrorCode::Busy)
         .end();
     let limit = json!({
         "type": "integer", "minimum": 1, "maximum": HISTORY_LIMIT_MAX, "default": HISTORY_LIMIT
@@ -74,7 +74,7 @@ fn groups(document: &mut Document) {
         )
         .query("limit", "How many entries", limit)
         .gives::<Read<'_, history::History<'_>>>()
-        .fails(Code::UnknownGroup)
+        .fails(ErrorCode::UnknownGroup)
         .end();
     document
         .on("get", "/v1/events", "All groups, and then every change, as server-sent events")
@@ -88,17 +88,17 @@ fn groups(document: &mut Document) {
             "text/event-stream",
             "`snapshot` with all groups, then a `change` for each event; `x-events` has the JSON of their data",
         )
-        .sends::<events::Groups>("snapshot")
-        .sends::<events::Change<'_>>("change")
-        .sends::<events::Groups>("update")
-        .fails(Code::Busy)
+        .sends::<events::GroupsEvent>("snapshot")
+        .sends::<events::ChangeEvent<'_>>("change")
+        .sends::<events::GroupsEvent>("update")
+        .fails(ErrorCode::Busy)
         .end();
 }
 
 fn changes(document: &mut Document) {
     document
         .on("post", "/v1/groups/{group}/switchover", "Replace a healthy master")
-        .takes::<replace::Switchover>()
+        .takes::<replace::SwitchoverBody>()
         .gives::<Replacement>()
         .end();
     document
@@ -112,17 +112,17 @@ fn changes(document: &mut Document) {
     ] {
         let operation = document.on("post", path, summary).takes::<operate::Pause>();
         match path.contains("{group}") {
-            true => operation.gives::<Read<'_, groups::Group>>().end(),
-            false => operation.gives::<Read<'_, groups::Groups>>().end(),
+            true => operation.gives::<Read<'_, groups::GroupAnswer>>().end(),
+            false => operation.gives::<Read<'_, groups::GroupsAnswer>>().end(),
         }
     }
     document
         .on("post", "/v1/groups/{group}/resume", "End the pause or the halt of a group")
-        .gives::<Read<'_, groups::Group>>()
+        .gives::<Read<'_, groups::GroupAnswer>>()
         .end();
     document
         .on("post", "/v1/resume", "End all pauses and halts")
-        .gives::<Read<'_, groups::Groups>>()
+        .gives::<Read<'_, groups::GroupsAnswer>>()
         .end();
     document
         .on("post", "/v1/reload", "Read the settings again")
@@ -132,11 +132,11 @@ fn changes(document: &mut Document) {
     document
         .on("put", rules, "Set a rule for the promotion of an instance")
         .takes::<operate::NewRule>()
-        .gives::<Read<'_, groups::Group>>()
+        .gives::<Read<'_, groups::GroupAnswer>>()
         .end();
     document
         .on("delete", rules, "Remove the rule of an instance")
-        .gives::<Read<'_, groups::Group>>()
+        .gives::<Read<'_, groups::GroupAnswer>>()
         .end();
     document
         .on(
@@ -144,12 +144,12 @@ fn changes(document: &mut Document) {
             "/v1/groups/{group}/replicas/{addr}",
             "Forget a replica that no longer exists",
         )
-        .gives::<Read<'_, groups::Group>>()
+        .gives::<Read<'_, groups::GroupAnswer>>()
         .end();
     let path = "/v1/groups/{group}/settings";
     document
         .on("get", path, "The settings that can be changed at run time")
-        .gives::<Read<'_, settings::Settings>>()
+        .gives::<Read<'_, settings::SettingsAnswer>>()
         .end();
     let number = json!({
         "type": ["integer", "null"], "minimum": 0, "description": "`null`: the configured value counts again"
@@ -163,7 +163,7 @@ fn changes(document: &mut Document) {
     document
         .on("patch", path, "Change settings on all nodes")
         .takes_this("application/json", changes)
-        .gives::<Read<'_, settings::Settings>>()
+        .gives::<Read<'_, settings::SettingsAnswer>>()
         .end();
 }
 
@@ -173,24 +173,24 @@ fn nodes(document: &mut Document) {
         .gives::<Read<'_, ClusterView>>()
         .end();
     let members = "/v1/cluster/members";
-    document.on("get", members, "The nodes").gives::<Read<'_, cluster::Members>>().end();
+    document.on("get", members, "The nodes").gives::<Read<'_, cluster::MembersAnswer>>().end();
     document
         .on("post", members, "Add a node")
         .takes::<cluster::NewMember>()
-        .gives::<Read<'_, cluster::Members>>()
+        .gives::<Read<'_, cluster::MembersAnswer>>()
         .end();
     document
         .on("delete", "/v1/cluster/members/{member}", "Remove a node")
-        .gives::<Read<'_, cluster::Members>>()
+        .gives::<Read<'_, cluster::MembersAnswer>>()
         .end();
     document
         .on("get", "/v1/hooks", "The hooks of this node and their errors")
-        .gives::<Read<'_, Hooks>>()
+        .gives::<Read<'_, HooksAnswer>>()
         .end();
     document
         .on("get", "/v1/health", "Whether this node can work, and all problems")
         .open_to_all()
-        .gives_state::<health::Health<'_>>()
+        .gives_state::<health::HealthAnswer<'_>>()
         .end();
     document
         .on("get", "/v1/live", "Whether this node works: a restart would not help")

@@ -141,7 +141,7 @@ async fn another_version_is_named() {
     let (stream, _) = listener.accept().await.expect("it connects");
     let mut wire = Wire::new(stream);
     let mut hello = wire.reader.next().await.expect("a hello").expect("a frame");
-    let mut refusal = wire::HelloReply::Refused(wire::Refusal::Version).encode();
+    let mut refusal = wire::HelloReply::Refused(wire::HandshakeRefusal::Version).encode();
     refusal[9] = 7;
     wire.writer.send(refusal.freeze()).await.expect("it reads");
     let why = not_sent(caller.await.expect("it ends"));
@@ -152,7 +152,7 @@ async fn another_version_is_named() {
     hello[9] = 7;
     wire.writer.send(hello.freeze()).await.expect("it reads");
     let reply = wire.reader.next().await.expect("a reply").expect("a frame");
-    let expected = wire::HelloReply::Refused(wire::Refusal::Version);
+    let expected = wire::HelloReply::Refused(wire::HandshakeRefusal::Version);
     assert_eq!(wire::HelloReply::decode(&reply), Ok(expected));
 }
 

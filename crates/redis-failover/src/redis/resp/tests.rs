@@ -4,7 +4,7 @@ use redis_protocol::{resp2, resp3};
 
 use super::*;
 
-const SMALL: Limits = Limits {
+const SMALL: ReplyLimits = ReplyLimits {
     bulk_bytes_max: 64,
     line_bytes_max: 32,
     reply_bytes_max: 256,
@@ -65,13 +65,13 @@ fn simple(text: &str) -> Frame {
 }
 
 /// All frames in `text`, and the number of remaining bytes.
-fn decode_all(text: &[u8], limits: &Limits) -> Result<(Vec<Frame>, usize), ProtocolError> {
+fn decode_all(text: &[u8], limits: &ReplyLimits) -> Result<(Vec<Frame>, usize), ProtocolError> {
     decode_chunks([text], limits)
 }
 
 fn decode_chunks<'a>(
     chunks: impl IntoIterator<Item = &'a [u8]>,
-    limits: &Limits,
+    limits: &ReplyLimits,
 ) -> Result<(Vec<Frame>, usize), ProtocolError> {
     let (mut decoder, mut buffer, mut frames) = (Decoder::new(), BytesMut::new(), Vec::new());
     for chunk in chunks {
@@ -84,12 +84,12 @@ fn decode_chunks<'a>(
 }
 
 fn one(text: &[u8]) -> Frame {
-    let (mut frames, rest) = decode_all(text, &Limits::DEFAULT).expect("a reply");
+    let (mut frames, rest) = decode_all(text, &ReplyLimits::DEFAULT).expect("a reply");
     assert_eq!((frames.len(), rest), (1, 0), "{}", text.escape_ascii());
     frames.remove(0)
 }
 
-fn refused(text: &[u8], limits: &Limits) -> ProtocolError {
+fn refused(text: &[u8], limits: &ReplyLimits) -> ProtocolError {
     decode_all(text, limits).expect_err("no reply")
 }
 
@@ -144,7 +144,7 @@ fn attributes_are_dropped_wherever_they_stand() {
 #[test]
 fn replies_of_one_connection_follow_each_other() {
     let text = b"+OK\r\n*1\r\n+a\r\n$1\r\nb\r\n:1";
-    let (frames, rest) = decode_all(text, &Limits::DEFAULT).expect("replies");
+    let (frames, rest) = decode_all(text, &ReplyLimits::DEFAULT).expect("replies");
     assert_eq!(frames, [simple("OK"), Frame::Array(vec![simple("a")]), bulk("b")]);
     assert_eq!(rest, 2, "what is incomplete stays");
 }
@@ -172,7 +172,7 @@ fn refuses_what_is_no_reply() {
         (b"(-\r\n", ProtocolError::Value),
         (b"=3\r\ntxt\r\n", ProtocolError::Value),
     ] {
-        assert_eq!(refused(text, &Limits::DEFAULT), error, "{}", text.escape_ascii());
+        assert_eq!(refused(text, &ReplyLimits::DEFAULT), error, "{}", text.escape_ascii());
     }
 }
 
@@ -228,7 +228,7 @@ fn an_announced_length_reserves_nothing() {
     let (mut decoder, mut buffer) = (Decoder::new(), BytesMut::with_capacity(64));
     buffer.extend_from_slice(b"*16384\r\n$1048576\r\n");
     let capacity = buffer.capacity();
-    assert_eq!(decoder.decode(&mut buffer, &Limits::DEFAULT), Ok(None));
+    assert_eq!(decoder.decode(&mut buffer, &ReplyLimits::DEFAULT), Ok(None));
     assert!(buffer.capacity() <= capacity);
     assert_eq!(decoder.open[0].items.capacity(), 0);
 }
@@ -240,7 +240,7 @@ fn small_pieces_cost_no_more_than_one() {
     let many = many.clone() + &many[8..].repeat(16383);
     let large = format!("$1048576\r\n{}\r\n", "x".repeat(1024 * 1024));
     let long = format!("+{}\r\n", "x".repeat(1024 * 1024));
-    let limits = Limits { line_bytes_max: usize::MAX, ..Limits::DEFAULT };
+    let limits = ReplyLimits { line_bytes_max: usize::MAX, ..ReplyLimits::DEFAULT };
     for text in [many, large, long] {
         let (frames, rest) = decode_chunks(text.as_bytes().chunks(3), &limits).expect("a reply");
         assert_eq!((frames.len(), rest), (1, 0));
@@ -449,7 +449,7 @@ proptest! {
         text[at] = byte;
         let theirs = resp2::decode::decode(&text);
         let mut rest = text.clone();
-        let ours = Decoder::new().decode(&mut rest, &Limits::DEFAULT);
+        let ours = Decoder::new().decode(&mut rest, &ReplyLimits::DEFAULT);
         if let (Ok(Some((theirs, bytes))), Ok(Some(ours))) = (theirs, ours) {
             prop_assert_eq!(bytes, text.len() - rest.len());
             prop_assert_eq!(from_resp2(theirs), ours);

@@ -38,12 +38,12 @@ const IDLE_MAX: usize = 4;
 type EtcdConnection = SendRequest<Full<Bytes>>;
 
 /// The token of a login; `None` if this etcd has no users.
-type Token = Option<Arc<SecretString>>;
+type LoginToken = Option<Arc<SecretString>>;
 
 /// A streamed answer, and the server that sends it.
 pub(super) struct Streamed {
     pub(super) server: usize,
-    token: Token,
+    token: LoginToken,
     /// The answer ends when this is dropped.
     _connection: EtcdConnection,
     pub(super) body: Incoming,
@@ -75,7 +75,7 @@ pub(super) struct Http {
     current: AtomicUsize,
     login: Option<(String, SecretString)>,
     /// From the last login.
-    token: Mutex<Option<Token>>,
+    token: Mutex<Option<LoginToken>>,
     idle: Mutex<Vec<(usize, EtcdConnection)>>,
     tls: Option<Outgoing>,
 }
@@ -166,7 +166,7 @@ impl Http {
         server: usize,
         response: Response<Incoming>,
     ) -> Result<Bytes, RequestError> {
-        let unanswered = PendingRequest::by(self, server);
+        let unanswered = UnansweredRequest::by(self, server);
         let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
         let body = body.map_err(|error| {
             RequestError::Unknown(format!("the answer of etcd was incomplete: {error}"))
@@ -207,7 +207,7 @@ impl Http {
     }
 
     /// Changes the login or the server for the next request, if that can help.
-    fn refused(&self, server: usize, token: &Token, refusal: EtcdRefusal) -> RequestError {
+    fn refused(&self, server: usize, token: &LoginToken, refusal: EtcdRefusal) -> RequestError {
         match refusal.remedy() {
             Remedy::LogIn => self.forget(token),
             Remedy::AskAnother => self.turn_away_from(server),
@@ -238,7 +238,7 @@ impl Http {
     }
 
     /// Makes the next request log in again, unless another one already did.
-    fn forget(&self, token: &Token) {
+    fn forget(&self, token: &LoginToken) {
         let mut known = lock(&self.token);
         let is_same = match (&*known, token) {
             (Some(Some(known)), Some(token)) => Arc::ptr_eq(known, token),
@@ -250,7 +250,7 @@ impl Http {
         }
     }
 
-    async fn log_in(&self) -> Result<Token, RequestError> {
+    async fn log_in(&self) -> Result<LoginToken, RequestError> {
         let Some((user, password)) = &self.login else { return Ok(None) };
         if let Some(token) = &*lock(&self.token) {
             return Ok(token.clone());
@@ -299,14 +299,14 @@ impl Http {
         &self,
         path: &str,
         body: &Value,
-        token: &Token,
+        token: &LoginToken,
         may_reuse: bool,
     ) -> Result<(usize, EtcdConnection, Response<Incoming>), RequestError> {
         let body = Bytes::from(body.to_string());
         let mut why = "no etcd server is given".to_owned();
         for _ in 0..self.servers.len() {
             let server = self.current();
-            let unanswered = PendingRequest::by(self, server);
+            let unanswered = UnansweredRequest::by(self, server);
             let mut kept = if may_reuse { self.reuse(server) } else { None };
             loop {
                 let is_kept = kept.is_some();
@@ -359,7 +359,7 @@ impl Http {
         server: usize,
         path: &str,
         body: Bytes,
-        token: &Token,
+        token: &LoginToken,
     ) -> Request<Full<Bytes>> {
         let mut request = Request::post(path)
             .header(HOST, &self.servers[server])
@@ -422,12 +422,12 @@ impl Http {
 }
 
 /// A request without an answer yet. If it fails or is given up, the next one goes to another server.
-struct PendingRequest<'a> {
+struct UnansweredRequest<'a> {
     http: &'a Http,
     server: Option<usize>,
 }
 
-impl<'a> PendingRequest<'a> {
+impl<'a> UnansweredRequest<'a> {
     fn by(http: &'a Http, server: usize) -> Self {
         Self { http, server: Some(server) }
     }
@@ -437,7 +437,7 @@ impl<'a> PendingRequest<'a> {
     }
 }
 
-impl Drop for PendingRequest<'_> {
+impl Drop for UnansweredRequest<'_> {
     fn drop(&mut self) {
         if let Some(server) = self.server {
             self.http.turn_away_from(server);

@@ -50,8 +50,8 @@ fn go_live(machine: &Machine, applied: &Applied, told: &mut mpsc::Receiver<Event
     }
 }
 
-fn entry(term: u64, index: u64, proposals: Vec<Proposal>) -> Entry {
-    Entry {
+fn entry(term: u64, index: u64, proposals: Vec<Proposal>) -> LogEntry {
+    LogEntry {
         log_id: LogId::new(CommittedLeaderId::new(term, 7.into()), index),
         payload: EntryPayload::Normal(Batch { proposals: proposals.into() }),
     }

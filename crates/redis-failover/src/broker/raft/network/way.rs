@@ -16,8 +16,8 @@ use openraft::raft::{
 use tokio::task::JoinHandle;
 
 use super::{Network, RaftCall, RaftReply, Rpc, accepted};
-use crate::broker::raft::message::{self, Answer};
-use crate::broker::raft::types::{LogId, Member, MemberId, Types, Vote, VoteRequest};
+use crate::broker::raft::message::{self, MemberAnswer};
+use crate::broker::raft::types::{LogId, MemberId, RaftMember, Types, Vote, VoteRequest};
 use crate::peers::Lane;
 
 /// Pause after a member could not be reached.
@@ -25,7 +25,7 @@ const BACKOFF: Duration = Duration::from_millis(50);
 /// Maximum time for a member to read entries or a request for its vote, and to write the result.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-type RaftCallError<E> = RPCError<MemberId, Member, RaftError<MemberId, E>>;
+type RaftCallError<E> = RPCError<MemberId, RaftMember, RaftError<MemberId, E>>;
 type Appended = Result<AppendEntriesResponse<MemberId>, RaftCallError<Infallible>>;
 
 /// The connection to one member.
@@ -56,7 +56,7 @@ impl Sending {
 impl RaftNetworkFactory<Types> for Network {
     type Network = MemberLink;
 
-    async fn new_client(&mut self, target: MemberId, node: &Member) -> MemberLink {
+    async fn new_client(&mut self, target: MemberId, node: &RaftMember) -> MemberLink {
         MemberLink::new(self.clone(), target, node.addr.clone())
     }
 }
@@ -103,24 +103,24 @@ impl MemberLink {
             .await
             .map_err(|error| unreachable(error.to_string()))?;
         match serde_json::from_slice(&answer) {
-            Ok(Answer::Raft(RaftReply::Refused(why))) => {
+            Ok(MemberAnswer::Raft(RaftReply::Refused(why))) => {
                 let why = format!("the node {} refused a message of Raft: {why}", self.addr);
                 contacts.refuses(&why, clock.now());
                 // The identity of a member does not change within milliseconds.
                 Err(unreachable(why))
             }
             // The member is still starting.
-            Ok(Answer::Refused(why)) => Err(unreachable(why)),
-            Ok(Answer::Raft(reply)) => {
+            Ok(MemberAnswer::Refused(why)) => Err(unreachable(why)),
+            Ok(MemberAnswer::Raft(reply)) => {
                 contacts.member(self.to, clock.now());
                 Ok(reply)
             }
             Ok(
-                Answer::Fresh(_)
-                | Answer::Member(_)
-                | Answer::Joined(_)
-                | Answer::Noted
-                | Answer::Elsewhere(_),
+                MemberAnswer::Fresh(_)
+                | MemberAnswer::Member(_)
+                | MemberAnswer::Joined(_)
+                | MemberAnswer::Noted
+                | MemberAnswer::Elsewhere(_),
             ) => Err(self.another()),
             Err(error) => Err(refused(format!(
                 "the answer of the node {} cannot be read: {error}",
@@ -267,7 +267,7 @@ mod tests {
     use crate::broker::raft::lease::Lease;
     use crate::broker::raft::network::Contacts;
     use crate::broker::raft::store::Written;
-    use crate::broker::raft::types::Entry;
+    use crate::broker::raft::types::LogEntry;
     use crate::clock::Clock;
     use crate::peers::Peers;
     use crate::resolve::Resolver;
@@ -310,7 +310,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = Addr::from(listener.local_addr().expect("address"));
         let reply = RaftReply::Append { reply: AppendEntriesResponse::Success, keeps_ms: 8000 };
-        let reply = serde_json::to_vec(&Answer::Raft(reply)).expect("JSON");
+        let reply = serde_json::to_vec(&MemberAnswer::Raft(reply)).expect("JSON");
         let answer = move |_, _| std::future::ready(reply.clone());
         tokio::spawn(Peers::serve(listener, addr.clone(), None, answer, pending()));
 
@@ -319,7 +319,7 @@ mod tests {
         let mut way = MemberLink::new(network.clone(), 2.into(), addr);
         let vote = Vote::new_committed(5, 1.into());
         let last = LogId::new(vote.leader_id, 3);
-        let entries = vec![Entry { log_id: last, payload: EntryPayload::Blank }];
+        let entries = vec![LogEntry { log_id: last, payload: EntryPayload::Blank }];
         let request =
             AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
         let appended = way.append_entries(request, RPCOption::new(ELECTION_MAX));

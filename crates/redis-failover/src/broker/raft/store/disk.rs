@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Mirror;
 use super::file::{Name, StoreContent, StoreFile, sync_dir};
-use crate::broker::raft::types::{Entry, MemberId, random};
+use crate::broker::raft::types::{LogEntry, MemberId, random};
 
 const STORE_FILE: &str = "record.log";
 /// This file shows that there was a store, if the store itself is lost.
@@ -179,7 +179,7 @@ impl StoreFiles<'_> {
             mirror.snapshot = Some((covers, (*record).into()));
         }
         for (index, bytes) in &content.log {
-            let entry: Entry = self.json("log", bytes)?;
+            let entry: LogEntry = self.json("log", bytes)?;
             if !mirror.follows(*index) || entry.log_id.index != *index {
                 return Err(self.damaged("entries of its log are missing"));
             }

@@ -20,8 +20,8 @@ fn log_id(index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(1, 7.into()), index)
 }
 
-fn entry(index: u64) -> Entry {
-    Entry { log_id: log_id(index), payload: EntryPayload::Blank }
+fn entry(index: u64) -> LogEntry {
+    LogEntry { log_id: log_id(index), payload: EntryPayload::Blank }
 }
 
 fn open(dir: &Path) -> Opened {
@@ -260,7 +260,7 @@ async fn leading(dir: &TempDir, voters: &[u64]) -> (Store, StoreThread) {
     store.save_vote(&vote).await.expect("vote");
     let voters: BTreeSet<MemberId> = voters.iter().copied().map(MemberId::from).collect();
     let payload = EntryPayload::Membership(Membership::new(vec![voters], ()));
-    store.blocking_append([Entry { log_id: log_id(0), payload }]).await.expect("append");
+    store.blocking_append([LogEntry { log_id: log_id(0), payload }]).await.expect("append");
     (store, thread)
 }
 
@@ -282,7 +282,7 @@ async fn a_leader_waits_for_its_disk_only_where_it_agrees_alone() {
     let (store, _thread) = leading(&dir, &[7, 8]).await;
     let configs = vec![BTreeSet::from([7.into(), 8.into()]), BTreeSet::from([7.into()])];
     let payload = EntryPayload::Membership(Membership::new(configs, ()));
-    assert!(!store.take([Entry { log_id: log_id(1), payload }]).expect("take").ahead);
+    assert!(!store.take([LogEntry { log_id: log_id(1), payload }]).expect("take").ahead);
 }
 
 #[tokio::test]
@@ -295,7 +295,7 @@ async fn who_the_members_are_is_known_after_entries_went_and_a_snapshot_came() {
     };
     let alone = Membership::new(vec![BTreeSet::from([7.into()])], ());
     let payload = EntryPayload::Membership(alone.clone());
-    store.blocking_append([Entry { log_id: log_id(1), payload }]).await.expect("append");
+    store.blocking_append([LogEntry { log_id: log_id(1), payload }]).await.expect("append");
     assert_eq!(voters(&store), 1);
     store.truncate(log_id(1)).await.expect("truncate");
     assert_eq!(voters(&store), 2);

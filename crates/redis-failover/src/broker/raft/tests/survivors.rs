@@ -7,7 +7,7 @@ use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::{CommittedLeaderId, EntryPayload, Membership};
 
 use super::super::store::Opened;
-use super::super::types::{Batch, Changes, Entry, LogId, Member, Proposal, Vote};
+use super::super::types::{Batch, Changes, LogEntry, LogId, Proposal, RaftMember, Vote};
 use super::*;
 
 /// Writes the store of one of five members. Each log entry is given as a group, a term and a leader.
@@ -24,11 +24,13 @@ async fn write(
         Store::open(&settings.data_dir, &addrs[own]).expect("open");
     meta.cluster = Some(StoredCluster { id: 7, list: addrs.to_vec(), founders: Vec::new() });
     store.save_meta(&meta).await.expect("saved");
-    let members: BTreeMap<MemberId, Member> =
-        addrs.iter().map(|addr| (MemberId::first(addr), Member { addr: addr.clone() })).collect();
+    let members: BTreeMap<MemberId, RaftMember> = addrs
+        .iter()
+        .map(|addr| (MemberId::first(addr), RaftMember { addr: addr.clone() }))
+        .collect();
     let membership = Membership::new(vec![members.keys().copied().collect()], members);
     let mut entries =
-        vec![Entry { log_id: LogId::default(), payload: EntryPayload::Membership(membership) }];
+        vec![LogEntry { log_id: LogId::default(), payload: EntryPayload::Membership(membership) }];
     for (index, (name, term, leader)) in (1..).zip(groups) {
         let proposal = Proposal {
             origin: ProcessRun(1),
@@ -36,7 +38,7 @@ async fn write(
             token: Token(*term),
             changes: Changes::new(vec![change(name, 0)]).expect("as JSON"),
         };
-        entries.push(Entry {
+        entries.push(LogEntry {
             log_id: LogId::new(CommittedLeaderId::new(*term, id(*leader)), index),
             payload: EntryPayload::Normal(Batch { proposals: [proposal].into() }),
         });
