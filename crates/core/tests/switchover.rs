@@ -19,6 +19,8 @@ use failover_core::view::{GroupView, StatusView};
 const MASTER: u16 = 1;
 const REPLICA: u16 = 2;
 const OTHER: u16 = 3;
+/// Each server also answers at its port plus this.
+const TLS: u16 = 100;
 
 /// A server as it is.
 #[derive(Clone, Debug)]
@@ -33,6 +35,8 @@ struct Server {
     memory: Option<Memory>,
     is_clustered: bool,
     version: &'static str,
+    /// It announces its second port to its master.
+    replicates_with_tls: bool,
 }
 
 /// What a server does with a command of this kind.
@@ -94,6 +98,7 @@ impl Desk {
             memory: None,
             is_clustered: false,
             version: "7.0.15",
+            replicates_with_tls: false,
         };
         let mut desk = Self {
             fleet: Fleet::new(NodeId::new("a"), Policies::default()),
@@ -153,7 +158,7 @@ impl Desk {
                 Action::Command { id, addr, command, .. } if !self.dead => {
                     let port = addr.port();
                     self.told.push((word(&command), port));
-                    let result = self.obey(port, &command);
+                    let result = self.obey(port % TLS, &command);
                     // A moment later, as a server would.
                     self.now = self.now + Duration::from_micros(200);
                     self.fleet.handle(self.now, Event::Commanded { group: group(), id, result });
@@ -211,7 +216,9 @@ impl Desk {
     fn facts(&self, port: u16) -> Facts {
         let server = &self.servers[&port];
         let replicas =
-            self.servers.iter().filter(|(_, other)| other.of == Some(port)).map(|(p, _)| addr(*p));
+            self.servers.iter().filter(|(_, other)| other.of.is_some_and(|of| of % TLS == port));
+        let replicas =
+            replicas.map(|(port, other)| addr(port + TLS * u16::from(other.replicates_with_tls)));
         Facts {
             asked_at: self.now,
             flavor: Flavor::Redis,
@@ -239,13 +246,13 @@ impl Desk {
     }
 
     fn probed(&mut self, port: u16, seq: u64) {
-        let server = &self.servers[&port];
+        let server = &self.servers[&(port % TLS)];
         let outcome = if server.silent {
             return;
         } else if server.refuses {
             Probed::Refused
         } else {
-            let facts = Some(Box::new(self.facts(port)));
+            let facts = Some(Box::new(self.facts(port % TLS)));
             Probed::Replied { health: Health::Fine, facts, socket: None }
         };
         self.fleet.handle(self.now, Event::Probed { addr: addr(port), seq, outcome });
@@ -478,6 +485,26 @@ fn what_cannot_be_is_refused_with_a_reason() {
     desk.switch_over(Some(REPLICA), false);
     assert_eq!(desk.refused().0, RefusalCode::Busy);
     assert_eq!(desk.view().status, StatusView::SwitchingOver);
+}
+
+#[test]
+fn replicas_are_followed_at_the_port_that_they_announce() {
+    let mut desk = Desk::new();
+    for (shift, to) in [(TLS, REPLICA), (0, MASTER), (TLS, OTHER)] {
+        for server in desk.servers.values_mut() {
+            server.replicates_with_tls = shift == TLS;
+            server.of = server.of.map(|of| of % TLS + shift);
+        }
+        desk.pass(10_000);
+        desk.switch_over(Some(to), false);
+        desk.pass(10_000);
+        assert_eq!(desk.replaced().new_master, addr(to + shift));
+        let followed: Vec<u16> = desk.servers.values().filter_map(|server| server.of).collect();
+        assert_eq!(followed, [to + shift; 2]);
+        let mut ports: Vec<u16> = desk.view().instances.iter().map(|one| one.addr.port()).collect();
+        ports.sort_unstable();
+        assert_eq!(ports, [MASTER, REPLICA, OTHER].map(|port| port + shift));
+    }
 }
 
 #[test]

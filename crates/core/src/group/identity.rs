@@ -43,6 +43,19 @@ impl GroupEntry {
         replicas.iter().any(|replica| self.instance_of(replica) == Some(addr))
     }
 
+    /// Whether a master lists a replica at `to`, another port of its host, and not at `from`. A replica announces the port
+    /// that fits the way it replicates, with or without TLS, so that is where the others can follow it.
+    pub(super) fn has_moved(&self, master: &Facts, from: &Addr, to: &Addr) -> bool {
+        let Role::Master { replicas } = &master.role else { return false };
+        let aliases = self.instances.get(from).into_iter().flat_map(|known| &known.aliases);
+        let mut before = aliases.filter(|alias| alias.port() == from.port()).chain([from]);
+        from.port() != to.port()
+            && *from != self.master
+            && replicas.contains(to)
+            && before.clone().all(|addr| !replicas.contains(addr))
+            && before.any(|addr| addr.host() == to.host())
+    }
+
     /// Records that an instance belongs to the group.
     pub(super) fn attach(&mut self, addr: &Addr) {
         if let Some(known) = self.instances.get_mut(addr) {
@@ -149,8 +162,11 @@ pub(crate) fn twins(entry: &GroupEntry, watches: &Watches) -> Option<(Addr, Addr
         let Some(facts) = watch.current() else { continue };
         let Some(run_id) = facts.run_id.as_deref() else { continue };
         if let Some(other) = seen.insert(run_id, addr) {
+            let master = watches.facts(&entry.master);
+            let has_moved = master.is_some_and(|master| entry.has_moved(master, other, addr));
             // Keep the master's address, because clients are given it.
-            let (stays, goes) = if *addr == entry.master { (addr, other) } else { (other, addr) };
+            let (stays, goes) =
+                if *addr == entry.master || has_moved { (addr, other) } else { (other, addr) };
             return Some((stays.clone(), goes.clone()));
         }
     }
@@ -166,6 +182,8 @@ pub(crate) fn unite(entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
     if let Some(known) = entry.instances.get_mut(stays) {
         known.attached |= twin.attached;
         known.listed |= twin.listed;
+        known.was_master |= twin.was_master;
+        known.rule = known.rule.take().or(twin.rule);
         known.abandoned = known.abandoned.max(twin.abandoned);
         known.fenced = known.fenced.take().or(twin.fenced);
         known.aliases.extend(twin.aliases);

@@ -148,6 +148,11 @@ impl Group {
             known.trouble = None;
         }
         for addr in replicas {
+            let moved = entry.instance_of(addr).filter(|from| entry.has_moved(facts, from, addr));
+            if let Some(known) = moved.cloned().and_then(|from| entry.instances.get_mut(&from)) {
+                // The port is probed as a new instance, and replaces the other one if the same process answers.
+                known.aliases.remove(addr);
+            }
             match entry.instance_of(addr).cloned() {
                 Some(addr) => entry.attach(&addr),
                 None => {

@@ -9,10 +9,11 @@ use crate::etcd_users::{PASSWORD, enable_users};
 
 use common::certificates::{Authority, text};
 use common::child::{self, Owned};
+use common::daemon::instance;
 use common::encrypted::Encrypted;
 use common::ports::Port;
 use common::scenario::{
-    assert_left_alone, failovers, on_each_kind, wait_for_demotion, wait_for_failover,
+    assert_left_alone, failovers, on_each_kind, switch_over, wait_for_demotion, wait_for_failover,
     wait_until_guarded,
 };
 use common::secure::Secure;
@@ -136,11 +137,55 @@ fn servers_with_and_without_tls_are_guarded_together() {
         (group.group.master.info("replication").get("master_link_status")? == "up").then_some(())
     });
     // The new master lists it by its TLS port, and it is one server all the same.
-    let view = daemon.wait_for(&name, PATIENCE, |view| {
-        let instances = view["instances"].as_array().expect("a list");
-        instances.iter().all(|instance| instance["state"] == "up")
+    wait_for_instances(&daemon, &name, &group.addrs());
+}
+
+/// Returns when the group has these instances and no others.
+#[track_caller]
+fn wait_for_instances(daemon: &Daemon, name: &str, addrs: &[String]) {
+    wait_until("no other instance is left", PATIENCE, || {
+        let view = wait_until_guarded(daemon, name, addrs);
+        (view["instances"].as_array()?.len() == addrs.len()).then_some(())
     });
-    assert_eq!(view["instances"].as_array().expect("a list").len(), 2, "{view}");
+}
+
+/// The steps of `docs/security.md`, in both directions.
+#[test]
+fn a_group_is_moved_from_tls_and_to_it() {
+    let authority = Authority::new();
+    let servers = Encrypted::start(ServerKind::Redis, &authority, "127.0.0.1", 2);
+    let (cert, key) = authority.sign("node");
+    let flags =
+        [format!("-redis_cert_file={}", text(&cert)), format!("-redis_key_file={}", text(&key))];
+    let (plain, encrypted) = (servers.group.addrs(), servers.addrs());
+    let name = &encrypted[0];
+    let daemon = guard(name, &authority, &["-redis_tls=prefer", &flags[0], &flags[1]]);
+    wait_for_instances(&daemon, name, &encrypted);
+    let rule =
+        daemon.put(&format!("/v1/groups/{name}/rules/{}", encrypted[2]), r#"{"rule":"never"}"#);
+    assert_eq!(rule.status, 200, "{}", rule.body);
+    for (master, setting, from, to) in
+        [(0, "no", &encrypted, &plain), (1, "yes", &plain, &encrypted)]
+    {
+        let (host, port) = to[master].split_once(':').expect("an address");
+        for (number, server) in servers.group.servers().enumerate() {
+            server.cmd(&["CONFIG", "SET", "tls-replication", setting]);
+            if number != master {
+                server.cmd(&["REPLICAOF", host, port]);
+            }
+        }
+        let mut halfway = to.clone();
+        halfway[master].clone_from(&from[master]);
+        wait_for_instances(&daemon, name, &halfway);
+        wait_until("the other port of the master is known", PATIENCE, || {
+            let plan = daemon.post(&format!("/v1/groups/{name}/switchover"), r#"{"dry_run":true}"#);
+            (plan.status == 200).then_some(())
+        });
+        assert_eq!(switch_over(&daemon, name, "")["new_master"], to[1 - master]);
+        wait_for_instances(&daemon, name, to);
+        let view = daemon.group(name).expect("it is guarded");
+        assert_eq!(instance(&view, &to[2]).expect("it has moved")["rule"], "never", "{view}");
+    }
 }
 
 /// etcd that speaks only TLS, and only with clients that have a certificate.

@@ -39,9 +39,8 @@ pub(super) fn tls_mismatch(case: &Case<'_>) -> Vec<Finding> {
                  loses a replica after a failover",
                 listed(&closed)
             ),
-            "set tls-replication to the same value on every server of the group, with CONFIG SET and CONFIG REWRITE, and \
-             register each server with the matching port: after a switchover to another server, remove the address with the \
-             other port from the group",
+            "set tls-replication to the same value on every server of the group, with CONFIG SET and CONFIG REWRITE. \
+             With redis_tls = \"prefer\", replicas are then registered with the matching port, and the master is after a switchover",
         ))
     })
 }
