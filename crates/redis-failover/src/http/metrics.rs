@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Response, header};
-use failover_core::notice::{Notice, What};
+use failover_core::notice::What;
 use failover_core::record::{HistoryEntry, Kind, Outcome};
 use failover_core::time::Time;
 use failover_core::view::{self, GroupView, StatusView};
@@ -79,14 +79,16 @@ impl Metrics {
     pub(super) async fn count(&self, mut feed: Feed) {
         while let Some(news) = feed.next().await {
             let News::Told(notice) = news else { continue };
-            if let Some(group) = feed.group(notice.group.as_str()).filter(|_| ends(&notice)) {
-                self.note(&group);
+            let Some(group) = feed.group(notice.group.as_str()) else { continue };
+            let mut history = group.history.iter();
+            if let Some(entry) = history.find(|entry| ends(&notice.what, entry.kind, entry.outcome))
+            {
+                self.note(&group, entry);
             }
         }
     }
 
-    fn note(&self, group: &GroupView) {
-        let Some(entry) = group.history.first() else { return };
+    fn note(&self, group: &GroupView, entry: &HistoryEntry) {
         let word = |value: serde_json::Result<serde_json::Value>| {
             value.ok().and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
         };
@@ -107,20 +109,26 @@ impl Metrics {
     }
 }
 
-/// Whether this notice ends an entry of the history.
-fn ends(notice: &Notice) -> bool {
-    matches!(
-        notice.what,
-        What::FailoverDone { .. }
-            | What::FailoverFailed
-            | What::FailoverUndone
-            | What::FailoverVetoed
-            | What::SwitchoverDone { .. }
-            | What::SwitchoverFailed
-            | What::SwitchoverUndone
-            | What::Repaired { .. }
-            | What::RepairFailed { .. }
-    )
+/// Whether a notice reports the end of such an entry. When it is read, the history may already have newer ones.
+fn ends(what: &What, kind: Kind, outcome: Outcome) -> bool {
+    let is_of_kind = match kind {
+        Kind::Failover | Kind::ManualFailover => matches!(
+            what,
+            What::FailoverDone { .. }
+                | What::FailoverFailed
+                | What::FailoverUndone
+                | What::FailoverVetoed
+        ),
+        Kind::Switchover => matches!(
+            what,
+            What::SwitchoverDone { .. } | What::SwitchoverFailed | What::SwitchoverUndone
+        ),
+        Kind::Demotion | Kind::Repair => {
+            matches!(what, What::Repaired { .. } | What::RepairFailed { .. })
+        }
+        Kind::Adoption | Kind::ReplicaEvent => false,
+    };
+    is_of_kind && outcome != Outcome::Running
 }
 
 pub(super) async fn show(State(context): State<ApiState>) -> Result<Response<Body>, Problem> {
@@ -339,4 +347,16 @@ fn is_writable(group: &GroupView) -> bool {
             && master.role == "master"
             && matches!(master.how, view::How::Replied)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failover_is_not_counted_as_the_entry_that_follows_it() {
+        assert!(ends(&What::FailoverFailed, Kind::Failover, Outcome::Failed));
+        assert!(!ends(&What::FailoverFailed, Kind::Failover, Outcome::Running));
+        assert!(!ends(&What::FailoverFailed, Kind::ReplicaEvent, Outcome::Done));
+    }
 }
