@@ -21,7 +21,8 @@ async fn only_writes_that_were_sent_and_not_answered_are_unknown() {
     rig.wait_for_replica().await;
     rig.master.suspend();
     busy.send("GET a|INCR a|GET a|MULTI|INCR a|EXEC|GET a").await;
-    wait_until_received(&rig).await;
+    // Everything up to `EXEC`. An acknowledgement of the replica is shorter.
+    wait_until_received(&rig, 111).await;
     rig.master.kill();
     // Whoever asks now waits for the next master.
     idle.send("GET a|INCR a").await;
@@ -41,14 +42,16 @@ async fn only_writes_that_were_sent_and_not_answered_are_unknown() {
     assert_eq!(pops.ask("PING").await, "+PONG");
 }
 
-/// Waits until the front has sent what its clients asked a server that does not read.
-async fn wait_until_received(rig: &Rig) {
+/// Waits until the front has sent so many bytes to a server that does not read.
+async fn wait_until_received(rig: &Rig, bytes: u32) {
     let port: u16 = rig.master.addr.rsplit(':').next().unwrap().parse().unwrap();
     let end = format!(":{port:04X}");
     let waits = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let unread = fields[4].rsplit(':').next().unwrap();
-        fields[1].ends_with(&end) && fields[3] == "01" && unread != "00000000"
+        fields[1].ends_with(&end)
+            && fields[3] == "01"
+            && u32::from_str_radix(unread, 16).unwrap() >= bytes
     };
     while !std::fs::read_to_string("/proc/net/tcp").unwrap().lines().skip(1).any(waits) {
         tokio::time::sleep(Duration::from_millis(1)).await;

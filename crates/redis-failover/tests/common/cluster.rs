@@ -216,12 +216,28 @@ impl Cluster {
         for _ in 0..START_ATTEMPTS {
             let all = 0..self.nodes.len();
             if all.into_iter().all(|node| self.try_start_in_turn(node).is_ok()) {
+                self.wait_until_all_vote();
                 self.leader_of_all();
                 return;
             }
             self.move_to_other_ports();
         }
         panic!("{START_ATTEMPTS} clusters lost a port to other programs");
+    }
+
+    /// A node of Raft that starts after the first election is added as a new member. Until then no other node can be spared.
+    #[track_caller]
+    fn wait_until_all_vote(&self) {
+        if self.agree != Agree::Raft {
+            return;
+        }
+        let votes = |member: &Value| {
+            let is_voter = member["role"] == "follower" || member["role"] == "leader";
+            is_voter && member["reachable"] == true && member["log_index"].is_u64()
+        };
+        wait_until("every member votes", PATIENCE, || {
+            self.members(self.find_leader()?).iter().all(votes).then_some(())
+        });
     }
 
     /// With a store whoever comes first leads: that is the first node, and the others come when it does.

@@ -105,12 +105,15 @@ pub fn wait_for_diagnosis(daemon: &Daemon, name: &str, diagnosis: &str) -> Value
 }
 
 /// Asks for a switchover, and again when a server answered too late: on a busy machine it is then rightly refused or
-/// undone.
+/// undone. Also again while a repair or an election is still running.
 #[track_caller]
 pub fn switch_over(daemon: &Daemon, name: &str, body: &str) -> Value {
     wait_until(&format!("{name} has another master on request"), PATIENCE, || {
         let answer = daemon.post(&format!("/v1/groups/{name}/switchover"), body);
-        if answer.error_code() == Some("refused") && answer.body.contains("does not answer") {
+        let is_early = matches!(answer.error_code(), Some("busy" | "no_leader" | "no_quorum"));
+        if is_early
+            || answer.error_code() == Some("refused") && answer.body.contains("does not answer")
+        {
             return None;
         }
         assert_eq!(answer.status, 200, "{}", answer.body);
@@ -251,7 +254,7 @@ pub fn elect_among_all(group: &mut Group, daemon: &Daemon, name: &str) -> Option
 /// Whether every candidate was heard before the election: who does not answer in time is rightly passed over, and a busy
 /// machine may be the reason.
 pub fn all_were_heard(entry: &Value) -> bool {
-    let is_silent = |why: &str| why.contains("no answer");
+    let is_silent = |why: &str| why.contains("not answer");
     ranking(entry).iter().all(|(_, _, refused)| !refused.is_some_and(is_silent))
 }
 

@@ -61,8 +61,9 @@ fn whoever_adds_a_group_is_told_what_would_make_its_first_failover_fail() {
             assert!(health.json["problems"].to_string().contains(why), "{}", health.body);
             let again = daemon.post(&format!("/master?masters={name}"), "");
             assert_eq!(again.body, "", "it is known already");
-            let plan = daemon.post(&format!("/v1/groups/{name}/switchover"), r#"{"dry_run":true}"#);
-            assert!(plan.json["warnings"].to_string().contains(why), "{}", plan.body);
+            common::scenario::wait_until_guarded(&daemon, &name, &group.addrs());
+            let plan = common::scenario::switch_over(&daemon, &name, r#"{"dry_run":true}"#);
+            assert!(plan["warnings"].to_string().contains(why), "{plan}");
         }
     });
 }

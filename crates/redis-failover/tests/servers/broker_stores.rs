@@ -393,6 +393,9 @@ fn many_groups_are_registered_at_once() {
             (0..300).map(|at| format!("no-such-host-{at}.invalid:6379")).collect();
         cluster.set_for_all(&format!("-masters={},{}", server.addr(), config.join(",")));
         cluster.set_for_all("-check_interval=60000");
+        // So many groups can keep a debug build busy for longer than the usual session of a test.
+        cluster.set_for_all("-zk_session_timeout_ms=8000");
+        cluster.set_for_all("-etcd_lease_ttl_ms=8000");
         cluster.start_all();
         wait_until("all are guarded", PATIENCE, || (cluster.masters(0).len() == 301).then_some(()));
         let one_more = Server::start(ServerKind::Redis, &common::Options::new());

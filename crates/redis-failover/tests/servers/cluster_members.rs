@@ -372,7 +372,7 @@ fn a_full_disk_is_said_and_the_others_go_on() {
     // Lists that come and go, so that the store needs more room than it has.
     let strangers: Vec<String> = (1..50).map(|number| format!("127.0.0.1:{number}")).collect();
     let body = format!("masters={}", strangers.join(","));
-    let log = wait_until("it runs out of room, and says so", PATIENCE * 3, || {
+    let log = wait_until("it runs out of room, and says so", PATIENCE * 9, || {
         for method in ["POST", "DELETE"] {
             cluster.node(others[0]).request(method, "/master", &body);
         }

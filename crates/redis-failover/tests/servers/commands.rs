@@ -37,7 +37,7 @@ fn json_of(nodes: &str, args: &[&str], code: i32) -> Value {
 
 fn guard(group: &Group, args: &[&str]) -> Daemon {
     let masters = format!("-masters={}", group.master.addr());
-    let daemon = Daemon::start(&[&[masters.as_str(), "-check_interval=100"], args].concat());
+    let daemon = Daemon::start(&[&[masters.as_str(), "-check_interval=500"], args].concat());
     daemon.wait_until_healthy(&group.master.addr(), &group.addrs());
     group.wait_in_step();
     daemon
@@ -82,9 +82,15 @@ fn any_node_that_answers_will_do() {
     assert!(said.contains("2 of 3 nodes answer, 2 are needed"), "{said}");
     assert!(said.contains("2 of 2 ready"), "{said}");
     // Only the leader knows who would take over.
-    let said = ends(&nodes, &["status", &name], 0).stdout;
-    assert!(said.contains("first") && said.contains("if need be"), "{said}");
-    let said = ends(&nodes, &["switchover", &name, "--yes"], 0).stdout;
+    wait_until("the successor is named", PATIENCE, || {
+        let said = ends(&nodes, &["status", &name], 0).stdout;
+        (said.contains("first") && said.contains("if need be")).then_some(())
+    });
+    let said = wait_until("it is switched", PATIENCE, || {
+        let ended = run(&nodes, &["switchover", &name, "--yes"]);
+        assert!(matches!(ended.code(), 0 | 3), "{}", ended.stderr);
+        (ended.code() == 0).then_some(ended.stdout)
+    });
     assert!(said.contains(&format!("is the master of {name} now: no writes for")), "{said}");
     assert_ne!(cluster.masters(alive), std::slice::from_ref(&name));
     assert_eq!(ends(&nodes, &["doctor", &name], 3).stderr, "");

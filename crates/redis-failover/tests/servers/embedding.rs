@@ -40,6 +40,13 @@ fn config(masters: &[&Server]) -> Config {
     }
 }
 
+/// A switchover is refused or undone if a server takes longer than `check_interval` to answer.
+fn for_switchovers(master: &Server) -> Config {
+    let mut config = config(&[master]);
+    config.policy.check_interval = Duration::from_millis(500);
+    config
+}
+
 /// Asks until the group is as wanted.
 #[track_caller]
 fn wait_for(
@@ -510,7 +517,7 @@ async fn stop_waits_for_handlers_but_not_for_ever() {
 async fn a_host_replaces_a_healthy_master_and_everyone_is_told() {
     let group = Group::start(ServerKind::Redis, 1);
     let (told, mut changes) = mpsc::unbounded_channel::<MasterChange>();
-    let guard = Guard::builder(config(&[&group.master]))
+    let guard = Guard::builder(for_switchovers(&group.master))
         .after_failover(move |change| {
             let _ = told.send(change);
             async { Ok(()) }
@@ -619,8 +626,11 @@ async fn a_proxy_is_updated_again_after_a_panic_and_never_with_an_older_master()
     let (first, second) = (addr(&group.master.addr()), addr(&group.replicas[0].addr()));
     let (attempts, mut attempted) = mpsc::unbounded_channel();
     let proxy = Picky { refuses: second.clone(), attempts };
-    let guard =
-        Guard::builder(config(&[&group.master])).proxy(proxy).start().await.expect("it starts");
+    let guard = Guard::builder(for_switchovers(&group.master))
+        .proxy(proxy)
+        .start()
+        .await
+        .expect("it starts");
     let switch_over = async || {
         let name = wait_until_healthy(&guard, &group).name.clone();
         wait_for(&guard, name.as_str(), |view| {

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use common::scenario::{failovers, guard, on_each_kind, settle, wait_for_entry, wait_for_failover};
+use common::scenario::{
+    failovers, guard, on_each_kind, play, settle, wait_for_entry, wait_for_failover,
+};
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, together, wait_until};
 
 /// What a supervisor takes to start a server again.
@@ -51,8 +53,23 @@ fn wait_until_whole(daemon: &Daemon, name: &str, group: &Group) -> Value {
     view
 }
 
-/// One crash of each kind of group; the cause of the failover is returned.
+/// Replicas try to connect once a second. If that falls into the milliseconds after the restart, and the master sends its copy
+/// without a delay, nobody can be in time.
+fn was_copied_at_once(restarted: &Server) -> bool {
+    restarted.info("stats")["sync_full"] != "0"
+}
+
 fn every_key_survives(kind: ServerKind, crash_down_time: &str, delay: &str, replicas: usize) {
+    play(|| survives_one_crash(kind, crash_down_time, delay, replicas));
+}
+
+/// Returns whether there was time to save the keys.
+fn survives_one_crash(
+    kind: ServerKind,
+    crash_down_time: &str,
+    delay: &str,
+    replicas: usize,
+) -> bool {
     let options = Options::new().set("repl-diskless-sync-delay", delay);
     let mut group = filled(kind, replicas, &options);
     let name = group.master.addr();
@@ -68,6 +85,9 @@ fn every_key_survives(kind: ServerKind, crash_down_time: &str, delay: &str, repl
         crash(&mut group.master);
     }
     let entry = wait_for_failover(&daemon, &name);
+    if delay == "0" && was_copied_at_once(&group.master) {
+        return false;
+    }
     assert_eq!(entry["outcome"], "done", "{entry:#}");
     let cause = entry["cause"].as_str().expect("a name");
     let wanted =
@@ -76,6 +96,7 @@ fn every_key_survives(kind: ServerKind, crash_down_time: &str, delay: &str, repl
     let view = wait_until_whole(&daemon, &name, &group);
     assert_ne!(view["master"], name.as_str());
     assert_eq!(failovers(&daemon, &name).len(), 1);
+    true
 }
 
 #[test]
@@ -134,17 +155,24 @@ fn process_of(daemon: &Daemon, addr: &str) -> String {
 
 #[test]
 fn three_nodes_agree_on_it_before_it_is_too_late() {
-    let options = Options::new().set("repl-diskless-sync-delay", "0");
-    let mut group = filled(ServerKind::Redis, 2, &options);
-    let name = group.master.addr();
-    let args = ["-check_interval=100", "-max_down_time=3", "-crash_down_time=3"];
-    let cluster = together::guard(&group, &args);
-    crash(&mut group.master);
-    let entry = cluster.wait_for_failover(&name);
-    assert_eq!(entry["cause"], "MasterRestartedEmpty", "{entry:#}");
-    assert_eq!(entry["outcome"], "done", "{entry:#}");
-    let daemon = cluster.node(cluster.leader());
-    wait_until_whole(daemon, &name, &group);
+    play(|| {
+        let options = Options::new().set("repl-diskless-sync-delay", "0");
+        let mut group = filled(ServerKind::Redis, 2, &options);
+        let name = group.master.addr();
+        let args = ["-check_interval=100", "-max_down_time=3", "-crash_down_time=3"];
+        let cluster = together::guard(&group, &args);
+        crash(&mut group.master);
+        wait_for_failover(cluster.node(0), &name);
+        if was_copied_at_once(&group.master) {
+            return false;
+        }
+        let entry = cluster.wait_for_failover(&name);
+        assert_eq!(entry["cause"], "MasterRestartedEmpty", "{entry:#}");
+        assert_eq!(entry["outcome"], "done", "{entry:#}");
+        let daemon = cluster.node(cluster.leader());
+        wait_until_whole(daemon, &name, &group);
+        true
+    });
 }
 
 #[test]

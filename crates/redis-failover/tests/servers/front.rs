@@ -1,6 +1,5 @@
 //! Clients behind a front notice nothing of a change of master, and every write of theirs is counted.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use redis::{Connection, RedisError};
@@ -176,16 +175,17 @@ fn every_write_is_told_as_it_is_through_switchovers_and_kills() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let port = Port::take();
     let daemon = guard_with_front(&group, &port, "");
-    let is_over = AtomicBool::new(false);
+    let is_over = tokio_util::sync::CancellationToken::new();
     let run = |client: usize| {
         let mut connection = connect(port.number());
         let mut ledger = Ledger::default();
-        while !is_over.load(Ordering::Relaxed) {
+        while !is_over.is_cancelled() {
             ledger.write(client, &mut connection);
         }
         ledger
     };
     let (ledgers, kills) = std::thread::scope(|scope| {
+        let _also_after_a_panic = is_over.clone().drop_guard();
         let run = &run;
         let clients: Vec<_> = (0..CLIENTS).map(|client| scope.spawn(move || run(client))).collect();
         let mut kills = 0;
@@ -199,7 +199,7 @@ fn every_write_is_told_as_it_is_through_switchovers_and_kills() {
             }
         }
         wait_until_guarded(&daemon, GROUP, &group.addrs());
-        is_over.store(true, Ordering::Relaxed);
+        is_over.cancel();
         let ledgers = clients.into_iter().map(|client| client.join().expect("it counts right"));
         (ledgers.collect::<Vec<Ledger>>(), kills)
     });

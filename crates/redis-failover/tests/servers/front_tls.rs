@@ -175,8 +175,10 @@ fn servers_that_speak_only_tls_are_reached_through_every_change_of_master() {
     let group = GroupName::new(GROUP).expect("a name");
     let old = stage.wait_until_whole().master.clone();
     let limit = Duration::from_secs(5);
-    let switched = stage.runtime.block_on(stage.guard.switchover(&group, None, limit, false));
-    switched.expect("it is switched");
+    wait_until("it is switched", PATIENCE, || {
+        let switched = stage.runtime.block_on(stage.guard.switchover(&group, None, limit, false));
+        switched.ok().filter(|done| done.outcome == Some(redis_failover::view::Outcome::Done))
+    });
     increment();
     let new = stage.wait_until_whole().master.clone();
     assert_ne!(new, old);

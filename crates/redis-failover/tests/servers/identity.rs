@@ -22,6 +22,7 @@ fn another_teams_replica_at_the_address_of_a_dead_one_keeps_its_data() {
         let daemon = guard(&group, &["-check_interval=100"]);
         group.replicas[0].kill9();
         group.replicas[0].restart_as_replica_of(&theirs);
+        group.replicas[0].wait_for_link(&theirs);
         daemon.wait_for(&name, PATIENCE, |view| {
             let why = view["diagnosis"]["not_acting_because"].as_str();
             why.is_some_and(|why| why.contains("may be a different server"))

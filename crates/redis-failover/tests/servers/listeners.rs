@@ -4,7 +4,6 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::common;
 
@@ -188,11 +187,12 @@ fn a_flood_of_clients_with_tls_does_not_hold_up_a_failover() {
         read("/v1/groups")["groups"][0]["successor"].is_string().then_some(())
     });
     group.wait_in_step();
-    let ends = AtomicBool::new(false);
+    let ends = tokio_util::sync::CancellationToken::new();
     std::thread::scope(|scope| {
+        let _also_after_a_panic = ends.clone().drop_guard();
         for _ in 0..FLOOD_CLIENTS {
             scope.spawn(|| {
-                while !ends.load(Ordering::Relaxed) {
+                while !ends.is_cancelled() {
                     // Whoever has to make room for others is cut off.
                     let _ = client.get("/v1/live");
                 }
@@ -203,7 +203,7 @@ fn a_flood_of_clients_with_tls_does_not_hold_up_a_failover() {
             let answer = client.get("/master").ok()?;
             (answer.status == 200 && answer.body != name).then_some(())
         });
-        ends.store(true, Ordering::Relaxed);
+        ends.cancel();
     });
     let gap = read("/v1/history")["history"][0]["write_gap_ms"].clone();
     println!("writable again after {gap} ms");

@@ -7,7 +7,6 @@ use crate::common;
 
 use common::certificates::text;
 use common::ports::Port;
-use common::scenario::guard_with;
 use common::{Daemon, Group, PATIENCE, ServerKind, wait_until};
 
 fn file(dir: &Path, name: &str, content: &str) -> String {
@@ -26,7 +25,8 @@ fn a_change_takes_a_token_and_the_history_has_its_name() {
     let flags =
         [format!("-operate_tokens_file={operate}"), format!("-sentinel_addr=127.0.0.1:{sentinel}")];
     let group = Group::start(ServerKind::Redis, 1);
-    let daemon = guard_with(&group, &flags.each_ref().map(String::as_str), &[]);
+    let masters = format!("-masters={}", group.master.addr());
+    let daemon = Daemon::start(&["-check_interval=500", &masters, &flags[0], &flags[1]]);
     let name = group.master.addr();
     daemon.wait_until_healthy(&name, &group.addrs());
     group.wait_in_step();

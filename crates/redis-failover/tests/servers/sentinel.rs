@@ -9,7 +9,6 @@ use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::common;
@@ -311,13 +310,14 @@ fn a_real_client_writes_again_after_its_master_was_killed() {
 fn a_flood_of_clients_does_not_hold_up_a_failover() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let (daemon, addr) = node(&group);
-    let ends = AtomicBool::new(false);
+    let ends = tokio_util::sync::CancellationToken::new();
     std::thread::scope(|scope| {
+        let _also_after_a_panic = ends.clone().drop_guard();
         for client in 0..FLOOD_CLIENTS {
             let (addr, ends) = (&addr, &ends);
             scope.spawn(move || {
                 let mut talk = Talk::to(addr);
-                while !ends.load(Ordering::Relaxed) {
+                while !ends.is_cancelled() {
                     match client % 2 {
                         0 => drop(talk.ask("SENTINEL MASTERS")),
                         _ => talk.pour(&"SENTINEL REPLICAS cache\r\n".repeat(1000)),
@@ -328,7 +328,7 @@ fn a_flood_of_clients_does_not_hold_up_a_failover() {
         let old = group.master.addr();
         group.master.kill9();
         let view = daemon.wait_for("cache", PATIENCE, |view| view["master"] != old.as_str());
-        ends.store(true, Ordering::Relaxed);
+        ends.cancel();
         assert_eq!(view["epoch"], 1);
     });
     let gap = &daemon.history("cache")[0]["write_gap_ms"];
@@ -354,7 +354,8 @@ fn an_address_that_is_taken_is_tried_again_and_stops_nothing() {
 fn three_nodes(agree: Agree) -> (Cluster, [String; 3], [Port; 3]) {
     let ports = [Port::take(), Port::take(), Port::take()];
     let addrs = ports.each_ref().map(|port| format!("127.0.0.1:{}", port.number()));
-    let mut cluster = Cluster::plan_by(agree, 3);
+    // A server that takes longer than this to answer is not switched to.
+    let mut cluster = Cluster::plan_by(agree, 3).set("-check_interval=500");
     for (node, addr) in addrs.iter().enumerate() {
         cluster.set_for(node, &format!("-sentinel_addr={addr}"));
     }
@@ -429,7 +430,9 @@ fn codis_drives_three_nodes_as_it_drives_sentinels() {
     group.server(&new).cmd(&["REPLICAOF", "127.0.0.1", &port]);
     resync(&addrs, &next.addr());
     for addr in &addrs {
-        assert_eq!(named(addr), Some(next.addr()));
+        wait_until("it names the new master", PATIENCE, || {
+            named(addr).filter(|master| *master == next.addr())
+        });
     }
     holds_for(AFTER_REMOVAL, "the group stays, and its master, too", || {
         addrs.iter().all(|addr| named(addr) == Some(next.addr()))

@@ -32,7 +32,9 @@ fn a_setting_that_was_changed_at_one_node_counts_at_all_and_outlasts_them() {
     }
     cluster.leader_of_all();
     for node in 0..3 {
-        let shown = cluster.node(node).get(&path);
-        assert_eq!(shown.json["settings"]["max_down_time_ms"], wanted, "{}", shown.body);
+        wait_until("the node has the setting", PATIENCE, || {
+            (cluster.node(node).get(&path).json["settings"]["max_down_time_ms"] == wanted)
+                .then_some(())
+        });
     }
 }

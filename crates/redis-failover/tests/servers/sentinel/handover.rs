@@ -174,7 +174,9 @@ fn a_group_is_taken_over_from_sentinels_and_given_back() {
     cluster.wait_until_guarded("cache", &group.addrs());
 
     // And back, from an ordinary pause, during which the node would not follow the Sentinels.
-    assert_eq!(cluster.node(0).post("/v1/groups/cache/pause", "{}").status, 200);
+    wait_until("the group is paused", PATIENCE, || {
+        (cluster.node(0).post("/v1/groups/cache/pause", "{}").status == 200).then_some(())
+    });
     assert_ends(
         &run(&sentinels[1], &cluster, &["takeover", "--back", "cache"]),
         0,
