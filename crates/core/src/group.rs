@@ -24,6 +24,7 @@
 
 use std::sync::Arc;
 
+use crate::addr::Addr;
 use crate::node::{GroupName, Leadership};
 use crate::notice::What;
 use crate::policy::Policy;
@@ -222,6 +223,11 @@ impl Group {
         self.watches.get(&self.record.master)
     }
 
+    /// What this node sees of all instances except the recorded master.
+    fn others(&self) -> impl DoubleEndedIterator<Item = (&Addr, &Watch)> {
+        self.watches.except(&self.record.master)
+    }
+
     /// Evaluates the group after an event.
     fn react(&mut self, ctx: &Context<'_>) {
         self.timing.note_news(ctx.now);
@@ -393,8 +399,7 @@ impl Group {
         if self.master_is_asked_again() {
             return;
         }
-        let symptoms = self.symptoms(ctx);
-        let finding = diagnose::diagnose(&symptoms);
+        let finding = diagnose::diagnose(self, ctx);
         let diagnosis = finding.diagnosis;
         if diagnosis == self.conclusion.diagnosis() {
             return;

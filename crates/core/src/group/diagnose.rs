@@ -3,18 +3,14 @@
 use std::time::Duration;
 
 use crate::addr::Addr;
-use crate::group::Diagnosis;
-use crate::group::Watches;
 use crate::group::conclusion::Veto;
-use crate::group::elect::{Contest, Drawback, ago, drawbacks, judge};
+use crate::group::elect::{Drawback, ago, drawbacks, judge};
 use crate::group::fencing::not_durable;
 use crate::group::identity::{follows_recorded, same_process};
-use crate::group::quorum::Peers;
 use crate::group::restart::{Restarted, describe_keys};
+use crate::group::{Context, Diagnosis, Group};
 use crate::instance::{Link, Role};
-use crate::node::NodeId;
-use crate::policy::Policy;
-use crate::record::{GroupEntry, Phase};
+use crate::record::Phase;
 use crate::time::Time;
 use crate::view::{How, State};
 use crate::watch::{Death, Watch};
@@ -27,67 +23,16 @@ use misconfigured::misconfigured;
 /// have asked by then (`repl-diskless-sync-delay`), and the link is down meanwhile.
 const FIRST_COPY_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a diagnosis is made from.
-#[derive(Clone, Copy)]
-pub(crate) struct Symptoms<'a> {
-    pub(crate) entry: &'a GroupEntry,
-    pub(crate) watches: &'a Watches,
-    pub(crate) policy: &'a Policy,
-    pub(crate) now: Time,
-    /// Whether a leader is known, or was a moment ago.
-    pub(crate) led: bool,
-    pub(crate) voters: &'a [NodeId],
-    /// The voters that are known to be absent.
-    pub(crate) absent: &'a [NodeId],
-    /// Since when it is known who the recorded master is.
-    pub(crate) master_since: Time,
-    /// What the other nodes see.
-    pub(crate) peers: &'a Peers,
-    /// The objection of the other voters, or of a replica that still hears from the master, with its evidence.
-    pub(crate) veto: Option<&'a Veto>,
-    /// Until when the group counts as flapping.
-    pub(crate) flapping: Option<Time>,
-    /// The recorded master runs as another process than the recorded one.
-    pub(crate) restarted: Option<&'a Restarted>,
-}
-
-impl<'a> Symptoms<'a> {
-    fn watch(&self, addr: &Addr) -> Option<&'a Watch> {
-        self.watches.get(addr)
-    }
-
-    fn others(&self) -> impl Iterator<Item = (&'a Addr, &'a Watch)> {
-        self.watches.except(&self.entry.master)
-    }
-
-    fn contest(&self) -> Contest<'a> {
-        Contest {
-            entry: self.entry,
-            watches: self.watches,
-            policy: self.policy,
-            peers: self.peers,
-            tried: &[],
-            dead_since: self
-                .watch(&self.entry.master)
-                .and_then(Watch::lost_since)
-                .unwrap_or(self.now),
-            read_after: None,
-            emptied: self.restarted == Some(&Restarted::Emptied),
-            now: self.now,
-        }
-    }
-
+impl Group {
     /// Whether any instance could be promoted.
-    fn candidate(&self) -> bool {
-        let contest = self.contest();
-        self.others().any(|(addr, _)| judge(&contest, addr).is_ok())
+    fn has_candidate(&self, now: Time) -> bool {
+        self.others().any(|(addr, _)| self.eligible(now, addr).is_ok())
     }
 
     /// Why each instance but the master could not be promoted, as one list.
-    fn not_eligible(&self) -> String {
-        let contest = self.contest();
+    fn describe_ineligible(&self, now: Time) -> String {
         let reasons = self.others().filter_map(|(addr, _)| {
-            let why = judge(&contest, addr).err()?;
+            let why = self.eligible(now, addr).err()?;
             Some(format!("{addr} {why}"))
         });
         reasons.collect::<Vec<String>>().join("; ")
@@ -112,27 +57,26 @@ impl<'a> Finding<'a> {
 }
 
 /// Returns the diagnosis and its reason.
-pub(crate) fn diagnose<'a>(symptoms: &'a Symptoms<'a>) -> Finding<'a> {
-    let Symptoms { entry, now, .. } = *symptoms;
-    let master = &entry.master;
-    let Some(watch) = symptoms.watch(master) else {
+pub(crate) fn diagnose<'a>(group: &'a Group, ctx: &Context<'a>) -> Finding<'a> {
+    let (master, now) = (&group.record.master, ctx.now);
+    let Some(watch) = group.master() else {
         return Finding::new(Diagnosis::NotYetSeen, move || {
             format!("{master} is not monitored yet")
         });
     };
-    if !symptoms.led {
+    if !ctx.led {
         return Finding::new(Diagnosis::QuorumLost, || {
             "no leader is known, so no node acts on any group; this node continues to monitor"
                 .to_owned()
         });
     }
     if watch.state() != State::Down
-        && let Some(finding) = too_few_voters(symptoms)
+        && let Some(finding) = too_few_voters(group, ctx)
     {
         return finding;
     }
     match watch.state() {
-        State::Down => dead(symptoms, watch),
+        State::Down => dead(group, now, watch),
         State::Unknown if watch.how() == How::Auth => auth(master, watch),
         State::Unknown => Finding::new(Diagnosis::NotYetSeen, move || {
             format!("{master} has not answered yet{}", detail(watch))
@@ -150,19 +94,19 @@ pub(crate) fn diagnose<'a>(symptoms: &'a Symptoms<'a>) -> Finding<'a> {
                 format!("the master {master} has been loading its data for {since}")
             }),
             How::Replied | How::Refusing | How::Silent | How::Garbage | How::Unresolved => {
-                alive(symptoms, watch)
+                alive(group, now, watch)
             }
         },
     }
 }
 
 /// Too few voters to agree that the master is dead, while it is not.
-fn too_few_voters<'a>(symptoms: &'a Symptoms<'a>) -> Option<Finding<'a>> {
-    let Symptoms { voters, absent, policy, .. } = *symptoms;
+fn too_few_voters<'a>(group: &'a Group, ctx: &Context<'a>) -> Option<Finding<'a>> {
+    let Context { voters, absent, .. } = *ctx;
     if absent.is_empty() {
         return None;
     }
-    let quorum = policy.quorum_of(voters.len()).ok()?;
+    let quorum = group.policy.quorum_of(voters.len()).ok()?;
     let there = voters.iter().filter(|node| !absent.contains(node)).count();
     (there < quorum).then(|| {
         Finding::new(Diagnosis::QuorumLost, move || {
@@ -222,23 +166,23 @@ pub(crate) fn describe_death(master: &Addr, death: Death, watch: &Watch, now: Ti
     }
 }
 
-fn dead<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Finding<'a> {
-    let Symptoms { entry, peers, now, policy, veto, .. } = *symptoms;
-    let master = &entry.master;
+fn dead<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
+    let Group { record, policy, .. } = group;
+    let (master, veto) = (&record.master, group.conclusion.veto());
     let Some(death) = watch.death() else {
         return Finding::new(Diagnosis::NotYetSeen, move || {
             format!("the state of {master} is not known yet")
         });
     };
     let words = move || describe_death(master, death, watch, now);
-    let answering = symptoms.others().any(|(addr, watch)| {
-        watch.state() == State::Up || peers.facts(now, policy, addr).is_some()
+    let answering = group.others().any(|(addr, watch)| {
+        watch.state() == State::Up || group.term.peers().facts(now, policy, addr).is_some()
     });
     // The others may see the group, and this node is the one that is cut off.
     let contradicted = matches!(veto, Some(Veto::Contradicted(_)));
     if !answering && !contradicted {
         return Finding::new(Diagnosis::WholeGroupUnreachable, move || {
-            match symptoms.others().count() {
+            match group.others().count() {
                 0 => format!("{}; no other instance of the group is known", words()),
                 others => format!(
                     "{}; none of the other {others} instances of the group answers either",
@@ -254,14 +198,14 @@ fn dead<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Finding<'a> {
         };
         return Finding::new(diagnosis, move || format!("{}, but {}", words(), veto.why()));
     }
-    if !symptoms.candidate() {
+    if !group.has_candidate(now) {
         return Finding::new(Diagnosis::NoEligibleReplica, move || {
-            let reasons = symptoms.not_eligible();
+            let reasons = group.describe_ineligible(now);
             format!("{}, and no replica can take over: {reasons}", words())
         });
     }
     let sign = watch.trouble_since().unwrap_or(watch.since());
-    if let Some(until) = symptoms.flapping
+    if let Some(until) = group.brakes.flapping_until(now, &group.policy)
         && now < sign + policy.max_down_time
     {
         return Finding::new(Diagnosis::Flapping, move || {
@@ -274,14 +218,14 @@ fn dead<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Finding<'a> {
     Finding::new(Diagnosis::of_death(death), words)
 }
 
-fn alive<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Finding<'a> {
-    let Symptoms { entry, now, .. } = *symptoms;
+fn alive<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
+    let entry = &group.record;
     let master = &entry.master;
-    match symptoms.restarted {
+    match group.reign.restarted() {
         Some(Restarted::Emptied) => {
             return Finding::new(Diagnosis::MasterRestartedEmpty, move || {
                 let words = describe_death(master, Death::Emptied, watch, now);
-                match symptoms.veto {
+                match group.conclusion.veto() {
                     Some(veto) => format!("{words}, but {}", veto.why()),
                     None => words,
                 }
@@ -293,7 +237,7 @@ fn alive<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Finding<'a> {
         Some(Restarted::Asking { .. } | Restarted::Kept) | None => {}
     }
     let follows = watch.facts().and_then(|facts| Some((facts.asked_at, facts.follows()?)));
-    if let Some((_, of)) = follows.filter(|(asked_at, _)| *asked_at >= symptoms.master_since) {
+    if let Some((_, of)) = follows.filter(|(asked_at, _)| *asked_at >= group.reign.since()) {
         return Finding::new(Diagnosis::MasterBecameReplica, move || {
             format!("the recorded master {master} reports to be a replica of {of}")
         });
@@ -312,17 +256,17 @@ fn alive<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Finding<'a> {
             format!("{master} was promoted, and has not answered since")
         });
     }
-    let Following { up, broken } = match following(symptoms, watch) {
+    let Following { up, broken } = match following(group, now, watch) {
         Ok(following) => following,
         Err(wrong) => return wrong,
     };
-    if let Some(unheard) = unheard(symptoms, watch) {
+    if let Some(unheard) = unheard(group, now, watch) {
         return Finding::new(Diagnosis::NotYetSeen, move || {
             let who = unheard.map_or("its replicas".to_owned(), Addr::to_string);
             format!("the master {master} answers; waiting for the first answer of {who}")
         });
     }
-    if symptoms.others().next().is_none() {
+    if group.others().next().is_none() {
         return Finding::new(Diagnosis::NoReplicas, move || {
             format!("the master {master} answers, but has no replica that could replace it")
         });
@@ -335,14 +279,14 @@ fn alive<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Finding<'a> {
             ),
         });
     }
-    if !symptoms.candidate() {
+    if !group.has_candidate(now) {
         return Finding::new(Diagnosis::NoEligibleReplica, move || {
-            let reasons = symptoms.not_eligible();
+            let reasons = group.describe_ineligible(now);
             format!("the master {master} answers, but no replica could replace it: {reasons}")
         });
     }
-    let reason = move || describe_healthy(symptoms, watch, up);
-    if let Some(until) = symptoms.flapping {
+    let reason = move || describe_healthy(group, now, watch, up);
+    if let Some(until) = group.brakes.flapping_until(now, &group.policy) {
         return Finding::new(Diagnosis::Flapping, move || {
             format!(
                 "{}, but the masters before it died shortly after each other; this is watched until {until}",
@@ -369,13 +313,13 @@ struct Following<'a> {
 
 /// The replicas that follow the master; or what is wrong with one that does not.
 fn following<'a>(
-    symptoms: &'a Symptoms<'a>,
+    group: &'a Group,
+    now: Time,
     watch: &'a Watch,
 ) -> Result<Following<'a>, Finding<'a>> {
-    let Symptoms { entry, policy, now, watches, .. } = *symptoms;
+    let Group { record: entry, policy, watches, .. } = group;
     let master = &entry.master;
-    let others =
-        || symptoms.others().filter_map(|(addr, watch)| Some((addr, watch, watch.facts()?)));
+    let others = || group.others().filter_map(|(addr, watch)| Some((addr, watch, watch.facts()?)));
     let second = others().find(|(_, other, facts)| {
         let itself = watch.facts().is_some_and(|master| same_process(master, facts));
         other.serves() && facts.takes_writes() && !itself
@@ -413,7 +357,7 @@ fn following<'a>(
 
 /// An instance that has not answered yet and is new enough to wait for. `Some(None)`: the master lists replicas that are not
 /// in the record.
-fn unheard<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Option<Option<&'a Addr>> {
+fn unheard<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Option<Option<&'a Addr>> {
     let attached = match watch.facts().map(|facts| &facts.role) {
         Some(Role::Master { replicas }) => replicas.len(),
         Some(Role::Replica { .. }) | None => 0,
@@ -421,26 +365,26 @@ fn unheard<'a>(symptoms: &'a Symptoms<'a>, watch: &'a Watch) -> Option<Option<&'
     let young = |watch: &Watch| {
         watch.state() == State::Unknown
             && watch.last_reply().is_none()
-            && symptoms.now.since(watch.since()) < symptoms.policy.max_down_time
+            && now.since(watch.since()) < group.policy.max_down_time
     };
-    let named = symptoms.others().find(|(_, watch)| young(watch)).map(|(addr, _)| Some(addr));
-    named.or_else(|| (symptoms.others().next().is_none() && attached > 0).then_some(None))
+    let named = group.others().find(|(_, watch)| young(watch)).map(|(addr, _)| Some(addr));
+    named.or_else(|| (group.others().next().is_none() && attached > 0).then_some(None))
 }
 
 /// The description of a group that can be failed over.
-fn describe_healthy(symptoms: &Symptoms<'_>, watch: &Watch, up: usize) -> String {
-    let master = &symptoms.entry.master;
+fn describe_healthy(group: &Group, now: Time, watch: &Watch, up: usize) -> String {
+    let master = &group.record.master;
     if let Some(since) = watch.trouble_since() {
-        return format!("the master {master} has been in doubt for {}", ago(symptoms.now, since));
+        return format!("the master {master} has been in doubt for {}", ago(now, since));
     }
-    let down: Vec<String> = symptoms
+    let down: Vec<String> = group
         .others()
         .filter(|(_, watch)| watch.state() == State::Down)
         .map(|(addr, watch)| format!("{addr} has been down since {}", watch.since()))
         .collect();
     let mut reason = format!("the master {master} answers and {up} of its replicas follow it");
-    let contest = symptoms.contest();
-    let poor = symptoms.others().filter_map(|(addr, _)| {
+    let contest = group.contest_since_trouble(now);
+    let poor = group.others().filter_map(|(addr, _)| {
         let facts = judge(&contest, addr).ok()?;
         let against = drawbacks(&contest, addr, facts);
         Some((addr, against)).filter(|(_, against)| !against.is_empty())

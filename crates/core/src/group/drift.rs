@@ -226,7 +226,7 @@ impl Group {
             let followed = followed == Some(addr) && !self.follows_by_old_file();
             facts.takes_writes() && (heir || followed) && !forgot(watch, facts)
         };
-        let mut others = self.watches.except(&self.record.master);
+        let mut others = self.others();
         let rival = others.find(|(addr, watch)| {
             watch.current().is_some_and(|facts| is_rival(addr, watch, facts))
         });
@@ -311,7 +311,7 @@ impl Group {
 
     /// Whether a master that was made by hand has the data of the group's masters.
     pub(super) fn is_heir(&self, now: Time, facts: &Facts) -> bool {
-        judge_heir(&Contest { emptied: false, ..self.contest_at(now) }, facts).is_ok()
+        judge_heir(&Contest { emptied: false, ..self.contest_if_dead_now(now) }, facts).is_ok()
     }
 
     /// The entry in which a master that was made by hand is the recorded one, and the history entry for the adoption.

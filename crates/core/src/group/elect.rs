@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use std::fmt;
 use std::time::Duration;
 
-use super::Group;
 use super::copies::{is_being_promoted, is_parted, judge_copy};
 use super::fencing::has_no_data;
 use super::identity::same_process;
@@ -23,6 +22,7 @@ use crate::time::{Time, millis};
 use crate::view::{How, State};
 use crate::watch::Watch;
 
+mod contests;
 mod drawbacks;
 
 pub(crate) use drawbacks::{Drawback, drawbacks, less_memory, size};
@@ -45,23 +45,6 @@ pub(crate) struct Contest<'a> {
     /// Only offsets from probes sent at or after this time count. Candidates that have not answered since are excluded.
     pub(crate) read_after: Option<Time>,
     pub(crate) now: Time,
-}
-
-impl Group {
-    /// The election if the master died now, among all instances that have ever answered.
-    pub(super) fn contest_at(&self, now: Time) -> Contest<'_> {
-        Contest {
-            entry: &self.record,
-            watches: &self.watches,
-            policy: &self.policy,
-            peers: self.term.peers(),
-            tried: &[],
-            dead_since: now,
-            emptied: self.reign.is_emptied(),
-            read_after: None,
-            now,
-        }
-    }
 }
 
 /// The outcome of an election.

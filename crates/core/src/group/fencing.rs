@@ -205,7 +205,7 @@ impl Group {
             return None;
         }
         let mut since = Time::ZERO;
-        for (addr, watch) in self.watches.except(&self.record.master) {
+        for (addr, watch) in self.others() {
             let facts = watch.current();
             since = since.max(match watch.state() {
                 State::Down => watch.since(),

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::elect::{Contest, judge};
+use super::elect::judge;
 use super::identity::same_process;
 use super::{Context, Group};
 use crate::addr::Addr;
@@ -183,7 +183,7 @@ impl Group {
             if !self.is_ahead(watch, other) && !less {
                 continue;
             }
-            match judge(&self.rescue(now), addr) {
+            match judge(&self.contest_if_emptied(now), addr) {
                 Ok(_) => {
                     let counted = foreign.is_some() || keys.is_none();
                     let counted = counted || watch.keys_since(now - COUNT_AGE_MAX).is_some();
@@ -237,7 +237,7 @@ impl Group {
     /// A master without a run id has less data than it had: an instance that still has more is promoted, if that is
     /// possible.
     fn judge_lost_writes(&self, now: Time) -> Restarted {
-        let rescue = self.rescue(now);
+        let rescue = self.contest_if_emptied(now);
         let mut held = None;
         for addr in self.survivors() {
             match judge(&rescue, addr) {
@@ -292,7 +292,7 @@ impl Group {
     /// together with the recorded one.
     fn has_another_master(&self, now: Time) -> bool {
         let by_old_file = self.follows_by_old_file();
-        let mut others = self.watches.except(&self.record.master);
+        let mut others = self.others();
         others.any(|(_, watch)| {
             let heir = || watch.facts().is_some_and(|facts| self.is_heir(now, facts));
             watch.serves() && watch.is_master() && (!by_old_file || heir())
@@ -376,11 +376,6 @@ impl Group {
                 false
             }
         }
-    }
-
-    /// The election for a successor to a master that lost its data.
-    fn rescue(&self, now: Time) -> Contest<'_> {
-        Contest { emptied: true, ..self.contest_at(now) }
     }
 }
 

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use super::diagnose::{Symptoms, diagnose};
-use super::elect::{Contest, Ineligible, elect, judge};
+use super::diagnose::diagnose;
+use super::elect::elect;
 use super::rules::{location_of, priority_of, rule_on};
 use super::{Context, Group};
 use crate::addr::Addr;
 use crate::instance::{Link, ReplicationId, Role};
 use crate::record::{HistoryEntry, Kind, Rule, Status};
-use crate::time::Time;
 use crate::view::{DiagnosisView, GroupView, InstanceView, NodeView, Severity, State, StatusView};
 use crate::watch::Watch;
 
@@ -45,7 +44,7 @@ impl Group {
             flavor: self.record.flavor,
             epoch: self.record.epoch,
             master: self.record.master.clone(),
-            successor: elect(&self.contest_now(ctx.now)).chosen,
+            successor: elect(&self.contest_since_trouble(ctx.now)).chosen,
             severity: self.severity(status),
             status,
             status_reason,
@@ -67,28 +66,9 @@ impl Group {
         }
     }
 
-    /// The inputs of a diagnosis.
-    pub(super) fn symptoms<'a>(&'a self, ctx: &Context<'a>) -> Symptoms<'a> {
-        Symptoms {
-            entry: &self.record,
-            watches: &self.watches,
-            policy: &self.policy,
-            now: ctx.now,
-            led: ctx.led,
-            voters: ctx.voters,
-            absent: ctx.absent,
-            master_since: self.reign.since(),
-            peers: self.term.peers(),
-            veto: self.conclusion.veto(),
-            flapping: self.brakes.flapping_until(ctx.now, &self.policy),
-            restarted: self.reign.restarted(),
-        }
-    }
-
     /// The reason of the diagnosis, with current figures if the diagnosis still holds.
     pub(super) fn reason(&self, ctx: &Context<'_>) -> String {
-        let symptoms = self.symptoms(ctx);
-        let finding = diagnose(&symptoms);
+        let finding = diagnose(self, ctx);
         let same = finding.diagnosis == self.conclusion.diagnosis();
         let reason = if same { finding.reason() } else { self.conclusion.reason().to_owned() };
         match self.describe_fencing() {
@@ -172,19 +152,6 @@ impl Group {
             .chain(self.term.peers().views(ctx.now, addr))
             .collect(),
         }
-    }
-
-    pub(super) fn eligible(&self, now: Time, addr: &Addr) -> Result<(), Ineligible> {
-        if *addr == self.record.master {
-            return Err("is the recorded master".into());
-        }
-        judge(&self.contest_now(now), addr).map(|_| ())
-    }
-
-    /// The election for a successor to the master, which is already dead or is assumed to die now.
-    fn contest_now(&self, now: Time) -> Contest<'_> {
-        let dead_since = self.master().and_then(Watch::lost_since);
-        Contest { dead_since: dead_since.unwrap_or(now), ..self.contest_at(now) }
     }
 
     fn severity(&self, status: StatusView) -> Severity {

@@ -15,7 +15,7 @@ const LATER: Duration = Duration::from_micros(1);
 impl Group {
     /// The longest response time among the last probes of all instances except the master.
     pub(super) fn slowest_answer(&self) -> Duration {
-        let others = self.watches.except(&self.record.master);
+        let others = self.others();
         let took = others.filter_map(|(_, watch)| {
             let facts = watch.current()?;
             Some(watch.last_reply()?.since(facts.asked_at))

@@ -107,8 +107,7 @@ impl Group {
                 return;
             }
             let mut waiting: Vec<Addr> = self
-                .watches
-                .except(&self.record.master)
+                .others()
                 .filter(|(_, watch)| watch.shown_state() != State::Down)
                 .filter(|(_, watch)| watch.last_reply().is_some())
                 .filter(|(_, watch)| !watch.facts().is_some_and(Facts::reads_copy))

@@ -120,7 +120,8 @@ impl Group {
         read_after: Option<Time>,
         tried: &[Attempt],
     ) -> Election {
-        let all = Contest { tried, dead_since: sign, read_after, ..self.contest_at(ctx.now) };
+        let all =
+            Contest { tried, dead_since: sign, read_after, ..self.contest_if_dead_now(ctx.now) };
         let is_ours = |addr: &Addr| self.not_ours_because(ctx, addr).is_none();
         if self.record.instances.keys().all(is_ours) {
             return elect(&all);

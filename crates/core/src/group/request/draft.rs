@@ -5,9 +5,7 @@ use std::time::Duration;
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode};
 use crate::group::diagnose::describe_death;
-use crate::group::elect::{
-    Contest, Drawback, Election, drawbacks, elect, judge, less_memory, size,
-};
+use crate::group::elect::{Drawback, Election, drawbacks, elect, judge, less_memory, size};
 use crate::group::{Context, Group};
 use crate::time::Time;
 
@@ -41,7 +39,7 @@ impl Group {
         if let Some(why) = self.restart_in_doubt() {
             return refused(why);
         }
-        let election = elect(&self.contest(ctx, None));
+        let election = elect(&self.contest_since_death(ctx.now, None));
         let unlinked = |addr: &Addr| match self.watches.current(addr) {
             None => Some("does not answer".to_owned()),
             Some(facts) if facts.link_up() && self.record.follows_master(facts) => None,
@@ -106,7 +104,7 @@ impl Group {
 
     /// Whether an instance can replace a healthy master without harm, with what is worth a warning; or why that has to wait.
     fn judge_successor(&self, ctx: &Context<'_>, target: &Addr) -> Result<Vec<String>, Refusal> {
-        let contest = self.contest(ctx, None);
+        let contest = self.contest_since_death(ctx.now, None);
         let Some(facts) = self.facts_of(ctx.now, target) else { return Ok(Vec::new()) };
         let mut warnings = Vec::new();
         for drawback in drawbacks(&contest, target, facts) {
@@ -177,11 +175,11 @@ impl Group {
                 format!("it is unknown whether {old} is down")
             }
         };
-        let election = elect(&self.contest(ctx, Some(asked)));
+        let election = elect(&self.contest_since_death(ctx.now, Some(asked)));
         let target = match (to, &election.chosen) {
             (Some(to), chosen) => {
                 let target = self.named(to)?;
-                match judge(&self.contest(ctx, Some(asked)), &target) {
+                match judge(&self.contest_since_death(ctx.now, Some(asked)), &target) {
                     Ok(_) => {}
                     Err(why) if force && self.could_serve(&target) => {
                         warnings.push(format!(
@@ -201,7 +199,7 @@ impl Group {
             (None, None) => return refused(describe_no_successor(&election, |_| None)),
         };
         if let Some(facts) = self.facts_of(ctx.now, &target) {
-            let against = drawbacks(&self.contest(ctx, None), &target, facts);
+            let against = drawbacks(&self.contest_since_death(ctx.now, None), &target, facts);
             warnings.extend(against.iter().map(|why| format!("{target} {}", why.describe())));
         }
         let lost = self.behind(&target);
@@ -218,11 +216,6 @@ impl Group {
         Ok(ChangePlan { target, election, reason, lost, plan, warnings })
     }
 
-    fn contest(&self, ctx: &Context<'_>, read_after: Option<Time>) -> Contest<'_> {
-        let sign = self.sees_dead(ctx.now).map_or(ctx.now, |seen| seen.sign);
-        Contest { dead_since: sign, read_after, ..self.contest_at(ctx.now) }
-    }
-
     /// The instance that the client names.
     fn named(&self, to: &Addr) -> Result<Addr, Refusal> {
         let Some(target) = self.record.instance_of(to) else {
@@ -233,12 +226,6 @@ impl Group {
             return Err((RefusalCode::Refused, format!("{target} is already the master")));
         }
         Ok(target.clone())
-    }
-
-    /// Whether the instance answers and belongs to the group. That is enough if the operator forces this instance.
-    pub(in crate::group) fn could_serve(&self, addr: &Addr) -> bool {
-        self.watches.get(addr).is_some_and(|watch| watch.current().is_some())
-            && self.record.is_attached(addr)
     }
 
     /// How far an instance is behind the last known offset of the master.
