@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::addr::Addr;
 use crate::fleet::Policies;
 use crate::instance::Facts;
+use crate::named::named_enum;
 use crate::node::{GroupName, Leadership, NodeId, Token};
 use crate::record::{Change, GivenRule, Outcome, Record};
 use crate::time::Time;
@@ -238,34 +239,24 @@ pub struct GroupSpec {
     pub replicas: Vec<Addr>,
 }
 
-/// A setting of a group that can be changed at run time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Tunable {
-    /// How many voters must see the master down.
-    Quorum,
-    /// How long a master may be silent until it counts as down, in ms.
-    MaxDownTimeMs,
-    /// The time limit of one failover, in ms.
-    FailoverTimeoutMs,
-    /// How many replicas are repointed at the same time.
-    ParallelSyncs,
-}
-
-impl Tunable {
-    /// All of them.
-    pub const ALL: [Self; 4] =
-        [Self::Quorum, Self::MaxDownTimeMs, Self::FailoverTimeoutMs, Self::ParallelSyncs];
+named_enum! {
+    /// A setting of a group that can be changed at run time.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    pub enum Tunable {
+        /// How many voters must see the master down.
+        Quorum = "quorum",
+        /// How long a master may be silent until it counts as down, in ms.
+        MaxDownTimeMs = "max_down_time_ms",
+        /// The time limit of one failover, in ms.
+        FailoverTimeoutMs = "failover_timeout_ms",
+        /// How many replicas are repointed at the same time.
+        ParallelSyncs = "parallel_syncs",
+    }
 
     /// The name in requests and answers.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Quorum => "quorum",
-            Self::MaxDownTimeMs => "max_down_time_ms",
-            Self::FailoverTimeoutMs => "failover_timeout_ms",
-            Self::ParallelSyncs => "parallel_syncs",
-        }
-    }
+    pub const fn name;
+    pub const ALL;
 }
 
 /// What people and programs ask of the program.

@@ -59,6 +59,7 @@ pub mod group;
 pub mod instance;
 pub mod journal;
 pub mod mutation;
+mod named;
 pub mod node;
 pub mod notice;
 pub mod policy;

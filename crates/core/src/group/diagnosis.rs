@@ -1,53 +1,59 @@
 //! The names of the diagnoses of a group.
 
+use crate::named::named_enum;
 use crate::view::Severity;
 use crate::watch::Death;
 
-/// What can be concluded about a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Diagnosis {
-    /// Its instances have not answered yet.
-    NotYetSeen,
-    /// The master answers and is a master, and at least one replica could replace it.
-    Healthy,
-    /// The master's host refuses connections.
-    MasterCrashed,
-    /// The master accepts connections and gives no valid reply.
-    MasterHung,
-    /// The master does not answer at all, and its replicas have no news of it.
-    MasterUnreachable,
-    /// The master does not answer here, but its replicas have news of it.
-    MasterUnreachableFromHere,
-    /// The master reads its data from disk.
-    MasterLoading,
-    /// The master restarted without its data, which others have, or may have.
-    MasterRestartedEmpty,
-    /// A script blocks the master, or it takes no more clients.
-    MasterBusy,
-    /// The master refuses writes because it cannot save.
-    MasterMisconfigured,
-    /// The master rejects our login.
-    AuthenticationFailed,
-    /// The recorded master follows another server.
-    MasterBecameReplica,
-    /// A second instance of the group reports to be a master.
-    TwoMasters,
-    /// A replica follows another server than the recorded master.
-    ReplicaOfWrongMaster,
-    /// A replica answers, but its link to the master is down.
-    ReplicationBroken,
-    /// The master has no replica.
-    NoReplicas,
-    /// None of the replicas could be promoted.
-    NoEligibleReplica,
-    /// No instance of the group answers.
-    WholeGroupUnreachable,
-    /// No leader is known, or too few voters answer, so that no node acts.
-    QuorumLost,
-    /// The master was replaced so often within a short time that the full down time now applies to every kind of failure.
-    Flapping,
-    /// The group is healthy until an instance restarts: it cannot persist its fencing setting.
-    FencingNotDurable,
+named_enum! {
+    /// What can be concluded about a group.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Diagnosis {
+        /// Its instances have not answered yet.
+        NotYetSeen = "NotYetSeen",
+        /// The master answers and is a master, and at least one replica could replace it.
+        Healthy = "Healthy",
+        /// The master's host refuses connections.
+        MasterCrashed = "MasterCrashed",
+        /// The master accepts connections and gives no valid reply.
+        MasterHung = "MasterHung",
+        /// The master does not answer at all, and its replicas have no news of it.
+        MasterUnreachable = "MasterUnreachable",
+        /// The master does not answer here, but its replicas have news of it.
+        MasterUnreachableFromHere = "MasterUnreachableFromHere",
+        /// The master reads its data from disk.
+        MasterLoading = "MasterLoading",
+        /// The master restarted without its data, which others have, or may have.
+        MasterRestartedEmpty = "MasterRestartedEmpty",
+        /// A script blocks the master, or it takes no more clients.
+        MasterBusy = "MasterBusy",
+        /// The master refuses writes because it cannot save.
+        MasterMisconfigured = "MasterMisconfigured",
+        /// The master rejects our login.
+        AuthenticationFailed = "AuthenticationFailed",
+        /// The recorded master follows another server.
+        MasterBecameReplica = "MasterBecameReplica",
+        /// A second instance of the group reports to be a master.
+        TwoMasters = "TwoMasters",
+        /// A replica follows another server than the recorded master.
+        ReplicaOfWrongMaster = "ReplicaOfWrongMaster",
+        /// A replica answers, but its link to the master is down.
+        ReplicationBroken = "ReplicationBroken",
+        /// The master has no replica.
+        NoReplicas = "NoReplicas",
+        /// None of the replicas could be promoted.
+        NoEligibleReplica = "NoEligibleReplica",
+        /// No instance of the group answers.
+        WholeGroupUnreachable = "WholeGroupUnreachable",
+        /// No leader is known, or too few voters answer, so that no node acts.
+        QuorumLost = "QuorumLost",
+        /// The master was replaced so often within a short time that the full down time now applies to every kind of failure.
+        Flapping = "Flapping",
+        /// The group is healthy until an instance restarts: it cannot persist its fencing setting.
+        FencingNotDurable = "FencingNotDurable",
+    }
+
+    /// The name that programs may rely on.
+    pub const fn name;
 }
 
 impl Diagnosis {
@@ -59,33 +65,6 @@ impl Diagnosis {
             Death::Unreachable => Self::MasterUnreachable,
             Death::Loading => Self::MasterLoading,
             Death::Emptied => Self::MasterRestartedEmpty,
-        }
-    }
-
-    /// The name that programs may rely on.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::NotYetSeen => "NotYetSeen",
-            Self::Healthy => "Healthy",
-            Self::MasterCrashed => "MasterCrashed",
-            Self::MasterHung => "MasterHung",
-            Self::MasterUnreachable => "MasterUnreachable",
-            Self::MasterUnreachableFromHere => "MasterUnreachableFromHere",
-            Self::MasterLoading => "MasterLoading",
-            Self::MasterRestartedEmpty => "MasterRestartedEmpty",
-            Self::MasterBusy => "MasterBusy",
-            Self::MasterMisconfigured => "MasterMisconfigured",
-            Self::AuthenticationFailed => "AuthenticationFailed",
-            Self::MasterBecameReplica => "MasterBecameReplica",
-            Self::TwoMasters => "TwoMasters",
-            Self::ReplicaOfWrongMaster => "ReplicaOfWrongMaster",
-            Self::ReplicationBroken => "ReplicationBroken",
-            Self::NoReplicas => "NoReplicas",
-            Self::NoEligibleReplica => "NoEligibleReplica",
-            Self::WholeGroupUnreachable => "WholeGroupUnreachable",
-            Self::QuorumLost => "QuorumLost",
-            Self::Flapping => "Flapping",
-            Self::FencingNotDurable => "FencingNotDurable",
         }
     }
 

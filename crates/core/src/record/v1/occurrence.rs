@@ -5,91 +5,56 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::Addr;
+use crate::named::named_enum;
 use crate::node::NodeId;
 use crate::time::Time;
 
-/// What a hook can be run on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum HookEvent {
-    /// A failover is about to be decided, and may be vetoed. It is a question, and never recorded.
-    BeforeFailover,
-    /// The leading node sees the master down. It is seen and not agreed, so that it is not recorded.
-    MasterDown,
-    /// The leading node sees the master up again, which was not replaced meanwhile. Not recorded either.
-    MasterUp,
-    /// A failover was decided.
-    FailoverStarted,
-    /// A dead master was replaced: the new one is verified and recorded.
-    AfterFailover,
-    /// A failover or switchover failed after something had been changed.
-    FailoverFailed,
-    /// A before-failover hook said no.
-    FailoverVetoed,
-    /// A healthy master was replaced, on request or by hand.
-    Switchover,
-    /// An old master came back as one and was made a replica.
-    MasterReturned,
-    /// A replica went down, or lost its link to the master for long.
-    ReplicaDown,
-    /// A replica is back and follows the master.
-    ReplicaUp,
-    /// The program stopped acting on the group after a failed failover.
-    Halted,
-    /// The program stopped acting on the group on request.
-    Paused,
-    /// The program acts on the group again.
-    Resumed,
-    /// This node no longer knows a leader. Each node reports this for itself.
-    QuorumLost,
-    /// This node knows a leader again.
-    QuorumBack,
+named_enum! {
+    /// What a hook can be run on.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    #[serde(rename_all = "snake_case")]
+    pub enum HookEvent {
+        /// A failover is about to be decided, and may be vetoed. It is a question, and never recorded.
+        BeforeFailover = "before_failover",
+        /// The leading node sees the master down. It is seen and not agreed, so that it is not recorded.
+        MasterDown = "master_down",
+        /// The leading node sees the master up again, which was not replaced meanwhile. Not recorded either.
+        MasterUp = "master_up",
+        /// A failover was decided.
+        FailoverStarted = "failover_started",
+        /// A dead master was replaced: the new one is verified and recorded.
+        AfterFailover = "after_failover",
+        /// A failover or switchover failed after something had been changed.
+        FailoverFailed = "failover_failed",
+        /// A before-failover hook said no.
+        FailoverVetoed = "failover_vetoed",
+        /// A healthy master was replaced, on request or by hand.
+        Switchover = "switchover",
+        /// An old master came back as one and was made a replica.
+        MasterReturned = "master_returned",
+        /// A replica went down, or lost its link to the master for long.
+        ReplicaDown = "replica_down",
+        /// A replica is back and follows the master.
+        ReplicaUp = "replica_up",
+        /// The program stopped acting on the group after a failed failover.
+        Halted = "halted",
+        /// The program stopped acting on the group on request.
+        Paused = "paused",
+        /// The program acts on the group again.
+        Resumed = "resumed",
+        /// This node no longer knows a leader. Each node reports this for itself.
+        QuorumLost = "quorum_lost",
+        /// This node knows a leader again.
+        QuorumBack = "quorum_back",
+    }
+
+    /// The name as it is written in settings and payloads.
+    pub const fn name;
+    pub const ALL;
 }
 
 impl HookEvent {
-    /// All of them.
-    pub const ALL: [Self; 16] = [
-        Self::BeforeFailover,
-        Self::MasterDown,
-        Self::MasterUp,
-        Self::FailoverStarted,
-        Self::AfterFailover,
-        Self::FailoverFailed,
-        Self::FailoverVetoed,
-        Self::Switchover,
-        Self::MasterReturned,
-        Self::ReplicaDown,
-        Self::ReplicaUp,
-        Self::Halted,
-        Self::Paused,
-        Self::Resumed,
-        Self::QuorumLost,
-        Self::QuorumBack,
-    ];
-
-    /// The name as it is written in settings and payloads.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::BeforeFailover => "before_failover",
-            Self::MasterDown => "master_down",
-            Self::MasterUp => "master_up",
-            Self::FailoverStarted => "failover_started",
-            Self::AfterFailover => "after_failover",
-            Self::FailoverFailed => "failover_failed",
-            Self::FailoverVetoed => "failover_vetoed",
-            Self::Switchover => "switchover",
-            Self::MasterReturned => "master_returned",
-            Self::ReplicaDown => "replica_down",
-            Self::ReplicaUp => "replica_up",
-            Self::Halted => "halted",
-            Self::Paused => "paused",
-            Self::Resumed => "resumed",
-            Self::QuorumLost => "quorum_lost",
-            Self::QuorumBack => "quorum_back",
-        }
-    }
-
     /// By its name.
     pub fn by_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|event| event.name() == name)
