@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Event, Testimony};
-use crate::group::{Context, Group};
+use crate::group::{Context, Group, Uncommitted};
 use crate::mutation::Mutation;
 use crate::node::{GroupName, Leadership, NodeId};
 use crate::notice::{Notice, What};
@@ -153,8 +153,12 @@ impl Fleet {
                 self.for_all(now, Group::standing_changed);
             }
             Event::Committed { id, changes } => self.committed(now, id, &changes),
-            Event::NotCommitted { id, why } => self.not_committed(now, id, &why),
-            Event::Unsettled { id, why } => self.unsettled(now, id, &why),
+            Event::NotCommitted { id, why } => {
+                self.proposal_lost(now, id, Uncommitted::Certainly, &why);
+            }
+            Event::Unsettled { id, why } => {
+                self.proposal_lost(now, id, Uncommitted::Possibly, &why);
+            }
             Event::Restored(record) => self.restored(now, record),
             Event::Testified { node, token, group, asked_at, testimony } => {
                 self.with_group(now, &group, |group, ctx| {

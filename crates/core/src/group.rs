@@ -87,6 +87,7 @@ mod view;
 
 use brakes::Brakes;
 use commands::Commands;
+pub(crate) use commits::Uncommitted;
 use conclusion::Conclusion;
 pub use context::Context;
 use context::Leading;

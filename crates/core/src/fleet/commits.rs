@@ -2,20 +2,12 @@
 
 use super::Fleet;
 use crate::event::ProposalId;
+use crate::group::Uncommitted;
 use crate::notice::What;
 use crate::record::Change;
 use crate::time::Time;
 
 impl Fleet {
-    pub(super) fn unsettled(&mut self, now: Time, id: ProposalId, why: &str) {
-        match id {
-            ProposalId::Group(name, seq) => {
-                self.with_group(now, &name, |group, ctx| group.unsettled(ctx, seq, why));
-            }
-            ProposalId::Fleet(seq) => self.request_unsettled(now, seq, why),
-        }
-    }
-
     pub(super) fn committed(&mut self, now: Time, id: Option<ProposalId>, changes: &[Change]) {
         let before: Vec<_> =
             changes.iter().map(|change| self.record.entry(&change.group).cloned()).collect();
@@ -25,7 +17,7 @@ impl Fleet {
                     "{} was changed at the same time (revision {} instead of {})",
                     conflict.group, conflict.found, conflict.expected
                 );
-                self.not_committed(now, id, &why);
+                self.proposal_lost(now, id, Uncommitted::Certainly, &why);
             }
             return;
         }
@@ -64,12 +56,18 @@ impl Fleet {
         self.begin_group(now, name, entry.clone(), revision);
     }
 
-    pub(super) fn not_committed(&mut self, now: Time, id: ProposalId, why: &str) {
+    pub(super) fn proposal_lost(
+        &mut self,
+        now: Time,
+        id: ProposalId,
+        lost: Uncommitted,
+        why: &str,
+    ) {
         match id {
             ProposalId::Group(name, seq) => {
-                self.with_group(now, &name, |group, ctx| group.not_committed(ctx, seq, why));
+                self.with_group(now, &name, |group, ctx| group.proposal_lost(ctx, seq, lost, why));
             }
-            ProposalId::Fleet(seq) => self.request_not_committed(now, seq, why),
+            ProposalId::Fleet(seq) => self.request_lost(now, seq, lost, why),
         }
     }
 }

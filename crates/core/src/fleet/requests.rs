@@ -7,7 +7,7 @@ use super::{Fleet, Pending};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Answer, GroupSpec, Refusal, RefusalCode, Request, RequestId, Tunable};
-use crate::group::{Group, Operation};
+use crate::group::{Group, Operation, Uncommitted};
 use crate::node::GroupName;
 use crate::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
 use crate::record::{Change, GivenRule, GroupEntry, Known, Status};
@@ -97,31 +97,26 @@ impl Fleet {
         }
     }
 
-    pub(super) fn request_not_committed(&mut self, now: Time, proposal: u64, why: &str) {
-        match self.proposals.close(proposal) {
-            Some(Pending::Request { id, request, tries }) if tries < TRIES_MAX => {
+    pub(super) fn request_lost(&mut self, now: Time, proposal: u64, lost: Uncommitted, why: &str) {
+        let Some(pending) = self.proposals.close(proposal) else { return };
+        match (pending, lost) {
+            (Pending::Request { id, request, tries }, Uncommitted::Certainly)
+                if tries < TRIES_MAX =>
+            {
                 self.try_request(now, id, request, tries + 1);
             }
-            Some(Pending::Request { id, .. }) => {
+            (Pending::Request { id, .. }, Uncommitted::Certainly) => {
                 let message =
                     format!("nothing was done, because the change was not committed: {why}");
                 self.answer(id, Answer::Refused { code: RefusalCode::NoQuorum, message });
             }
-            Some(Pending::Merge(name)) => self.not_merged(now, &name),
-            None => {}
-        }
-    }
-
-    pub(super) fn request_unsettled(&mut self, now: Time, proposal: u64, why: &str) {
-        match self.proposals.close(proposal) {
-            Some(Pending::Request { id, .. }) => {
+            (Pending::Request { id, .. }, Uncommitted::Possibly) => {
                 let message = format!(
                     "the outcome is unknown ({why}), and the change may still happen: check the group and its history"
                 );
                 self.answer(id, Answer::unknown(message));
             }
-            Some(Pending::Merge(name)) => self.not_merged(now, &name),
-            None => {}
+            (Pending::Merge(name), _) => self.not_merged(now, &name),
         }
     }
 

@@ -12,6 +12,15 @@ use crate::record::{GroupEntry, HistoryEntry, Revision, Status};
 use crate::time::Time;
 use crate::watch::Watch;
 
+/// How sure it is that a proposal was not committed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Uncommitted {
+    /// It will never be committed.
+    Certainly,
+    /// It may have been committed, or may still be.
+    Possibly,
+}
+
 impl Group {
     /// Loads the failovers from before this node received the group's changes individually. Those that `me` led have
     /// timestamps from this node's own clock.
@@ -73,21 +82,30 @@ impl Group {
 
     /// A proposal of this group was not committed.
     pub fn not_committed(&mut self, ctx: &Context<'_>, id: u64, why: &str) {
-        if matches!(self.lead.work(), Work::Proposing(waiting) if *waiting == id) {
-            self.turn_to(Work::Idle);
-            self.request_not_decided(why);
-            let why = format!("a decision was not committed: {why}");
-            self.lead.block(ctx.now + self.pause_after_loss(), why);
-            self.react(ctx);
-        }
+        self.proposal_lost(ctx, id, Uncommitted::Certainly, why);
     }
 
     /// The outcome of a proposal of this group is unknown. Another proposal with the same revision is safe in either case.
     pub fn unsettled(&mut self, ctx: &Context<'_>, id: u64, why: &str) {
+        self.proposal_lost(ctx, id, Uncommitted::Possibly, why);
+    }
+
+    pub(crate) fn proposal_lost(
+        &mut self,
+        ctx: &Context<'_>,
+        id: u64,
+        lost: Uncommitted,
+        why: &str,
+    ) {
         if matches!(self.lead.work(), Work::Proposing(waiting) if *waiting == id) {
             self.turn_to(Work::Idle);
-            self.request_undecided(why);
-            let why = format!("it is not known whether a decision was committed: {why}");
+            self.request_lost(lost, why);
+            let why = match lost {
+                Uncommitted::Certainly => format!("a decision was not committed: {why}"),
+                Uncommitted::Possibly => {
+                    format!("it is not known whether a decision was committed: {why}")
+                }
+            };
             self.lead.block(ctx.now + self.pause_after_loss(), why);
             self.react(ctx);
         }

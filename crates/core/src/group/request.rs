@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{Context, Group, Leading};
+use super::{Context, Group, Leading, Uncommitted};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Answer, Refusal, RefusalCode, Replacement, RequestId, SWITCHOVER_TIMEOUTS};
@@ -269,18 +269,16 @@ impl Group {
         }
     }
 
-    /// A proposal was not committed: when it was the decision, nothing was done.
-    pub(super) fn request_not_decided(&mut self, why: &str) {
+    /// A proposal was lost. Answers the request if that proposal was its decision.
+    pub(super) fn request_lost(&mut self, lost: Uncommitted, why: &str) {
         if self.record.saga.is_none() && self.lead.request.is_decided() {
-            let why = format!("nothing was done, because the change was not committed: {why}");
-            self.answer_refused((RefusalCode::NoQuorum, why));
-        }
-    }
-
-    /// The outcome of a proposal is unknown.
-    pub(super) fn request_undecided(&mut self, why: &str) {
-        if self.record.saga.is_none() && self.lead.request.is_decided() {
-            self.answer_refused(unknown(why));
+            self.answer_refused(match lost {
+                Uncommitted::Certainly => (
+                    RefusalCode::NoQuorum,
+                    format!("nothing was done, because the change was not committed: {why}"),
+                ),
+                Uncommitted::Possibly => unknown(why),
+            });
         }
     }
 
