@@ -99,7 +99,7 @@ use member::Members;
 use output::Output;
 use record::RecordedGroup;
 use reign::Reign;
-pub(crate) use request::Operation;
+pub(crate) use request::{Operation, RequestedChange};
 use settings::Settings;
 use term::Term;
 use timing::Timing;

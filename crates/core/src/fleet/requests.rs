@@ -7,7 +7,7 @@ use super::{Fleet, Pending};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Answer, GroupSpec, Refusal, RefusalCode, Request, RequestId, Tunable};
-use crate::group::{Group, Operation, Uncommitted};
+use crate::group::{Group, Operation, RequestedChange, Uncommitted};
 use crate::node::GroupName;
 use crate::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
 use crate::record::{Change, GivenRule, GroupEntry, Known, Status};
@@ -36,21 +36,23 @@ impl Fleet {
             Request::Remove(which) => self.remove(now, which),
             Request::Switchover { group, to, timeout, dry_run, by } => {
                 let operation = Operation::Switchover { timeout: *timeout };
-                return self.replace_master(
-                    now,
-                    id,
-                    group,
-                    (operation, to.clone(), *dry_run, by.clone()),
-                );
+                let change = RequestedChange {
+                    operation,
+                    to: to.clone(),
+                    by: by.clone(),
+                    dry_run: *dry_run,
+                };
+                return self.replace_master(now, id, group, change);
             }
             Request::Failover { group, to, force, dry_run, by } => {
                 let operation = Operation::Failover { force: *force };
-                return self.replace_master(
-                    now,
-                    id,
-                    group,
-                    (operation, to.clone(), *dry_run, by.clone()),
-                );
+                let change = RequestedChange {
+                    operation,
+                    to: to.clone(),
+                    by: by.clone(),
+                    dry_run: *dry_run,
+                };
+                return self.replace_master(now, id, group, change);
             }
             Request::Resume(name) => self.resume(Some(name)),
             Request::ResumeAll => self.resume(None),
@@ -80,14 +82,12 @@ impl Fleet {
         now: Time,
         id: RequestId,
         name: &GroupName,
-        (operation, to, dry_run, by): (Operation, Option<Addr>, bool, Option<String>),
+        change: RequestedChange,
     ) {
         if let Err((code, message)) = self.named(name) {
             return self.answer(id, Answer::Refused { code, message });
         }
-        self.with_group(now, name, |group, ctx| {
-            group.accept_request(ctx, id, (operation, to, by), dry_run);
-        });
+        self.with_group(now, name, |group, ctx| group.accept_request(ctx, id, change));
     }
 
     pub(super) fn request_committed(&mut self, proposal: u64) {

@@ -122,10 +122,7 @@ impl Group {
         addr: &Addr,
     ) -> Result<(GroupEntry, HistoryEntry), Refusal> {
         let (name, master) = (&self.name, &self.record.master);
-        let Some(addr) = self.record.instance_of(addr) else {
-            let why = format!("{addr} is not an instance of the group {name}");
-            return Err((RefusalCode::UnknownInstance, why));
-        };
+        let addr = self.instance_named(addr)?;
         if addr == master {
             let why = format!(
                 "{addr} is the recorded master of the group {name}, not a replica; nothing was changed"

@@ -24,6 +24,17 @@ pub(crate) enum Operation {
     Failover { force: bool },
 }
 
+/// A change of master, as a client asked for it.
+#[derive(Debug)]
+pub(crate) struct RequestedChange {
+    pub(crate) operation: Operation,
+    /// The replica to promote; `None`: the best one.
+    pub(crate) to: Option<Addr>,
+    /// The name of the client, for the history.
+    pub(crate) by: Option<String>,
+    pub(crate) dry_run: bool,
+}
+
 /// The request that a client waits for, if there is one.
 #[derive(Debug, Default)]
 pub(super) struct OpenRequest(Option<PendingRequest>);
@@ -48,11 +59,7 @@ impl OpenRequest {
 #[derive(Debug)]
 struct PendingRequest {
     id: RequestId,
-    operation: Operation,
-    to: Option<Addr>,
-    /// The name of the client, for the history.
-    by: Option<String>,
-    dry_run: bool,
+    change: RequestedChange,
     asked: Time,
     /// The next timeout: the end of the wait for instances that do not answer, or of the wait for other work.
     look_at: Time,
@@ -85,20 +92,26 @@ impl Group {
         &mut self,
         ctx: &Context<'_>,
         id: RequestId,
-        (operation, to, by): (Operation, Option<Addr>, Option<String>),
-        dry_run: bool,
+        change: RequestedChange,
     ) {
-        if let Err(refusal) = self.check_request(operation) {
+        if let Err(refusal) = self.check_request(change.operation) {
             self.refuse(id, refusal);
             return;
         }
         let (asked, look_at) = (ctx.now, ctx.now);
-        self.lead.request.0 =
-            Some(PendingRequest { id, operation, to, by, dry_run, asked, look_at, decision: None });
+        self.lead.request.0 = Some(PendingRequest { id, change, asked, look_at, decision: None });
         for watch in self.watches.values_mut() {
             watch.ask(ctx.now, ctx.now);
         }
         self.standing_changed(ctx);
+    }
+
+    /// The instance that a client means by an address.
+    pub(super) fn instance_named(&self, addr: &Addr) -> Result<&Addr, Refusal> {
+        self.record.instance_of(addr).ok_or_else(|| {
+            let why = format!("{addr} is not an instance of the group {}", self.name);
+            (RefusalCode::UnknownInstance, why)
+        })
     }
 
     fn check_request(&self, operation: Operation) -> Result<(), Refusal> {
@@ -159,27 +172,22 @@ impl Group {
         {
             return true;
         }
-        let (operation, to, dry_run) = (request.operation, request.to.clone(), request.dry_run);
-        let by = request.by.as_ref().map(|name| format!(" by {name}")).unwrap_or_default();
-        let draft = match operation {
-            Operation::Switchover { timeout } => {
-                self.draft_switchover(ctx, to.as_ref(), timeout, &by)
-            }
-            Operation::Failover { force } => {
-                self.draft_failover(ctx, to.as_ref(), (force, asked), &by)
-            }
+        let change = &request.change;
+        let draft = match change.operation {
+            Operation::Switchover { timeout } => self.draft_switchover(ctx, change, timeout),
+            Operation::Failover { force } => self.draft_failover(ctx, change, force, asked),
         };
         match draft {
             Err(refusal) => {
                 self.answer_refused(refusal);
                 false
             }
-            Ok(draft) if dry_run => {
+            Ok(draft) if change.dry_run => {
                 self.answer_draft(draft);
                 false
             }
             Ok(draft) => {
-                self.begin_request(ctx, operation, draft);
+                self.begin_request(ctx, change.operation, draft);
                 true
             }
         }

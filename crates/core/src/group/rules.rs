@@ -7,7 +7,7 @@
 use super::Group;
 use super::elect::Contest;
 use crate::addr::Addr;
-use crate::event::{Refusal, RefusalCode};
+use crate::event::Refusal;
 use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::policy::{AcrossLocations, InstancePolicy, Policy};
@@ -112,13 +112,10 @@ impl Group {
     /// # Errors
     /// When the group has no such instance.
     pub fn ruled_entry(&self, addr: &Addr, rule: Option<GivenRule>) -> Result<GroupEntry, Refusal> {
-        let unknown = || {
-            let why = format!("{addr} is not an instance of the group {}", self.name);
-            (RefusalCode::UnknownInstance, why)
-        };
-        let addr = self.record.instance_of(addr).ok_or_else(unknown)?;
         let mut entry = self.record.draft();
-        entry.instances.get_mut(addr).ok_or_else(unknown)?.rule = rule;
+        if let Some(known) = entry.instances.get_mut(self.instance_named(addr)?) {
+            known.rule = rule;
+        }
         Ok(entry)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::RequestedChange;
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode};
 use crate::group::diagnose::describe_death;
@@ -24,9 +25,8 @@ impl Group {
     pub(super) fn draft_switchover(
         &self,
         ctx: &Context<'_>,
-        to: Option<&Addr>,
+        change: &RequestedChange,
         timeout: Duration,
-        by: &str,
     ) -> Result<ChangePlan, Refusal> {
         let old = &self.record.master;
         let refused = |why: String| Err((RefusalCode::Refused, why));
@@ -45,9 +45,9 @@ impl Group {
             Some(facts) if facts.link_up() && self.record.follows_master(facts) => None,
             Some(_) => Some(format!("has no established link to {old}")),
         };
-        let target = match to {
+        let target = match &change.to {
             Some(to) => {
-                let target = self.named(to)?;
+                let target = self.successor_named(to)?;
                 self.eligible(ctx.now, &target)
                     .map_err(|why| (RefusalCode::Refused, format!("{target} {why}")))?;
                 if let Some(why) = unlinked(&target) {
@@ -98,7 +98,7 @@ impl Group {
             }
         });
         plan.extend(self.rest_of_plan(&target, true));
-        let reason = format!("a switchover to {target} was asked for{by}");
+        let reason = format!("a switchover to {target} was asked for{}", by(change));
         Ok(ChangePlan { target, election, reason, lost: Some(0), plan, warnings })
     }
 
@@ -140,9 +140,9 @@ impl Group {
     pub(super) fn draft_failover(
         &self,
         ctx: &Context<'_>,
-        to: Option<&Addr>,
-        (force, asked): (bool, Time),
-        by: &str,
+        change: &RequestedChange,
+        force: bool,
+        asked: Time,
     ) -> Result<ChangePlan, Refusal> {
         let old = &self.record.master;
         let refused = |why: String| Err((RefusalCode::Refused, why));
@@ -176,9 +176,9 @@ impl Group {
             }
         };
         let election = elect(&self.contest_since_death(ctx.now, Some(asked)));
-        let target = match (to, &election.chosen) {
+        let target = match (&change.to, &election.chosen) {
             (Some(to), chosen) => {
-                let target = self.named(to)?;
+                let target = self.successor_named(to)?;
                 match judge(&self.contest_since_death(ctx.now, Some(asked)), &target) {
                     Ok(_) => {}
                     Err(why) if force && self.could_serve(&target) => {
@@ -212,16 +212,13 @@ impl Group {
             ),
         }];
         plan.extend(self.rest_of_plan(&target, healthy));
-        let reason = format!("a failover to {target} was asked for{by}; {state}");
+        let reason = format!("a failover to {target} was asked for{}; {state}", by(change));
         Ok(ChangePlan { target, election, reason, lost, plan, warnings })
     }
 
-    /// The instance that the client names.
-    fn named(&self, to: &Addr) -> Result<Addr, Refusal> {
-        let Some(target) = self.record.instance_of(to) else {
-            let why = format!("{to} is not an instance of the group {}", self.name);
-            return Err((RefusalCode::UnknownInstance, why));
-        };
+    /// The successor that the client names.
+    fn successor_named(&self, to: &Addr) -> Result<Addr, Refusal> {
+        let target = self.instance_named(to)?;
         if *target == self.record.master {
             return Err((RefusalCode::Refused, format!("{target} is already the master")));
         }
@@ -256,6 +253,11 @@ impl Group {
         });
         plan
     }
+}
+
+/// Who asked, to be appended to a sentence.
+fn by(change: &RequestedChange) -> String {
+    change.by.as_ref().map(|name| format!(" by {name}")).unwrap_or_default()
 }
 
 fn are(names: &[String]) -> String {
