@@ -86,64 +86,75 @@ pub(crate) fn note(
     let Some(entry) = change.entry.as_mut().map(Arc::make_mut) else { return };
     // Adding a group produces no event.
     let Some(before) = before.filter(|_| !wanted.is_empty()) else { return };
-    let mut news = happened(before, entry, change.history.as_deref());
-    news.retain(|news| wanted.contains(&news.event));
-    for News { event, history, old_master, new_master, addr, reason } in news {
-        entry.untold_next += 1;
-        let reason = reason.chars().take(HOOK_REASON_CHARS_MAX).collect();
-        entry.untold.push(Occurrence {
-            number: entry.untold_next,
-            event,
-            at: now,
-            leader: me.clone(),
-            epoch: entry.epoch,
-            history_id: history,
-            old_master,
-            new_master,
-            addr,
-            reason,
-            told: BTreeSet::new(),
-        });
+    for occurrence in happened(before, entry, change.history.as_deref(), (now, me)) {
+        if wanted.contains(&occurrence.event) {
+            entry.untold_next += 1;
+            entry.untold.push(Occurrence { number: entry.untold_next, ..occurrence });
+        }
     }
     let excess = entry.untold.len().saturating_sub(UNTOLD_PER_GROUP_MAX);
     entry.untold.drain(..excess);
 }
 
-/// A hook event that results from a change.
-struct News {
-    event: HookEvent,
-    history: Option<String>,
-    old_master: Option<Addr>,
-    new_master: Option<Addr>,
-    addr: Option<Addr>,
-    reason: String,
-}
-
-impl News {
-    fn of(event: HookEvent, history: &HistoryEntry) -> Self {
-        Self {
-            event,
-            history: Some(history.id.clone()),
-            old_master: Some(history.old_master.clone()),
-            new_master: history.new_master.clone(),
-            addr: None,
-            reason: history.reason.clone(),
-        }
-    }
-}
-
-fn happened(before: &GroupEntry, entry: &GroupEntry, history: Option<&HistoryEntry>) -> Vec<News> {
+/// The occurrences that result from a change. They have no numbers yet, because only those that a hook wants are counted.
+fn happened(
+    before: &GroupEntry,
+    entry: &GroupEntry,
+    history: Option<&HistoryEntry>,
+    (now, me): (Time, &NodeId),
+) -> Vec<Occurrence> {
+    let of_group = |event, reason: &str| Occurrence {
+        number: 0,
+        event,
+        at: now,
+        leader: me.clone(),
+        epoch: entry.epoch,
+        history_id: None,
+        old_master: None,
+        new_master: Some(entry.master.clone()),
+        addr: None,
+        reason: reason.chars().take(HOOK_REASON_CHARS_MAX).collect(),
+        told: BTreeSet::new(),
+    };
+    let of_change = |event, history: &HistoryEntry| Occurrence {
+        history_id: Some(history.id.clone()),
+        old_master: Some(history.old_master.clone()),
+        new_master: history.new_master.clone(),
+        ..of_group(event, &history.reason)
+    };
+    let of_instance = |event, history: &HistoryEntry, addr: &Addr| Occurrence {
+        history_id: Some(history.id.clone()),
+        addr: Some(addr.clone()),
+        ..of_group(event, &history.reason)
+    };
     let mut news = Vec::new();
     if let Some(saga) = &entry.saga
         && before.saga.is_none()
         && matches!(saga.history.kind, Kind::Failover | Kind::ManualFailover)
     {
         let new_master = Some(saga.target.clone());
-        news.push(News { new_master, ..News::of(HookEvent::FailoverStarted, &saga.history) });
+        news.push(Occurrence {
+            new_master,
+            ..of_change(HookEvent::FailoverStarted, &saga.history)
+        });
     }
-    news.extend(master_changed(before, entry, history));
-    news.extend(history.and_then(|history| ended(entry, history)));
-    news.extend(status_changed(before, entry));
+    // Resolving a registered address to its master is neither an adoption nor a promotion.
+    if entry.master != before.master {
+        if let Some(history) = history.filter(|history| history.kind == Kind::Adoption) {
+            news.push(of_change(HookEvent::Switchover, history));
+        } else if let Some((event, history)) = promoted(entry) {
+            let old_master = Some(before.master.clone());
+            news.push(Occurrence { old_master, ..of_change(event, history) });
+        }
+    }
+    if let Some((history, event)) = history.zip(history.and_then(ended)) {
+        news.push(match history.kind == Kind::Demotion {
+            // The history entry names the demoted instance as the old master.
+            true => of_instance(event, history, &history.old_master),
+            false => of_change(event, history),
+        });
+    }
+    news.extend(status_changed(before, entry).map(|(event, reason)| of_group(event, &reason)));
     // Without a history entry, no replica went down or came back; only its role changed.
     let Some(history) = history.filter(|history| history.kind == Kind::ReplicaEvent) else {
         return news;
@@ -155,45 +166,29 @@ fn happened(before: &GroupEntry, entry: &GroupEntry, history: Option<&HistoryEnt
             (true, false) => HookEvent::ReplicaUp,
             (true, true) | (false, false) => continue,
         };
-        news.push(of_instance(event, history, addr, entry));
+        news.push(of_instance(event, history, addr));
     }
     news
 }
 
-/// The event for a change of master. Resolving a registered address to its master is not such a change.
-fn master_changed(
-    before: &GroupEntry,
-    entry: &GroupEntry,
-    history: Option<&HistoryEntry>,
-) -> Option<News> {
-    if entry.master == before.master {
-        return None;
-    }
-    if let Some(history) = history.filter(|history| history.kind == Kind::Adoption) {
-        return Some(News::of(HookEvent::Switchover, history));
-    }
+/// The event for an open change that has promoted its candidate, and the history of that change.
+fn promoted(entry: &GroupEntry) -> Option<(HookEvent, &HistoryEntry)> {
     let saga = entry.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted)?;
     let event = match saga.history.kind {
         Kind::Failover | Kind::ManualFailover => HookEvent::AfterFailover,
         Kind::Switchover => HookEvent::Switchover,
         Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent => return None,
     };
-    let old_master = Some(before.master.clone());
-    Some(News { old_master, ..News::of(event, &saga.history) })
+    Some((event, &saga.history))
 }
 
-fn ended(entry: &GroupEntry, history: &HistoryEntry) -> Option<News> {
+fn ended(history: &HistoryEntry) -> Option<HookEvent> {
     match (history.kind, history.outcome) {
         (Kind::Failover | Kind::ManualFailover | Kind::Switchover, Outcome::Failed) => {
-            Some(News::of(HookEvent::FailoverFailed, history))
+            Some(HookEvent::FailoverFailed)
         }
-        (Kind::Failover | Kind::ManualFailover, Outcome::Vetoed) => {
-            Some(News::of(HookEvent::FailoverVetoed, history))
-        }
-        // The history entry names the demoted instance as the old master.
-        (Kind::Demotion, Outcome::Done) => {
-            Some(of_instance(HookEvent::MasterReturned, history, &history.old_master, entry))
-        }
+        (Kind::Failover | Kind::ManualFailover, Outcome::Vetoed) => Some(HookEvent::FailoverVetoed),
+        (Kind::Demotion, Outcome::Done) => Some(HookEvent::MasterReturned),
         (
             Kind::Failover | Kind::ManualFailover,
             Outcome::Running | Outcome::Done | Outcome::Undone,
@@ -210,25 +205,12 @@ fn ended(entry: &GroupEntry, history: &HistoryEntry) -> Option<News> {
     }
 }
 
-fn of_instance(event: HookEvent, history: &HistoryEntry, addr: &Addr, entry: &GroupEntry) -> News {
-    let (old_master, new_master) = (None, Some(entry.master.clone()));
-    News { old_master, new_master, addr: Some(addr.clone()), ..News::of(event, history) }
-}
-
-fn status_changed(before: &GroupEntry, entry: &GroupEntry) -> Option<News> {
-    let of_group = |event, reason: String| News {
-        event,
-        history: None,
-        old_master: None,
-        new_master: Some(entry.master.clone()),
-        addr: None,
-        reason,
-    };
+fn status_changed(before: &GroupEntry, entry: &GroupEntry) -> Option<(HookEvent, String)> {
     match (&before.status, &entry.status) {
         (
             Status::Active | Status::Paused { .. } | Status::Resuming,
             Status::Halted { reason, .. },
-        ) => Some(of_group(HookEvent::Halted, reason.clone())),
+        ) => Some((HookEvent::Halted, reason.clone())),
         (
             Status::Active | Status::Halted { .. } | Status::Resuming,
             Status::Paused { reason, .. },
@@ -237,10 +219,10 @@ fn status_changed(before: &GroupEntry, entry: &GroupEntry) -> Option<News> {
                 Some(reason) => format!("the group was paused on request: {reason}"),
                 None => "the group was paused on request".to_owned(),
             };
-            Some(of_group(HookEvent::Paused, reason))
+            Some((HookEvent::Paused, reason))
         }
         (Status::Halted { .. } | Status::Paused { .. } | Status::Resuming, Status::Active) => {
-            Some(of_group(HookEvent::Resumed, "the group was resumed".to_owned()))
+            Some((HookEvent::Resumed, "the group was resumed".to_owned()))
         }
         (Status::Active, Status::Active)
         | (Status::Halted { .. }, Status::Halted { .. })
