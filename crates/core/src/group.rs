@@ -45,7 +45,6 @@ mod record;
 mod reign;
 mod settings;
 mod term;
-mod timing;
 mod watches;
 mod work;
 
@@ -97,14 +96,14 @@ pub use diagnosis::Diagnosis;
 use lead::Lead;
 use member::Members;
 use output::Output;
+use probing::Probing;
 use record::RecordedGroup;
 use reign::Reign;
 pub(crate) use request::{Operation, RequestedChange};
 use settings::Settings;
 use term::Term;
-use timing::Timing;
 pub(crate) use watches::Watches;
-use work::Work;
+use work::{Alarm, Work};
 
 /// One guarded group.
 ///
@@ -135,7 +134,9 @@ pub struct Group {
     /// The current diagnosis.
     conclusion: Conclusion,
     /// When the group is evaluated again if no event arrives.
-    timing: Timing,
+    alarm: Alarm,
+    /// Whether the instances are probed, and when their answers are worth a decision.
+    probing: Probing,
     /// The actions that the driver has to carry out.
     output: Output,
 }
@@ -167,7 +168,8 @@ impl Group {
             lead: Lead::default(),
             commands: Commands::default(),
             conclusion: Conclusion::new(now),
-            timing: Timing::new(now),
+            alarm: Alarm::default(),
+            probing: Probing::new(now),
             output: Output::new(),
         }
     }
@@ -231,13 +233,13 @@ impl Group {
 
     /// Evaluates the group after an event.
     fn react(&mut self, ctx: &Context<'_>) {
-        self.timing.note_news(ctx.now);
+        self.probing.note_news(ctx.now);
         self.step(ctx);
     }
 
     /// The only decision table: updates the known state, takes the actions that are due, and updates the diagnosis.
     fn step(&mut self, ctx: &Context<'_>) {
-        self.timing.note_decision(ctx.now);
+        self.probing.note_decision(ctx.now);
         self.brakes.expire(ctx.now);
         self.lead.unblock(ctx.now);
         if !self.manners().finds_common {
@@ -250,7 +252,7 @@ impl Group {
         self.share_suspicion(ctx);
         self.conclusion.note_idle(None);
         self.drop_late_request(ctx);
-        self.timing.sleep();
+        self.alarm.clear();
         let because = match &ctx.leading() {
             Some(ctx) => self.act(ctx),
             None => Some(self.follow_leader(ctx)),

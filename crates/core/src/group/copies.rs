@@ -294,7 +294,7 @@ impl Group {
         }
         let at = watch.standing_since() + self.policy.part_wait;
         if ctx.now < at {
-            self.timing.wake_at(at);
+            self.alarm.wake_at(at);
             return Ok(None);
         }
         Ok(Some(self.follow(addr)))

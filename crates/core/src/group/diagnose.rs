@@ -176,7 +176,7 @@ fn dead<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
     };
     let words = move || describe_death(master, death, watch, now);
     let answering = group.others().any(|(addr, watch)| {
-        watch.state() == State::Up || group.term.peers().facts(now, policy, addr).is_some()
+        watch.state() == State::Up || group.term.peers.facts(now, policy, addr).is_some()
     });
     // The others may see the group, and this node is the one that is cut off.
     let contradicted = matches!(veto, Some(Veto::Contradicted(_)));

@@ -61,7 +61,7 @@ impl Group {
         // Record the start of the change, even while nothing is undone.
         self.lead.drifts.note(addr, now);
         if let Some(until) = self.drift_limit(now) {
-            self.timing.wake_at(until);
+            self.alarm.wake_at(until);
             return Problem::LeaveAlone(format!(
                 "{why}; manual changes were undone {DRIFTS_MAX} times within an hour, and are only reported until {until}: \
                  stop the program or person that makes them, or pause the group"
@@ -75,7 +75,7 @@ impl Group {
         let since = self.lead.drifts.note(addr, now);
         let at = since + self.policy.drift_wait;
         if now < at {
-            self.timing.wake_at(at);
+            self.alarm.wake_at(at);
             return Problem::LeaveAlone(format!(
                 "{why}; this is undone at {at}, unless it has changed by then"
             ));
@@ -263,7 +263,7 @@ impl Group {
             }
         }
         if unheard {
-            self.timing.wake_at(deadline);
+            self.alarm.wake_at(deadline);
         }
         !unheard
     }

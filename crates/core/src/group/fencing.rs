@@ -169,7 +169,7 @@ impl Group {
         let max_lag = Duration::from_secs(self.policy.fence()?.max_lag_secs.into());
         let at = self.replicas_lost_since(ctx)? + max_lag;
         if ctx.now < at {
-            self.timing.wake_at(at);
+            self.alarm.wake_at(at);
             return None;
         }
         let master = self.watches.get_mut(&self.record.master)?;
@@ -227,15 +227,15 @@ impl Group {
         let mut votes = usize::from(ctx.voters.contains(ctx.me));
         let (mut waits, mut denies) = (false, false);
         for node in ctx.voters.iter().filter(|node| *node != ctx.me) {
-            match self.term.peers().sees_lost(node, lost, asked, ctx.now, &self.policy) {
+            match self.term.peers.sees_lost(node, lost, asked, ctx.now, &self.policy) {
                 Some(true) => votes += 1,
                 Some(false) => denies = true,
                 // Give a voter that may disagree time to answer.
-                None => waits |= self.term.peers().may_answer(node, ctx.now, &self.policy),
+                None => waits |= self.term.peers.may_answer(node, ctx.now, &self.policy),
             }
         }
         if denies || votes < quorum || waits {
-            self.timing.wake_at(ctx.now + self.policy.testimony_timeout / 4);
+            self.alarm.wake_at(ctx.now + self.policy.testimony_timeout / 4);
             return false;
         }
         true

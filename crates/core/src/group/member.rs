@@ -113,10 +113,6 @@ impl Members {
         self.note(addr).relink = Some(relink);
     }
 
-    pub(super) fn relink_mut(&mut self, addr: &Addr) -> Option<&mut Relink> {
-        self.0.get_mut(addr)?.relink.as_mut()
-    }
-
     /// When the history last said that an instance is in trouble, or that it is back.
     pub(super) fn told_of(&self, addr: &Addr, in_trouble: bool) -> Option<Time> {
         let member = self.0.get(addr)?;

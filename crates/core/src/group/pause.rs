@@ -119,7 +119,7 @@ impl Group {
             Status::Resuming => true,
             Status::Paused { until, .. } => {
                 if let Some(until) = until.filter(|until| *until > ctx.now) {
-                    self.timing.wake_at(until);
+                    self.alarm.wake_at(until);
                 }
                 until.is_some_and(|until| until <= ctx.now)
             }
@@ -153,7 +153,7 @@ impl Group {
         };
         let due = since.max(self.term.since()) + self.policy.check_interval;
         if ctx.now < due {
-            self.timing.wake_at(due);
+            self.alarm.wake_at(due);
             return false;
         }
         if !self.everyone_was_asked(ctx.now, due) {

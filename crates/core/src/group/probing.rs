@@ -14,10 +14,34 @@ use crate::watch::Watch;
 /// decision per period.
 const OLD_NEWS_PERIOD: Duration = Duration::from_secs(1);
 
+/// What decides whether probes are sent, and whether an unchanged answer causes a decision.
+#[derive(Debug)]
+pub(super) struct Probing {
+    /// Whether the instances are asked yet: in a fleet that begins with many groups, each waits for its turn.
+    is_asking: bool,
+    /// The time of the last event that brought new information.
+    news_at: Time,
+    decided_at: Time,
+}
+
+impl Probing {
+    pub(super) fn new(now: Time) -> Self {
+        Self { is_asking: false, news_at: now, decided_at: now }
+    }
+
+    pub(super) fn note_news(&mut self, now: Time) {
+        self.news_at = now;
+    }
+
+    pub(super) fn note_decision(&mut self, now: Time) {
+        self.decided_at = now;
+    }
+}
+
 impl Group {
     /// Starts probing the instances of the group.
     pub(crate) fn begin_asking(&mut self, ctx: &Context<'_>) {
-        self.timing.begin_asking();
+        self.probing.is_asking = true;
         self.handle_timeout(ctx);
     }
 
@@ -29,12 +53,12 @@ impl Group {
 
     /// When the next probe is due, or the next deadline for a silent instance expires.
     pub(super) fn probe_timeout(&self) -> Option<Time> {
-        let watches = self.watches.values().filter(|_| self.timing.is_asking());
+        let watches = self.watches.values().filter(|_| self.probing.is_asking);
         watches.map(|watch| watch.timeout(&self.policy)).min()
     }
 
     pub(super) fn send_due_probes(&mut self, ctx: &Context<'_>) {
-        if !self.timing.is_asking() {
+        if !self.probing.is_asking {
             return;
         }
         let pause = ctx.rush_pause(&self.policy);
@@ -134,9 +158,9 @@ impl Group {
         }
         // Only the time for which the link has been up shows that a copy has ended.
         let stands = work.is_idle()
-            && now.since(self.timing.news_at()) >= OLD_NEWS_PERIOD
+            && now.since(self.probing.news_at) >= OLD_NEWS_PERIOD
             && self.record.instances.values().all(|known| known.copy.is_none());
-        (refused || stands) && now.since(self.timing.decided_at()) < OLD_NEWS_PERIOD
+        (refused || stands) && now.since(self.probing.decided_at) < OLD_NEWS_PERIOD
     }
 
     /// Whether an unchanged answer from this instance cannot affect any decision.

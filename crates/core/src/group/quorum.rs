@@ -220,7 +220,7 @@ impl Group {
             .collect();
         let dead = self.sees_dead(ctx.now).map(|seen| seen.death);
         let is_asked_anew = self.master_is_asked_again();
-        if let Some(told) = self.term.peers_mut().told.as_mut().filter(|_| is_asked_anew) {
+        if let Some(told) = self.term.peers.told.as_mut().filter(|_| is_asked_anew) {
             // The state will be known shortly, and the leader should then get a hint.
             told.down = false;
         }
@@ -228,8 +228,8 @@ impl Group {
         // cannot reach a replica.
         let trouble = self.master().and_then(Watch::trouble_since);
         let testified = trouble.filter(|_| dead.is_some());
-        let asks_again = testified.is_some() && self.term.peers().testified == testified;
-        self.term.peers_mut().testified = testified;
+        let asks_again = testified.is_some() && self.term.peers.testified == testified;
+        self.term.peers.testified = testified;
         for (addr, watch) in &mut self.watches {
             if !ctx.rushes || trouble.is_none() || asks_again || *addr == self.record.master {
                 watch.ask(ctx.now, ctx.now);
@@ -248,13 +248,12 @@ impl Group {
         asked_at: Time,
         testimony: Testimony,
     ) {
-        let newer =
-            self.term.peers().heard.get(&node).is_none_or(|heard| heard.asked_at <= asked_at);
+        let newer = self.term.peers.heard.get(&node).is_none_or(|heard| heard.asked_at <= asked_at);
         if ctx.leadership.token() != Some(token) || !ctx.voters.contains(&node) || !newer {
             return;
         }
-        if self.term.peers().asked.get(&node).is_some_and(|asked| asked.last <= asked_at) {
-            self.term.peers_mut().asked.remove(&node);
+        if self.term.peers.asked.get(&node).is_some_and(|asked| asked.last <= asked_at) {
+            self.term.peers.asked.remove(&node);
         }
         let Testimony { master, dead, sights } = testimony;
         let sights = sights
@@ -269,7 +268,7 @@ impl Group {
             .collect();
         let heard = PeerReport { asked_at, at: ctx.now, master, dead, sights };
         let shown = heard.shown();
-        let before = self.term.peers_mut().heard.insert(node, heard);
+        let before = self.term.peers.heard.insert(node, heard);
         self.output.note_news(before.is_none_or(|before| before.shown() != shown));
         self.react(ctx);
     }
@@ -284,16 +283,16 @@ impl Group {
         let in_trouble = master.is_some_and(|watch| watch.trouble_since().is_some());
         if ctx.rushes
             && in_trouble
-            && self.term.peers().heard.values().all(|heard| heard.dead.is_some())
+            && self.term.peers.heard.values().all(|heard| heard.dead.is_some())
         {
             return;
         }
         self.watches.ask(&self.record.master, ctx.now, ctx.now);
         // A question in flight may have been answered before the follower saw it; during a rush, wait for that answer.
         if !ctx.rushes {
-            self.term.peers_mut().asked.clear();
+            self.term.peers.asked.clear();
         }
-        for heard in self.term.peers_mut().heard.values_mut().filter(|heard| heard.dead.is_none()) {
+        for heard in self.term.peers.heard.values_mut().filter(|heard| heard.dead.is_none()) {
             heard.asked_at = Time::ZERO;
         }
         self.react(ctx);
@@ -308,7 +307,7 @@ impl Group {
         let Some(watch) = watch else { return };
         let Some(since) = watch.trouble_since() else { return };
         let down = watch.state() == State::Down;
-        let told = self.term.peers().told.filter(|told| told.since == since);
+        let told = self.term.peers.told.filter(|told| told.since == since);
         if let Some(ctx) = &ctx.leading().filter(|_| told.is_none()) {
             self.ask_peers(ctx, since);
         } else if let Leadership::Follower { leader } = ctx.leadership
@@ -317,7 +316,7 @@ impl Group {
             self.output.push(Action::Hint { leader: leader.clone(), group: self.name.clone() });
         }
         let down = down || told.is_some_and(|told| told.down);
-        self.term.peers_mut().told = Some(Suspicion { since, down });
+        self.term.peers.told = Some(Suspicion { since, down });
     }
 
     /// Counts the voters that see the master down since `sign`, and asks those that do not, or not any more.
@@ -333,14 +332,14 @@ impl Group {
         for node in ctx.voters {
             if node == ctx.me || self.says_dead(ctx, node, sign) {
                 votes += 1;
-                let due = self.term.peers().due(node, sign, ctx.now, &self.policy);
+                let due = self.term.peers.due(node, sign, ctx.now, &self.policy);
                 let old_at =
-                    self.term.peers().heard.get(node).map(|heard| heard.stale_at(&self.policy));
+                    self.term.peers.heard.get(node).map(|heard| heard.stale_at(&self.policy));
                 again_at = again_at.into_iter().chain(old_at.map(|at| at.max(due))).min();
                 continue;
             }
             let heard =
-                self.term.peers().heard.get(node).filter(|heard| {
+                self.term.peers.heard.get(node).filter(|heard| {
                     heard.asked_at >= sign && heard.is_fresh(ctx.now, &self.policy)
                 });
             others.push(match heard {
@@ -350,7 +349,7 @@ impl Group {
                 }
                 None => format!("{node} has not answered"),
             });
-            let due = self.term.peers().due(node, sign, ctx.now, &self.policy);
+            let due = self.term.peers.due(node, sign, ctx.now, &self.policy);
             again_at = Some(again_at.map_or(due, |at| at.min(due)));
         }
         if votes >= quorum {
@@ -385,7 +384,7 @@ impl Group {
             .iter()
             .filter(|node| *node != ctx.me && self.says_dead(ctx, node, sign))
             .filter(|node| {
-                let heard = self.term.peers().heard.get(*node);
+                let heard = self.term.peers.heard.get(*node);
                 heard.is_some_and(|heard| {
                     ctx.now.since(since(heard)) > self.policy.vote_age_max
                         && !self.policy.has(Mutation::StaleVotes)
@@ -399,7 +398,7 @@ impl Group {
             return None;
         }
         for node in old {
-            let asked = self.term.peers().asked.get(node);
+            let asked = self.term.peers.asked.get(node);
             if asked.is_none_or(|asked| asked.last + self.policy.testimony_timeout <= ctx.now) {
                 self.ask_peer(ctx, node);
             }
@@ -408,7 +407,7 @@ impl Group {
     }
 
     fn says_dead(&self, ctx: &Context<'_>, node: &NodeId, sign: Time) -> bool {
-        self.term.peers().says_dead(node, &self.record.master, sign, ctx.now, &self.policy)
+        self.term.peers.says_dead(node, &self.record.master, sign, ctx.now, &self.policy)
     }
 
     /// Asks the voters that did not say since `sign` that the master is down, each when its turn has come. All of them,
@@ -418,10 +417,10 @@ impl Group {
         let blind =
             self.watches.iter().any(|(addr, watch)| addr != master && watch.is_out_of_reach());
         for node in ctx.voters.iter().filter(|node| *node != ctx.me) {
-            let heard = self.term.peers().heard.get(node);
+            let heard = self.term.peers.heard.get(node);
             let agrees = self.says_dead(ctx, node, sign)
                 && heard.is_some_and(|heard| heard.stale_at(&self.policy) > ctx.now);
-            let due = self.term.peers().due(node, sign, ctx.now, &self.policy);
+            let due = self.term.peers.due(node, sign, ctx.now, &self.policy);
             if agrees && !blind || due > ctx.now {
                 continue;
             }
@@ -430,7 +429,7 @@ impl Group {
     }
 
     fn ask_peer(&mut self, ctx: &Leading<'_>, node: &NodeId) {
-        self.term.peers_mut().ask(node, ctx.now);
+        self.term.peers.ask(node, ctx.now);
         let (node, group) = (node.clone(), self.name.clone());
         self.output.push(Action::AskPeer { node, group, token: ctx.token });
     }
@@ -442,7 +441,7 @@ impl Group {
         match self.reached_by(now, addr) {
             Some(node) => self
                 .term
-                .peers()
+                .peers
                 .facts(now, &self.policy, addr)
                 .filter(|(by, _)| *by == node)
                 .map(|(_, facts)| facts)
@@ -457,12 +456,12 @@ impl Group {
         if self.watches.get(addr).is_none_or(|watch| !watch.is_out_of_reach()) {
             return None;
         }
-        self.term.peers().facts(now, &self.policy, addr).map(|(node, _)| node)
+        self.term.peers.facts(now, &self.policy, addr).map(|(node, _)| node)
     }
 
     /// Forgets the answers of nodes that are no longer voters after a membership change.
     pub(super) fn forget_former_voters(&mut self, ctx: &Context<'_>) {
-        self.term.peers_mut().heard.retain(|node, _| ctx.voters.contains(node));
-        self.term.peers_mut().asked.retain(|node, _| ctx.voters.contains(node));
+        self.term.peers.heard.retain(|node, _| ctx.voters.contains(node));
+        self.term.peers.asked.retain(|node, _| ctx.voters.contains(node));
     }
 }

@@ -41,7 +41,7 @@ impl Group {
                 .map(|told| told + EVENT_PAUSE)
                 .filter(|again_at| *again_at > ctx.now);
             match again_at {
-                Some(at) => self.timing.wake_at(at),
+                Some(at) => self.alarm.wake_at(at),
                 None => {
                     news = news.or_else(|| {
                         let reason = self.describe_trouble(ctx.now, addr, watch, now_in);
@@ -54,7 +54,7 @@ impl Group {
             // A replica's first answer may predate its return, and its next answer does not count as a change by itself.
             if self.record.instances.values().any(|known| known.trouble.is_some()) {
                 let at = ctx.now + self.policy.check_interval;
-                self.timing.wake_at(at);
+                self.alarm.wake_at(at);
             }
             return;
         };

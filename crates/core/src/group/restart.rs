@@ -342,10 +342,10 @@ impl Group {
         let asked_at = watch.facts().map_or(Time::ZERO, |facts| facts.asked_at);
         let again_at = asked_at + self.policy.corroboration_timeout / 10;
         if now < again_at && asked_at >= since {
-            self.timing.wake_at(until.min(again_at));
+            self.alarm.wake_at(until.min(again_at));
         } else {
             watch.ask_keys(now, since);
-            self.timing.wake_at(until);
+            self.alarm.wake_at(until);
         }
         true
     }

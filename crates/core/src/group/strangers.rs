@@ -136,7 +136,7 @@ impl Group {
         if master.serves() && again_at <= now {
             master.ask_keys(now, counted_at);
         }
-        self.timing.wake_at(again_at.max(now + pause));
+        self.alarm.wake_at(again_at.max(now + pause));
         true
     }
 

@@ -8,7 +8,7 @@ use crate::time::Time;
 pub(super) struct Term {
     since: Time,
     /// What the other nodes see.
-    peers: Peers,
+    pub(super) peers: Peers,
 }
 
 impl Term {
@@ -24,14 +24,5 @@ impl Term {
     /// Marks all readings so far as outdated.
     pub(super) fn distrust(&mut self, now: Time) {
         self.since = now;
-    }
-
-    /// What the other nodes see.
-    pub(super) fn peers(&self) -> &Peers {
-        &self.peers
-    }
-
-    pub(super) fn peers_mut(&mut self) -> &mut Peers {
-        &mut self.peers
     }
 }

@@ -149,7 +149,7 @@ impl Group {
                 how,
                 age_ms: u64::try_from(ctx.now.since(heard).as_millis()).unwrap_or(u64::MAX),
             })
-            .chain(self.term.peers().views(ctx.now, addr))
+            .chain(self.term.peers.views(ctx.now, addr))
             .collect(),
         }
     }

@@ -68,6 +68,21 @@ impl Work {
     }
 }
 
+/// When the last decision must be evaluated again, regardless of events.
+#[derive(Debug, Default)]
+pub(super) struct Alarm(Option<Time>);
+
+impl Alarm {
+    /// Asks for an evaluation at `at` at the latest.
+    pub(super) fn wake_at(&mut self, at: Time) {
+        self.0 = first([self.0, Some(at)]);
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0 = None;
+    }
+}
+
 impl Group {
     /// Whether no operation is in progress, on this node or in the record.
     pub(super) fn is_idle(&self) -> bool {
@@ -99,6 +114,6 @@ impl Group {
         };
         let hold = self.brakes.hold_until();
         let fence = self.fence_timeout();
-        first([hold, work, restart, self.timing.wake(), self.request_timeout(), fence])
+        first([hold, work, restart, self.alarm.0, self.request_timeout(), fence])
     }
 }

@@ -76,7 +76,7 @@ impl Group {
             return;
         }
         if let Some(until) = self.lead.stops.0.get(addr).and_then(|last| last.waits(ctx.now)) {
-            self.timing.wake_at(until);
+            self.alarm.wake_at(until);
             return;
         }
         // It is being told to follow.

@@ -77,7 +77,7 @@ impl Group {
             }
         };
         if let Some(until) = snapshot.backoff.waits(ctx.now) {
-            self.timing.wake_at(until);
+            self.alarm.wake_at(until);
         } else {
             (snapshot.asked_at, snapshot.state) = (ctx.now, Progress::Begun);
             snapshot.backoff.hold(ctx.now + MADE_WITHIN);

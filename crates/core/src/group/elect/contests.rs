@@ -13,7 +13,7 @@ impl Group {
             entry: &self.record,
             watches: &self.watches,
             policy: &self.policy,
-            peers: self.term.peers(),
+            peers: &self.term.peers,
             tried: &[],
             dead_since: now,
             emptied: self.reign.is_emptied(),

@@ -57,7 +57,7 @@ impl Group {
             entry: &self.record,
             watches: &self.watches,
             policy: &self.policy,
-            peers: self.term.peers(),
+            peers: &self.term.peers,
             members: &self.members,
             death,
             sign,

@@ -54,8 +54,8 @@ impl Group {
     ) {
         // A replica that refused or may not have received the command keeps its current link.
         let CommandResult::Done { .. } = result else { return };
-        if let Some(relink) = self.members.relink_mut(addr) {
-            relink.done_at = Some(now);
+        if let Some(relink) = self.members.relink(addr) {
+            self.members.note_relink(addr, Relink { done_at: Some(now), ..relink });
         }
         self.watches.ask(addr, now + LINKED_WITHIN, now + LINKED_WITHIN);
     }

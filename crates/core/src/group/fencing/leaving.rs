@@ -86,7 +86,7 @@ impl Group {
         }
         if waits {
             let at = self.lead.fences.waiting(ctx.now).fold(deadline, |at, (_, end)| at.min(end));
-            self.timing.wake_at(at.max(ctx.now + Duration::from_millis(1)));
+            self.alarm.wake_at(at.max(ctx.now + Duration::from_millis(1)));
             return true;
         }
         for (addr, fenced) in left {

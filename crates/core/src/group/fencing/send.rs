@@ -74,7 +74,7 @@ impl Group {
             }
             self.command_fence(ctx, &addr, set);
         } else if let Some(at) = wakes.into_iter().min() {
-            self.timing.wake_at(at);
+            self.alarm.wake_at(at);
         }
     }
 
