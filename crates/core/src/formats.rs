@@ -25,17 +25,16 @@ const OF_REDIS: [((u16, u16), u16); 8] = [
 
 /// Whether `reader` would certainly refuse a full copy of `of`. False if either format is unknown.
 pub(crate) fn refuses_copy(reader: &Facts, of: &Facts) -> bool {
-    let written = match of.flavor {
-        Flavor::Redis => of_redis(&of.version),
+    format_of(reader).is_some_and(|known| format_of(of) > Some(known))
+}
+
+/// The format in which a server exchanges copies with any other, if that is known.
+fn format_of(server: &Facts) -> Option<u16> {
+    match server.flavor {
+        Flavor::Redis => of_redis(&server.version),
         Flavor::Valkey => Some(COMMON),
         Flavor::Ledisdb => None,
-    };
-    let known = match reader.flavor {
-        Flavor::Redis => of_redis(&reader.version),
-        Flavor::Valkey => Some(COMMON),
-        Flavor::Ledisdb => None,
-    };
-    written > known && known.is_some()
+    }
 }
 
 /// The format that a release of Redis writes, which is the newest that it reads.

@@ -217,10 +217,15 @@ impl Facts {
         matches!(self.role, Role::Replica { link: Link::Up { .. }, .. })
     }
 
+    /// Whether it is a replica in the middle of a full synchronisation.
+    pub(crate) fn is_syncing(&self) -> bool {
+        matches!(self.role, Role::Replica { link: Link::Syncing, .. })
+    }
+
     /// Whether it is an empty replica that is loading a full copy or waiting for its first one, and whose process would exit
     /// if it received a command now.
     pub fn reads_copy(&self) -> bool {
-        let copies = matches!(self.role, Role::Replica { link: Link::Syncing, .. });
+        let copies = self.is_syncing();
         copies && self.offset == 0 && self.flavor.manners().dies_copying
     }
 
@@ -238,7 +243,7 @@ impl Facts {
 
     /// The number of writes it holds, for servers that count every write and include the count in a full copy.
     pub fn writes_counted(&self) -> Option<u64> {
-        let copying = matches!(self.role, Role::Replica { link: Link::Syncing, .. });
+        let copying = self.is_syncing();
         Some(self.offset).filter(|_| self.flavor.manners().counts_alone && !copying)
     }
 

@@ -13,7 +13,7 @@ use super::{Context, Group, Leading};
 use crate::action::{Command, Keep};
 use crate::addr::Addr;
 use crate::flavor::Manners;
-use crate::instance::{Facts, Flavor, Link, Role};
+use crate::instance::{Facts, Flavor};
 use crate::record::{FullCopy, GroupEntry, Kind, Phase};
 use crate::time::Time;
 use crate::watch::Watch;
@@ -108,7 +108,7 @@ impl Group {
         }
         let of = self.record.followed_by(facts);
         let is_fenced = *addr == self.record.master && facts.is_master() && facts.read_only;
-        let has_its = is_fenced || of == Some(&self.record.master) && !is_syncing(facts);
+        let has_its = is_fenced || of == Some(&self.record.master) && !facts.is_syncing();
         has_its && self.is_as_old(addr, at)
     }
 
@@ -187,7 +187,7 @@ impl Group {
     fn has_more(&self, facts: &Facts) -> bool {
         let master = self.watches.facts(&self.record.master);
         let more = |master: &Facts| facts.offset > master.offset;
-        !facts.flavor.manners().finds_common && !is_syncing(facts) && master.is_some_and(more)
+        !facts.flavor.manners().finds_common && !facts.is_syncing() && master.is_some_and(more)
     }
 
     /// Replicas that have more data than their master after it lost data. Once found, a replica still counts even if it was
@@ -274,8 +274,7 @@ impl Group {
             return Ok(Some(self.follow(addr)));
         }
         let Some(watch) = self.watches.get_mut(addr) else { return Ok(None) };
-        let read =
-            watch.facts().filter(|facts| facts.asked_at >= self.term.since() && watch.serves());
+        let read = watch.facts_since(self.term.since()).filter(|_| watch.serves());
         let Some(facts) = read else {
             // Others may be in need of a repair, and it is found again when it comes back.
             if watch.away() || watch.says_nothing() {
@@ -382,10 +381,6 @@ pub(super) fn judge_copy(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
         }
         Some(FullCopy::Parted) | None => Ok(()),
     }
-}
-
-pub(in crate::group) fn is_syncing(facts: &Facts) -> bool {
-    matches!(facts.role, Role::Replica { link: Link::Syncing, .. })
 }
 
 fn owing(addr: &Addr, master: &Addr) -> String {

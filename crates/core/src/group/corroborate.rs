@@ -126,7 +126,7 @@ pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
             }
             continue;
         }
-        let read = watch.facts().filter(|facts| facts.asked_at >= down && watch.serves());
+        let read = watch.facts_since(down).filter(|_| watch.serves());
         let answers =
             watch.trouble_since().is_none() && watch.last_reply().is_some_and(|at| at > down);
         if answers && !watch.serves() {

@@ -104,7 +104,7 @@ impl Group {
     pub(super) fn consider_deposed(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let master = self.record.master.clone();
         let watch = self.watches.serving(&master)?;
-        let facts = watch.facts().filter(|facts| facts.asked_at >= self.reign.since())?;
+        let facts = watch.facts_since(self.reign.since())?;
         let Some(of) = facts.follows().cloned() else {
             let refuses = facts.read_only;
             return refuses.then(|| self.consider_refusing(ctx)).flatten();
@@ -256,7 +256,7 @@ impl Group {
         let deadline = since + self.policy.corroboration_timeout;
         let mut unheard = false;
         for watch in self.watches.values_mut() {
-            let old = watch.facts().is_none_or(|facts| facts.asked_at < since);
+            let old = watch.facts_since(since).is_none();
             if old && watch.state() != State::Down && now < deadline {
                 watch.ask(now, since);
                 unheard = true;
@@ -275,7 +275,7 @@ impl Group {
             return None;
         }
         let read = |watch: &Watch| -> Option<Facts> {
-            watch.facts().filter(|facts| facts.asked_at >= since && watch.serves()).cloned()
+            watch.facts_since(since).filter(|_| watch.serves()).cloned()
         };
         let mut masters: Vec<(&Addr, Facts)> = Vec::new();
         for (addr, watch) in &self.watches {

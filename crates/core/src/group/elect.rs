@@ -14,7 +14,7 @@ use super::restart::{is_copy, is_negligible};
 use super::rules::{judge_rules, preference, priority_of};
 use crate::addr::Addr;
 use crate::group::Watches;
-use crate::instance::{Facts, Link, ReplicationId, Role};
+use crate::instance::{Facts, Link, Role};
 use crate::mutation::Mutation;
 use crate::policy::Policy;
 use crate::record::{Attempt, GroupEntry, RankedCandidate};
@@ -326,10 +326,7 @@ fn judge_rescuer(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<()
     if !facts.flavor.manners().finds_common {
         return judge_history(contest, facts);
     }
-    let ours = |id: &ReplicationId| contest.entry.lineage.contains(id);
-    let known = facts.replication_id.as_ref().is_some_and(ours)
-        || facts.second_replication_id.as_ref().is_some_and(ours);
-    if !known && !read_its_own_disk(contest, addr, facts) {
+    if !contest.entry.shares_history(facts) && !read_its_own_disk(contest, addr, facts) {
         return Err("has a replication history that never belonged to the group".to_owned());
     }
     let watch = contest.watches.get(addr);

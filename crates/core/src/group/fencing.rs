@@ -172,12 +172,8 @@ impl Group {
             self.alarm.wake_at(at);
             return None;
         }
-        let master = self.watches.get_mut(&self.record.master)?;
-        if master.facts()?.asked_at < at {
-            // An earlier report of the master may be about a replica that is only slow.
-            master.ask(ctx.now, at);
-            return None;
-        }
+        // An earlier report of the master may be about a replica that is only slow.
+        self.watches.read_or_ask(&self.record.master, ctx.now, at)?;
         let is_replica = |addr: &&Addr| {
             **addr != self.record.master && self.not_ours_because(ctx, addr).is_none()
         };

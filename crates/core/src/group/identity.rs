@@ -37,6 +37,12 @@ impl GroupEntry {
         self.followed_by(facts) == Some(&self.master)
     }
 
+    /// Whether an instance is, or was, on a history of the group's masters.
+    pub(super) fn shares_history(&self, facts: &Facts) -> bool {
+        let ids = [&facts.replication_id, &facts.second_replication_id];
+        ids.into_iter().flatten().any(|id| self.lineage.contains(id))
+    }
+
     /// Whether a master lists this instance among its replicas.
     pub(super) fn is_listed_by(&self, master: &Facts, addr: &Addr) -> bool {
         let Role::Master { replicas } = &master.role else { return false };

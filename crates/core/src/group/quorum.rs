@@ -436,27 +436,19 @@ impl Group {
 
     /// The newest facts of an instance, from this node or from one that reaches it.
     pub(super) fn facts_of(&self, now: Time, addr: &Addr) -> Option<&Facts> {
-        let watch = self.watches.get(addr);
-        let own = watch.and_then(Watch::facts);
-        match self.reached_by(now, addr) {
-            Some(node) => self
-                .term
-                .peers
-                .facts(now, &self.policy, addr)
-                .filter(|(by, _)| *by == node)
-                .map(|(_, facts)| facts)
-                .or(own),
-            None => own,
-        }
+        self.borrowed(now, addr).map(|(_, facts)| facts).or_else(|| self.watches.facts(addr))
     }
 
     /// The node that reaches an instance which this node does not reach, or which refuses its login; `None` when this node
     /// reaches it itself, or no node does.
     pub(super) fn reached_by(&self, now: Time, addr: &Addr) -> Option<&NodeId> {
-        if self.watches.get(addr).is_none_or(|watch| !watch.is_out_of_reach()) {
-            return None;
-        }
-        self.term.peers.facts(now, &self.policy, addr).map(|(node, _)| node)
+        self.borrowed(now, addr).map(|(node, _)| node)
+    }
+
+    /// What another node read of an instance that is out of this node's reach, and which node.
+    fn borrowed(&self, now: Time, addr: &Addr) -> Option<(&NodeId, &Facts)> {
+        self.watches.get(addr).filter(|watch| watch.is_out_of_reach())?;
+        self.term.peers.facts(now, &self.policy, addr)
     }
 
     /// Forgets the answers of nodes that are no longer voters after a membership change.

@@ -165,9 +165,7 @@ impl Group {
     pub(super) fn consider_request(&mut self, ctx: &Leading<'_>) -> bool {
         let Some(request) = self.lead.request.undecided() else { return false };
         let asked = request.asked;
-        let heard = |watch: &Watch| {
-            watch.away() || watch.facts().is_some_and(|facts| facts.asked_at >= asked)
-        };
+        let heard = |watch: &Watch| watch.away() || watch.facts_since(asked).is_some();
         if ctx.now < asked + self.policy.corroboration_timeout && !self.watches.values().all(heard)
         {
             return true;

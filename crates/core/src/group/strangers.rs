@@ -53,7 +53,7 @@ impl Group {
         let master = &self.record.master;
         match &facts.role {
             Role::Replica { master: of, .. } => {
-                let ours = self.has_our_history(facts) || self.record.called(of).is_some();
+                let ours = self.record.shares_history(facts) || self.record.called(of).is_some();
                 (!ours).then(|| {
                     format!(
                         "{addr} follows {of}, which does not belong to this group, and may be a different server now: \
@@ -76,7 +76,7 @@ impl Group {
                     holds = self.manners().holds
                 ))
             }
-            Role::Master { .. } if self.has_our_history(facts) => Some(format!(
+            Role::Master { .. } if self.record.shares_history(facts) => Some(format!(
                 "{addr} was a replica, became a master, and has accepted writes that no other instance has: keep them with \
                  a forced failover, or point it at {master} to drop them; if it is a different server now, which began with \
                  a copy of this group's data, forget it"
@@ -172,12 +172,6 @@ impl Group {
         ours(&facts.replication_id) || ours(&facts.second_replication_id) && stands
     }
 
-    /// Whether an instance is, or was, on a history of the group's masters.
-    fn has_our_history(&self, facts: &Facts) -> bool {
-        let ids = [&facts.replication_id, &facts.second_replication_id];
-        ids.into_iter().flatten().any(|id| self.record.lineage.contains(id))
-    }
-
     /// The other group that a server belongs to by the history it is on: it was given an address of this group.
     pub(super) fn stranger_of<'a>(
         &self,
@@ -193,7 +187,7 @@ impl Group {
         // Only this group has this history: the replicas were attached while the master was away from here.
         let Role::Master { replicas } = &facts.role else { return false };
         let known = |addr: &Addr| self.record.instance_of(addr).is_some();
-        !self.has_our_history(facts) && !replicas.is_empty() && !replicas.iter().any(known)
+        !self.record.shares_history(facts) && !replicas.is_empty() && !replicas.iter().any(known)
     }
 }
 

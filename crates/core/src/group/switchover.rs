@@ -18,7 +18,6 @@ use crate::event::CommandResult;
 use crate::group::commands::{Owner, Sent};
 use crate::group::death::Sighting;
 use crate::group::{Context, Group, Leading};
-use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::record::{GroupEntry, Kind, Outcome, Phase, Saga, Status};
 use crate::time::Time;
@@ -236,7 +235,7 @@ impl Group {
         if !s.mine || s.promotion_unknown.is_some() {
             // Another leader may have promoted it already.
             let since = s.promotion_unknown.unwrap_or(s.since);
-            match self.read_since(ctx, target, since) {
+            match self.watches.read_or_ask(target, ctx.now, since).cloned() {
                 Some(facts) if facts.takes_writes() => {
                     self.take_over(ctx, s, (&old, target), &facts);
                     return;
@@ -292,7 +291,7 @@ impl Group {
             return false;
         }
         let since = s.demotion_unknown.unwrap_or(s.since);
-        match self.read_since(ctx, old, since) {
+        match self.watches.read_or_ask(old, ctx.now, since).cloned() {
             Some(facts) => {
                 if facts.takes_writes() {
                     if s.demotion_unknown.is_some() {
@@ -397,16 +396,6 @@ impl Group {
 
     fn order(&mut self, ctx: &Leading<'_>, (addr, order): (&Addr, Order), command: Command) {
         self.command(ctx, addr, command, Owner::Switchover(order));
-    }
-
-    /// The facts of an instance from a probe sent at or after `since`. Starts a probe if there are none yet.
-    fn read_since(&mut self, ctx: &Context<'_>, addr: &Addr, since: Time) -> Option<Facts> {
-        let watch = self.watches.get_mut(addr)?;
-        let facts = watch.facts().filter(|facts| facts.asked_at >= since).cloned();
-        if facts.is_none() {
-            watch.ask(ctx.now, since);
-        }
-        facts
     }
 
     fn ask_soon(&mut self, ctx: &Context<'_>, addr: &Addr) {

@@ -92,6 +92,15 @@ impl Watches {
         }
     }
 
+    /// The facts of an instance from a probe sent at `since` or later. Asks for a probe if there are none yet.
+    pub(crate) fn read_or_ask(&mut self, addr: &Addr, now: Time, since: Time) -> Option<&Facts> {
+        let watch = self.get_mut(addr)?;
+        if watch.facts_since(since).is_none() {
+            watch.ask(now, since);
+        }
+        watch.facts_since(since)
+    }
+
     pub(crate) fn contains_key(&self, addr: &Addr) -> bool {
         self.place(addr).is_some()
     }

@@ -12,6 +12,11 @@ impl Watch {
         self.facts.as_ref()
     }
 
+    /// The last facts, if they come from a probe sent at `since` or later.
+    pub(crate) fn facts_since(&self, since: Time) -> Option<&Facts> {
+        self.facts().filter(|facts| facts.asked_at >= since)
+    }
+
     /// How its state is known.
     pub fn how(&self) -> How {
         self.how

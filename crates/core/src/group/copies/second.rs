@@ -67,12 +67,10 @@ impl Group {
     pub(in crate::group) fn stop_writes(&mut self, ctx: &Leading<'_>, addr: &Addr) {
         let Some(seen_at) = self.watches.get(addr).map(Watch::standing_since) else { return };
         let seen_at = seen_at.max(ctx.now - self.policy.testimony_age_max);
-        let Some(master) = self.watches.get_mut(&self.record.master) else { return };
-        if !master.serves() || !master.is_master() {
-            return;
-        }
-        if master.facts().is_none_or(|facts| facts.asked_at < seen_at) {
-            master.ask(ctx.now, seen_at);
+        let master = &self.record.master;
+        if self.watches.current_master(master).is_none()
+            || self.watches.read_or_ask(master, ctx.now, seen_at).is_none()
+        {
             return;
         }
         if let Some(until) = self.lead.stops.0.get(addr).and_then(|last| last.waits(ctx.now)) {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::group::copies::is_syncing;
 use crate::group::death::Sighting;
 use crate::group::elect::Election;
 use crate::group::{Group, Leading};
@@ -72,7 +71,7 @@ impl Group {
         let timeout = self.policy.corroboration_timeout;
         let mut waits = None;
         for watch in self.watches.values_mut().filter(|watch| watch.serves()) {
-            let Some(facts) = watch.facts().filter(|facts| is_syncing(facts)) else { continue };
+            let Some(facts) = watch.facts().filter(|facts| facts.is_syncing()) else { continue };
             let asked_at = facts.asked_at;
             let (since, until) = if Some(facts.offset) > chosen.offset && asked_at <= found_dead {
                 (found_dead + LATER, found_dead + timeout)

@@ -177,7 +177,7 @@ impl Group {
         let mut returned = Vec::new();
         for (addr, active) in work.active.iter().filter(|(_, active)| active.is_heard) {
             let Some(watch) = self.watches.get_mut(addr) else { continue };
-            let facts = watch.facts().filter(|facts| facts.asked_at >= active.since);
+            let facts = watch.facts_since(active.since);
             let of = facts.and_then(|facts| self.record.followed_by(facts));
             let follows = of == Some(&self.record.master);
             let overdue = ctx.now >= active.since + self.policy.promote_timeout;
@@ -275,10 +275,8 @@ impl Group {
         // A delayed answer does not prove that there is a master now.
         let lately = ctx.now - self.policy.testimony_age_max;
         if !returned.is_empty()
-            && let Some(watch) = self.watches.get_mut(&self.record.master)
-            && watch.facts().is_some_and(|facts| facts.asked_at < lately)
+            && self.watches.read_or_ask(&self.record.master, ctx.now, lately).is_none()
         {
-            watch.ask(ctx.now, lately);
             return;
         }
         let Work::Repointing(work) = self.lead.work_mut() else { return };

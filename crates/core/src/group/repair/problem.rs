@@ -3,7 +3,7 @@
 use crate::addr::Addr;
 use crate::group::identity::follows_recorded;
 use crate::group::{Context, Group};
-use crate::instance::{Facts, Link, Role};
+use crate::instance::{Facts, Role};
 use crate::record::Kind;
 use crate::view::State;
 use crate::watch::Watch;
@@ -166,7 +166,7 @@ impl Group {
         let patience = self.policy.link_timeout;
         let master = self.master();
         !facts.link_up()
-            && !matches!(facts.role, Role::Replica { link: Link::Syncing, .. })
+            && !facts.is_syncing()
             && watch.standing_since() + patience <= facts.asked_at
             && master.is_some_and(|master| master.standing_since() + patience <= facts.asked_at)
     }

@@ -63,7 +63,8 @@ impl Group {
             return CatchUp::Wait;
         }
         if s.pause.offset.is_none() && !pauses {
-            s.pause.offset = self.read_since(ctx, &old, s.since).map(|facts| facts.offset);
+            s.pause.offset =
+                self.watches.read_or_ask(&old, ctx.now, s.since).map(|facts| facts.offset);
         }
         let Some(offset) = s.pause.offset else { return CatchUp::Wait };
         // A candidate that has less now may have more in a moment. PINGs to replicas go on during a pause, so the offset
