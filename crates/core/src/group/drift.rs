@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use super::elect::{Contest, judge_heir};
 use super::identity::same_process;
-use super::repair::Problem;
 use super::restart::{EMPTY_SHARE, NOTHING_SHARE};
 use super::{Diagnosis, Group, Leading};
 use crate::addr::Addr;
@@ -51,36 +50,34 @@ impl Drifts {
 
 impl Group {
     /// Decides how to handle a manual change: leave it for a while, or permanently if it was undone too often.
+    /// Returns why it is undone now, or as the error why it is left.
     pub(super) fn judge_drift(
         &mut self,
         now: Time,
         addr: &Addr,
-        kind: Kind,
         why: String,
-    ) -> Problem {
+    ) -> Result<String, String> {
         // Record the start of the change, even while nothing is undone.
         self.lead.drifts.note(addr, now);
         if let Some(until) = self.drift_limit(now) {
             self.alarm.wake_at(until);
-            return Problem::LeaveAlone(format!(
+            return Err(format!(
                 "{why}; manual changes were undone {DRIFTS_MAX} times within an hour, and are only reported until {until}: \
                  stop the program or person that makes them, or pause the group"
             ));
         }
-        self.tolerate_drift(now, addr, kind, why)
+        self.tolerate_drift(now, addr, why)
     }
 
     /// Leaves a possibly intentional change in place for a while.
-    fn tolerate_drift(&mut self, now: Time, addr: &Addr, kind: Kind, why: String) -> Problem {
+    fn tolerate_drift(&mut self, now: Time, addr: &Addr, why: String) -> Result<String, String> {
         let since = self.lead.drifts.note(addr, now);
         let at = since + self.policy.drift_wait;
         if now < at {
             self.alarm.wake_at(at);
-            return Problem::LeaveAlone(format!(
-                "{why}; this is undone at {at}, unless it has changed by then"
-            ));
+            return Err(format!("{why}; this is undone at {at}, unless it has changed by then"));
         }
-        Problem::Repair(kind, format!("{why}; this lasted {} s", now.since(since).as_secs()))
+        Ok(format!("{why}; this lasted {} s", now.since(since).as_secs()))
     }
 
     /// Until when manual changes are no longer undone.
@@ -174,27 +171,22 @@ impl Group {
             ));
         }
         let by_old_file = restarted && self.record.called(&of).is_some();
-        let problem = match restarted {
+        let due = match restarted {
             // A ring of replicas without a master is never wanted.
-            true if by_old_file => {
-                Problem::Repair(Kind::Repair, format!("{what}, and there is no master"))
-            }
+            true if by_old_file => Ok(format!("{what}, and there is no master")),
             // Its configuration file has a name that is unknown here. Repeated restarts do not count as a conflict with an
             // operator.
-            true => self.tolerate_drift(ctx.now, &master, Kind::Repair, what),
-            false => self.judge_drift(ctx.now, &master, Kind::Repair, what),
+            true => self.tolerate_drift(ctx.now, &master, what),
+            false => self.judge_drift(ctx.now, &master, what),
         };
-        match problem {
-            Problem::Repair(_, why)
+        match due {
+            Ok(why)
                 if !by_old_file && !self.everyone_was_asked(ctx.now, self.undo_due_at(&master)) =>
             {
                 Some(format!("{why}; asking every instance for its role"))
             }
-            Problem::Repair(kind, why) => {
-                self.repair_unless_failing(ctx, &master, kind, why, !restarted)
-            }
-            Problem::LeaveAlone(why) => Some(why),
-            Problem::Nothing | Problem::Drift(..) => None,
+            Ok(why) => self.repair_unless_failing(ctx, &master, Kind::Repair, why, !restarted),
+            Err(why) => Some(why),
         }
     }
 
@@ -202,10 +194,9 @@ impl Group {
     fn consider_refusing(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let master = self.record.master.clone();
         let what = format!("{master} was made to refuse all writes");
-        match self.judge_drift(ctx.now, &master, Kind::Repair, what) {
-            Problem::Repair(kind, why) => self.repair_unless_failing(ctx, &master, kind, why, true),
-            Problem::LeaveAlone(why) => Some(why),
-            Problem::Nothing | Problem::Drift(..) => None,
+        match self.judge_drift(ctx.now, &master, what) {
+            Ok(why) => self.repair_unless_failing(ctx, &master, Kind::Repair, why, true),
+            Err(why) => Some(why),
         }
     }
 

@@ -15,7 +15,7 @@ use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::record::{HistoryEntry, Kind, Outcome, Step};
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Step};
 use crate::time::Time;
 use crate::view::How;
 use crate::watch::Watch;
@@ -88,17 +88,20 @@ impl Group {
         let mut chosen: Option<(Addr, Kind, String, bool)> = None;
         for (addr, problem) in problems {
             let drift = matches!(problem, Problem::Drift(..));
-            let problem = match problem {
-                Problem::Drift(kind, why) => self.judge_drift(ctx.now, &addr, kind, why),
-                Problem::Nothing | Problem::LeaveAlone(_) | Problem::Repair(..) => problem,
-            };
-            let (kind, why) = match problem {
+            let due = match problem {
                 Problem::Nothing => continue,
-                Problem::LeaveAlone(why) | Problem::Drift(_, why) => {
+                Problem::LeaveAlone(why) => Err(why),
+                Problem::Repair(kind, why) => Ok((kind, why)),
+                Problem::Drift(kind, why) => {
+                    self.judge_drift(ctx.now, &addr, why).map(|why| (kind, why))
+                }
+            };
+            let (kind, why) = match due {
+                Ok(repair) => repair,
+                Err(why) => {
                     because.push(why);
                     continue;
                 }
-                Problem::Repair(kind, why) => (kind, why),
             };
             if self.record.address_for(&addr, &self.record.master).is_none() {
                 because.push(format!(
@@ -224,7 +227,7 @@ impl Group {
                 self.turn_to(Work::Repairing(Repairing { deadline, unknown_at: None }));
                 self.command(ctx, &target, command, Owner::Repair);
             }
-            Ok(RepairStep::Done) => self.end_repair(ctx, &target, Ok(Repaired::unheard())),
+            Ok(RepairStep::Done) => self.end_repair(ctx, &target, Ok(Repaired::default())),
             Err(why) => self.end_repair(ctx, &target, Err(why)),
         }
     }
@@ -385,68 +388,72 @@ impl Group {
     }
 
     fn end_repair(&mut self, ctx: &Leading<'_>, target: &Addr, end: Result<Repaired, String>) {
-        let kind = self.record.saga.as_ref().map(|saga| saga.history.kind);
-        let (outcome, taken) = match &end {
-            Ok(followed) => {
-                let taken = self.end_second_master(ctx.now, target, followed.facts.as_deref());
-                let step = match kind == Some(Kind::Repair) {
-                    true if *target == self.record.master => "promoted",
-                    true => "repointed",
-                    false => "demoted",
-                };
-                if kind == Some(Kind::Repair) && *target != self.record.master {
-                    self.copies.note_repaired(target, ctx.now);
-                }
-                self.record.note_step(
-                    ctx,
-                    step,
-                    Some(target),
-                    taken.as_ref().map(|(note, _)| note.clone()),
-                );
-                if followed.cut {
-                    self.record.note_step(ctx, "clients_cut", Some(target), None);
-                }
-                (Outcome::Done, taken)
-            }
-            Err(why) => {
-                self.record.note_step(ctx, "failed", Some(target), Some(why.clone()));
-                (Outcome::Failed, None)
-            }
+        let closed = match end {
+            Ok(repaired) => self.close_repaired(ctx, target, &repaired),
+            Err(why) => self.close_unrepaired(ctx, target, &why),
         };
-        let Some((mut entry, mut history)) = self.record.close_saga(ctx.now, outcome) else {
-            return;
+        let Some((entry, history)) = closed else { return };
+        self.watches.ask(target, ctx.now, ctx.now);
+        self.propose(ctx, format!("repair in {} ended", self.name), entry, Some(history));
+    }
+
+    fn close_repaired(
+        &mut self,
+        ctx: &Context<'_>,
+        target: &Addr,
+        repaired: &Repaired,
+    ) -> Option<(GroupEntry, HistoryEntry)> {
+        let taken = self.end_second_master(ctx.now, target, repaired.facts.as_deref());
+        let step = match self.record.saga.as_ref()?.history.kind == Kind::Repair {
+            true if *target == self.record.master => "promoted",
+            true => {
+                self.copies.note_repaired(target, ctx.now);
+                "repointed"
+            }
+            false => "demoted",
         };
+        let note = taken.as_ref().map(|(note, _)| note.clone());
+        self.record.note_step(ctx, step, Some(target), note);
+        if repaired.cut {
+            self.record.note_step(ctx, "clients_cut", Some(target), None);
+        }
+        let (mut entry, mut history) = self.record.close_saga(ctx.now, Outcome::Done)?;
         if let Some((note, bytes)) = taken {
             history.reason = format!("{}; {note}", history.reason);
             history.bytes_possibly_lost = bytes;
         }
-        if let Ok(followed) = &end {
-            // An instance that follows without having confirmed the command may have restarted with its old data.
-            let told = followed.facts.is_some() || !self.owes_copy(target);
-            let told = if told { std::slice::from_ref(target) } else { &[] };
-            self.note_copies(ctx.now, &mut entry, told);
-            self.members.forget_failure(target);
-        } else {
-            self.note_failure(ctx.now, target, kind.unwrap_or(Kind::Repair));
-            // A change by hand that is still in effect was not undone.
-            entry.drifts_undone.pop_if(|at| *at >= history.started_at);
+        // An instance that follows without having confirmed the command may have restarted with its old data.
+        if repaired.facts.is_some() || !self.owes_copy(target) {
+            self.note_copies(ctx.now, &mut entry, std::slice::from_ref(target));
         }
-        if let Err(why) = &end {
-            history.reason = format!("{}; it failed: {why}", history.reason);
-        } else if let Some(known) = entry.instances.get_mut(target) {
+        self.members.forget_failure(target);
+        if let Some(known) = entry.instances.get_mut(target) {
             known.abandoned = None;
+            if repaired.wrote {
+                known.role_written = *target != self.record.master;
+            }
         }
-        if let Ok(Repaired { wrote: true, .. }) = end
-            && let Some(known) = entry.instances.get_mut(target)
-        {
-            known.role_written = *target != self.record.master;
-        }
-        self.watches.ask(target, ctx.now, ctx.now);
-        self.propose(ctx, format!("repair in {} ended", self.name), entry, Some(history));
+        Some((entry, history))
+    }
+
+    fn close_unrepaired(
+        &mut self,
+        ctx: &Context<'_>,
+        target: &Addr,
+        why: &str,
+    ) -> Option<(GroupEntry, HistoryEntry)> {
+        self.record.note_step(ctx, "failed", Some(target), Some(why.to_owned()));
+        let (mut entry, mut history) = self.record.close_saga(ctx.now, Outcome::Failed)?;
+        self.note_failure(ctx.now, target, history.kind);
+        // A change by hand that is still in effect was not undone.
+        entry.drifts_undone.pop_if(|at| *at >= history.started_at);
+        history.reason = format!("{}; it failed: {why}", history.reason);
+        Some((entry, history))
     }
 }
 
-/// The result of a successful repair.
+/// The result of a successful repair. The default is for a command whose result was not received.
+#[derive(Default)]
 struct Repaired {
     /// What it reported right after; `None` when that was read later only.
     facts: Option<Box<Facts>>,
@@ -454,11 +461,4 @@ struct Repaired {
     cut: bool,
     /// The instance persisted its role.
     wrote: bool,
-}
-
-impl Repaired {
-    /// For a command whose result was not received.
-    fn unheard() -> Self {
-        Self { facts: None, cut: false, wrote: false }
-    }
 }
