@@ -170,7 +170,7 @@ impl Fleet {
             }
             Event::Configured(policies) => self.configured(now, *policies),
             Event::Hinted { group } => self.with_group(now, &group, Group::hinted),
-            Event::Request { id, request } => self.request(now, id, request),
+            Event::Request { id, request } => self.try_request(now, id, request, 0),
         }
         self.start_groups(now);
     }

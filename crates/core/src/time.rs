@@ -57,9 +57,14 @@ impl Time {
 }
 
 /// Saturates at about half a million years.
-const fn micros(duration: Duration) -> u64 {
+pub(crate) const fn micros(duration: Duration) -> u64 {
     let whole = duration.as_secs().saturating_mul(1_000_000);
     whole.saturating_add(duration.subsec_micros() as u64)
+}
+
+/// Saturates like [`micros`].
+pub(crate) fn whole_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The earliest of several optional times.

@@ -17,11 +17,7 @@ use crate::time::Time;
 const TRIES_MAX: u32 = 5;
 
 impl Fleet {
-    pub(super) fn request(&mut self, now: Time, id: RequestId, request: Request) {
-        self.try_request(now, id, request, 0);
-    }
-
-    fn try_request(&mut self, now: Time, id: RequestId, request: Request, tries: u32) {
+    pub(super) fn try_request(&mut self, now: Time, id: RequestId, request: Request, tries: u32) {
         let Some(token) = self.leadership.token() else {
             let message = "this node is not the leader; nothing was done".to_owned();
             self.answer(id, Answer::Refused { code: RefusalCode::NoLeader, message });

@@ -14,7 +14,7 @@ use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::node::{Leadership, NodeId, Token};
 use crate::policy::Policy;
-use crate::time::Time;
+use crate::time::{Time, micros, whole_millis};
 use crate::view::{How, NodeView, State};
 use crate::watch::{Death, Watch};
 
@@ -102,7 +102,7 @@ impl Peers {
     ) -> impl Iterator<Item = NodeView> + 'a {
         self.heard.iter().filter_map(move |(node, heard)| {
             let sight = heard.sights.get(addr)?;
-            let since = u64::try_from(now.since(heard.asked_at).as_millis()).unwrap_or(u64::MAX);
+            let since = whole_millis(now.since(heard.asked_at));
             Some(NodeView {
                 node: node.clone(),
                 state: sight.state,
@@ -205,15 +205,14 @@ impl Group {
             .iter()
             .map(|(addr, watch)| {
                 let heard = watch.last_reply().unwrap_or(watch.since());
-                let facts = watch.current().map(|facts| {
-                    let age = ctx.now.since(facts.asked_at).as_micros();
-                    (Box::new(facts.clone()), u64::try_from(age).unwrap_or(u64::MAX))
-                });
+                let facts = watch
+                    .current()
+                    .map(|facts| (Box::new(facts.clone()), micros(ctx.now.since(facts.asked_at))));
                 Sight {
                     addr: addr.clone(),
                     state: watch.state(),
                     how: watch.how(),
-                    age_ms: u64::try_from(ctx.now.since(heard).as_millis()).unwrap_or(u64::MAX),
+                    age_ms: whole_millis(ctx.now.since(heard)),
                     facts,
                 }
             })

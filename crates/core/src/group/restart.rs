@@ -67,9 +67,6 @@ pub(super) const NOTHING_SHARE: u64 = 100;
 /// How old the number of a master's keys may be when the master is replaced for having too few.
 const COUNT_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// The instances whose key count has to be read.
-type Ask = Vec<Addr>;
-
 impl Group {
     /// Finds out whether a recorded master that restarted has its data; on every node, since the voters have to agree.
     pub(super) fn check_restart(&mut self, ctx: &Context<'_>) {
@@ -98,9 +95,10 @@ impl Group {
         }
     }
 
-    fn judge_restart(&self, ctx: &Context<'_>) -> (Option<Restarted>, Ask) {
+    /// The verdict, and the instances whose key count has to be read.
+    fn judge_restart(&self, ctx: &Context<'_>) -> (Option<Restarted>, Vec<Addr>) {
         let now = ctx.now;
-        let none = (None, Ask::new());
+        let none = (None, Vec::new());
         if self.policy.has(Mutation::EmptyIsFollowed) {
             return none;
         }
@@ -109,7 +107,7 @@ impl Group {
         let Some(watch) = watch else { return none };
         let forgot = |facts: &Facts| facts.run_id.is_none() && !facts.is_master();
         if watch.lost_writes() || watch.facts().is_some_and(forgot) && watch.came_back_so() {
-            return (Some(self.judge_lost_writes(now)), Ask::new());
+            return (Some(self.judge_lost_writes(now)), Vec::new());
         }
         let Some(recorded) = &self.record.master_run_id else { return none };
         // A master that restarted as a replica, because of an old configuration file, is judged the same way while there is
@@ -125,7 +123,7 @@ impl Group {
         // It may have become the recorded master long after it restarted, and was not asked before that.
         let until = since.max(self.reign.since()) + self.policy.corroboration_timeout;
         let asking = now < until;
-        let mut ask = Ask::new();
+        let mut ask = Vec::new();
         let keys = if foreign.is_some() { Some(0) } else { watch.keys_since(since) };
         if keys.is_none() && asking {
             ask.push(master.clone());
@@ -187,7 +185,7 @@ impl Group {
                 Ok(_) => {
                     let counted = foreign.is_some() || keys.is_none();
                     let counted = counted || watch.keys_since(now - COUNT_AGE_MAX).is_some();
-                    let ask = if counted { Ask::new() } else { vec![master.clone()] };
+                    let ask = if counted { Vec::new() } else { vec![master.clone()] };
                     return (Some(self.without_data(now, !ask.is_empty())), ask);
                 }
                 // Clients may have written a little since, but that matters less than data that only this instance has.

@@ -8,6 +8,7 @@ use super::{Context, Group};
 use crate::event::{Refusal, RefusalCode, Tunable};
 use crate::policy::Policy;
 use crate::record::{GivenSettings, GroupEntry};
+use crate::time::whole_millis;
 use crate::view::GroupView;
 
 impl Policy {
@@ -102,13 +103,12 @@ impl Group {
 impl Tunable {
     /// The value of the setting, in its unit, for a group under these rules.
     pub fn value(self, policy: &Policy, group: &GroupView) -> u64 {
-        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         match self {
             // The rules may say only that it is a majority.
             Self::Quorum => count(group.quorum),
-            Self::MaxDownTimeMs => millis(policy.max_down_time),
-            Self::FailoverTimeoutMs => millis(policy.failover_timeout),
+            Self::MaxDownTimeMs => whole_millis(policy.max_down_time),
+            Self::FailoverTimeoutMs => whole_millis(policy.failover_timeout),
             Self::ParallelSyncs => count(policy.parallel_syncs),
         }
     }

@@ -9,6 +9,7 @@ use super::{Context, Group};
 use crate::addr::Addr;
 use crate::instance::{Link, ReplicationId, Role};
 use crate::record::{HistoryEntry, Kind, Rule, Status};
+use crate::time::whole_millis;
 use crate::view::{DiagnosisView, GroupView, InstanceView, NodeView, Severity, State, StatusView};
 use crate::watch::Watch;
 
@@ -147,7 +148,7 @@ impl Group {
                 node: ctx.me.clone(),
                 state,
                 how,
-                age_ms: u64::try_from(ctx.now.since(heard).as_millis()).unwrap_or(u64::MAX),
+                age_ms: whole_millis(ctx.now.since(heard)),
             })
             .chain(self.term.peers.views(ctx.now, addr))
             .collect(),

@@ -18,8 +18,6 @@ use crate::watch::Watch;
 /// A replica whose offset does not advance for this long, while its master is ahead, receives no data from that master.
 const FED_WITHIN: Duration = Duration::from_secs(10);
 
-type Item = (Addr, Watch);
-
 /// What this node sees of each instance, in the order of the addresses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watches {
@@ -220,18 +218,12 @@ impl<'a> IntoIterator for &'a mut Watches {
     }
 }
 
-impl FromIterator<Item> for Watches {
-    fn from_iter<I: IntoIterator<Item = Item>>(items: I) -> Self {
+impl FromIterator<(Addr, Watch)> for Watches {
+    fn from_iter<I: IntoIterator<Item = (Addr, Watch)>>(items: I) -> Self {
         let mut watches = Self::default();
         for (addr, watch) in items {
             watches.insert(addr, watch);
         }
         watches
-    }
-}
-
-impl<const N: usize> From<[Item; N]> for Watches {
-    fn from(items: [Item; N]) -> Self {
-        items.into_iter().collect()
     }
 }

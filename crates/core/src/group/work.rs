@@ -109,7 +109,7 @@ impl Group {
             Work::Doubting(doubt) => Some(doubt.again_at),
             Work::Vetting(vetting) => Some(vetting.deadline()),
             Work::Promoting(promotion) => Some(self.promotion_timeout(promotion)),
-            Work::Repointing(repointing) => repointing.timeout(&self.policy),
+            Work::Repointing(repointing) => Some(repointing.timeout(&self.policy)),
             Work::Repairing(repairing) => Some(repairing.deadline()),
         };
         let hold = self.brakes.hold_until();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::addr::Addr;
 use crate::policy::Policy;
-use crate::time::Time;
+use crate::time::{Time, micros};
 
 /// The slots of one `check_interval`.
 const SLOTS: u32 = 20;
@@ -22,8 +22,4 @@ pub(super) fn phase_of(addr: &Addr, policy: &Policy) -> Duration {
     let bytes = addr.host().bytes().chain(addr.port().to_be_bytes());
     let mix = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     policy.check_interval * ((bytes.fold(0x811c_9dc5, mix) >> 8) % SLOTS) / SLOTS
-}
-
-fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

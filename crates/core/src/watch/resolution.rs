@@ -31,15 +31,11 @@ impl Resolution {
             self.left = Some(Box::new(FormerAddress { addr: Addr::clone(&addr), at }));
         }
     }
-
-    pub(super) fn left(&self) -> Option<&FormerAddress> {
-        self.left.as_deref()
-    }
 }
 
 impl Watch {
     /// The address that the host name resolved to before its current one.
     pub(crate) fn left(&self) -> Option<&FormerAddress> {
-        self.resolution.left()
+        self.resolution.left.as_deref()
     }
 }

@@ -67,10 +67,9 @@ impl Repointing {
     }
 
     /// The next timeout of the repointing.
-    pub(in crate::group) fn timeout(&self, policy: &Policy) -> Option<Time> {
-        let overdue = self.active.values().map(|active| active.since + policy.link_timeout).min();
-        let whole = self.since + policy.failover_timeout;
-        [Some(self.again_at), overdue, Some(whole)].into_iter().flatten().min()
+    pub(in crate::group) fn timeout(&self, policy: &Policy) -> Time {
+        let overdue = self.active.values().map(|active| active.since + policy.link_timeout);
+        overdue.fold(self.again_at.min(self.since + policy.failover_timeout), Time::min)
     }
 }
 
@@ -242,19 +241,18 @@ impl Group {
     /// sync of another one may take long.
     fn demote_returned(&mut self, ctx: &Leading<'_>) {
         let master = &self.record.master;
-        let is_master = |watch: &Watch| watch.takes_writes();
         let Work::Repointing(work) = self.lead.work() else { return };
         // Servers that can be made read-only separately have already been stopped.
         if !self.manners().pause_ends {
             return;
         }
-        if !self.watches.get(master).is_some_and(is_master) {
+        if !self.watches.get(master).is_some_and(Watch::takes_writes) {
             return;
         }
         let mut returned: Vec<Addr> = self
             .watches
             .iter()
-            .filter(|(addr, watch)| *addr != master && is_master(watch))
+            .filter(|(addr, watch)| *addr != master && watch.takes_writes())
             .filter(|(addr, _)| !work.active.contains_key(*addr))
             // An earlier failure does not count if the instance has come back since.
             .filter(|(addr, watch)| {

@@ -7,6 +7,7 @@ use crate::event::CommandResult;
 use crate::group::{Context, Group, Leading};
 use crate::instance::Facts;
 use crate::mutation::Mutation;
+use crate::time::whole_millis;
 
 /// The pause of the writes on the old master.
 #[derive(Debug, Default)]
@@ -58,7 +59,7 @@ impl Group {
         if pauses && !s.pause.is_sent {
             let left = s.deadline.since(ctx.now);
             s.pause.is_sent = true;
-            let ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+            let ms = whole_millis(left);
             self.order(ctx, (&old, Order::Pause), Command::Pause { ms });
             return CatchUp::Wait;
         }
