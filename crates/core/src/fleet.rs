@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use crate::action::Action;
 use crate::addr::Addr;
-use crate::event::{Event, Testimony};
+use crate::event::{Answer, Event, RequestId, Testimony};
 use crate::group::{Context, Group, Uncommitted};
 use crate::mutation::Mutation;
-use crate::node::{GroupName, Leadership, NodeId};
+use crate::node::{GroupName, Leadership, NodeId, Token};
 use crate::notice::{Notice, What};
 use crate::policy::Policy;
-use crate::record::{GroupEntry, Record, Revision};
+use crate::record::{Change, GroupEntry, Record, Revision};
 use crate::schedule::{Crowd, StartQueue};
 use crate::time::{Time, first};
 use crate::view::GroupView;
@@ -430,6 +430,18 @@ impl Fleet {
         let mut testimony = None;
         self.with_group(now, name, |group, ctx| testimony = Some(group.testify(ctx)));
         testimony
+    }
+
+    fn note_changed(&mut self, name: &GroupName) {
+        self.changed.insert(name.clone());
+    }
+
+    fn propose(&mut self, token: Token, pending: Pending, changes: Vec<Change>) {
+        self.actions.push_back(self.proposals.open(token, pending, changes));
+    }
+
+    fn answer(&mut self, id: RequestId, answer: Answer) {
+        self.actions.push_back(Action::Answer { id, answer });
     }
 
     fn publish(&mut self, at: Time, group: &GroupName, what: What, sentence: &str) {

@@ -231,6 +231,13 @@ impl Group {
         self.watches.except(&self.record.master)
     }
 
+    /// Forgets the operations in progress, which belonged to the old term. The record says where to continue.
+    fn begin_term(&mut self, now: Time) {
+        (self.term, self.lead) = (Term::begin(now), Lead::default());
+        self.commands.leadership_changed();
+        self.copies.leadership_changed();
+    }
+
     /// Evaluates the group after an event.
     fn react(&mut self, ctx: &Context<'_>) {
         self.probing.note_news(ctx.now);
@@ -330,7 +337,7 @@ impl Group {
         if self.lead.request.is_open() && self.consider_request(ctx) {
             if let Some((doubt, until)) = self.lead.work().doubt().zip(self.request_due()) {
                 // The master is checked again when the request is decided.
-                self.lead.work_mut().doubt_until(until.max(doubt.again_at));
+                self.lead.work_mut().doubt_until(until.max(doubt.again_at()));
             }
             return None;
         }

@@ -26,7 +26,7 @@ impl Fleet {
             Some(ProposalId::Fleet(_)) | None => None,
         };
         for (change, before) in changes.iter().zip(before) {
-            self.changed.insert(change.group.clone());
+            self.note_changed(&change.group);
             self.owners.note(&change.group, before.as_deref(), change.entry.as_deref());
             let mine = own.filter(|(name, _)| **name == change.group).map(|(_, seq)| seq);
             self.apply_to_group(now, change, mine);

@@ -80,8 +80,7 @@ impl Fleet {
             entry: None,
             history: None,
         };
-        let pending = Pending::Merge(name.clone());
-        self.actions.push_back(self.proposals.open(token, pending, vec![change]));
+        self.propose(token, Pending::Merge(name.clone()), vec![change]);
     }
 
     /// Ends a merge that failed. The next answer of the server shows again which group owns it.

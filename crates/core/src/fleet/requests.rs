@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Fleet, Pending};
-use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Answer, GroupSpec, Refusal, RefusalCode, Request, RequestId, Tunable};
 use crate::group::{Group, Operation, RequestedChange, Uncommitted};
@@ -65,10 +64,7 @@ impl Fleet {
         match changes {
             Err((code, message)) => self.answer(id, Answer::Refused { code, message }),
             Ok(changes) if changes.is_empty() => self.answer(id, Answer::Done),
-            Ok(changes) => {
-                let pending = Pending::Request { id, request, tries };
-                self.actions.push_back(self.proposals.open(token, pending, changes));
-            }
+            Ok(changes) => self.propose(token, Pending::Request { id, request, tries }, changes),
         }
     }
 
@@ -114,10 +110,6 @@ impl Fleet {
             }
             (Pending::Merge(name), _) => self.not_merged(now, &name),
         }
-    }
-
-    fn answer(&mut self, id: RequestId, answer: Answer) {
-        self.actions.push_back(Action::Answer { id, answer });
     }
 
     /// The changes that guard these groups too; `going` are removed in the same proposal.

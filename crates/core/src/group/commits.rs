@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use super::lead::Lead;
-use super::term::Term;
 use super::work::Work;
 use super::{Context, Group};
 use crate::action::Action;
@@ -132,10 +130,7 @@ impl Group {
     pub fn leadership_changed(&mut self, ctx: &Context<'_>) {
         // A client that waits for a change is told that another leader has it now.
         self.request_deposed();
-        // Operations in progress belonged to the old term. The record says where to continue.
-        (self.term, self.lead) = (Term::begin(ctx.now), Lead::default());
-        self.commands.leadership_changed();
-        self.copies.leadership_changed();
+        self.begin_term(ctx.now);
         self.tell_hooks(ctx);
         self.follow_entry(ctx);
         let open = self.record.target().cloned();

@@ -73,7 +73,8 @@ impl Group {
     /// Replaces the configured rules. Run-time settings still override them.
     pub(crate) fn configure(&mut self, ctx: &Context<'_>, policy: Arc<Policy>) {
         if self.policy.configured != policy {
-            self.policy = Settings::new(policy, &self.record);
+            self.policy.configured = policy;
+            self.policy.follow(&self.record);
             self.standing_changed(ctx);
         }
     }

@@ -106,7 +106,7 @@ impl Group {
         }
         let work = match self.lead.work() {
             Work::Idle | Work::Proposing(_) => None,
-            Work::Doubting(doubt) => Some(doubt.again_at),
+            Work::Doubting(doubt) => Some(doubt.again_at()),
             Work::Vetting(vetting) => Some(vetting.deadline()),
             Work::Promoting(promotion) => Some(self.promotion_timeout(promotion)),
             Work::Repointing(repointing) => Some(repointing.timeout(&self.policy)),

@@ -12,11 +12,21 @@ use crate::watch::{Death, Watch};
 #[derive(Clone, Copy, Debug)]
 pub(in crate::group) struct Doubt {
     /// When this was noticed.
-    pub(in crate::group) noticed_at: Time,
+    noticed_at: Time,
     /// When the replicas were asked; what they said before does not count.
-    pub(in crate::group) asked_at: Time,
+    asked_at: Time,
     /// When to check again if no event arrives.
-    pub(in crate::group) again_at: Time,
+    again_at: Time,
+}
+
+impl Doubt {
+    pub(super) fn noticed_at(self) -> Time {
+        self.noticed_at
+    }
+
+    pub(in crate::group) fn again_at(self) -> Time {
+        self.again_at
+    }
 }
 
 impl Work {
@@ -93,7 +103,9 @@ impl Group {
                 None => {
                     self.conclusion.end_veto();
                     let Some((until, why)) = self.delay(ctx.now, seen, again_at) else {
-                        return self.elect_and_vet(ctx, seen, doubt);
+                        doubt.again_at = ctx.now + self.policy.check_interval;
+                        self.turn_to(Work::Doubting(doubt));
+                        return self.elect_and_vet(ctx, seen, noticed_at, asked_at);
                     };
                     doubt.again_at = again_at.min(until);
                     why
@@ -105,6 +117,12 @@ impl Group {
         }
         self.turn_to(Work::Doubting(doubt));
         Some(because)
+    }
+
+    /// Waits for votes until `again_at`, although the failover is decided.
+    pub(super) fn keep_doubting(&mut self, now: Time, again_at: Time) {
+        let noticed_at = self.lead.work().doubt().map_or(now, Doubt::noticed_at);
+        self.turn_to(Work::Doubting(Doubt { noticed_at, asked_at: now, again_at }));
     }
 
     /// Until when, and why, the replacement of a dead master is delayed.

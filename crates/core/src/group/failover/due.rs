@@ -6,7 +6,6 @@ use super::Doubt;
 use crate::group::conclusion::Veto;
 use crate::group::death::Sighting;
 use crate::group::restart::Restarted;
-use crate::group::work::Work;
 use crate::group::{Context, Group, Leading};
 use crate::mutation::Mutation;
 use crate::record::{Kind, Outcome, Saga};
@@ -33,7 +32,7 @@ impl Group {
             return true;
         }
         let agreement = self.agreement(ctx, sign);
-        let noticed_at = self.lead.work().doubt().map_or(ctx.now, |doubt| doubt.noticed_at);
+        let noticed_at = self.lead.work().doubt().map_or(ctx.now, Doubt::noticed_at);
         // A voter that sees it down only by its silence needs this long.
         let until = noticed_at + self.policy.max_down_time + self.policy.corroboration_timeout;
         let Some(missing) = agreement.missing else {
@@ -46,7 +45,7 @@ impl Group {
                 return false;
             }
             let Some(again_at) = self.votes_are_old(ctx, death, sign) else { return true };
-            self.turn_to(Work::Doubting(Doubt { noticed_at, asked_at: ctx.now, again_at }));
+            self.keep_doubting(ctx.now, again_at);
             return false;
         };
         // Voters that do not answer are busy: this node would not lead if they were gone. A new decision would cost them
@@ -60,7 +59,7 @@ impl Group {
         }
         let later = if may_wait { ctx.now + self.policy.check_interval } else { until };
         let again_at = agreement.again_at.map_or(later, |at| at.min(later));
-        self.turn_to(Work::Doubting(Doubt { noticed_at, asked_at: ctx.now, again_at }));
+        self.keep_doubting(ctx.now, again_at);
         self.conclusion.contradict(Veto::of_voters(agreement.silent, missing));
         false
     }

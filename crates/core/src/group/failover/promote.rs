@@ -97,8 +97,10 @@ impl Group {
         }
         if ctx.now >= self.promotion_timeout(&Promotion::Told { since, unknown_at }) {
             if self.is_only_candidate(ctx.now, &target) {
-                let promotion = Promotion::Told { since: ctx.now, unknown_at };
-                *self.lead.work_mut() = Work::Promoting(promotion);
+                // Only the wait begins again: `turn_to` would forget the command in flight.
+                if let Work::Promoting(Promotion::Told { since, .. }) = self.lead.work_mut() {
+                    *since = ctx.now;
+                }
                 return;
             }
             let why = format!(

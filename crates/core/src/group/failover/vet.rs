@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::Doubt;
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::CommandId;
@@ -46,12 +45,11 @@ impl Group {
         &mut self,
         ctx: &Leading<'_>,
         seen: &Sighting,
-        doubt: Doubt,
+        noticed_at: Time,
+        asked_at: Time,
     ) -> Option<String> {
         let Sighting { death, sign, .. } = *seen;
-        let election = self.elect(ctx, sign, Some(doubt.asked_at), self.brakes.tried());
-        let again_at = ctx.now + self.policy.check_interval;
-        self.turn_to(Work::Doubting(Doubt { again_at, ..doubt }));
+        let election = self.elect(ctx, sign, Some(asked_at), self.brakes.tried());
         if let Some(why) = self.brakes.forbids(election.chosen.is_some()) {
             return Some(why.to_owned());
         }
@@ -63,7 +61,7 @@ impl Group {
             return Some(why.to_owned());
         }
         self.brakes.end_hold();
-        let plan = self.plan(ctx, death, election, &candidate, (sign, doubt.noticed_at));
+        let plan = self.plan(ctx, death, election, &candidate, (sign, noticed_at));
         let deadline = ctx.now + self.policy.before_failover_timeout;
         let id = self.output.take_id();
         let reason = plan.saga.as_ref().map(|saga| saga.history.reason.clone()).unwrap_or_default();

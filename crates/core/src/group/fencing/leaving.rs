@@ -21,6 +21,10 @@ pub(in crate::group) struct Removal {
 }
 
 impl Removal {
+    fn cancel(&mut self) {
+        *self = Self::default();
+    }
+
     pub(super) fn note_restored(&mut self, addr: &Addr) {
         self.restored.insert(addr.clone());
     }
@@ -50,7 +54,7 @@ impl Group {
     /// removed.
     pub(in crate::group) fn drive_leaving(&mut self, ctx: &Leading<'_>) -> bool {
         if self.record.leaving.is_none() {
-            self.lead.removal = Removal::default();
+            self.lead.removal.cancel();
             return false;
         }
         let since = *self.lead.removal.since.get_or_insert(ctx.now);
