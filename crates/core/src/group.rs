@@ -288,7 +288,7 @@ impl Group {
     /// Takes the next action, unless it is forbidden or waits for an answer. Returns the reason if no action is taken.
     fn act(&mut self, ctx: &Leading<'_>) -> Option<String> {
         // The wait for a fencing command must time out on every path below.
-        self.fence_in_flight(ctx);
+        self.wait_for_fence(ctx);
         if self.lead.blocked().is_none() && self.drive_leaving(ctx) {
             return None;
         }
@@ -301,7 +301,7 @@ impl Group {
         if let Some(why) = self.keep_paused(ctx) {
             return Some(why);
         }
-        if self.awaits_answer(ctx) {
+        if self.wait_for_answer(ctx) {
             return None;
         }
         self.stop_second_masters(ctx);

@@ -143,7 +143,7 @@ impl Group {
     }
 
     /// This node did not send a command, and either will not lead any more in a moment or can send it again.
-    pub(super) fn put_off(&mut self, now: Time, why: &str) {
+    pub(super) fn block_after_unsent(&mut self, now: Time, why: &str) {
         let why = format!("a command was not sent: {why}");
         self.lead.block(now + self.policy.corroboration_timeout, why);
     }

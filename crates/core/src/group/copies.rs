@@ -245,13 +245,13 @@ impl Group {
     }
 
     /// Why an instance that is to take over a full copy cannot do that now.
-    pub(super) fn awaits_copy(&mut self, ctx: &Leading<'_>, addr: &Addr) -> Option<String> {
+    pub(super) fn wait_for_copy(&mut self, ctx: &Leading<'_>, addr: &Addr) -> Option<String> {
         if self.copy_decided(addr) != Some(FullCopy::Owed) {
             return None;
         }
         match self.is_copying(ctx.now, addr) {
             Some(other) => Some(format!("waiting until {other} has its copy")),
-            None => self.awaits_snapshot(ctx),
+            None => self.wait_for_snapshot(ctx),
         }
     }
 
@@ -267,7 +267,7 @@ impl Group {
         let master = self.record.master.clone();
         if self.copy_of(addr) != Some(FullCopy::Parted) {
             // Where another leader decided it, the copy is not there yet.
-            if let Some(why) = self.awaits_copy(ctx, addr) {
+            if let Some(why) = self.wait_for_copy(ctx, addr) {
                 return if self.lead.snapshot.is_begun() { Ok(None) } else { Err(why) };
             }
             self.lead.snapshot.forget();

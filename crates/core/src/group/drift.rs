@@ -127,7 +127,7 @@ impl Group {
             true => format!("{master} restarted as a replica of {of}"),
             false => format!("{master} was made a replica of {of} by hand"),
         };
-        if !self.everyone_was_asked(ctx.now, standing_since) {
+        if !self.hear_everyone(ctx.now, standing_since) {
             return Some(format!("{what}; asking every instance for its role"));
         }
         if let Some(heir) = self.made_by_hand(ctx.now, standing_since) {
@@ -180,9 +180,7 @@ impl Group {
             false => self.judge_drift(ctx.now, &master, what),
         };
         match due {
-            Ok(why)
-                if !by_old_file && !self.everyone_was_asked(ctx.now, self.undo_due_at(&master)) =>
-            {
+            Ok(why) if !by_old_file && !self.hear_everyone(ctx.now, self.undo_due_at(&master)) => {
                 Some(format!("{why}; asking every instance for its role"))
             }
             Ok(why) => self.repair_unless_failing(ctx, &master, Kind::Repair, why, !restarted),
@@ -243,7 +241,7 @@ impl Group {
     }
 
     /// Probes all instances that were not read since `since`. Returns whether all have answered or timed out.
-    pub(super) fn everyone_was_asked(&mut self, now: Time, since: Time) -> bool {
+    pub(super) fn hear_everyone(&mut self, now: Time, since: Time) -> bool {
         let deadline = since + self.policy.corroboration_timeout;
         let mut unheard = false;
         for watch in self.watches.values_mut() {

@@ -80,7 +80,7 @@ impl Group {
             || self.watches.keys().any(|addr| self.is_stranded(addr));
 
         let forgets = self.policy.has(Mutation::FenceForgotten);
-        if forgets || !concerned || !self.is_idle() || self.fence_in_flight(ctx) {
+        if forgets || !concerned || !self.is_idle() || self.wait_for_fence(ctx) {
             return;
         }
         let Some(facts) = self.watches.current_master(&self.record.master) else {
@@ -90,7 +90,7 @@ impl Group {
         let may_be_lost = fence.is_some()
             && !self.policy.has(Mutation::FenceKept)
             && facts.fence.is_some_and(|actual| actual.set.is_on() && actual.online == 0);
-        let lost = if may_be_lost { self.last_replica_is_lost(ctx) } else { None };
+        let lost = if may_be_lost { self.confirm_replicas_lost(ctx) } else { None };
         let entry = self.fenced_entry(ctx, lost.is_some());
         if entry != *self.record {
             self.propose_fences(ctx, entry, lost);
@@ -165,7 +165,7 @@ impl Group {
     }
 
     /// Whether the master waits for replicas that are all lost, so that it would wait for ever; the sentence says why.
-    fn last_replica_is_lost(&mut self, ctx: &Leading<'_>) -> Option<String> {
+    fn confirm_replicas_lost(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let max_lag = Duration::from_secs(self.policy.fence()?.max_lag_secs.into());
         let at = self.replicas_lost_since(ctx)? + max_lag;
         if ctx.now < at {
@@ -178,7 +178,7 @@ impl Group {
             **addr != self.record.master && self.not_ours_because(ctx, addr).is_none()
         };
         let lost: Vec<Addr> = self.watches.keys().filter(is_replica).cloned().collect();
-        if !self.all_agree(ctx, at, &lost) {
+        if !self.confirm_with_voters(ctx, at, &lost) {
             return None;
         }
         let lost: Vec<String> = lost.iter().map(ToString::to_string).collect();
@@ -216,7 +216,7 @@ impl Group {
 
     /// Whether a quorum of the voters, asked since `since`, sees these replicas lost, and no voter sees one that could be
     /// promoted.
-    fn all_agree(&mut self, ctx: &Leading<'_>, since: Time, lost: &[Addr]) -> bool {
+    fn confirm_with_voters(&mut self, ctx: &Leading<'_>, since: Time, lost: &[Addr]) -> bool {
         let Ok(quorum) = self.policy.quorum_of(ctx.voters.len()) else { return false };
         let asked = since.max(self.term.since());
         self.ask_peers(ctx, asked);

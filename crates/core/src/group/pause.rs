@@ -156,7 +156,7 @@ impl Group {
             self.alarm.wake_at(due);
             return false;
         }
-        if !self.everyone_was_asked(ctx.now, due) {
+        if !self.hear_everyone(ctx.now, due) {
             return false;
         }
         let Some(master) = self.made_by_hand(ctx.now, due) else { return false };
@@ -168,7 +168,7 @@ impl Group {
     /// Reads the current role of all instances, and then activates the group with its current master.
     fn end_pause(&mut self, ctx: &Leading<'_>) {
         let since = *self.lead.unpausing.0.get_or_insert(ctx.now);
-        if !self.everyone_was_asked(ctx.now, since) {
+        if !self.hear_everyone(ctx.now, since) {
             return;
         }
         self.lead.unpausing.0 = None;

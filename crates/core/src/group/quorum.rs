@@ -369,7 +369,7 @@ impl Group {
     /// Votes that only explain why nothing is done may be older: a group that waits for a candidate for hours need not ask
     /// all voters all the time. Where this node's own connections are refused at this moment, the time that an answer took
     /// is not counted: on busy machines no vote would ever be young enough.
-    pub(super) fn votes_are_old(
+    pub(super) fn renew_old_votes(
         &mut self,
         ctx: &Leading<'_>,
         death: Death,

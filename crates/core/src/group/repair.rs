@@ -111,7 +111,7 @@ impl Group {
                 ));
                 continue;
             }
-            if self.awaits_sizes(ctx.now, &addr) {
+            if self.wait_for_sizes(ctx.now, &addr) {
                 because.push(format!("{why}; asking it and the master how much data they have"));
                 continue;
             }
@@ -133,7 +133,7 @@ impl Group {
             {
                 because.push(format!("{why}; waiting until {other} has its copy"));
             } else if !self.is_to_be_stopped(&addr)
-                && let Some(wait) = self.awaits_copy(ctx, &addr)
+                && let Some(wait) = self.wait_for_copy(ctx, &addr)
             {
                 because.push(format!("{why}; {wait}"));
             } else if chosen.is_none() || kind == Kind::Demotion {
@@ -271,7 +271,7 @@ impl Group {
 
     /// The next step in restoring the role of the recorded master.
     fn next_of_master(&mut self, ctx: &Context<'_>) -> Result<RepairStep, String> {
-        if !self.everyone_was_asked(ctx.now, self.term.since()) {
+        if !self.hear_everyone(ctx.now, self.term.since()) {
             return Ok(RepairStep::Wait);
         }
         if let Some(other) = self.rival(ctx.now) {
@@ -299,7 +299,7 @@ impl Group {
         if self.watches.get(target).is_some_and(|watch| watch.how() == How::Loading) {
             return Err(format!("{target} is loading its data"));
         }
-        if self.awaits_sizes(ctx.now, target) {
+        if self.wait_for_sizes(ctx.now, target) {
             return Ok(RepairStep::Wait);
         }
         if let Some(missed) = self.data_at_risk(target) {
@@ -353,7 +353,7 @@ impl Group {
                 }
             }
             CommandResult::NotSent(why) => {
-                self.put_off(ctx.now, &why);
+                self.block_after_unsent(ctx.now, &why);
                 self.turn_to(Work::Idle);
                 return;
             }

@@ -254,12 +254,12 @@ impl Group {
 
     /// Whether a master that restarted without its data is asked once more how much it holds, before it is replaced. It was
     /// counted a while ago, something else held its replacement up, and clients may have filled it meanwhile.
-    pub(super) fn awaits_emptied(&mut self, now: Time) -> bool {
+    pub(super) fn recount_emptied(&mut self, now: Time) -> bool {
         let master = self.record.master.clone();
         let counted = self.watches.get(&master).and_then(Watch::keys_counted_at);
         let old = counted.is_some_and(|at| now > at + self.policy.corroboration_timeout);
         // A master that never reported a key count is judged by other evidence.
-        old && self.awaits_key_count(now, &master)
+        old && self.ask_key_count(now, &master)
     }
 
     /// What is concluded of a master that lacks data which another instance has. Clients may have filled it since it was
@@ -311,7 +311,7 @@ impl Group {
     /// which they do on a new connection. An instance that has not reported it, or only before it was away, is asked and
     /// awaited for a moment. So is a master that seems to be almost empty and was counted before the instance: clients may
     /// have filled it since.
-    pub(super) fn awaits_count(&mut self, now: Time, addr: &Addr) -> bool {
+    pub(super) fn ask_missing_count(&mut self, now: Time, addr: &Addr) -> bool {
         let tells =
             |addr: &Addr| self.watches.get(addr).is_some_and(|watch| watch.keys_now().is_some());
         let silent = match (tells(&self.record.master), tells(addr)) {
@@ -325,11 +325,11 @@ impl Group {
             // If neither reports a key count, the servers may not support it.
             (true, true) | (false, false) => return false,
         };
-        self.awaits_key_count(now, &silent)
+        self.ask_key_count(now, &silent)
     }
 
     /// Asks an instance how much it holds, unless it was asked for long enough.
-    fn awaits_key_count(&mut self, now: Time, addr: &Addr) -> bool {
+    fn ask_key_count(&mut self, now: Time, addr: &Addr) -> bool {
         let Some(watch) = self.watches.get_mut(addr) else { return false };
         let until = watch.keys_asked().unwrap_or(now) + self.policy.corroboration_timeout;
         if now >= until {

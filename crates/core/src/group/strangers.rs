@@ -117,8 +117,8 @@ impl Group {
 
     /// Whether to wait for the key count of an instance that is about to be changed, or of the master that it would follow.
     /// What seems to be more than this group ever had may only be what was written since the master was counted.
-    pub(super) fn awaits_sizes(&mut self, now: Time, addr: &Addr) -> bool {
-        if self.awaits_count(now, addr) {
+    pub(super) fn wait_for_sizes(&mut self, now: Time, addr: &Addr) -> bool {
+        if self.ask_missing_count(now, addr) {
             return true;
         }
         if self.holds_more_than_ever(addr).is_none() || !self.is_counted_before(addr) {

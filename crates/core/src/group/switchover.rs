@@ -215,7 +215,7 @@ impl Group {
             }
             CatchUp::Abort(why) => {
                 s.abort(why);
-                if self.is_released(ctx, s) {
+                if self.ensure_released(ctx, s) {
                     self.close_undone(ctx, s, Outcome::Undone);
                 }
             }
@@ -258,7 +258,7 @@ impl Group {
                 }
             }
         }
-        if s.demoted.is_none() && !self.is_demoted(ctx, s, &old) {
+        if s.demoted.is_none() && !self.confirm_demotion(ctx, s, &old) {
             if s.demotion_unknown.is_none() && ctx.now >= s.retry_at {
                 match self.catch_up(ctx, s, target) {
                     CatchUp::Wait => {}
@@ -282,7 +282,7 @@ impl Group {
 
     /// Whether the old master has certainly stopped accepting writes. Reads its role after a demotion with an unknown
     /// outcome, or one that another leader may have sent.
-    fn is_demoted(&mut self, ctx: &Leading<'_>, s: &mut Switching, old: &Addr) -> bool {
+    fn confirm_demotion(&mut self, ctx: &Leading<'_>, s: &mut Switching, old: &Addr) -> bool {
         if self.policy.has(Mutation::SwitchoverUnfenced) {
             s.demoted.get_or_insert((ctx.now, s.pause.offset()));
             return true;

@@ -45,8 +45,9 @@ impl Group {
             })
             .map(|(addr, _)| addr.clone())
             .collect();
-        returned
-            .retain(|addr| !self.awaits_sizes(ctx.now, addr) && self.data_at_risk(addr).is_none());
+        returned.retain(|addr| {
+            !self.wait_for_sizes(ctx.now, addr) && self.data_at_risk(addr).is_none()
+        });
         for addr in returned {
             self.stop_writes(ctx, &addr);
         }

@@ -51,7 +51,7 @@ enum Progress {
 impl Group {
     /// Why no replica can take a full copy of the recorded master's data now; `None` when one can. Requests the snapshot if
     /// needed.
-    pub(super) fn awaits_snapshot(&mut self, ctx: &Leading<'_>) -> Option<String> {
+    pub(super) fn wait_for_snapshot(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let master = self.record.master.clone();
         let watch = self.watches.serving(&master);
         let Some((watch, facts)) = watch.and_then(|watch| Some((watch, watch.facts()?))) else {

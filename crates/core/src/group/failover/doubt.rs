@@ -128,7 +128,7 @@ impl Group {
     /// Until when, and why, the replacement of a dead master is delayed.
     fn delay(&mut self, now: Time, seen: &Sighting, again_at: Time) -> Option<(Time, String)> {
         let delay = self.brakes.delay(now, &self.policy, seen.death, seen.sign);
-        if delay.is_none() && seen.death == Death::Emptied && self.awaits_emptied(now) {
+        if delay.is_none() && seen.death == Death::Emptied && self.recount_emptied(now) {
             return Some((again_at, "counting the keys of the master again".to_owned()));
         }
         delay

@@ -15,7 +15,7 @@ use crate::watch::Death;
 impl Group {
     /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
     /// was slow, another leader made it, or this node was paused. So the master must still be dead now.
-    pub(super) fn master_is_still_dead(&mut self, ctx: &Leading<'_>) -> bool {
+    pub(super) fn confirm_death(&mut self, ctx: &Leading<'_>) -> bool {
         let saga = self.record.saga.as_ref();
         if saga.is_some_and(|saga| saga.forced) || self.policy.has(Mutation::DecisionsKeep) {
             return true;
@@ -44,7 +44,7 @@ impl Group {
                 );
                 return false;
             }
-            let Some(again_at) = self.votes_are_old(ctx, death, sign) else { return true };
+            let Some(again_at) = self.renew_old_votes(ctx, death, sign) else { return true };
             self.keep_doubting(ctx.now, again_at);
             return false;
         };

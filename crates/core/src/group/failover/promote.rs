@@ -65,11 +65,11 @@ impl Group {
     /// Sends the promotion, reads its outcome, and sends it again while that is safe.
     pub(super) fn drive_promotion(&mut self, ctx: &Leading<'_>) {
         let Some(target) = self.record.target().cloned() else { return };
-        if !self.is_resumed(ctx, &target) {
+        if !self.resume_promotion(ctx, &target) {
             return;
         }
         let Some(Promotion::Told { since, unknown_at }) = self.lead.work().promotion() else {
-            if !self.master_is_still_dead(ctx) {
+            if !self.confirm_death(ctx) {
                 return;
             }
             self.record.note_step(ctx, "promote_sent", Some(&target), None);
@@ -138,7 +138,7 @@ impl Group {
 
     /// A promotion that this leadership did not begin may have happened already, or may be about to: the role of the
     /// candidate is read before anything is sent. Returns whether that is settled.
-    fn is_resumed(&mut self, ctx: &Leading<'_>, target: &Addr) -> bool {
+    fn resume_promotion(&mut self, ctx: &Leading<'_>, target: &Addr) -> bool {
         let epoch = self.record.epoch;
         let candidate = &self.lead.candidate;
         if candidate.is_untold(epoch) || candidate.reread_in == Some(epoch) {
@@ -243,7 +243,7 @@ impl Group {
             CommandResult::NotSent(why) => {
                 // The candidate is not at fault, so keep it: another candidate may have less data.
                 self.lead.candidate.reread_in = None;
-                self.put_off(ctx.now, &why);
+                self.block_after_unsent(ctx.now, &why);
                 self.turn_to(Work::Idle);
             }
             CommandResult::Refused(why) => {

@@ -23,27 +23,27 @@ impl Group {
     }
 
     /// Which answers are still missing when there is a candidate: when to look again, and what is being asked.
-    pub(super) fn awaits_recheck(
+    pub(super) fn recheck(
         &mut self,
         ctx: &Leading<'_>,
         seen: &Sighting,
         election: &Election,
     ) -> Option<(Time, &'static str)> {
         let Sighting { death, sign, .. } = *seen;
-        if death == Death::Loading && self.awaits_loading(ctx.now) {
+        if death == Death::Loading && self.recheck_loading(ctx.now) {
             let again_at = ctx.now + self.policy.corroboration_timeout;
             return Some((again_at, "asking the master whether it is still loading its data"));
         }
-        if let Some(again_at) = self.awaits_end_of_copy(ctx.now, death, election) {
+        if let Some(again_at) = self.recheck_copies(ctx.now, death, election) {
             return Some((again_at, "asking the replicas of the master how much data they have"));
         }
-        let again_at = self.votes_are_old(ctx, death, sign)?;
+        let again_at = self.renew_old_votes(ctx, death, sign)?;
         Some((again_at, "asking the other nodes whether the master is still down"))
     }
 
     /// Whether a master that last answered LOADING is probed again first, because it may have finished. If it does not
     /// answer, that is a separate failure with its own timeout.
-    fn awaits_loading(&mut self, now: Time) -> bool {
+    fn recheck_loading(&mut self, now: Time) -> bool {
         let since = now - self.policy.corroboration_timeout;
         let Some(watch) = self.watches.get_mut(&self.record.master) else { return false };
         let old = watch.trouble_since().is_none() && watch.last_reply() < Some(since);
@@ -59,7 +59,7 @@ impl Group {
     /// This matters for an instance with more data than the candidate that was not asked since the master was found dead: a
     /// copy ends with its master, and leaves the data from before. It also matters for one that was read before the quorum
     /// agreed, because data that a hung master had sent still arrives.
-    fn awaits_end_of_copy(&mut self, now: Time, death: Death, election: &Election) -> Option<Time> {
+    fn recheck_copies(&mut self, now: Time, death: Death, election: &Election) -> Option<Time> {
         if death == Death::Emptied {
             return None;
         }

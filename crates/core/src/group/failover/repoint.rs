@@ -129,7 +129,8 @@ impl Group {
                 .rev()
                 .collect();
             // The new master may have copied, right before it was promoted, what a master without its data had.
-            let uncounted = waiting.iter().filter(|addr| self.awaits_sizes(ctx.now, addr)).count();
+            let uncounted =
+                waiting.iter().filter(|addr| self.wait_for_sizes(ctx.now, addr)).count();
             if uncounted > 0 {
                 return;
             }
@@ -268,8 +269,9 @@ impl Group {
             .filter(|(addr, _)| self.not_ours_because(ctx, addr).is_none())
             .map(|(addr, _)| addr.clone())
             .collect();
-        returned
-            .retain(|addr| !self.awaits_sizes(ctx.now, addr) && self.data_at_risk(addr).is_none());
+        returned.retain(|addr| {
+            !self.wait_for_sizes(ctx.now, addr) && self.data_at_risk(addr).is_none()
+        });
         // A delayed answer does not prove that there is a master now.
         let lately = ctx.now - self.policy.testimony_age_max;
         if !returned.is_empty()
@@ -337,7 +339,7 @@ impl Group {
             CommandResult::NotSent(why) => {
                 work.active.remove(&addr);
                 work.waiting.push(addr);
-                self.put_off(ctx.now, &why);
+                self.block_after_unsent(ctx.now, &why);
             }
             CommandResult::Refused(why) => {
                 work.active.remove(&addr);

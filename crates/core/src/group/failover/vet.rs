@@ -56,7 +56,7 @@ impl Group {
         let Some(candidate) = election.chosen.clone() else {
             return Some(self.describe_no_candidate(&election));
         };
-        if let Some((again_at, why)) = self.awaits_recheck(ctx, seen, &election) {
+        if let Some((again_at, why)) = self.recheck(ctx, seen, &election) {
             self.lead.work_mut().doubt_until(again_at);
             return Some(why.to_owned());
         }
@@ -179,7 +179,7 @@ impl Group {
     }
 
     /// Whether the broker or the hooks have to answer before anything else is done.
-    pub(in crate::group) fn awaits_answer(&mut self, ctx: &Context<'_>) -> bool {
+    pub(in crate::group) fn wait_for_answer(&mut self, ctx: &Context<'_>) -> bool {
         if let Work::Vetting(Vetting { id, deadline, .. }) = self.lead.work() {
             let overdue = Some(*id).filter(|_| ctx.now >= *deadline);
             if let Some(id) = overdue {

@@ -63,7 +63,7 @@ impl Group {
             return true;
         }
         self.turn_to(Work::Idle);
-        if self.fence_in_flight(ctx) {
+        if self.wait_for_fence(ctx) {
             return true;
         }
         let mut waits = false;

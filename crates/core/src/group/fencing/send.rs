@@ -88,7 +88,7 @@ impl Group {
     }
 
     /// Whether a command is in flight. A command that times out has an unknown outcome.
-    pub(in crate::group) fn fence_in_flight(&mut self, ctx: &Context<'_>) -> bool {
+    pub(in crate::group) fn wait_for_fence(&mut self, ctx: &Context<'_>) -> bool {
         let patience = self.policy.command_timeout * 2;
         if let Some(sent) = self.commands.take_overdue(ctx.now, patience, Owner::is_fence) {
             self.fence_failed(ctx, &sent.to, "the outcome is unknown");
@@ -111,7 +111,7 @@ impl Group {
                 };
                 self.fence_is_set(ctx, (addr, set), kept);
             }
-            CommandResult::NotSent(why) => self.put_off(ctx.now, why),
+            CommandResult::NotSent(why) => self.block_after_unsent(ctx.now, why),
             CommandResult::Refused(why) | CommandResult::Unknown(why) => {
                 self.watches.ask(addr, ctx.now, ctx.now);
                 self.fence_failed(ctx, addr, why);

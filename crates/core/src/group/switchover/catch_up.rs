@@ -133,7 +133,7 @@ impl Group {
     }
 
     /// Whether writes are unblocked. Retries ending the pause until that succeeds or the pause expires.
-    pub(super) fn is_released(&mut self, ctx: &Leading<'_>, s: &mut Switching) -> bool {
+    pub(super) fn ensure_released(&mut self, ctx: &Leading<'_>, s: &mut Switching) -> bool {
         let old = self.record.master.clone();
         let facts = self.watches.facts(&old);
         let pauses = facts.is_some_and(|facts| facts.can_pause_writes);

@@ -62,7 +62,7 @@ impl Group {
             return;
         }
         let waited = ctx.now >= s.since + self.policy.promote_timeout;
-        if s.demoted.is_none() && !self.is_demoted(ctx, s, old) && !waited {
+        if s.demoted.is_none() && !self.confirm_demotion(ctx, s, old) && !waited {
             if s.demotion_unknown.is_none() && ctx.now >= s.retry_at {
                 self.send_demotion(ctx, target);
             }

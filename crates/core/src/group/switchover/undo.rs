@@ -40,7 +40,7 @@ impl Group {
             return;
         }
         if s.restored {
-            if self.is_released(ctx, s) {
+            if self.ensure_released(ctx, s) {
                 self.close_undone(ctx, s, Outcome::Undone);
             }
             return;
