@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::text::Text;
+use crate::text::InlineText;
 
 /// Where an instance listens: a host name or an IP address, and a port.
 ///
@@ -15,7 +15,7 @@ use crate::text::Text;
 /// (its run id, or the address its name resolved to).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Addr {
-    host: Text,
+    host: InlineText,
     port: u16,
 }
 
@@ -41,9 +41,9 @@ impl Addr {
         }
         match host.parse::<IpAddr>() {
             // An IPv4 address that parses is already canonical.
-            Ok(IpAddr::V4(_)) => return Ok(Self { host: Text::from(host), port }),
+            Ok(IpAddr::V4(_)) => return Ok(Self { host: InlineText::from(host), port }),
             Ok(ip) => {
-                return Ok(Self { host: Text::from(&*ip.to_canonical().to_string()), port });
+                return Ok(Self { host: InlineText::from(&*ip.to_canonical().to_string()), port });
             }
             Err(_) => {}
         }
@@ -57,7 +57,7 @@ impl Addr {
         if !host.chars().all(fits) {
             return fail("the host has a character that no host name or address has");
         }
-        Ok(Self { host: Text::from(&*host.to_ascii_lowercase()), port })
+        Ok(Self { host: InlineText::from(&*host.to_ascii_lowercase()), port })
     }
 
     /// The host, an IPv6 address without brackets.
@@ -84,7 +84,10 @@ impl Addr {
 
 impl From<SocketAddr> for Addr {
     fn from(socket: SocketAddr) -> Self {
-        Self { host: Text::from(&*socket.ip().to_canonical().to_string()), port: socket.port() }
+        Self {
+            host: InlineText::from(&*socket.ip().to_canonical().to_string()),
+            port: socket.port(),
+        }
     }
 }
 

@@ -32,7 +32,7 @@ mod seat;
 
 pub(crate) use owners::Owners;
 pub use policies::Policies;
-use proposals::{Pending, Proposals};
+use proposals::{Proposals, Purpose};
 use seat::{Seat, Timers};
 
 /// All groups of one node.
@@ -205,7 +205,7 @@ impl Fleet {
         };
         if let Action::Propose { changes, .. } = &mut action {
             for change in changes {
-                self.note_told(change);
+                self.add_hook_events(change);
             }
         }
         Some(action)
@@ -436,8 +436,8 @@ impl Fleet {
         self.changed.insert(name.clone());
     }
 
-    fn propose(&mut self, token: Token, pending: Pending, changes: Vec<Change>) {
-        self.actions.push_back(self.proposals.open(token, pending, changes));
+    fn propose(&mut self, token: Token, purpose: Purpose, changes: Vec<Change>) {
+        self.actions.push_back(self.proposals.open(token, purpose, changes));
     }
 
     fn answer(&mut self, id: RequestId, answer: Answer) {

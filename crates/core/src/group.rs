@@ -91,16 +91,16 @@ use conclusion::Conclusion;
 pub use context::Context;
 use context::Leading;
 use copies::Copies;
-use death::Sighting;
+use death::SeenDeath;
 pub use diagnosis::Diagnosis;
 use lead::Lead;
 use member::Members;
-use output::Output;
+use output::GroupOutput;
 use probing::Probing;
 use record::RecordedGroup;
 use reign::Reign;
-pub(crate) use request::{Operation, RequestedChange};
-use settings::Settings;
+pub(crate) use request::{ChangeKind, RequestedChange};
+use settings::GroupPolicy;
 use term::Term;
 pub(crate) use watches::Watches;
 use work::{Alarm, Work};
@@ -112,7 +112,7 @@ use work::{Alarm, Work};
 pub struct Group {
     name: GroupName,
     /// The effective policy: the configuration, plus the settings that were changed on request.
-    policy: Settings,
+    policy: GroupPolicy,
     /// What the nodes agree on.
     record: RecordedGroup,
     /// What this node sees of each instance.
@@ -138,7 +138,7 @@ pub struct Group {
     /// Whether the instances are probed, and when their answers are worth a decision.
     probing: Probing,
     /// The actions that the driver has to carry out.
-    output: Output,
+    output: GroupOutput,
 }
 
 impl Group {
@@ -157,7 +157,7 @@ impl Group {
             .collect();
         Self {
             name,
-            policy: Settings::new(policy, &entry),
+            policy: GroupPolicy::new(policy, &entry),
             record: RecordedGroup::new(now, entry, revision),
             watches,
             members: Members::default(),
@@ -170,7 +170,7 @@ impl Group {
             conclusion: Conclusion::new(now),
             alarm: Alarm::default(),
             probing: Probing::new(now),
-            output: Output::new(),
+            output: GroupOutput::new(),
         }
     }
 
@@ -264,7 +264,7 @@ impl Group {
             Some(ctx) => self.act(ctx),
             None => Some(self.follow_leader(ctx)),
         };
-        self.record_told(ctx);
+        self.record_deliveries(ctx);
         if !self.roles_are_changing() && self.record.leaving.is_none() {
             self.conclude(ctx);
         }
@@ -274,7 +274,7 @@ impl Group {
 
     /// This node is not the leader. Returns a sentence that says so.
     fn follow_leader(&mut self, ctx: &Context<'_>) -> String {
-        self.conclusion.end_veto();
+        self.conclusion.end_dissent();
         match ctx.leadership {
             Leadership::Follower { leader } => {
                 format!("{leader} is the leader; this node only monitors")
@@ -322,7 +322,7 @@ impl Group {
             }
         }
         let waits = self.lead.work().doubt().is_some();
-        self.conclusion.veto().filter(|_| waits).map(|veto| veto.why().to_owned())
+        self.conclusion.dissent().filter(|_| waits).map(|dissent| dissent.why().to_owned())
     }
 
     /// Begins a change, if one is needed.
@@ -352,7 +352,7 @@ impl Group {
     }
 
     /// Handles a master that this node considers dead.
-    fn replace_master(&mut self, ctx: &Leading<'_>, seen: &Sighting) -> Option<String> {
+    fn replace_master(&mut self, ctx: &Leading<'_>, seen: &SeenDeath) -> Option<String> {
         // Learn from the replicas before the election: the master may have begun a new replication history since it was last
         // read, and only they can still report that.
         if self.learn(ctx) {
@@ -362,7 +362,7 @@ impl Group {
         }
         let because = self.consider_failover(ctx, seen);
         // Only this node is cut off from the master. That must not delay the repair of a second master that returns.
-        if self.conclusion.veto().is_some()
+        if self.conclusion.dissent().is_some()
             && self.reached_by(ctx.now, &self.record.master).is_some()
         {
             self.consider_repair(ctx);
@@ -373,7 +373,7 @@ impl Group {
     /// Repairs other faults, one at a time, while the master is not dead.
     fn maintain(&mut self, ctx: &Leading<'_>) -> Option<String> {
         self.turn_to(Work::Idle);
-        self.conclusion.end_veto();
+        self.conclusion.end_dissent();
         if self.watches.serving(&self.record.master).is_some() {
             self.brakes.release();
         }
@@ -409,12 +409,12 @@ impl Group {
         if self.master_is_asked_again() {
             return;
         }
-        let finding = diagnose::diagnose(self, ctx);
-        let diagnosis = finding.diagnosis;
+        let assessment = diagnose::diagnose(self, ctx);
+        let diagnosis = assessment.diagnosis;
         if diagnosis == self.conclusion.diagnosis() {
             return;
         }
-        let reason = finding.reason();
+        let reason = assessment.reason();
         self.output.note_news(true);
         let what = What::Diagnosed {
             name: diagnosis.name().to_owned(),

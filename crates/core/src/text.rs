@@ -11,14 +11,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// A string with inline space for an IPv4 address with its port, and for many names. Comparing names and addresses in trees
 /// with thousands of entries is the most frequent operation, and a heap string would cost a memory fetch each time.
 #[derive(Clone)]
-pub(crate) enum Text {
+pub(crate) enum InlineText {
     /// Padded with zero bytes; the text itself contains none.
     Short([u8; SHORT_BYTES_MAX]),
     /// Shared between clones.
     Long(Arc<Box<str>>),
 }
 
-/// Chosen so that a `Text` takes three words.
+/// Chosen so that a `InlineText` takes three words.
 const SHORT_BYTES_MAX: usize = 23;
 const WORD_BYTES: usize = size_of::<u64>();
 
@@ -33,7 +33,7 @@ fn as_numbers(bytes: &[u8; SHORT_BYTES_MAX]) -> [u64; 3] {
     [number(0), number(WORD_BYTES), number(SHORT_BYTES_MAX - WORD_BYTES)]
 }
 
-impl From<&str> for Text {
+impl From<&str> for InlineText {
     fn from(text: &str) -> Self {
         let mut bytes = [0; SHORT_BYTES_MAX];
         match bytes.get_mut(..text.len()) {
@@ -46,7 +46,7 @@ impl From<&str> for Text {
     }
 }
 
-impl Deref for Text {
+impl Deref for InlineText {
     type Target = str;
 
     fn deref(&self) -> &str {
@@ -60,7 +60,7 @@ impl Deref for Text {
     }
 }
 
-impl Text {
+impl InlineText {
     fn cmp_letters(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Long(text), Self::Long(other)) if Arc::ptr_eq(text, other) => Ordering::Equal,
@@ -69,16 +69,16 @@ impl Text {
     }
 }
 
-impl PartialEq for Text {
+impl PartialEq for InlineText {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Text {}
+impl Eq for InlineText {}
 
-impl Ord for Text {
+impl Ord for InlineText {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
@@ -88,13 +88,13 @@ impl Ord for Text {
     }
 }
 
-impl PartialOrd for Text {
+impl PartialOrd for InlineText {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Hash for Text {
+impl Hash for InlineText {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {
             Self::Short(bytes) => as_numbers(bytes).hash(state),
@@ -103,19 +103,19 @@ impl Hash for Text {
     }
 }
 
-impl fmt::Debug for Text {
+impl fmt::Debug for InlineText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Text").field(&&**self).finish()
     }
 }
 
-impl Serialize for Text {
+impl Serialize for InlineText {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Text {
+impl<'de> Deserialize<'de> for InlineText {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer).map(|text| Self::from(&*text))
     }
@@ -130,9 +130,9 @@ mod tests {
         let (full, long) = ("2001:db8::255.255.255.2", "2001:db8::255.255.255.25");
         let texts = ["", "\0", "\0\0", "a", "a\0", "a\0b", "ab", "b", "ä", full, long];
         for one in texts {
-            assert_eq!(&*Text::from(one), one);
+            assert_eq!(&*InlineText::from(one), one);
             for other in texts {
-                let (a, b) = (Text::from(one), Text::from(other));
+                let (a, b) = (InlineText::from(one), InlineText::from(other));
                 assert_eq!(
                     (a == b, a.cmp(&b)),
                     (one == other, one.cmp(other)),
@@ -140,11 +140,11 @@ mod tests {
                 );
             }
         }
-        assert!(matches!(Text::from(full), Text::Short(_)));
+        assert!(matches!(InlineText::from(full), InlineText::Short(_)));
     }
 
     #[test]
     fn it_is_three_words_large() {
-        assert_eq!(size_of::<Text>(), 3 * size_of::<u64>());
+        assert_eq!(size_of::<InlineText>(), 3 * size_of::<u64>());
     }
 }

@@ -16,7 +16,7 @@ pub use crate::view::Death;
 use crate::view::{How, State};
 use comeback::Absence;
 pub use comeback::Comeback;
-use keys::Keys;
+use keys::KeyCounts;
 use resolution::Resolution;
 use trouble::Outage;
 
@@ -53,7 +53,7 @@ pub struct Watch {
     role_since: Time,
     /// When the current process was first read, or last finished loading its data.
     process_since: Time,
-    keys: Keys,
+    keys: KeyCounts,
     /// The latest time at which the instance provably received data from its master.
     heard_master: Option<Time>,
     past: past::Past,
@@ -93,7 +93,7 @@ impl Watch {
             standing_since: now,
             role_since: now,
             process_since: now,
-            keys: Keys::default(),
+            keys: KeyCounts::default(),
 
             heard_master: None,
             past: past::Past::default(),

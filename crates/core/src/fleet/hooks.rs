@@ -9,7 +9,7 @@ use crate::record::{Change, outbox};
 
 impl Fleet {
     /// Adds the hook events that the change causes, and removes those that were already delivered.
-    pub(super) fn note_told(&self, change: &mut Change) {
+    pub(super) fn add_hook_events(&self, change: &mut Change) {
         if let (Some(group), Some(entry)) = (self.group(&change.group), &mut change.entry) {
             group.put_told_into(Arc::make_mut(entry));
         }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::{Fleet, Pending};
+use super::{Fleet, Purpose};
 use crate::addr::Addr;
 use crate::event::Probed;
 use crate::node::GroupName;
@@ -80,7 +80,7 @@ impl Fleet {
             entry: None,
             history: None,
         };
-        self.propose(token, Pending::Merge(name.clone()), vec![change]);
+        self.propose(token, Purpose::Merge(name.clone()), vec![change]);
     }
 
     /// Ends a merge that failed. The next answer of the server shows again which group owns it.

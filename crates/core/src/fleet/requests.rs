@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Fleet, Pending};
+use super::{Fleet, Purpose};
 use crate::addr::Addr;
 use crate::event::{Answer, GroupSpec, Refusal, RefusalCode, Request, RequestId, Tunable};
-use crate::group::{Group, Operation, RequestedChange, Uncommitted};
+use crate::group::{ChangeKind, Group, RequestedChange, Uncommitted};
 use crate::node::GroupName;
 use crate::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
 use crate::record::{Change, GivenRule, GroupEntry, Known, Status};
@@ -30,23 +30,15 @@ impl Fleet {
             Request::Replace(specs) => self.replace(now, specs),
             Request::Remove(which) => self.remove(now, which),
             Request::Switchover { group, to, timeout, dry_run, by } => {
-                let operation = Operation::Switchover { timeout: *timeout };
-                let change = RequestedChange {
-                    operation,
-                    to: to.clone(),
-                    by: by.clone(),
-                    dry_run: *dry_run,
-                };
+                let kind = ChangeKind::Switchover { timeout: *timeout };
+                let change =
+                    RequestedChange { kind, to: to.clone(), by: by.clone(), dry_run: *dry_run };
                 return self.replace_master(now, id, group, change);
             }
             Request::Failover { group, to, force, dry_run, by } => {
-                let operation = Operation::Failover { force: *force };
-                let change = RequestedChange {
-                    operation,
-                    to: to.clone(),
-                    by: by.clone(),
-                    dry_run: *dry_run,
-                };
+                let kind = ChangeKind::Failover { force: *force };
+                let change =
+                    RequestedChange { kind, to: to.clone(), by: by.clone(), dry_run: *dry_run };
                 return self.replace_master(now, id, group, change);
             }
             Request::Resume(name) => self.resume(Some(name)),
@@ -64,7 +56,7 @@ impl Fleet {
         match changes {
             Err((code, message)) => self.answer(id, Answer::Refused { code, message }),
             Ok(changes) if changes.is_empty() => self.answer(id, Answer::Done),
-            Ok(changes) => self.propose(token, Pending::Request { id, request, tries }, changes),
+            Ok(changes) => self.propose(token, Purpose::Request { id, request, tries }, changes),
         }
     }
 
@@ -84,31 +76,31 @@ impl Fleet {
 
     pub(super) fn request_committed(&mut self, proposal: u64) {
         match self.proposals.close(proposal) {
-            Some(Pending::Request { id, .. }) => self.answer(id, Answer::Done),
-            Some(Pending::Merge(_)) | None => {}
+            Some(Purpose::Request { id, .. }) => self.answer(id, Answer::Done),
+            Some(Purpose::Merge(_)) | None => {}
         }
     }
 
     pub(super) fn request_lost(&mut self, now: Time, proposal: u64, lost: Uncommitted, why: &str) {
-        let Some(pending) = self.proposals.close(proposal) else { return };
-        match (pending, lost) {
-            (Pending::Request { id, request, tries }, Uncommitted::Certainly)
+        let Some(purpose) = self.proposals.close(proposal) else { return };
+        match (purpose, lost) {
+            (Purpose::Request { id, request, tries }, Uncommitted::Certainly)
                 if tries < TRIES_MAX =>
             {
                 self.try_request(now, id, request, tries + 1);
             }
-            (Pending::Request { id, .. }, Uncommitted::Certainly) => {
+            (Purpose::Request { id, .. }, Uncommitted::Certainly) => {
                 let message =
                     format!("nothing was done, because the change was not committed: {why}");
                 self.answer(id, Answer::Refused { code: RefusalCode::NoQuorum, message });
             }
-            (Pending::Request { id, .. }, Uncommitted::Possibly) => {
+            (Purpose::Request { id, .. }, Uncommitted::Possibly) => {
                 let message = format!(
                     "the outcome is unknown ({why}), and the change may still happen: check the group and its history"
                 );
                 self.answer(id, Answer::unknown(message));
             }
-            (Pending::Merge(name), _) => self.not_merged(now, &name),
+            (Purpose::Merge(name), _) => self.not_merged(now, &name),
         }
     }
 

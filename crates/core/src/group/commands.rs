@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::switchover::Order;
+use super::switchover::SwitchStep;
 use super::{Context, Group};
 use crate::addr::Addr;
 use crate::event::{CommandId, CommandResult};
@@ -20,7 +20,7 @@ pub(super) enum Owner {
     /// A repair.
     Repair,
     /// A switchover.
-    Switchover(Order),
+    Switchover(SwitchStep),
     /// The fence: an instance is to have this setting.
     Fence(MinReplicas),
     /// The stop of a second master, which has to refuse writes.

@@ -13,20 +13,20 @@ pub(super) struct Conclusion {
     /// Why nothing is done although something is wrong.
     idle_because: Option<String>,
     /// The objection to this node's view of the master, if any.
-    veto: Option<Veto>,
+    dissent: Option<Dissent>,
 }
 
 /// This node sees the master down, but others disagree or do not answer. Each variant has the reason.
 #[derive(Clone, Debug)]
-pub(crate) enum Veto {
+pub(crate) enum Dissent {
     /// A replica has news of the master, or voters see it up.
     Contradicted(String),
     /// Too few voters answer at all.
     QuorumLost(String),
 }
 
-impl Veto {
-    /// The veto for too few votes, depending on whether voters are silent or see the master up.
+impl Dissent {
+    /// The dissent for too few votes, depending on whether voters are silent or see the master up.
     pub(super) fn of_voters(are_silent: bool, why: String) -> Self {
         if are_silent { Self::QuorumLost(why) } else { Self::Contradicted(why) }
     }
@@ -47,7 +47,7 @@ impl Conclusion {
             reason: "no server has answered yet".to_owned(),
             since: now,
             idle_because: None,
-            veto: None,
+            dissent: None,
         }
     }
 
@@ -83,17 +83,17 @@ impl Conclusion {
     }
 
     /// The objection to this node's view of the master, if any.
-    pub(super) fn veto(&self) -> Option<&Veto> {
-        self.veto.as_ref()
+    pub(super) fn dissent(&self) -> Option<&Dissent> {
+        self.dissent.as_ref()
     }
 
     /// Another node or a replica contradicts what this node sees of its master.
-    pub(super) fn contradict(&mut self, veto: Veto) {
-        self.veto = Some(veto);
+    pub(super) fn contradict(&mut self, dissent: Dissent) {
+        self.dissent = Some(dissent);
     }
 
     /// No node and no replica contradicts what this node sees of its master.
-    pub(super) fn end_veto(&mut self) {
-        self.veto = None;
+    pub(super) fn end_dissent(&mut self) {
+        self.dissent = None;
     }
 }

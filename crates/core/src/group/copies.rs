@@ -7,7 +7,7 @@
 
 use super::elect::Contest;
 use super::identity::follows_recorded;
-use super::repair::Problem;
+use super::repair::Defect;
 use super::restart::Restarted;
 use super::{Context, Group, Leading};
 use crate::action::{Command, Keep};
@@ -33,8 +33,8 @@ impl Group {
     /// How the servers of this group behave. The record knows it once a master answered; before that any instance that
     /// answered tells, and before that they count as Redis.
     pub(super) fn manners(&self) -> Manners {
-        let told = || self.watches.values().find_map(Watch::facts).map(|facts| facts.flavor);
-        self.record.flavor.or_else(told).unwrap_or(Flavor::Redis).manners()
+        let reported = || self.watches.values().find_map(Watch::facts).map(|facts| facts.flavor);
+        self.record.flavor.or_else(reported).unwrap_or(Flavor::Redis).manners()
     }
 
     /// What an instance keeps of its data when it is told to follow the recorded master now.
@@ -121,20 +121,15 @@ impl Group {
     }
 
     /// A problem with the data of an instance that is repaired by a full copy, or after one.
-    pub(super) fn copy_problem(
-        &self,
-        addr: &Addr,
-        watch: &Watch,
-        facts: &Facts,
-    ) -> Option<Problem> {
+    pub(super) fn copy_defect(&self, addr: &Addr, watch: &Watch, facts: &Facts) -> Option<Defect> {
         let master = &self.record.master;
         let follows = follows_recorded(&self.record, &self.watches, addr, facts);
         if facts.reads_copy() {
             return Some(match facts.follows().filter(|_| !follows) {
-                Some(of) => Problem::LeaveAlone(format!(
+                Some(of) => Defect::LeaveAlone(format!(
                     "{addr} is loading a full copy of {of}, and any command would end its process"
                 )),
-                None => Problem::Nothing,
+                None => Defect::Nothing,
             });
         }
         match self.copy_of(addr) {
@@ -143,7 +138,7 @@ impl Group {
                 && !self.manners().finds_common
                 && (self.is_beyond(watch, facts) || self.lead.drifts.stands(addr)) =>
             {
-                Some(Problem::Drift(
+                Some(Defect::Drift(
                     Kind::Repair,
                     format!(
                         "{addr} had more data than its master {master}, or followed another master (it is at {} {}): its \
@@ -155,17 +150,17 @@ impl Group {
             }
             // This also applies during a copy that the replica started itself, because that copy is old.
             Some(FullCopy::Owed) if follows => {
-                Some(Problem::Repair(Kind::Repair, owing(addr, master)))
+                Some(Defect::Repair(Kind::Repair, owing(addr, master)))
             }
             Some(FullCopy::Told) if follows => Some(if self.is_copied(addr, watch, facts) {
-                Problem::Repair(Kind::Repair, parting(addr, master))
+                Defect::Repair(Kind::Repair, parting(addr, master))
             } else if self.has_not_copied(watch, facts) {
-                Problem::Repair(Kind::Repair, owing(addr, master))
+                Defect::Repair(Kind::Repair, owing(addr, master))
             } else {
-                Problem::Nothing
+                Defect::Nothing
             }),
             Some(FullCopy::Parted) if follows || is_parted(&self.record, addr, facts) => {
-                Some(Problem::Repair(Kind::Repair, parting(addr, master)))
+                Some(Defect::Repair(Kind::Repair, parting(addr, master)))
             }
             None | Some(FullCopy::Owed | FullCopy::Told | FullCopy::Parted) => None,
         }

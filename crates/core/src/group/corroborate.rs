@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::identity::follows_recorded;
 use super::member::Members;
-use super::quorum::Peers;
+use super::quorum::PeerViews;
 use crate::addr::Addr;
 use crate::group::Watches;
 use crate::instance::Facts;
@@ -20,13 +20,13 @@ const PING_MARGIN: Duration = Duration::from_secs(2);
 
 /// What the replicas' answers amount to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Corroboration {
     /// No replica contradicts that the master is dead.
     Dead,
     /// These replicas have to be asked (again).
-    Ask(Vec<Question>),
+    Ask(Vec<WantedProbe>),
     /// A replica has news of the master; ask again at this moment.
-    Vetoed {
+    Contradicted {
         /// A sentence that follows "the master cannot be reached, but".
         why: String,
         /// When to look again.
@@ -38,7 +38,7 @@ pub(crate) enum Verdict {
 
 /// One replica that has to be asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Question {
+pub(crate) struct WantedProbe {
     pub(crate) addr: Addr,
     /// When.
     pub(crate) at: Time,
@@ -52,7 +52,7 @@ pub(crate) struct Evidence<'a> {
     pub(crate) watches: &'a Watches,
     pub(crate) policy: &'a Policy,
     /// What the other nodes see. They may reach a replica that this one does not, and that replica's report counts too.
-    pub(crate) peers: &'a Peers,
+    pub(crate) peers: &'a PeerViews,
     /// Which replicas were told to reconnect to the master.
     pub(crate) members: &'a Members,
     pub(crate) death: Death,
@@ -69,10 +69,10 @@ pub(crate) struct Evidence<'a> {
 ///
 /// *Refusing*: every reachable replica must report that its link is down. *Hung*, *loading*: no confirmation is needed,
 /// because a link to a silent master stays up for a minute, and replicas are only asked for their offsets. But if a hung
-/// master also becomes unreachable, a replica that has heard from it since then has a veto. *Emptied*: no confirmation is
+/// master also becomes unreachable, a replica that has heard from it since then prevents the failover. *Emptied*: no confirmation is
 /// needed, because the master reported it itself. *Unreachable*, or a refusal that a replica contradicts for a long time: a
-/// replica with its link up has a veto while it hears from the master, and an idle master may be silent for one ping period.
-pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
+/// replica with its link up prevents the failover while it hears from the master, and an idle master may be silent for one ping period.
+pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
     let Evidence { entry, watches, policy, peers, death, sign, down, patient_until, now, .. } =
         *evidence;
     if death == Death::Hung && was_never_heard(entry, watches) {
@@ -80,10 +80,10 @@ pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
         return corroborate(&Evidence { death: Death::Unreachable, ..*evidence });
     }
     if policy.has(Mutation::ReplicasUnheard) {
-        return Verdict::Dead;
+        return Corroboration::Dead;
     }
     let mut ask = Vec::new();
-    let mut veto: Option<(String, Time)> = None;
+    let mut dissent: Option<(String, Time)> = None;
     let mut silent = Vec::new();
     let ping_period = watches
         .facts(&entry.master)
@@ -96,7 +96,7 @@ pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
             // What the other node read before the master was seen down cannot be used to elect. Without a newer reading
             // another replica would be promoted in its place.
             if facts.asked_at < down && now < patient_until {
-                ask.push(Question { addr: addr.clone(), at: now, since: down });
+                ask.push(WantedProbe { addr: addr.clone(), at: now, since: down });
             }
             if !facts.link_up() || !follows_recorded(entry, watches, addr, facts) {
                 continue;
@@ -108,12 +108,12 @@ pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
                 Death::Loading | Death::Emptied => {}
                 Death::Hung if !cut_off => {}
                 Death::Refusing if now < sign + policy.max_down_time => {
-                    ask.push(Question { addr: addr.clone(), at: now, since: down });
+                    ask.push(WantedProbe { addr: addr.clone(), at: now, since: down });
                 }
                 Death::Hung | Death::Refusing | Death::Unreachable => {
                     let by = format!("{addr}, which {node} reaches,");
                     if let Some(news) = news(evidence, facts, ping_period, &by, heard) {
-                        veto.get_or_insert(news);
+                        dissent.get_or_insert(news);
                     }
                 }
             }
@@ -122,7 +122,7 @@ pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
         if watch.state() != State::Up {
             // A node that has just started knows nothing of instances that have not answered yet.
             if watch.is_unheard() && now < patient_until {
-                ask.push(Question { addr: addr.clone(), at: now, since: down });
+                ask.push(WantedProbe { addr: addr.clone(), at: now, since: down });
             }
             continue;
         }
@@ -136,20 +136,20 @@ pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
         let Some(facts) = read else {
             // A replica that does not answer in time is ignored, and cannot be elected either.
             if now < patient_until {
-                ask.push(Question { addr: addr.clone(), at: now, since: down });
+                ask.push(WantedProbe { addr: addr.clone(), at: now, since: down });
             }
             continue;
         };
         if let Some(at) = evidence.members.relink(addr).and_then(|relink| relink.settled_at(sign))
             && facts.asked_at < at
         {
-            ask.push(Question { addr: addr.clone(), at, since: at });
+            ask.push(WantedProbe { addr: addr.clone(), at, since: at });
             continue;
         }
         if !facts.link_up() || !follows_recorded(entry, watches, addr, facts) {
             continue;
         }
-        let again = |at| Question {
+        let again = |at| WantedProbe {
             addr: addr.clone(),
             at,
             since: facts.asked_at + Duration::from_micros(1),
@@ -169,7 +169,7 @@ pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
             Death::Hung | Death::Refusing | Death::Unreachable => {
                 let heard = watch.heard_master();
                 if let Some(news) = news(evidence, facts, ping_period, &addr.to_string(), heard) {
-                    veto.get_or_insert(news);
+                    dissent.get_or_insert(news);
                     if heard.is_none_or(|at| at <= sign) {
                         silent.push(addr.clone());
                     }
@@ -177,10 +177,10 @@ pub(crate) fn corroborate(evidence: &Evidence<'_>) -> Verdict {
             }
         }
     }
-    match veto {
-        Some((why, again_at)) => Verdict::Vetoed { why, again_at, silent },
-        None if ask.is_empty() => Verdict::Dead,
-        None => Verdict::Ask(ask),
+    match dissent {
+        Some((why, again_at)) => Corroboration::Contradicted { why, again_at, silent },
+        None if ask.is_empty() => Corroboration::Dead,
+        None => Corroboration::Ask(ask),
     }
 }
 

@@ -13,7 +13,7 @@ use crate::watch::{Death, Watch};
 
 /// How the master has failed, as this node sees it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sighting {
+pub(super) struct SeenDeath {
     pub(super) death: Death,
     /// The first sign of it.
     pub(super) sign: Time,
@@ -23,7 +23,7 @@ pub(super) struct Sighting {
 
 impl Group {
     /// Whether the recorded master is dead for this node.
-    pub(super) fn sees_dead(&self, now: Time) -> Option<Sighting> {
+    pub(super) fn sees_dead(&self, now: Time) -> Option<SeenDeath> {
         let watch = self.master()?;
         let policy = &self.policy;
         if let Some(death) = watch.death() {
@@ -33,14 +33,14 @@ impl Group {
                 Death::Hung | Death::Unreachable | Death::Loading => sign + policy.max_down_time,
                 Death::Emptied => sign,
             };
-            return Some(Sighting { death, sign, down: down.min(now) });
+            return Some(SeenDeath { death, sign, down: down.min(now) });
         }
         if let Some(sign) = watch.loading_since() {
             let down = sign + policy.max_loading_time;
-            return (now >= down).then_some(Sighting { death: Death::Loading, sign, down });
+            return (now >= down).then_some(SeenDeath { death: Death::Loading, sign, down });
         }
         let sign = watch.process_since();
-        let emptied = Sighting { death: Death::Emptied, sign, down: sign };
+        let emptied = SeenDeath { death: Death::Emptied, sign, down: sign };
         self.reign.is_emptied().then_some(emptied)
     }
 

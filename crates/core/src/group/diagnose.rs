@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::addr::Addr;
-use crate::group::conclusion::Veto;
+use crate::group::conclusion::Dissent;
 use crate::group::elect::{Drawback, ago, drawbacks, judge};
 use crate::group::fencing::not_durable;
 use crate::group::identity::{follows_recorded, same_process};
@@ -40,12 +40,12 @@ impl Group {
 }
 
 /// What was concluded. The sentence is made when it is read.
-pub(crate) struct Finding<'a> {
+pub(crate) struct Assessment<'a> {
     pub(crate) diagnosis: Diagnosis,
     words: Box<dyn FnOnce() -> String + 'a>,
 }
 
-impl<'a> Finding<'a> {
+impl<'a> Assessment<'a> {
     fn new(diagnosis: Diagnosis, words: impl FnOnce() -> String + 'a) -> Self {
         Self { diagnosis, words: Box::new(words) }
     }
@@ -57,39 +57,39 @@ impl<'a> Finding<'a> {
 }
 
 /// Returns the diagnosis and its reason.
-pub(crate) fn diagnose<'a>(group: &'a Group, ctx: &Context<'a>) -> Finding<'a> {
+pub(crate) fn diagnose<'a>(group: &'a Group, ctx: &Context<'a>) -> Assessment<'a> {
     let (master, now) = (&group.record.master, ctx.now);
     let Some(watch) = group.master() else {
-        return Finding::new(Diagnosis::NotYetSeen, move || {
+        return Assessment::new(Diagnosis::NotYetSeen, move || {
             format!("{master} is not monitored yet")
         });
     };
     if !ctx.led {
-        return Finding::new(Diagnosis::QuorumLost, || {
+        return Assessment::new(Diagnosis::QuorumLost, || {
             "no leader is known, so no node acts on any group; this node continues to monitor"
                 .to_owned()
         });
     }
     if watch.state() != State::Down
-        && let Some(finding) = too_few_voters(group, ctx)
+        && let Some(assessment) = too_few_voters(group, ctx)
     {
-        return finding;
+        return assessment;
     }
     match watch.state() {
         State::Down => dead(group, now, watch),
         State::Unknown if watch.how() == How::Auth => auth(master, watch),
-        State::Unknown => Finding::new(Diagnosis::NotYetSeen, move || {
+        State::Unknown => Assessment::new(Diagnosis::NotYetSeen, move || {
             format!("{master} has not answered yet{}", detail(watch))
         }),
         State::Up => match watch.how() {
             How::Auth => auth(master, watch),
-            How::Busy => Finding::new(Diagnosis::MasterBusy, move || {
+            How::Busy => Assessment::new(Diagnosis::MasterBusy, move || {
                 format!("the master {master} answers, but serves no clients{}", detail(watch))
             }),
-            How::Misconf => Finding::new(Diagnosis::MasterMisconfigured, move || {
+            How::Misconf => Assessment::new(Diagnosis::MasterMisconfigured, move || {
                 format!("the master {master} refuses writes{}", detail(watch))
             }),
-            How::Loading => Finding::new(Diagnosis::MasterLoading, move || {
+            How::Loading => Assessment::new(Diagnosis::MasterLoading, move || {
                 let since = ago(now, watch.since());
                 format!("the master {master} has been loading its data for {since}")
             }),
@@ -101,7 +101,7 @@ pub(crate) fn diagnose<'a>(group: &'a Group, ctx: &Context<'a>) -> Finding<'a> {
 }
 
 /// Too few voters to agree that the master is dead, while it is not.
-fn too_few_voters<'a>(group: &'a Group, ctx: &Context<'a>) -> Option<Finding<'a>> {
+fn too_few_voters<'a>(group: &'a Group, ctx: &Context<'a>) -> Option<Assessment<'a>> {
     let Context { voters, absent, .. } = *ctx;
     if absent.is_empty() {
         return None;
@@ -109,7 +109,7 @@ fn too_few_voters<'a>(group: &'a Group, ctx: &Context<'a>) -> Option<Finding<'a>
     let quorum = group.policy.quorum_of(voters.len()).ok()?;
     let there = voters.iter().filter(|node| !absent.contains(node)).count();
     (there < quorum).then(|| {
-        Finding::new(Diagnosis::QuorumLost, move || {
+        Assessment::new(Diagnosis::QuorumLost, move || {
             let names: Vec<String> = absent.iter().map(ToString::to_string).collect();
             format!(
                 "too few nodes are running ({there} of {}): {quorum} must agree that a master is dead; start {}, or remove \
@@ -121,8 +121,8 @@ fn too_few_voters<'a>(group: &'a Group, ctx: &Context<'a>) -> Option<Finding<'a>
     })
 }
 
-fn auth<'a>(master: &'a Addr, watch: &'a Watch) -> Finding<'a> {
-    Finding::new(Diagnosis::AuthenticationFailed, move || {
+fn auth<'a>(master: &'a Addr, watch: &'a Watch) -> Assessment<'a> {
+    Assessment::new(Diagnosis::AuthenticationFailed, move || {
         format!(
             "the master {master} refuses the login{}; check redis_user, redis_password and the permissions of the user",
             detail(watch)
@@ -166,11 +166,11 @@ pub(crate) fn describe_death(master: &Addr, death: Death, watch: &Watch, now: Ti
     }
 }
 
-fn dead<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
+fn dead<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Assessment<'a> {
     let Group { record, policy, .. } = group;
-    let (master, veto) = (&record.master, group.conclusion.veto());
+    let (master, dissent) = (&record.master, group.conclusion.dissent());
     let Some(death) = watch.death() else {
-        return Finding::new(Diagnosis::NotYetSeen, move || {
+        return Assessment::new(Diagnosis::NotYetSeen, move || {
             format!("the state of {master} is not known yet")
         });
     };
@@ -179,9 +179,9 @@ fn dead<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
         watch.state() == State::Up || group.term.peers.facts(now, policy, addr).is_some()
     });
     // The others may see the group, and this node is the one that is cut off.
-    let contradicted = matches!(veto, Some(Veto::Contradicted(_)));
+    let contradicted = matches!(dissent, Some(Dissent::Contradicted(_)));
     if !answering && !contradicted {
-        return Finding::new(Diagnosis::WholeGroupUnreachable, move || {
+        return Assessment::new(Diagnosis::WholeGroupUnreachable, move || {
             match group.others().count() {
                 0 => format!("{}; no other instance of the group is known", words()),
                 others => format!(
@@ -191,15 +191,15 @@ fn dead<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
             }
         });
     }
-    if let Some(veto) = veto {
-        let diagnosis = match veto {
-            Veto::QuorumLost(_) => Diagnosis::QuorumLost,
-            Veto::Contradicted(_) => Diagnosis::MasterUnreachableFromHere,
+    if let Some(dissent) = dissent {
+        let diagnosis = match dissent {
+            Dissent::QuorumLost(_) => Diagnosis::QuorumLost,
+            Dissent::Contradicted(_) => Diagnosis::MasterUnreachableFromHere,
         };
-        return Finding::new(diagnosis, move || format!("{}, but {}", words(), veto.why()));
+        return Assessment::new(diagnosis, move || format!("{}, but {}", words(), dissent.why()));
     }
     if !group.has_candidate(now) {
-        return Finding::new(Diagnosis::NoEligibleReplica, move || {
+        return Assessment::new(Diagnosis::NoEligibleReplica, move || {
             let reasons = group.describe_ineligible(now);
             format!("{}, and no replica can take over: {reasons}", words())
         });
@@ -208,51 +208,51 @@ fn dead<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
     if let Some(until) = group.brakes.flapping_until(now, &group.policy)
         && now < sign + policy.max_down_time
     {
-        return Finding::new(Diagnosis::Flapping, move || {
+        return Assessment::new(Diagnosis::Flapping, move || {
             format!(
                 "{}; the master was replaced too often, so until {until} a dead master is only replaced after max_down_time",
                 words()
             )
         });
     }
-    Finding::new(Diagnosis::of_death(death), words)
+    Assessment::new(Diagnosis::of_death(death), words)
 }
 
-fn alive<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
+fn alive<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Assessment<'a> {
     let entry = &group.record;
     let master = &entry.master;
     match group.reign.restarted() {
         Some(Restarted::Emptied) => {
-            return Finding::new(Diagnosis::MasterRestartedEmpty, move || {
+            return Assessment::new(Diagnosis::MasterRestartedEmpty, move || {
                 let words = describe_death(master, Death::Emptied, watch, now);
-                match group.conclusion.veto() {
-                    Some(veto) => format!("{words}, but {}", veto.why()),
+                match group.conclusion.dissent() {
+                    Some(dissent) => format!("{words}, but {}", dissent.why()),
                     None => words,
                 }
             });
         }
         Some(Restarted::Waiting { why, .. } | Restarted::Held(why)) => {
-            return Finding::new(Diagnosis::MasterRestartedEmpty, || why.clone());
+            return Assessment::new(Diagnosis::MasterRestartedEmpty, || why.clone());
         }
         Some(Restarted::Asking { .. } | Restarted::Kept) | None => {}
     }
     let follows = watch.facts().and_then(|facts| Some((facts.asked_at, facts.follows()?)));
     if let Some((_, of)) = follows.filter(|(asked_at, _)| *asked_at >= group.reign.since()) {
-        return Finding::new(Diagnosis::MasterBecameReplica, move || {
+        return Assessment::new(Diagnosis::MasterBecameReplica, move || {
             format!("the recorded master {master} reports to be a replica of {of}")
         });
     }
     if let Some(saga) = entry.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted) {
-        return Finding::new(Diagnosis::Healthy, move || {
+        return Assessment::new(Diagnosis::Healthy, move || {
             let epoch = saga.history.epoch;
             format!("{master} is the master since epoch {epoch}, and the change is being completed")
         });
     }
     if let Some(why) = misconfigured(entry, watch) {
-        return Finding::new(Diagnosis::MasterMisconfigured, move || why.clone());
+        return Assessment::new(Diagnosis::MasterMisconfigured, move || why.clone());
     }
     if follows.is_some() {
-        return Finding::new(Diagnosis::NotYetSeen, move || {
+        return Assessment::new(Diagnosis::NotYetSeen, move || {
             format!("{master} was promoted, and has not answered since")
         });
     }
@@ -261,18 +261,18 @@ fn alive<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
         Err(wrong) => return wrong,
     };
     if let Some(unheard) = unheard(group, now, watch) {
-        return Finding::new(Diagnosis::NotYetSeen, move || {
+        return Assessment::new(Diagnosis::NotYetSeen, move || {
             let who = unheard.map_or("its replicas".to_owned(), Addr::to_string);
             format!("the master {master} answers; waiting for the first answer of {who}")
         });
     }
     if group.others().next().is_none() {
-        return Finding::new(Diagnosis::NoReplicas, move || {
+        return Assessment::new(Diagnosis::NoReplicas, move || {
             format!("the master {master} answers, but has no replica that could replace it")
         });
     }
     if let Some((addr, since_secs)) = broken {
-        return Finding::new(Diagnosis::ReplicationBroken, move || match since_secs {
+        return Assessment::new(Diagnosis::ReplicationBroken, move || match since_secs {
             Some(secs) => format!("the link of {addr} to its master has been down for {secs} s"),
             None => format!(
                 "{addr} has not completed a synchronisation with its master since its start"
@@ -280,14 +280,14 @@ fn alive<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
         });
     }
     if !group.has_candidate(now) {
-        return Finding::new(Diagnosis::NoEligibleReplica, move || {
+        return Assessment::new(Diagnosis::NoEligibleReplica, move || {
             let reasons = group.describe_ineligible(now);
             format!("the master {master} answers, but no replica could replace it: {reasons}")
         });
     }
     let reason = move || describe_healthy(group, now, watch, up);
     if let Some(until) = group.brakes.flapping_until(now, &group.policy) {
-        return Finding::new(Diagnosis::Flapping, move || {
+        return Assessment::new(Diagnosis::Flapping, move || {
             format!(
                 "{}, but the masters before it died shortly after each other; this is watched until {until}",
                 reason()
@@ -295,11 +295,11 @@ fn alive<'a>(group: &'a Group, now: Time, watch: &'a Watch) -> Finding<'a> {
         });
     }
     if let Some(not_durable) = not_durable(entry) {
-        return Finding::new(Diagnosis::FencingNotDurable, move || {
+        return Assessment::new(Diagnosis::FencingNotDurable, move || {
             format!("{}, but {not_durable}", reason())
         });
     }
-    Finding::new(Diagnosis::Healthy, reason)
+    Assessment::new(Diagnosis::Healthy, reason)
 }
 
 /// The state of the replicas that follow the recorded master.
@@ -316,7 +316,7 @@ fn following<'a>(
     group: &'a Group,
     now: Time,
     watch: &'a Watch,
-) -> Result<Following<'a>, Finding<'a>> {
+) -> Result<Following<'a>, Assessment<'a>> {
     let Group { record: entry, policy, watches, .. } = group;
     let master = &entry.master;
     let others = || group.others().filter_map(|(addr, watch)| Some((addr, watch, watch.facts()?)));
@@ -325,7 +325,7 @@ fn following<'a>(
         other.serves() && facts.takes_writes() && !itself
     });
     if let Some((addr, ..)) = second {
-        return Err(Finding::new(Diagnosis::TwoMasters, move || {
+        return Err(Assessment::new(Diagnosis::TwoMasters, move || {
             format!("{addr} reports to be a master, in addition to the recorded master {master}")
         }));
     }
@@ -334,7 +334,7 @@ fn following<'a>(
         match &facts.role {
             Role::Master { .. } => {}
             Role::Replica { master: of, .. } if !follows_recorded(entry, watches, addr, facts) => {
-                return Err(Finding::new(Diagnosis::ReplicaOfWrongMaster, move || {
+                return Err(Assessment::new(Diagnosis::ReplicaOfWrongMaster, move || {
                     format!("{addr} follows {of} instead of the recorded master {master}")
                 }));
             }

@@ -9,7 +9,7 @@ use super::copies::{is_being_promoted, is_parted, judge_copy};
 use super::fencing::has_no_data;
 use super::identity::same_process;
 use super::lineage::{extent_in, history_age, is_unsettled, lineage};
-use super::quorum::Peers;
+use super::quorum::PeerViews;
 use super::restart::{is_copy, is_negligible};
 use super::rules::{judge_rules, preference, priority_of};
 use crate::addr::Addr;
@@ -34,7 +34,7 @@ pub(crate) struct Contest<'a> {
     pub(crate) watches: &'a Watches,
     pub(crate) policy: &'a Policy,
     /// What the other nodes see: they may reach a candidate that is away for this one.
-    pub(crate) peers: &'a Peers,
+    pub(crate) peers: &'a PeerViews,
     /// Candidates that were tried already.
     pub(crate) tried: &'a [Attempt],
     /// When the master died; now, when it lives and the question is who could replace it.

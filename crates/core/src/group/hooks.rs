@@ -10,22 +10,22 @@ impl Group {
     pub fn told(&mut self, ctx: &Context<'_>, number: u64, hook: Option<String>) {
         let untold = &self.record.untold;
         if ctx.leads() && untold.iter().any(|news| news.number == number) {
-            self.lead.told.note(number, hook);
+            self.lead.deliveries.note(number, hook);
             self.react(ctx);
         }
     }
 
     /// Writes the completed deliveries into an entry that is about to be proposed.
     pub fn put_told_into(&self, entry: &mut GroupEntry) {
-        self.lead.told.put_into(entry);
+        self.lead.deliveries.put_into(entry);
     }
 
     /// Hands out the recorded occurrences that were not yet handed out under this leadership.
     pub(super) fn tell_hooks(&mut self, ctx: &Context<'_>) {
-        self.lead.told.committed(&self.record);
+        self.lead.deliveries.committed(&self.record);
         let Some(ctx) = &ctx.leading() else { return };
         for occurrence in &self.record.untold {
-            if self.lead.told.hand_out(occurrence.number) {
+            if self.lead.deliveries.hand_out(occurrence.number) {
                 self.output.push(Action::Tell {
                     group: self.name.clone(),
                     token: ctx.token,
@@ -36,16 +36,16 @@ impl Group {
     }
 
     /// Commits the completed deliveries when the group is idle. Otherwise the next decision includes them.
-    pub(super) fn record_told(&mut self, ctx: &Context<'_>) {
+    pub(super) fn record_deliveries(&mut self, ctx: &Context<'_>) {
         let Some(ctx) = &ctx.leading() else { return };
         // This does not delay a failover that is on hold, or that waits for voters that see the master up.
-        let is_held = self.brakes.hold_until().is_some() || self.conclusion.veto().is_some();
+        let is_held = self.brakes.hold_until().is_some() || self.conclusion.dissent().is_some();
         let waits = self.lead.work().doubt().is_some() && is_held;
         let idle = (self.lead.work().is_idle() || waits)
             && self.record.saga.is_none()
             && self.lead.blocked().is_none()
             && !self.lead.request.is_open();
-        if idle && !self.lead.told.is_empty() {
+        if idle && !self.lead.deliveries.is_empty() {
             let what = format!("hooks were told of {}", self.name);
             self.propose(ctx, what, self.record.draft(), None);
         }

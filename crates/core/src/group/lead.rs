@@ -10,7 +10,7 @@ use super::pause::Unpausing;
 use super::request::OpenRequest;
 use super::switchover::Switchover;
 use super::work::Work;
-use crate::record::outbox::Told;
+use crate::record::outbox::Deliveries;
 use crate::time::Time;
 
 /// What the leader is doing. Each field is changed only by the file that defines its type.
@@ -39,7 +39,7 @@ pub(super) struct Lead {
     /// A pause that ends.
     pub(super) unpausing: Unpausing,
     /// The delivery state of hook events.
-    pub(super) told: Told,
+    pub(super) deliveries: Deliveries,
 }
 
 impl Lead {

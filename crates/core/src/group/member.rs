@@ -22,9 +22,9 @@ struct Member {
     /// It was told to reconnect to its master.
     relink: Option<Relink>,
     /// When the history last said that it is in trouble.
-    trouble_told: Option<Time>,
+    trouble_reported: Option<Time>,
     /// When the history last said that it is back.
-    return_told: Option<Time>,
+    return_reported: Option<Time>,
 }
 
 /// The servers that have any local state.
@@ -114,15 +114,16 @@ impl Members {
     }
 
     /// When the history last said that an instance is in trouble, or that it is back.
-    pub(super) fn told_of(&self, addr: &Addr, in_trouble: bool) -> Option<Time> {
+    pub(super) fn reported_at(&self, addr: &Addr, in_trouble: bool) -> Option<Time> {
         let member = self.0.get(addr)?;
-        if in_trouble { member.trouble_told } else { member.return_told }
+        if in_trouble { member.trouble_reported } else { member.return_reported }
     }
 
     /// The history is about to say that an instance is in trouble, or that it is back.
-    pub(super) fn note_told(&mut self, addr: &Addr, in_trouble: bool, now: Time) {
+    pub(super) fn note_reported(&mut self, addr: &Addr, in_trouble: bool, now: Time) {
         let member = self.note(addr);
-        let told = if in_trouble { &mut member.trouble_told } else { &mut member.return_told };
-        *told = Some(now);
+        let reported =
+            if in_trouble { &mut member.trouble_reported } else { &mut member.return_reported };
+        *reported = Some(now);
     }
 }

@@ -19,13 +19,13 @@ use crate::time::Time;
 
 /// The actions of the group, until the fleet takes them.
 #[derive(Debug)]
-pub(super) struct Output {
+pub(super) struct GroupOutput {
     last_id: u64,
     actions: VecDeque<Action>,
     has_news: bool,
 }
 
-impl Output {
+impl GroupOutput {
     pub(super) fn new() -> Self {
         Self { last_id: 0, actions: VecDeque::new(), has_news: true }
     }

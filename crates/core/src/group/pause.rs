@@ -131,7 +131,7 @@ impl Group {
         // Drop any prepared work. Manual changes during the pause count as new changes.
         self.lead.drifts.clear();
         self.turn_to(Work::Idle);
-        self.conclusion.end_veto();
+        self.conclusion.end_dissent();
         if over {
             self.end_pause(ctx);
         } else if !self.adopt_meanwhile(ctx) {

@@ -20,12 +20,12 @@ use crate::watch::{Death, Watch};
 
 /// The other nodes' views of one group, as known to the leader.
 #[derive(Debug, Default)]
-pub(crate) struct Peers {
+pub(crate) struct PeerViews {
     heard: BTreeMap<NodeId, PeerReport>,
     /// Questions without an answer.
     asked: BTreeMap<NodeId, OpenQuestion>,
     /// The master failure that this node has announced: as leader to all nodes, so that they probe; as follower with a hint.
-    told: Option<Suspicion>,
+    announced: Option<Suspicion>,
     /// The master's trouble for which this node told the leader that it is down.
     testified: Option<Time>,
 }
@@ -76,7 +76,7 @@ impl PeerReport {
     }
 }
 
-impl Peers {
+impl PeerViews {
     /// The facts of an instance that another node reaches, and which node.
     pub(crate) fn facts(
         &self,
@@ -219,9 +219,9 @@ impl Group {
             .collect();
         let dead = self.sees_dead(ctx.now).map(|seen| seen.death);
         let is_asked_anew = self.master_is_asked_again();
-        if let Some(told) = self.term.peers.told.as_mut().filter(|_| is_asked_anew) {
+        if let Some(announced) = self.term.peers.announced.as_mut().filter(|_| is_asked_anew) {
             // The state will be known shortly, and the leader should then get a hint.
-            told.down = false;
+            announced.down = false;
         }
         // During a rush only the master is probed, for this node's vote. If the leader has that vote and asks again, it
         // cannot reach a replica.
@@ -306,16 +306,16 @@ impl Group {
         let Some(watch) = watch else { return };
         let Some(since) = watch.trouble_since() else { return };
         let down = watch.state() == State::Down;
-        let told = self.term.peers.told.filter(|told| told.since == since);
-        if let Some(ctx) = &ctx.leading().filter(|_| told.is_none()) {
+        let announced = self.term.peers.announced.filter(|announced| announced.since == since);
+        if let Some(ctx) = &ctx.leading().filter(|_| announced.is_none()) {
             self.ask_peers(ctx, since);
         } else if let Leadership::Follower { leader } = ctx.leadership
-            && told.is_none_or(|told| down && !told.down)
+            && announced.is_none_or(|announced| down && !announced.down)
         {
             self.output.push(Action::Hint { leader: leader.clone(), group: self.name.clone() });
         }
-        let down = down || told.is_some_and(|told| told.down);
-        self.term.peers.told = Some(Suspicion { since, down });
+        let down = down || announced.is_some_and(|announced| announced.down);
+        self.term.peers.announced = Some(Suspicion { since, down });
     }
 
     /// Counts the voters that see the master down since `sign`, and asks those that do not, or not any more.

@@ -20,13 +20,13 @@ use crate::time::Time;
 use crate::view::How;
 use crate::watch::Watch;
 
+mod defect;
 mod failing;
-mod problem;
 mod settled;
 
+pub(super) use defect::Defect;
 pub(super) use failing::Failing;
 use failing::waits_after_failure;
-pub(super) use problem::Problem;
 pub(super) use settled::Settled;
 
 /// A repair whose command is in flight, or has an unknown outcome.
@@ -70,29 +70,29 @@ impl Group {
         let master_facts =
             self.facts_of(ctx.now, &self.record.master).filter(|facts| facts.is_master())?;
         let (master_serves, master_read_at) = (self.master_serves(ctx.now), master_facts.asked_at);
-        let problems: Vec<(Addr, Problem)> = self
+        let defects: Vec<(Addr, Defect)> = self
             .watches
             .iter()
             .filter(|(addr, watch)| **addr != self.record.master && watch.serves())
             .filter_map(|(addr, watch)| {
-                Some((addr.clone(), self.problem_of(ctx, addr, watch, watch.facts()?)))
+                Some((addr.clone(), self.defect_of(ctx, addr, watch, watch.facts()?)))
             })
             .collect();
         let drifts = |addr: &Addr| {
-            problems
+            defects
                 .iter()
-                .any(|(other, problem)| other == addr && matches!(problem, Problem::Drift(..)))
+                .any(|(other, defect)| other == addr && matches!(defect, Defect::Drift(..)))
         };
         self.lead.drifts.retain(drifts);
         let mut because: Vec<String> = Vec::new();
         let mut chosen: Option<(Addr, Kind, String, bool)> = None;
-        for (addr, problem) in problems {
-            let drift = matches!(problem, Problem::Drift(..));
-            let due = match problem {
-                Problem::Nothing => continue,
-                Problem::LeaveAlone(why) => Err(why),
-                Problem::Repair(kind, why) => Ok((kind, why)),
-                Problem::Drift(kind, why) => {
+        for (addr, defect) in defects {
+            let drift = matches!(defect, Defect::Drift(..));
+            let due = match defect {
+                Defect::Nothing => continue,
+                Defect::LeaveAlone(why) => Err(why),
+                Defect::Repair(kind, why) => Ok((kind, why)),
+                Defect::Drift(kind, why) => {
                     self.judge_drift(ctx.now, &addr, why).map(|why| (kind, why))
                 }
             };

@@ -37,8 +37,8 @@ impl Group {
             }
             let again_at = self
                 .members
-                .told_of(addr, now_in.is_some())
-                .map(|told| told + EVENT_PAUSE)
+                .reported_at(addr, now_in.is_some())
+                .map(|reported| reported + EVENT_PAUSE)
                 .filter(|again_at| *again_at > ctx.now);
             match again_at {
                 Some(at) => self.alarm.wake_at(at),
@@ -58,7 +58,7 @@ impl Group {
             }
             return;
         };
-        self.members.note_told(&addr, now_in.is_some(), ctx.now);
+        self.members.note_reported(&addr, now_in.is_some(), ctx.now);
         let mut entry = self.record.draft();
         if let Some(known) = entry.instances.get_mut(&addr) {
             known.trouble = now_in;

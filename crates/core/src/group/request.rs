@@ -17,7 +17,7 @@ use draft::ChangePlan;
 
 /// The requested operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Operation {
+pub(crate) enum ChangeKind {
     /// To replace a healthy master, in this time.
     Switchover { timeout: Duration },
     /// To replace a dead master or, with `force`, a master that may be alive.
@@ -27,7 +27,7 @@ pub(crate) enum Operation {
 /// A change of master, as a client asked for it.
 #[derive(Debug)]
 pub(crate) struct RequestedChange {
-    pub(crate) operation: Operation,
+    pub(crate) kind: ChangeKind,
     /// The replica to promote; `None`: the best one.
     pub(crate) to: Option<Addr>,
     /// The name of the client, for the history.
@@ -62,7 +62,7 @@ struct PendingRequest {
     change: RequestedChange,
     asked: Time,
     /// The next timeout: the end of the wait for instances that do not answer, or of the wait for other work.
-    look_at: Time,
+    due_at: Time,
     /// The decision for the request, which is reported in the answer.
     decision: Option<Decision>,
 }
@@ -77,7 +77,7 @@ struct Decision {
 impl Group {
     /// When a request that has not been started is checked again.
     pub(super) fn request_due(&self) -> Option<Time> {
-        self.lead.request.undecided().map(|request| request.look_at)
+        self.lead.request.undecided().map(|request| request.due_at)
     }
 
     /// The next timeout of a request.
@@ -94,12 +94,12 @@ impl Group {
         id: RequestId,
         change: RequestedChange,
     ) {
-        if let Err(refusal) = self.check_request(change.operation) {
+        if let Err(refusal) = self.check_request(change.kind) {
             self.refuse(id, refusal);
             return;
         }
-        let (asked, look_at) = (ctx.now, ctx.now);
-        self.lead.request.0 = Some(PendingRequest { id, change, asked, look_at, decision: None });
+        let (asked, due_at) = (ctx.now, ctx.now);
+        self.lead.request.0 = Some(PendingRequest { id, change, asked, due_at, decision: None });
         for watch in self.watches.values_mut() {
             watch.ask(ctx.now, ctx.now);
         }
@@ -114,7 +114,7 @@ impl Group {
         })
     }
 
-    fn check_request(&self, operation: Operation) -> Result<(), Refusal> {
+    fn check_request(&self, kind: ChangeKind) -> Result<(), Refusal> {
         if let Status::Halted { reason, .. } = &self.record.status {
             let why = format!("the group is halted until it is resumed: {reason}");
             return Err((RefusalCode::Halted, why));
@@ -130,8 +130,8 @@ impl Group {
             let why = format!("{} has never reported to be a master", self.record.master);
             return Err((RefusalCode::Refused, why));
         }
-        match operation {
-            Operation::Switchover { timeout } if !SWITCHOVER_TIMEOUTS.contains(&timeout) => {
+        match kind {
+            ChangeKind::Switchover { timeout } if !SWITCHOVER_TIMEOUTS.contains(&timeout) => {
                 let why = format!(
                     "a switchover may take {} to {} ms, and not {}",
                     SWITCHOVER_TIMEOUTS.start().as_millis(),
@@ -140,7 +140,7 @@ impl Group {
                 );
                 Err((RefusalCode::Refused, why))
             }
-            Operation::Switchover { .. } | Operation::Failover { .. } => Ok(()),
+            ChangeKind::Switchover { .. } | ChangeKind::Failover { .. } => Ok(()),
         }
     }
 
@@ -154,7 +154,7 @@ impl Group {
         let (heard, end) =
             (self.policy.corroboration_timeout, self.policy.corroboration_timeout * 5);
         let late = ctx.now >= request.asked + end;
-        request.look_at = request.asked + if ctx.now < request.asked + heard { heard } else { end };
+        request.due_at = request.asked + if ctx.now < request.asked + heard { heard } else { end };
         if self.record.saga.is_some() || late {
             let why = "another change of the group is in progress; nothing was done";
             self.answer_refused((RefusalCode::Busy, why.to_owned()));
@@ -171,9 +171,9 @@ impl Group {
             return true;
         }
         let change = &request.change;
-        let draft = match change.operation {
-            Operation::Switchover { timeout } => self.draft_switchover(ctx, change, timeout),
-            Operation::Failover { force } => self.draft_failover(ctx, change, force, asked),
+        let draft = match change.kind {
+            ChangeKind::Switchover { timeout } => self.draft_switchover(ctx, change, timeout),
+            ChangeKind::Failover { force } => self.draft_failover(ctx, change, force, asked),
         };
         match draft {
             Err(refusal) => {
@@ -185,17 +185,19 @@ impl Group {
                 false
             }
             Ok(draft) => {
-                self.begin_request(ctx, change.operation, draft);
+                self.begin_request(ctx, change.kind, draft);
                 true
             }
         }
     }
 
-    fn begin_request(&mut self, ctx: &Leading<'_>, operation: Operation, draft: ChangePlan) {
+    fn begin_request(&mut self, ctx: &Leading<'_>, kind: ChangeKind, draft: ChangePlan) {
         let ChangePlan { target, election, reason, lost, plan, warnings } = draft;
-        let (kind, deadline, forced) = match operation {
-            Operation::Switchover { timeout } => (Kind::Switchover, Some(ctx.now + timeout), false),
-            Operation::Failover { force } => (Kind::ManualFailover, None, force),
+        let (kind, deadline, forced) = match kind {
+            ChangeKind::Switchover { timeout } => {
+                (Kind::Switchover, Some(ctx.now + timeout), false)
+            }
+            ChangeKind::Failover { force } => (Kind::ManualFailover, None, force),
         };
         let history = HistoryEntry {
             epoch: self.record.epoch + 1,
@@ -214,7 +216,7 @@ impl Group {
         }
         // Any pending evaluation of the old master no longer applies.
         self.brakes.end_hold();
-        self.conclusion.end_veto();
+        self.conclusion.end_dissent();
         let what = format!("a change of master of {} that was asked for", self.name);
         self.propose(ctx, what, entry, None);
     }

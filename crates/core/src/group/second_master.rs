@@ -25,7 +25,7 @@ pub(super) struct SecondMaster {
     manners: Manners,
     /// Whether it counts the bytes that it accepts. A master that never had a replica counts its writes, or nothing.
     counts: bool,
-    begin: Origin,
+    begin: Onset,
     /// Since when it refuses writes, and is a master still.
     until: Option<Time>,
     /// The recorded master was down meanwhile, so that clients may have kept using this one.
@@ -33,7 +33,7 @@ pub(super) struct SecondMaster {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
+enum Onset {
     /// It restarted. Without a replica it counts nothing.
     Started,
     /// The same process was silent for this node, and perhaps not for others.
@@ -50,14 +50,14 @@ impl SecondMaster {
         let (begin, seen_at, earliest, offset) = match comeback {
             Some(comeback) if comeback.seen_at >= master_since => {
                 let begin = match (comeback.offset, comeback.earliest) {
-                    (Some(_), _) => Origin::Silent,
-                    (None, Some(_)) => Origin::Started,
-                    (None, None) => Origin::Found,
+                    (Some(_), _) => Onset::Silent,
+                    (None, Some(_)) => Onset::Started,
+                    (None, None) => Onset::Found,
                 };
                 (begin, comeback.seen_at, comeback.earliest, comeback.offset)
             }
             Some(_) | None => {
-                (Origin::Standing, watch.standing_since().max(master_since), None, None)
+                (Onset::Standing, watch.standing_since().max(master_since), None, None)
             }
         };
         Self {
@@ -83,14 +83,14 @@ impl SecondMaster {
     pub(super) fn beginning(&self) -> String {
         let before = |at: Time| millis(self.seen_at.since(at));
         match (self.begin, self.earliest) {
-            (Origin::Started, Some(at)) => {
+            (Onset::Started, Some(at)) => {
                 format!("it was restarted, and was not serving {:.1} ms before", before(at))
             }
-            (Origin::Silent, Some(at)) => format!(
+            (Onset::Silent, Some(at)) => format!(
                 "the same process was silent here for {:.0} ms, and may have served others meanwhile",
                 before(at)
             ),
-            (Origin::Started | Origin::Silent | Origin::Standing | Origin::Found, _) => {
+            (Onset::Started | Onset::Silent | Onset::Standing | Onset::Found, _) => {
                 "it may have served before".to_owned()
             }
         }
@@ -100,11 +100,11 @@ impl SecondMaster {
     fn bytes(&self, offset: u64) -> Option<u64> {
         let taken = offset.checked_sub(self.offset).filter(|_| self.counts)?;
         match self.begin {
-            Origin::Found => None,
+            Onset::Found => None,
             // Writes from before the first probe are already included in the starting offset.
-            Origin::Started if taken == 0 => None,
-            Origin::Standing if taken == 0 && !self.manners.counts_alone => None,
-            Origin::Started | Origin::Standing | Origin::Silent => Some(taken),
+            Onset::Started if taken == 0 => None,
+            Onset::Standing if taken == 0 && !self.manners.counts_alone => None,
+            Onset::Started | Onset::Standing | Onset::Silent => Some(taken),
         }
     }
 
@@ -114,14 +114,14 @@ impl SecondMaster {
         let ms = |since: Time| millis(until.since(since));
         let seen = ms(self.seen_at);
         let span = match (self.begin, self.earliest) {
-            (Origin::Started, Some(at)) => {
+            (Onset::Started, Some(at)) => {
                 format!("it accepted writes for {seen:.1} ms, and for {:.1} ms at most", ms(at))
             }
-            (Origin::Silent, Some(at)) => format!(
+            (Onset::Silent, Some(at)) => format!(
                 "it accepted writes for {seen:.1} ms, and perhaps in the {:.0} ms in which this node did not hear it",
                 ms(at)
             ),
-            (Origin::Started | Origin::Silent | Origin::Standing | Origin::Found, _) => {
+            (Onset::Started | Onset::Silent | Onset::Standing | Onset::Found, _) => {
                 format!("it accepted writes for at least {seen:.1} ms")
             }
         };

@@ -39,14 +39,14 @@ impl Policy {
 
 /// The rules that apply to one group.
 #[derive(Debug)]
-pub(super) struct Settings {
+pub(super) struct GroupPolicy {
     /// The configured rules.
     configured: Arc<Policy>,
     /// The configured rules with the run-time settings applied.
     in_force: Arc<Policy>,
 }
 
-impl Deref for Settings {
+impl Deref for GroupPolicy {
     type Target = Policy;
 
     fn deref(&self) -> &Policy {
@@ -54,7 +54,7 @@ impl Deref for Settings {
     }
 }
 
-impl Settings {
+impl GroupPolicy {
     pub(super) fn new(configured: Arc<Policy>, entry: &GroupEntry) -> Self {
         let in_force = match entry.settings == GivenSettings::default() {
             true => Arc::clone(&configured),

@@ -97,7 +97,8 @@ impl Group {
     /// vouch for itself by restarting.
     pub(super) fn note_keys_left(&mut self) {
         for (addr, watch) in &self.watches {
-            let Some((last, keys)) = watch.ended_at().zip(watch.keys_before(Time::ZERO)) else {
+            let Some((last, keys)) = watch.previous_position().zip(watch.keys_before(Time::ZERO))
+            else {
                 continue;
             };
             if last.history.as_ref().is_none_or(|id| self.record.lineage.contains(id)) {

@@ -16,7 +16,7 @@ use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::group::commands::{Owner, Sent};
-use crate::group::death::Sighting;
+use crate::group::death::SeenDeath;
 use crate::group::{Context, Group, Leading};
 use crate::mutation::Mutation;
 use crate::record::{GroupEntry, Kind, Outcome, Phase, Saga, Status};
@@ -64,7 +64,7 @@ struct Switching {
     wake: Time,
     pause: WritePause,
     /// Why it is undone.
-    undo: Option<String>,
+    abort_reason: Option<String>,
     /// Since when the demotion may have happened. Only a role that was read later tells.
     demotion_unknown: Option<Time>,
     /// The time and offset at which the old master was demoted.
@@ -79,7 +79,7 @@ struct Switching {
 
 /// What a command of a switchover is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum SwitchStep {
     /// The old master takes no more writes for a while.
     Pause,
     /// It follows the candidate.
@@ -111,7 +111,7 @@ impl Switching {
 
     /// Marks the switchover to be undone. The first reason is kept.
     fn abort(&mut self, why: String) {
-        self.undo.get_or_insert(why);
+        self.abort_reason.get_or_insert(why);
     }
 
     /// Keeps this state valid when the undoing takes a new epoch.
@@ -201,7 +201,7 @@ impl Group {
 
     /// Writes are paused and the candidate is waited for; nothing else was changed.
     fn drive_pause(&mut self, ctx: &Leading<'_>, s: &mut Switching, target: &Addr) {
-        if s.undo.is_none() && ctx.now < s.retry_at {
+        if s.abort_reason.is_none() && ctx.now < s.retry_at {
             return;
         }
         match self.catch_up(ctx, s, target) {
@@ -224,7 +224,7 @@ impl Group {
 
     /// Demotes the old master, and when that is known promotes the candidate.
     fn drive_demotion(&mut self, ctx: &Leading<'_>, s: &mut Switching, target: &Addr) {
-        if let Some(why) = s.undo.clone() {
+        if let Some(why) = s.abort_reason.clone() {
             self.begin_undoing(ctx, s, why);
             return;
         }
@@ -277,7 +277,7 @@ impl Group {
             master: target.clone(),
             master_run_id: self.run_id_of(ctx.now, target),
         };
-        self.order(ctx, (&old, Order::Demote), command);
+        self.order(ctx, (&old, SwitchStep::Demote), command);
     }
 
     /// Whether the old master has certainly stopped accepting writes. Reads its role after a demotion with an unknown
@@ -306,7 +306,7 @@ impl Group {
             None => {
                 // No command is sent until the role of the old master is known.
                 s.demotion_unknown = Some(since);
-                let Some(Sighting { sign, .. }) = self.sees_dead(ctx.now) else { return false };
+                let Some(SeenDeath { sign, .. }) = self.sees_dead(ctx.now) else { return false };
                 let agreement = self.agreement(ctx, sign);
                 if let Some(at) = agreement.again_at {
                     s.retry_at = at;
@@ -348,45 +348,47 @@ impl Group {
         let pause = self.policy.corroboration_interval * 50;
         let later = ctx.now + pause;
         match (order, result) {
-            (Order::Pause, _) => {
+            (SwitchStep::Pause, _) => {
                 self.pause_ended(ctx, s, addr, result);
                 if let CommandResult::NotSent(_) = result {
                     s.retry_at = later;
                 }
             }
-            (Order::Demote, CommandResult::Done { facts, .. }) if !facts.takes_writes() => {
+            (SwitchStep::Demote, CommandResult::Done { facts, .. }) if !facts.takes_writes() => {
                 self.note_demoted(ctx, s, addr, facts.offset);
             }
-            (Order::Demote, CommandResult::Done { .. } | CommandResult::Unknown(_)) => {
+            (SwitchStep::Demote, CommandResult::Done { .. } | CommandResult::Unknown(_)) => {
                 s.demotion_unknown = Some(ctx.now);
             }
-            (Order::Demote, CommandResult::Refused(why)) => {
+            (SwitchStep::Demote, CommandResult::Refused(why)) => {
                 s.abort(format!("{addr} could not be demoted: {why}"));
             }
-            (Order::Promote, CommandResult::Done { warnings, .. }) => {
+            (SwitchStep::Promote, CommandResult::Done { warnings, .. }) => {
                 // Use the role that was read with the command, unless this node was paused since.
                 let lately = ctx.now - self.policy.testimony_age_max;
                 s.promotion_unknown = Some(sent.at.max(lately));
                 s.may_promote = true;
                 self.warn(ctx.now, addr, warnings);
             }
-            (Order::Promote, CommandResult::Unknown(_)) => {
+            (SwitchStep::Promote, CommandResult::Unknown(_)) => {
                 s.promotion_unknown = Some(ctx.now);
                 s.may_promote = true;
             }
-            (Order::Promote, CommandResult::Refused(why)) => {
+            (SwitchStep::Promote, CommandResult::Refused(why)) => {
                 s.abort(format!("{addr} could not be promoted: {why}"));
             }
-            (Order::Restore, CommandResult::Done { facts, .. }) if facts.takes_writes() => {
+            (SwitchStep::Restore, CommandResult::Done { facts, .. }) if facts.takes_writes() => {
                 s.restored = true;
                 s.failures = 0;
             }
-            (Order::Unpause, CommandResult::Done { .. }) => {
+            (SwitchStep::Unpause, CommandResult::Done { .. }) => {
                 s.pause.note_released();
                 self.record.note_step(ctx, "write_resumed", Some(addr), None);
             }
-            (Order::Demote | Order::Promote, CommandResult::NotSent(_)) => s.retry_at = later,
-            (Order::Restore | Order::Unpause, _) => {
+            (SwitchStep::Demote | SwitchStep::Promote, CommandResult::NotSent(_)) => {
+                s.retry_at = later;
+            }
+            (SwitchStep::Restore | SwitchStep::Unpause, _) => {
                 // Writes wait, so the first attempts follow each other quickly. Later ones need longer pauses.
                 s.retry_at = ctx.now + pause * 2_u32.pow(s.failures.min(UNDO_DOUBLINGS_MAX));
                 s.failures += 1;
@@ -394,7 +396,7 @@ impl Group {
         }
     }
 
-    fn order(&mut self, ctx: &Leading<'_>, (addr, order): (&Addr, Order), command: Command) {
+    fn order(&mut self, ctx: &Leading<'_>, (addr, order): (&Addr, SwitchStep), command: Command) {
         self.command(ctx, addr, command, Owner::Switchover(order));
     }
 

@@ -1,6 +1,6 @@
 //! One leadership, as every node knows it. It is replaced whole by the next.
 
-use super::quorum::Peers;
+use super::quorum::PeerViews;
 use crate::time::Time;
 
 /// The present leadership.
@@ -8,12 +8,12 @@ use crate::time::Time;
 pub(super) struct Term {
     since: Time,
     /// What the other nodes see.
-    pub(super) peers: Peers,
+    pub(super) peers: PeerViews,
 }
 
 impl Term {
     pub(super) fn begin(now: Time) -> Self {
-        Self { since: now, peers: Peers::default() }
+        Self { since: now, peers: PeerViews::default() }
     }
 
     /// When the leadership began. Earlier readings must not be used to continue the work of another leader.

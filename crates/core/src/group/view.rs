@@ -69,9 +69,9 @@ impl Group {
 
     /// The reason of the diagnosis, with current figures if the diagnosis still holds.
     pub(super) fn reason(&self, ctx: &Context<'_>) -> String {
-        let finding = diagnose(self, ctx);
-        let same = finding.diagnosis == self.conclusion.diagnosis();
-        let reason = if same { finding.reason() } else { self.conclusion.reason().to_owned() };
+        let assessment = diagnose(self, ctx);
+        let same = assessment.diagnosis == self.conclusion.diagnosis();
+        let reason = if same { assessment.reason() } else { self.conclusion.reason().to_owned() };
         match self.describe_fencing() {
             Some(fencing) => format!("{reason}; {fencing}"),
             None => reason,

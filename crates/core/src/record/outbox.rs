@@ -16,20 +16,20 @@ use crate::time::Time;
 
 /// The delivery state of this leader's hook events, by occurrence number.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct Deliveries {
     /// Occurrences that were handed to the shell for delivery.
     handed_out: BTreeSet<u64>,
     /// Deliveries that are not in the record yet.
-    by_number: BTreeMap<u64, ToldOf>,
+    by_number: BTreeMap<u64, DeliveredTo>,
 }
 
 #[derive(Clone, Debug)]
-enum ToldOf {
+enum DeliveredTo {
     All,
     Some(BTreeSet<String>),
 }
 
-impl Told {
+impl Deliveries {
     /// Marks an occurrence as handed to the shell. Returns `false` if it already was.
     pub(crate) fn hand_out(&mut self, number: u64) -> bool {
         self.handed_out.insert(number)
@@ -37,11 +37,11 @@ impl Told {
 
     /// Records delivery to one hook, or with `None` to all subscribed hooks.
     pub(crate) fn note(&mut self, number: u64, hook: Option<String>) {
-        let of = self.by_number.entry(number).or_insert_with(|| ToldOf::Some(BTreeSet::new()));
+        let of = self.by_number.entry(number).or_insert_with(|| DeliveredTo::Some(BTreeSet::new()));
         match (hook, of) {
-            (None, of) => *of = ToldOf::All,
-            (Some(hook), ToldOf::Some(hooks)) => drop(hooks.insert(hook)),
-            (Some(_), ToldOf::All) => {}
+            (None, of) => *of = DeliveredTo::All,
+            (Some(hook), DeliveredTo::Some(hooks)) => drop(hooks.insert(hook)),
+            (Some(_), DeliveredTo::All) => {}
         }
     }
 
@@ -49,8 +49,8 @@ impl Told {
     pub(crate) fn put_into(&self, entry: &mut GroupEntry) {
         entry.untold.retain_mut(|occurrence| match self.by_number.get(&occurrence.number) {
             None => true,
-            Some(ToldOf::All) => false,
-            Some(ToldOf::Some(hooks)) => {
+            Some(DeliveredTo::All) => false,
+            Some(DeliveredTo::Some(hooks)) => {
                 occurrence.told.extend(hooks.iter().cloned());
                 true
             }
@@ -65,8 +65,8 @@ impl Told {
             let recorded = entry.untold.iter().find(|occurrence| occurrence.number == *number);
             match (recorded, of) {
                 (None, _) => false,
-                (Some(_), ToldOf::All) => true,
-                (Some(recorded), ToldOf::Some(hooks)) => !hooks.is_subset(&recorded.told),
+                (Some(_), DeliveredTo::All) => true,
+                (Some(recorded), DeliveredTo::Some(hooks)) => !hooks.is_subset(&recorded.told),
             }
         });
     }

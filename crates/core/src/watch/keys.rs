@@ -8,7 +8,7 @@ use crate::view::How;
 
 /// The key counts of one instance.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Keys {
+pub(super) struct KeyCounts {
     /// The last count, and the time of its probe.
     last: Option<(u64, Time)>,
     /// The first count of the current data set.
@@ -73,7 +73,7 @@ impl Watch {
         if another {
             // If a process ended before its keys were counted, keep the count of the process before it.
             let before = self.keys.last.map(|(keys, _)| (keys, now)).or(self.keys.before);
-            self.keys = Keys { before, ..Keys::default() };
+            self.keys = KeyCounts { before, ..KeyCounts::default() };
             self.past.ended(self.facts.as_ref(), facts);
         }
         let other_data = self.facts.as_ref().is_some_and(|before| facts.is_other_data(before));
@@ -95,8 +95,8 @@ impl Watch {
             // If a server counts every write and the count has dropped, the server has a different data set.
             self.keys.most = 0;
         }
-        let told = facts.keys.or(counted);
-        if let Some(keys) = told.filter(|_| self.how != How::Loading) {
+        let reported = facts.keys.or(counted);
+        if let Some(keys) = reported.filter(|_| self.how != How::Loading) {
             self.keys.last = Some((keys, facts.asked_at));
             self.keys.first.get_or_insert(keys);
             self.keys.outdated = false;

@@ -38,7 +38,7 @@ pub(super) struct Past {
     /// The copy that the instance was seen to complete.
     copied: Option<Copied>,
     /// The last position of the previous process.
-    ended_at: Option<Box<Position>>,
+    previous_position: Option<Box<Position>>,
     /// Whether the present process was a master when it was first read.
     began_as_master: bool,
     /// The offset that the instance had before it lost writes.
@@ -51,7 +51,7 @@ impl Past {
     /// The process that reported `last` has ended, and the next one reports `first`.
     pub(super) fn ended(&mut self, last: Option<&Facts>, first: &Facts) {
         self.began_as_master = first.is_master();
-        self.ended_at = last.map(|facts| {
+        self.previous_position = last.map(|facts| {
             Box::new(Position {
                 history: facts.replication_id.clone(),
                 second: facts.second_replication_id.clone(),
@@ -64,8 +64,8 @@ impl Past {
 
 impl Watch {
     /// The position of the previous process at its last reading.
-    pub(crate) fn ended_at(&self) -> Option<&Position> {
-        self.past.ended_at.as_deref()
+    pub(crate) fn previous_position(&self) -> Option<&Position> {
+        self.past.previous_position.as_deref()
     }
 
     /// Whether its process was a master when it was first read.

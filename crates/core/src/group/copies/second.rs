@@ -11,7 +11,7 @@ use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::group::backoff::Backoff;
 use crate::group::commands::Owner;
-use crate::group::repair::Problem;
+use crate::group::repair::Defect;
 use crate::group::{Group, Leading};
 use crate::mutation::Mutation;
 use crate::record::{Kind, Phase};
@@ -39,8 +39,8 @@ impl Group {
             .iter()
             .filter(|(addr, watch)| self.takes_writes_beside(addr, watch))
             .filter(|(addr, watch)| {
-                let problem = watch.facts().map(|facts| self.problem_of(ctx, addr, watch, facts));
-                matches!(problem, Some(Problem::Repair(Kind::Demotion, _)))
+                let defect = watch.facts().map(|facts| self.defect_of(ctx, addr, watch, facts));
+                matches!(defect, Some(Defect::Repair(Kind::Demotion, _)))
                     && self.record.address_for(addr, &self.record.master).is_some()
             })
             .map(|(addr, _)| addr.clone())

@@ -11,7 +11,7 @@ struct Case {
     entry: GroupEntry,
     watches: Watches,
     policy: Policy,
-    peers: Peers,
+    peers: PeerViews,
     tried: Vec<Attempt>,
     emptied: bool,
 }
@@ -25,7 +25,7 @@ impl Case {
             entry,
             watches: Watches::default(),
             policy: Policy::default(),
-            peers: Peers::default(),
+            peers: PeerViews::default(),
             tried: Vec::new(),
             emptied: false,
         };

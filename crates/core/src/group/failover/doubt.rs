@@ -1,8 +1,8 @@
 //! The check before a failover: this node sees the master down, and asks the other voters and the replicas to confirm it.
 
-use super::super::conclusion::Veto;
-use crate::group::corroborate::{Evidence, Verdict, corroborate};
-use crate::group::death::Sighting;
+use super::super::conclusion::Dissent;
+use crate::group::corroborate::{Corroboration, Evidence, corroborate};
+use crate::group::death::SeenDeath;
 use crate::group::work::Work;
 use crate::group::{Group, Leading};
 use crate::time::Time;
@@ -43,9 +43,9 @@ impl Group {
     pub(in crate::group) fn consider_failover(
         &mut self,
         ctx: &Leading<'_>,
-        seen: &Sighting,
+        seen: &SeenDeath,
     ) -> Option<String> {
-        let Sighting { death, sign, .. } = *seen;
+        let SeenDeath { death, sign, .. } = *seen;
         let agreement = self.agreement(ctx, sign);
         let known = self.lead.work().doubt();
         self.output.note_news(known.is_none());
@@ -76,32 +76,32 @@ impl Group {
             now: ctx.now,
         });
         let because = match verdict {
-            Verdict::Ask(questions) => {
+            Corroboration::Ask(questions) => {
                 for question in questions {
                     self.watches.ask(&question.addr, question.at.max(ctx.now), question.since);
                 }
                 "asking the replicas".to_owned()
             }
-            Verdict::Vetoed { why, again_at, silent } => {
+            Corroboration::Contradicted { why, again_at, silent } => {
                 doubt.again_at = again_at;
                 if agreement.missing.is_none() && ctx.now >= sign + self.policy.max_down_time {
                     self.relink(ctx, sign, silent);
                 }
                 let because = format!("the master may be alive: {why}");
-                self.conclusion.contradict(Veto::Contradicted(why));
+                self.conclusion.contradict(Dissent::Contradicted(why));
                 self.ask_replicas(again_at, ctx.now);
                 because
             }
-            Verdict::Dead => match agreement.missing {
+            Corroboration::Dead => match agreement.missing {
                 Some(missing) => {
                     if ctx.now >= noticed_at + timeout {
-                        let veto = Veto::of_voters(agreement.silent, missing.clone());
-                        self.conclusion.contradict(veto);
+                        let dissent = Dissent::of_voters(agreement.silent, missing.clone());
+                        self.conclusion.contradict(dissent);
                     }
                     missing
                 }
                 None => {
-                    self.conclusion.end_veto();
+                    self.conclusion.end_dissent();
                     let Some((until, why)) = self.delay(ctx.now, seen, again_at) else {
                         doubt.again_at = ctx.now + self.policy.check_interval;
                         self.turn_to(Work::Doubting(doubt));
@@ -126,7 +126,7 @@ impl Group {
     }
 
     /// Until when, and why, the replacement of a dead master is delayed.
-    fn delay(&mut self, now: Time, seen: &Sighting, again_at: Time) -> Option<(Time, String)> {
+    fn delay(&mut self, now: Time, seen: &SeenDeath, again_at: Time) -> Option<(Time, String)> {
         let delay = self.brakes.delay(now, &self.policy, seen.death, seen.sign);
         if delay.is_none() && seen.death == Death::Emptied && self.recount_emptied(now) {
             return Some((again_at, "counting the keys of the master again".to_owned()));

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Doubt;
-use crate::group::conclusion::Veto;
-use crate::group::death::Sighting;
+use crate::group::conclusion::Dissent;
+use crate::group::death::SeenDeath;
 use crate::group::restart::Restarted;
 use crate::group::{Context, Group, Leading};
 use crate::mutation::Mutation;
@@ -21,7 +21,7 @@ impl Group {
             return true;
         }
         let manual = saga.is_some_and(|saga| saga.history.kind == Kind::ManualFailover);
-        let Some(Sighting { death, sign, .. }) = self.sees_dead(ctx.now) else {
+        let Some(SeenDeath { death, sign, .. }) = self.sees_dead(ctx.now) else {
             // First wait for the master's next answer, or for its timeout.
             self.lead.work_mut().doubt_until(ctx.now + self.policy.check_interval);
             self.undo_when_master_answers(ctx);
@@ -36,7 +36,7 @@ impl Group {
         // A voter that sees it down only by its silence needs this long.
         let until = noticed_at + self.policy.max_down_time + self.policy.corroboration_timeout;
         let Some(missing) = agreement.missing else {
-            self.conclusion.end_veto();
+            self.conclusion.end_dissent();
             if ctx.now >= until && !self.is_still_best(ctx, sign) {
                 self.undo(
                     ctx,
@@ -60,7 +60,7 @@ impl Group {
         let later = if may_wait { ctx.now + self.policy.check_interval } else { until };
         let again_at = agreement.again_at.map_or(later, |at| at.min(later));
         self.keep_doubting(ctx.now, again_at);
-        self.conclusion.contradict(Veto::of_voters(agreement.silent, missing));
+        self.conclusion.contradict(Dissent::of_voters(agreement.silent, missing));
         false
     }
 

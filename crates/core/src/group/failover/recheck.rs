@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::group::death::Sighting;
+use crate::group::death::SeenDeath;
 use crate::group::elect::Election;
 use crate::group::{Group, Leading};
 use crate::time::Time;
@@ -26,10 +26,10 @@ impl Group {
     pub(super) fn recheck(
         &mut self,
         ctx: &Leading<'_>,
-        seen: &Sighting,
+        seen: &SeenDeath,
         election: &Election,
     ) -> Option<(Time, &'static str)> {
-        let Sighting { death, sign, .. } = *seen;
+        let SeenDeath { death, sign, .. } = *seen;
         if death == Death::Loading && self.recheck_loading(ctx.now) {
             let again_at = ctx.now + self.policy.corroboration_timeout;
             return Some((again_at, "asking the master whether it is still loading its data"));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::CommandId;
-use crate::group::death::Sighting;
+use crate::group::death::SeenDeath;
 use crate::group::diagnose::describe_death;
 use crate::group::elect::{Contest, Election, elect};
 use crate::group::work::Work;
@@ -44,11 +44,11 @@ impl Group {
     pub(super) fn elect_and_vet(
         &mut self,
         ctx: &Leading<'_>,
-        seen: &Sighting,
+        seen: &SeenDeath,
         noticed_at: Time,
         asked_at: Time,
     ) -> Option<String> {
-        let Sighting { death, sign, .. } = *seen;
+        let SeenDeath { death, sign, .. } = *seen;
         let election = self.elect(ctx, sign, Some(asked_at), self.brakes.tried());
         if let Some(why) = self.brakes.forbids(election.chosen.is_some()) {
             return Some(why.to_owned());

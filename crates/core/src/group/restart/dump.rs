@@ -53,7 +53,9 @@ impl Group {
             facts.is_master() && master.began_as_master() && facts.second_offset != Some(0)
         };
         let Some(facts) = master.facts().filter(is_of_dump) else { return false };
-        if master.ended_at().is_some_and(|before| before.history.as_ref() == loaded_history(facts))
+        if master
+            .previous_position()
+            .is_some_and(|before| before.history.as_ref() == loaded_history(facts))
         {
             return false;
         }

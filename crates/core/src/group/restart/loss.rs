@@ -61,7 +61,7 @@ impl Group {
         let origin = loaded_history(facts)?;
         if !self.record.lineage.contains(origin) {
             watch
-                .ended_at()
+                .previous_position()
                 .filter(|end| self.unknown_dump_is_older(watch, end.offset, Some(end.read_at)))?;
         }
         let how_much = match bytes {
@@ -76,7 +76,7 @@ impl Group {
     /// How far the previous process was ahead of the offset from which the restarted process continued; `None` if that was
     /// not read, or belongs to another history.
     fn bytes_lost(&self, watch: &Watch, facts: &Facts) -> Option<u64> {
-        let before = watch.ended_at()?;
+        let before = watch.previous_position()?;
         let origin = loaded_history(facts)?;
         let continues =
             before.history.as_ref() == Some(origin) || before.second.as_ref() == Some(origin);

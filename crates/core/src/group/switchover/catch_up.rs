@@ -1,6 +1,6 @@
 //! Pauses the writes on the old master until the candidate has caught up. Any doubt aborts the switchover.
 
-use super::{Order, Switching};
+use super::{SwitchStep, Switching};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
@@ -50,7 +50,7 @@ impl Group {
         s: &mut Switching,
         target: &Addr,
     ) -> CatchUp {
-        if let Some(why) = s.undo.clone().or_else(|| self.reason_to_abort(ctx, s, target)) {
+        if let Some(why) = s.abort_reason.clone().or_else(|| self.reason_to_abort(ctx, s, target)) {
             return CatchUp::Abort(why);
         }
         let old = self.record.master.clone();
@@ -60,7 +60,7 @@ impl Group {
             let left = s.deadline.since(ctx.now);
             s.pause.is_sent = true;
             let ms = whole_millis(left);
-            self.order(ctx, (&old, Order::Pause), Command::Pause { ms });
+            self.order(ctx, (&old, SwitchStep::Pause), Command::Pause { ms });
             return CatchUp::Wait;
         }
         if s.pause.offset.is_none() && !pauses {
@@ -128,7 +128,7 @@ impl Group {
         let pauses = |facts: &Facts| facts.can_pause_writes && facts.flavor.manners().pause_ends;
         if !self.awaits_switchover() && !s.pause.is_released && facts.is_some_and(pauses) {
             s.pause.is_released = true;
-            self.order(ctx, (&old, Order::Unpause), Command::Unpause);
+            self.order(ctx, (&old, SwitchStep::Unpause), Command::Unpause);
         }
     }
 
@@ -144,7 +144,7 @@ impl Group {
             return true;
         }
         if !self.awaits_switchover() && ctx.now >= s.retry_at {
-            self.order(ctx, (&old, Order::Unpause), Command::Unpause);
+            self.order(ctx, (&old, SwitchStep::Unpause), Command::Unpause);
         }
         false
     }

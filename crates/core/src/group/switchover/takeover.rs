@@ -1,6 +1,6 @@
 //! After the demotion: promotes the candidate, or establishes that it was not promoted.
 
-use super::{Order, Switching};
+use super::{SwitchStep, Switching};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::group::{Group, Leading};
@@ -44,7 +44,7 @@ impl Group {
         let at_least = self.identifying_offset(&elected, Some(offset));
         let fence = self.promoted_fence(target);
         let promote = Command::Promote { run_id: elected, at_least, fence };
-        self.order(ctx, (target, Order::Promote), promote);
+        self.order(ctx, (target, SwitchStep::Promote), promote);
     }
 
     /// Records the candidate as master, as soon as the old master is no longer a master.

@@ -1,6 +1,6 @@
 //! Undoing a switchover: the old master is the master again, and accepts writes.
 
-use super::{Order, Outcome, Phase, Status, Switching};
+use super::{Outcome, Phase, Status, SwitchStep, Switching};
 use crate::action::Command;
 use crate::group::{Group, Leading};
 use crate::view::How;
@@ -57,7 +57,7 @@ impl Group {
         }
         let fence = self.promoted_fence(&old);
         let promote = Command::Promote { run_id: None, at_least: None, fence };
-        self.order(ctx, (&old, Order::Restore), promote);
+        self.order(ctx, (&old, SwitchStep::Restore), promote);
     }
 
     /// Closes the switchover with the old master still the recorded one.
@@ -65,11 +65,13 @@ impl Group {
         let undone_as_decided = outcome == Outcome::Undone;
         let name = if undone_as_decided { "undone" } else { "failed" };
         let old = self.record.master.clone();
-        self.record.note_step(ctx, name, Some(&old), s.undo.clone());
+        self.record.note_step(ctx, name, Some(&old), s.abort_reason.clone());
         let Some((mut entry, mut history)) = self.record.close_saga(ctx.now, outcome) else {
             return;
         };
-        if let Some(why) = s.undo.as_ref().filter(|why| !history.reason.contains(why.as_str())) {
+        if let Some(why) =
+            s.abort_reason.as_ref().filter(|why| !history.reason.contains(why.as_str()))
+        {
             history.reason = format!("{}; {why}", history.reason);
         }
         history.new_master = None;

@@ -9,7 +9,7 @@ use crate::view::State;
 use crate::watch::Watch;
 
 /// What is wrong with one instance.
-pub(in crate::group) enum Problem {
+pub(in crate::group) enum Defect {
     Nothing,
     LeaveAlone(String),
     Repair(Kind, String),
@@ -19,46 +19,46 @@ pub(in crate::group) enum Problem {
 
 impl Group {
     /// What is wrong with an instance that answers.
-    pub(in crate::group) fn problem_of(
+    pub(in crate::group) fn defect_of(
         &self,
         ctx: &Context<'_>,
         addr: &Addr,
         watch: &Watch,
         facts: &Facts,
-    ) -> Problem {
+    ) -> Defect {
         let master = &self.record.master;
-        let Some(known) = self.record.instances.get(addr) else { return Problem::Nothing };
+        let Some(known) = self.record.instances.get(addr) else { return Defect::Nothing };
         if let Some(why) = self.not_ours_because(ctx, addr) {
-            return Problem::LeaveAlone(why);
+            return Defect::LeaveAlone(why);
         }
-        if let Some(problem) = self.copy_problem(addr, watch, facts) {
-            return problem;
+        if let Some(defect) = self.copy_defect(addr, watch, facts) {
+            return defect;
         }
         match &facts.role {
-            Role::Master { .. } if self.is_the_master_itself(addr) => Problem::Nothing,
-            Role::Master { .. } if known.abandoned.is_some() => Problem::Repair(
+            Role::Master { .. } if self.is_the_master_itself(addr) => Defect::Nothing,
+            Role::Master { .. } if known.abandoned.is_some() => Defect::Repair(
                 Kind::Demotion,
                 format!(
                     "{addr} became a master by a promotion that was abandoned, but {master} is the recorded master"
                 ),
             ),
-            Role::Master { .. } if !known.attached => Problem::LeaveAlone(format!(
+            Role::Master { .. } if !known.attached => Defect::LeaveAlone(format!(
                 "{addr} is a master that was never seen as a member of this group"
             )),
-            Role::Master { .. } if self.stood_in(addr) => Problem::LeaveAlone(format!(
+            Role::Master { .. } if self.stood_in(addr) => Defect::LeaveAlone(format!(
                 "{addr} was made a master by hand while {master} was down, and may have writes that no other instance has: \
                  keep them with a forced failover, or point it at {master} to drop them"
             )),
-            Role::Master { .. } if watch.returned() => Problem::Repair(
+            Role::Master { .. } if watch.returned() => Defect::Repair(
                 Kind::Demotion,
                 format!("{addr} came back as a master, but {master} is the recorded master"),
             ),
             // A failover that this node did not see left it behind: it was not made a master by hand.
-            Role::Master { .. } if self.members.settled(addr).is_none() => Problem::Repair(
+            Role::Master { .. } if self.members.settled(addr).is_none() => Defect::Repair(
                 Kind::Demotion,
                 format!("{addr} is still a master, but {master} is the recorded master"),
             ),
-            Role::Master { .. } => Problem::Drift(
+            Role::Master { .. } => Defect::Drift(
                 Kind::Demotion,
                 format!("{addr} was made a master by hand, but {master} is the recorded master"),
             ),
@@ -76,7 +76,7 @@ impl Group {
                     && of.is_loopback()
                     && self.record.address_for(addr, of).is_some_and(|other| other != *of) =>
             {
-                Problem::Repair(
+                Defect::Repair(
                     Kind::Repair,
                     format!("{addr} follows {of}, which is not {master} on its host"),
                 )
@@ -86,14 +86,14 @@ impl Group {
             {
                 match self.record.address_for(addr, master) {
                     Some(better) if better != *of && self.is_without_link(watch, facts) => {
-                        Problem::Repair(
+                        Defect::Repair(
                             Kind::Repair,
                             format!(
                                 "{addr} does not reach {master} as {of}, and gets the address {better}"
                             ),
                         )
                     }
-                    Some(_) | None => Problem::Nothing,
+                    Some(_) | None => Defect::Nothing,
                 }
             }
             Role::Replica { master: of, .. } => {
@@ -101,18 +101,18 @@ impl Group {
                     let moved =
                         || self.members.settled(addr).is_some_and(|before| before.of != *of);
                     return if self.is_fed(facts) && (!known.attached || moved()) {
-                        Problem::LeaveAlone(format!(
+                        Defect::LeaveAlone(format!(
                             "{addr} follows {of}, a replica of {master}: a chain of replicas is reported, not changed"
                         ))
                     } else if self.is_fed(facts) {
-                        Problem::Repair(
+                        Defect::Repair(
                             Kind::Repair,
                             format!(
                                 "{addr} follows {of}, a replica of {master}, instead of {master} itself"
                             ),
                         )
                     } else if known.attached && self.is_straggler(facts) {
-                        Problem::Repair(
+                        Defect::Repair(
                             Kind::Repair,
                             format!(
                                 "{addr} follows {of}, a former address of the master, instead of {master}"
@@ -120,14 +120,14 @@ impl Group {
                         )
                     } else if self.watches.is_unfed(addr) {
                         // Without histories it may be another server, whose data a copy would delete.
-                        Problem::LeaveAlone(format!(
+                        Defect::LeaveAlone(format!(
                             "{addr} follows {of}, which does not belong to this group, and receives no data of {master}: \
                              forget it if it is a different server now, or point it at {master}"
                         ))
                     } else if self.members.settled(addr).is_some() {
                         pointed_away(addr, of)
                     } else {
-                        Problem::LeaveAlone(format!(
+                        Defect::LeaveAlone(format!(
                             "{addr} follows {of}, which does not belong to this group, and may be a different server now: \
                              forget it, or point it at {master}"
                         ))
@@ -138,19 +138,19 @@ impl Group {
                 let settled = self.members.settled(addr).is_some();
                 let chained = below_master && !known.attached && !self.was_master(of);
                 if settled && self.is_in_ring(addr) {
-                    Problem::Drift(
+                    Defect::Drift(
                         Kind::Repair,
                         format!(
                             "{addr} was pointed at {of} by hand, which made a ring without a master"
                         ),
                     )
                 } else if settled && self.is_replica(of) || chained {
-                    Problem::LeaveAlone(format!(
+                    Defect::LeaveAlone(format!(
                         "{addr} follows {of}, itself a replica: a chain of replicas is reported, not changed"
                     ))
                 } else {
                     let any_more = if self.was_master(of) { " any more" } else { "" };
-                    Problem::Repair(
+                    Defect::Repair(
                         Kind::Repair,
                         format!(
                             "{addr} follows {of}, which is not the master{any_more}, instead of {master}"
@@ -216,7 +216,7 @@ impl Group {
     }
 }
 
-fn pointed_away(addr: &Addr, of: &Addr) -> Problem {
+fn pointed_away(addr: &Addr, of: &Addr) -> Defect {
     let why = format!("{addr} was pointed at {of} by hand, which does not belong to this group");
-    Problem::Drift(Kind::Repair, why)
+    Defect::Drift(Kind::Repair, why)
 }
