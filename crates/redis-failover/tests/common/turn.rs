@@ -69,10 +69,6 @@ pub fn alone() {
     });
 }
 
-/// With many more, processes wait for a processor longer than the program waits for a server, and it rightly decides otherwise
-/// than a test expects.
-const CLUSTERS_PER_CORE: usize = 2;
-
 static CLUSTERS: Mutex<usize> = Mutex::new(0);
 static CLUSTER_ENDED: Condvar = Condvar::new();
 
@@ -87,14 +83,15 @@ impl Drop for ClusterTurn {
     }
 }
 
-/// This thread may run clusters until it ends. Waits while too many others do.
+/// This thread may run clusters until it ends. Waits while more than one for each core do. With many more, processes wait
+/// for a processor longer than the program waits for a server, and it rightly decides otherwise than a test expects.
 pub fn with_a_cluster() {
     thread_local!(static TURN: OnceCell<ClusterTurn> = const { OnceCell::new() });
     beside_others();
     TURN.with(|turn| {
         turn.get_or_init(|| {
             let cores = std::thread::available_parallelism().map_or(1, usize::from);
-            let is_full = |clusters: &mut usize| *clusters >= cores * CLUSTERS_PER_CORE;
+            let is_full = |clusters: &mut usize| *clusters > cores;
             let clusters = CLUSTERS.lock().unwrap_or_else(PoisonError::into_inner);
             *CLUSTER_ENDED.wait_while(clusters, is_full).expect("nobody panics with the lock") += 1;
             ClusterTurn

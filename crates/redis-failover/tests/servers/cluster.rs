@@ -210,6 +210,7 @@ fn masters_state_new_replaces_the_list_and_keeps_what_is_known_of_groups_that_st
 
     // It is done once per start, and not again by whoever leads next.
     register(&cluster, 1, &dropped);
+    cluster.wait_masters(&[&replica, &added, &dropped], PATIENCE);
     let leader = cluster.leader();
     cluster.kill9(leader);
     cluster.leader_of_all();

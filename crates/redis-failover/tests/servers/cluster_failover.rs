@@ -96,7 +96,14 @@ fn leader_and_master_die_together(agree: Agree) {
         let gap = writer.wait_for_gap(killed_at, &old, BOTH_GAP_MAX);
         writer.stop();
         let entry = cluster.wait_for_failovers(&name, usize::try_from(round).expect("small"));
-        assert_complete(&entry, (&old, &gap.addr, round), &dead_id);
+        // The leader may have finished between the two signals.
+        let was_over =
+            master_first && !common::scenario::step_names(&entry).contains(&"resumed_by");
+        assert_complete(
+            &entry,
+            (&old, &gap.addr, round),
+            if was_over { "nobody" } else { &dead_id },
+        );
         let alive: Vec<&Server> = group.servers().filter(|s| s.addr() != old).collect();
         wait_until_settled(&cluster, &name, &alive, &gap.addr);
 

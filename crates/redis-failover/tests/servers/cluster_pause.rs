@@ -16,7 +16,9 @@ use common::{Cluster, Group, PATIENCE, Server, ServerKind, wait_until};
 
 #[track_caller]
 fn post(cluster: &Cluster, node: usize, path: &str, body: &str) {
-    let answer = cluster.node(node).post(path, body);
+    let answer = wait_until("a leader takes it", PATIENCE, || {
+        Some(cluster.node(node).post(path, body)).filter(|answer| answer.status != 503)
+    });
     assert_eq!(answer.status, 200, "{}", answer.body);
 }
 

@@ -121,7 +121,9 @@ fn stand_still_when_the_master_dies(agree: Agree) {
     group.master.kill9();
     let entry = cluster.wait_for_failover(&name);
     let new = entry["new_master"].as_str().expect("there is one").to_owned();
-    assert_complete(&entry, (&name, &new, 1), &frozen_id);
+    // The leader may have finished between the two signals.
+    let is_resumed = common::scenario::step_names(&entry).contains(&"resumed_by");
+    assert_complete(&entry, (&name, &new, 1), if is_resumed { &frozen_id } else { "nobody" });
     let replicas: Vec<&Server> = group.replicas.iter().collect();
     wait_until_settled(&cluster, &name, &replicas, &new);
     let left = STOPPED.saturating_sub(frozen_at.elapsed());

@@ -12,8 +12,8 @@ use common::scenario::{
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
 const FAULT: &str = "REDIS_FAILOVER_FAULT";
-/// Between the last look at the candidate and the command: time to stop it.
-const PAUSE: &str = "before-promote-send=sleep:150";
+/// Between the last look at the candidate and the command: time to stop it. The second point logs that it was sent.
+const PAUSE: &str = "before-promote-send=sleep:150,after-promote-send=sleep:1";
 
 /// Kills the master and stops the candidate before the command reaches it: the command lies in its socket. Returns whether
 /// it came in time, once the candidate was given up or somebody was promoted.
@@ -27,8 +27,11 @@ fn lose_the_promotion(group: &mut Group, daemon: &Daemon, candidate: &str) -> bo
         let steps = entry["steps"].as_array()?;
         let failed = steps.iter().find(|step| step["name"] == "failed");
         let unknown = |why: &str| why.contains("it did not confirm within");
+        // A node that wakes after the deadline of the command rightly keeps it.
+        let log = daemon.log();
+        let was_sent = log.split("fault at before-promote-send").nth(1)?.contains("fault at after");
         match failed {
-            Some(step) => Some(step["note"].as_str().is_some_and(unknown)),
+            Some(step) => Some(was_sent && step["note"].as_str().is_some_and(unknown)),
             None => (entry["outcome"] != "running").then_some(false),
         }
     })

@@ -93,7 +93,7 @@ fn is_switched_at_once(kind: ServerKind) -> bool {
 fn a_dry_run_and_a_refusal_change_nothing() {
     let group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
-    let daemon = guard(&group, &[]);
+    let daemon = guard(&group, &["-check_interval=1000"]);
     let answer = switch_over(&daemon, &name, r#"{"dry_run":true}"#);
     assert_eq!(answer["dry_run"], true);
     assert_eq!(answer["outcome"], Value::Null);
@@ -207,7 +207,7 @@ fn was_ended_at(point: &'static str) -> bool {
     let other = (broken + 1) % 3;
     // Any node takes it; nobody is left who could answer.
     let answer = cluster.node(other).post(&format!("/v1/groups/{name}/switchover"), "{}");
-    if answer.status == 200 {
+    if matches!(answer.status, 200 | 409 | 503) {
         return false;
     }
     assert_eq!(

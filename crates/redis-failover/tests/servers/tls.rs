@@ -84,7 +84,7 @@ fn what_is_wrong_with_tls_is_named_and_kills_nobody() {
     ] {
         let daemon = guard(master, authority, args);
         let view = daemon.wait_for(master, PATIENCE, |view| view.to_string().contains(why));
-        assert_ne!(view["diagnosis"]["name"], "DeadMaster", "{view}");
+        assert_ne!(view["diagnosis"]["name"], "MasterCrashed", "{view}");
         assert_left_alone(&daemon, master);
     }
     let without_tls = Daemon::start(&["-check_interval=100", &format!("-masters={}", addrs[0])]);

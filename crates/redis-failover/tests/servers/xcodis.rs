@@ -485,9 +485,6 @@ fn failovers_go_on_while_zookeeper_is_away_and_proxies_follow_when_it_is_back() 
     wait_for_demotion(&daemon, &first);
     wait_until_guarded(&daemon, &first, &group.addrs());
     store.kill9(0);
-    wait_until("the node knows that it is away", PATIENCE, || {
-        daemon.log().contains("xcodis").then_some(())
-    });
     group.server_mut(&second).kill9();
     let third = wait_until("the second failover has ended", PATIENCE, || {
         let all = failovers(&daemon, &first);

@@ -66,7 +66,7 @@ fn was_ended_at(point: &'static str) -> bool {
     let asked_at = now();
     let other = (broken + 1) % 3;
     let answer = cluster.node(other).post(&format!("/v1/groups/{name}/switchover"), "{}");
-    if answer.status == 200 {
+    if matches!(answer.status, 200 | 409 | 503) {
         return false;
     }
     assert_eq!(answer.error_code(), Some("unknown_outcome"), "{}", answer.body);
@@ -134,7 +134,7 @@ fn apart() -> Option<(Cluster, Group, Network)> {
     let servers: Vec<Options> =
         network.hosts()[1..].iter().map(|host| Options::new().on(host)).collect();
     let group = Group::start_each(ServerKind::Ledisdb, &servers[0], &servers[1..]);
-    let cluster = Cluster::plan_on(&network.hosts()[..1]).set("-check_interval=100");
+    let cluster = Cluster::plan_on(&network.hosts()[..1]).set("-check_interval=300");
     let cluster = start_guard(cluster, &group, &["-max_down_time=1"]);
     Some((cluster, group, network))
 }

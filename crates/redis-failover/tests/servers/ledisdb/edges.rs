@@ -130,7 +130,7 @@ fn the_doctor_says_what_is_true_and_what_it_cannot_know() {
 fn a_plan_says_what_will_be_done_here() {
     let group = Group::start(KIND, 1);
     let name = group.master.addr();
-    let daemon = guard(&group, &[]);
+    let daemon = guard(&group, &["-check_interval=1000"]);
     let path = format!("/v1/groups/{name}/switchover");
     let dry = daemon.post(&path, r#"{"dry_run":true}"#);
     let plan = dry.json["plan"].to_string();

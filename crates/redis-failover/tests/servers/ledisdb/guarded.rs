@@ -324,7 +324,7 @@ fn a_master_that_lost_its_data_is_replaced_by_who_has_them() {
 fn a_switchover_loses_nothing_and_goes_back() {
     let group = Group::start(KIND, 2);
     let name = group.master.addr();
-    let daemon = guard(&group, &[]);
+    let daemon = guard(&group, &["-check_interval=1000"]);
     let mut writer = Writer::start(&group);
     let to = group.replicas[1].addr();
     let asked_at = now();
