@@ -41,6 +41,11 @@ pub fn addr_of(id: &str) -> &str {
     id.split('~').next().unwrap_or(id)
 }
 
+/// Whether a member of `/v1/cluster` votes, and the node that shows it reaches it.
+pub fn is_reached_voter(member: &Value) -> bool {
+    (member["role"] == "follower" || member["role"] == "leader") && member["reachable"] == true
+}
+
 impl Cluster {
     /// Nodes on loopback that are still to be started.
     pub fn plan(nodes: usize) -> Self {
@@ -231,10 +236,7 @@ impl Cluster {
         if self.agree != Agree::Raft {
             return;
         }
-        let votes = |member: &Value| {
-            let is_voter = member["role"] == "follower" || member["role"] == "leader";
-            is_voter && member["reachable"] == true && member["log_index"].is_u64()
-        };
+        let votes = |member: &Value| is_reached_voter(member) && member["log_index"].is_u64();
         wait_until("every member votes", PATIENCE, || {
             self.members(self.find_leader()?).iter().all(votes).then_some(())
         });

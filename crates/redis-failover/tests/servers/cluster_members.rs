@@ -42,9 +42,7 @@ fn wait_until_caught_up(cluster: &Cluster, node: usize) {
     wait_until(&format!("node {node} has caught up"), PATIENCE, || {
         let leader = cluster.find_leader()?;
         let index = |of: usize| member(cluster, leader, of)?["log_index"].as_u64();
-        let shown = member(cluster, leader, node)?;
-        let is_voter = shown["role"] == "follower" || shown["role"] == "leader";
-        let is_reached = shown["reachable"] == true && is_voter;
+        let is_reached = common::cluster::is_reached_voter(&member(cluster, leader, node)?);
         (is_reached && index(node)? >= index(leader)?).then_some(())
     });
 }

@@ -7,6 +7,7 @@ use crate::common;
 
 use common::certificates::text;
 use common::ports::Port;
+use common::scenario::guard;
 use common::{Daemon, Group, PATIENCE, ServerKind, wait_until};
 
 fn file(dir: &Path, name: &str, content: &str) -> String {
@@ -25,8 +26,7 @@ fn a_change_takes_a_token_and_the_history_has_its_name() {
     let flags =
         [format!("-operate_tokens_file={operate}"), format!("-sentinel_addr=127.0.0.1:{sentinel}")];
     let group = Group::start(ServerKind::Redis, 1);
-    let masters = format!("-masters={}", group.master.addr());
-    let daemon = Daemon::start(&["-check_interval=500", &masters, &flags[0], &flags[1]]);
+    let daemon = guard(&group, &["-check_interval=500", &flags[0], &flags[1]]);
     let name = group.master.addr();
     daemon.wait_until_healthy(&name, &group.addrs());
     group.wait_in_step();

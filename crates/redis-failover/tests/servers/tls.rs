@@ -28,16 +28,18 @@ fn guard(master: &str, authority: &Authority, args: &[&str]) -> Daemon {
     Daemon::start(&all)
 }
 
+/// Flags with the certificate that the program shows to the servers.
+fn own_certificate(cert: &Path, key: &Path) -> [String; 2] {
+    [format!("-redis_cert_file={}", text(cert)), format!("-redis_key_file={}", text(key))]
+}
+
 #[test]
 fn a_master_that_speaks_tls_is_replaced_and_brought_back() {
     on_each_kind(|kind| {
         let authority = Authority::new();
         let mut group = Encrypted::start(kind, &authority, "127.0.0.1", 2);
         let (cert, key) = authority.sign("node");
-        let (cert, key) = (
-            format!("-redis_cert_file={}", text(&cert)),
-            format!("-redis_key_file={}", text(&key)),
-        );
+        let [cert, key] = own_certificate(&cert, &key);
         let addrs = group.addrs();
         let name = &addrs[0];
         let daemon = guard(name, &authority, &[&cert, &key]);
@@ -72,8 +74,7 @@ fn what_is_wrong_with_tls_is_named_and_kills_nobody() {
     let addrs = group.addrs();
     let plain = group.group.master.addr();
     let (cert, key) = authority.sign("node");
-    let cert = format!("-redis_cert_file={}", text(&cert));
-    let key = format!("-redis_key_file={}", text(&key));
+    let [cert, key] = own_certificate(&cert, &key);
     let own = [&*cert, &*key];
     let stranger = Authority::new();
     for (master, authority, args, why) in [
@@ -104,8 +105,7 @@ fn a_renewed_certificate_is_shown_to_the_servers_without_a_restart() {
     let (authority, former) = (Authority::new(), Authority::new());
     let group = Encrypted::start(ServerKind::Redis, &authority, "127.0.0.1", 1);
     let (addrs, (cert, key)) = (group.addrs(), former.sign("node"));
-    let flags =
-        [format!("-redis_cert_file={}", text(&cert)), format!("-redis_key_file={}", text(&key))];
+    let flags = own_certificate(&cert, &key);
     let daemon = guard(&addrs[0], &authority, &[&flags[0], &flags[1]]);
     daemon.wait_for(&addrs[0], PATIENCE, |view| {
         view.to_string().contains("refuses the certificate in redis_cert_file")
@@ -122,8 +122,7 @@ fn servers_with_and_without_tls_are_guarded_together() {
     let authority = Authority::new();
     let mut group = Encrypted::start(ServerKind::Redis, &authority, "127.0.0.1", 1);
     let (cert, key) = authority.sign("node");
-    let (cert, key) =
-        (format!("-redis_cert_file={}", text(&cert)), format!("-redis_key_file={}", text(&key)));
+    let [cert, key] = own_certificate(&cert, &key);
     // The master is registered under its plain port, and its replica names its TLS port.
     let name = group.group.master.addr();
     let daemon = guard(&name, &authority, &["-redis_tls=prefer", &cert, &key]);
@@ -155,8 +154,7 @@ fn a_group_is_moved_from_tls_and_to_it() {
     let authority = Authority::new();
     let servers = Encrypted::start(ServerKind::Redis, &authority, "127.0.0.1", 2);
     let (cert, key) = authority.sign("node");
-    let flags =
-        [format!("-redis_cert_file={}", text(&cert)), format!("-redis_key_file={}", text(&key))];
+    let flags = own_certificate(&cert, &key);
     let (plain, encrypted) = (servers.group.addrs(), servers.addrs());
     let name = &encrypted[0];
     let daemon = guard(name, &authority, &["-redis_tls=prefer", &flags[0], &flags[1]]);
