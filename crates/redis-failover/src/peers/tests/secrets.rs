@@ -1,7 +1,10 @@
 //! Authentication between nodes, and the messages when it fails.
 
 use std::io;
+use std::sync::OnceLock;
 
+use tracing::Dispatch;
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
 use super::*;
@@ -12,10 +15,14 @@ pub(super) struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl Log {
     pub(super) fn start() -> (Self, tracing::subscriber::DefaultGuard) {
+        // `tracing` remembers for all threads whether a log statement is wanted. While there is only one subscriber, it asks
+        // only the thread that comes to the statement first, which may run another test.
+        static SECOND: OnceLock<Dispatch> = OnceLock::new();
+        SECOND.get_or_init(|| tracing_subscriber::fmt().with_max_level(LevelFilter::OFF).into());
         let log = Self::default();
         let subscriber = tracing_subscriber::fmt()
             .with_writer(log.clone())
-            .with_max_level(tracing_subscriber::filter::LevelFilter::TRACE)
+            .with_max_level(LevelFilter::TRACE)
             .with_ansi(false)
             .finish();
         (log, tracing::subscriber::set_default(subscriber))
@@ -43,6 +50,15 @@ impl<'a> MakeWriter<'a> for Log {
     fn make_writer(&'a self) -> Self {
         self.clone()
     }
+}
+
+#[test]
+fn a_log_has_a_line_that_another_thread_wrote_first() {
+    let warn = || tracing::warn!("a warning");
+    let (log, _logging) = Log::start();
+    std::thread::spawn(warn).join().expect("no panic");
+    warn();
+    assert_eq!(log.text().matches("a warning").count(), 1);
 }
 
 #[tokio::test]
