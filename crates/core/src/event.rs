@@ -8,10 +8,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::Addr;
-use crate::fleet::Policies;
 use crate::instance::Facts;
 use crate::named::named_enum;
 use crate::node::{GroupName, Leadership, NodeId, Token};
+use crate::policies::Policies;
 use crate::record::{Change, GivenRule, Outcome, Record};
 use crate::time::Time;
 use crate::view::{Death, How, State};

@@ -15,6 +15,7 @@ use crate::group::{Context, Group, Uncommitted};
 use crate::mutation::Mutation;
 use crate::node::{GroupName, Leadership, NodeId, Token};
 use crate::notice::{Notice, What};
+use crate::owners::Owners;
 use crate::policy::Policy;
 use crate::record::{Change, GroupEntry, Record, Revision};
 use crate::schedule::{Crowd, StartQueue};
@@ -24,14 +25,11 @@ use crate::view::GroupView;
 mod commits;
 mod hooks;
 mod merge;
-mod owners;
-mod policies;
 mod proposals;
 mod requests;
 mod seat;
 
-pub(crate) use owners::Owners;
-pub use policies::Policies;
+pub use crate::policies::Policies;
 use proposals::{Proposals, Purpose};
 use seat::{Seat, Timers};
 
@@ -328,6 +326,12 @@ impl Fleet {
         } else if has_twin {
             self.check_twin(name);
         }
+    }
+
+    /// The configured rules of a group. All groups without rules of their own share one copy.
+    fn policy_of(&self, name: &GroupName) -> Arc<Policy> {
+        let own = self.policies.by_group.get(name).cloned().map(Arc::new);
+        own.unwrap_or_else(|| Arc::clone(&self.common))
     }
 
     /// The configuration was read again.

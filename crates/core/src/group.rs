@@ -16,7 +16,7 @@
 //!    master is still dead (`failover/due.rs`), and commands the promotion.
 //! 6. [`Group::commanded`] (`commands.rs`) receives the result of the command. `promoted` proposes the new master; when that
 //!    is committed, clients and hooks are notified.
-//! 7. `drive_repointing` (`failover/repoint.rs`) points the other replicas at the new master, and `finish_failover` closes
+//! 7. `drive_repointing` (`repoint.rs`) points the other replicas at the new master, and `finish_change` closes
 //!    the change.
 //!
 //! A switchover (`switchover.rs`) and a repair (`repair.rs`) work the same way: one function begins the change, another
@@ -28,13 +28,14 @@ use crate::addr::Addr;
 use crate::node::{GroupName, Leadership};
 use crate::notice::What;
 use crate::policy::Policy;
-use crate::record::{GroupEntry, Kind, Revision};
+use crate::record::{GroupEntry, Kind, Phase, Revision};
 use crate::time::{Time, first};
 use crate::watch::Watch;
 
 // The state of a group: each file owns one type.
 mod backoff;
 mod brakes;
+mod candidate;
 mod commands;
 mod conclusion;
 mod context;
@@ -54,26 +55,30 @@ mod probing;
 mod request;
 
 // Conclusions about the servers.
+mod adoption;
+mod copies;
 mod corroborate;
 mod death;
+mod drift;
 mod elect;
 mod identity;
 mod learn;
 mod lineage;
 mod names;
 mod quorum;
+mod readings;
 mod restart;
 mod rules;
 mod second_master;
+mod settled;
 mod strangers;
 
-// Actions of the leader.
-mod copies;
-mod drift;
+// The procedures of the leader. None of them calls another.
 mod failover;
 mod fencing;
 mod pause;
 mod repair;
+mod repoint;
 mod switchover;
 
 // Reports to operators and hooks.
@@ -265,7 +270,7 @@ impl Group {
             None => Some(self.follow_leader(ctx)),
         };
         self.record_deliveries(ctx);
-        if !self.roles_are_changing() && self.record.leaving.is_none() {
+        if !self.record.roles_are_changing() && self.record.leaving.is_none() {
             self.conclude(ctx);
         }
         self.conclude_idle(ctx.now, because);
@@ -305,20 +310,28 @@ impl Group {
             return None;
         }
         self.stop_second_masters(ctx);
-        match self.record.saga.as_ref().map(|saga| saga.history.kind) {
-            Some(kind) => self.continue_change(ctx, kind),
+        match self.record.saga.as_ref().map(|saga| (saga.history.kind, saga.phase)) {
+            Some((kind, phase)) => self.continue_change(ctx, kind, phase),
             None => self.begin(ctx),
         }
     }
 
-    /// Asks the open change for its next step.
-    fn continue_change(&mut self, ctx: &Leading<'_>, kind: Kind) -> Option<String> {
-        match kind {
-            Kind::Failover | Kind::ManualFailover => self.drive_failover(ctx),
-            Kind::Switchover => self.drive_switchover(ctx),
+    /// Chooses the procedure that continues the open change, which another leader may have begun.
+    fn continue_change(&mut self, ctx: &Leading<'_>, kind: Kind, phase: Phase) -> Option<String> {
+        match (kind, phase) {
             // The last two kinds are complete as soon as they are decided, so they never occur here.
-            Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent => {
+            (Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent, _) => {
                 self.drive_repair(ctx);
+            }
+            (Kind::Failover | Kind::ManualFailover, Phase::Decided) => self.drive_promotion(ctx),
+            (Kind::Failover | Kind::ManualFailover, Phase::Promoted) => self.drive_repointing(ctx),
+            (Kind::Switchover, Phase::Decided) | (_, Phase::Demoting | Phase::Undoing) => {
+                self.drive_switchover(ctx);
+            }
+            (Kind::Switchover, Phase::Promoted) => {
+                // The writes on the old master are still paused.
+                self.drive_switchover(ctx);
+                self.drive_repointing(ctx);
             }
         }
         let waits = self.lead.work().doubt().is_some();

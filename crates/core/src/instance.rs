@@ -268,6 +268,18 @@ impl Facts {
             && self.memory.map(Memory::roughly) == other.memory.map(Memory::roughly)
             && !other.lacks_writes_of(self)
     }
+
+    /// Whether it is a replica that cannot be promoted in any case, because it has no data until its full copy is complete. Its
+    /// master would wait for it during the copy.
+    pub(crate) fn has_no_data(&self) -> bool {
+        match self.role {
+            Role::Replica { link: Link::Syncing | Link::Down { since_secs: None }, .. } => true,
+            Role::Replica {
+                link: Link::Up { .. } | Link::Down { since_secs: Some(_) }, ..
+            }
+            | Role::Master { .. } => false,
+        }
+    }
 }
 
 impl Role {

@@ -58,10 +58,13 @@ mod formats;
 pub mod group;
 pub mod instance;
 pub mod journal;
+mod limits;
 pub mod mutation;
 mod named;
 pub mod node;
 pub mod notice;
+mod owners;
+mod policies;
 pub mod policy;
 pub mod record;
 #[cfg(test)]

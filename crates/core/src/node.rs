@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::policy::GROUP_NAME_BYTES_MAX;
+use crate::limits::GROUP_NAME_BYTES_MAX;
 use crate::text::InlineText;
 
 /// One running redis-failover process, as the other nodes know it.

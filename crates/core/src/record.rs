@@ -10,8 +10,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::Addr;
+use crate::limits::{HISTORY_PER_GROUP_MAX, REPLICA_EVENTS_PER_GROUP_MAX};
 use crate::node::{GroupName, NodeId};
-use crate::policy::{HISTORY_PER_GROUP_MAX, REPLICA_EVENTS_PER_GROUP_MAX};
 
 pub(crate) mod outbox;
 pub mod v1;

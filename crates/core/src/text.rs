@@ -18,7 +18,7 @@ pub(crate) enum InlineText {
     Long(Arc<Box<str>>),
 }
 
-/// Chosen so that a `InlineText` takes three words.
+/// Chosen so that an `InlineText` takes three words.
 const SHORT_BYTES_MAX: usize = 23;
 const WORD_BYTES: usize = size_of::<u64>();
 

@@ -7,8 +7,8 @@ use super::{Fleet, Purpose};
 use crate::addr::Addr;
 use crate::event::{Answer, GroupSpec, Refusal, RefusalCode, Request, RequestId, Tunable};
 use crate::group::{ChangeKind, Group, RequestedChange, Uncommitted};
+use crate::limits::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
 use crate::node::GroupName;
-use crate::policy::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
 use crate::record::{Change, GivenRule, GroupEntry, Known, Status};
 use crate::time::Time;
 

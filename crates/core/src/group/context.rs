@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::time::Duration;
 
-use crate::fleet::Owners;
 use crate::node::{GroupName, Leadership, NodeId, Token};
+use crate::owners::Owners;
 use crate::policy::Policy;
 use crate::schedule::rush_pause;
 use crate::time::Time;

@@ -6,7 +6,6 @@ use std::fmt;
 use std::time::Duration;
 
 use super::copies::{is_being_promoted, is_parted, judge_copy};
-use super::fencing::has_no_data;
 use super::identity::same_process;
 use super::lineage::{extent_in, history_age, is_unsettled, lineage};
 use super::quorum::PeerViews;
@@ -218,7 +217,7 @@ pub(crate) fn judge<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts,
         judge_rescuer(contest, addr, facts)?;
         return Ok(facts);
     }
-    if has_no_data(facts) && policy.has(Mutation::UnfinishedSync) {
+    if facts.has_no_data() && policy.has(Mutation::UnfinishedSync) {
         return Ok(facts);
     }
     // Check the link first: while it copies its master's data, a replica reports a self-generated replication id.

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use super::{Context, Group, Leading};
 use crate::addr::Addr;
-use crate::instance::{Facts, Fence, Link, MinReplicas, Role};
+use crate::instance::{Facts, Fence, MinReplicas, Role};
+use crate::limits::FENCE_REPLICAS;
 use crate::mutation::Mutation;
-use crate::policy::FENCE_REPLICAS;
 use crate::record::{Fenced, GroupEntry, HistoryEntry, Kept, Kind, Known, Outcome, Phase};
 use crate::time::Time;
 use crate::view::{FencingView, State};
@@ -53,16 +53,6 @@ fn wanted(
         (true, _) => Some(open(on)),
         (false, _) if is_lost => Some(open(on)),
         (false, _) => Some(on),
-    }
-}
-
-/// Whether it is a replica that cannot be promoted in any case, because it has no data until its full copy is complete. Its
-/// master would wait for it during the copy.
-pub(super) fn has_no_data(facts: &Facts) -> bool {
-    match facts.role {
-        Role::Replica { link: Link::Syncing | Link::Down { since_secs: None }, .. } => true,
-        Role::Replica { link: Link::Up { .. } | Link::Down { since_secs: Some(_) }, .. }
-        | Role::Master { .. } => false,
     }
 }
 
@@ -207,7 +197,7 @@ impl Group {
                 State::Down => watch.since(),
                 // A server that does not belong to the group is not a replica of this master.
                 State::Up if self.not_ours_because(ctx, addr).is_some() => watch.standing_since(),
-                State::Up if facts.is_some_and(has_no_data) => watch.standing_since(),
+                State::Up if facts.is_some_and(Facts::has_no_data) => watch.standing_since(),
                 State::Up | State::Unknown => return None,
             });
         }
@@ -272,12 +262,6 @@ impl Group {
         }
     }
 
-    /// The setting that is sent to an instance in the same write as its promotion.
-    pub(super) fn promoted_fence(&self, addr: &Addr) -> Option<MinReplicas> {
-        let known = self.record.instances.get(addr)?;
-        known.fenced.as_ref().map(|fenced| fenced.set)
-    }
-
     /// The fence as an instance reports it, unless the server belongs to another group.
     fn fence_of(&self, ctx: &Context<'_>, addr: &Addr) -> Option<Fence> {
         let facts = self.watches.current(addr)?;
@@ -300,34 +284,5 @@ impl Group {
             mode: self.policy.fencing.name(),
             min_replicas: self.policy.fence().and(set).map(|set| set.to_write),
         }
-    }
-
-    /// Why the old master may still accept writes after a failover has done all it could.
-    pub(super) fn not_fenced_because(&self, old: &Addr) -> Option<String> {
-        self.policy.fence()?;
-        let master = &self.record.master;
-        if self.follows(old, self.reign.since()) {
-            return None;
-        }
-        let known = self.record.instances.get(old).and_then(|known| known.fenced.as_ref());
-        if known.is_some_and(|fenced| fenced.set.to_write == 0) {
-            return Some(format!(
-                "the old master {old} is not fenced, because no replica followed it when it was lost"
-            ));
-        }
-        let missing: Vec<String> = self
-            .record
-            .instances
-            .iter()
-            .filter(|(addr, known)| known.attached && *addr != old && *addr != master)
-            .filter(|(addr, _)| !self.follows(addr, Time::ZERO))
-            .map(|(addr, _)| addr.to_string())
-            .collect();
-        (!missing.is_empty()).then(|| {
-            format!(
-                "the old master {old} is not fenced until {} no longer follow it",
-                missing.join(", ")
-            )
-        })
     }
 }

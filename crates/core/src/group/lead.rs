@@ -2,11 +2,12 @@
 //! under another token: the next leader finds in the record where to continue, and simply does the rest again.
 
 use super::Group;
-use super::copies::{Snapshot, Stops};
+use super::candidate::Candidate;
 use super::drift::Drifts;
-use super::failover::{Candidate, Vetting};
+use super::failover::Vetting;
 use super::fencing::{Fences, Removal};
 use super::pause::Unpausing;
+use super::repair::{Snapshot, Stops};
 use super::request::OpenRequest;
 use super::switchover::Switchover;
 use super::work::Work;

@@ -7,7 +7,7 @@ use super::lineage::{is_foreign_history, newest_since};
 use super::{Context, Group, Leading};
 use crate::addr::Addr;
 use crate::instance::{Facts, Role};
-use crate::policy::{INSTANCES_PER_GROUP_MAX, LINEAGE_MAX};
+use crate::limits::{INSTANCES_PER_GROUP_MAX, LINEAGE_MAX};
 use crate::record::{FullCopy, GroupEntry, Known};
 use crate::time::Time;
 use crate::view::State;

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::failover::Relink;
-use super::repair::{Failing, Settled};
+use super::repair::Failing;
 use super::second_master::SecondMaster;
+use super::settled::Settled;
 use crate::addr::Addr;
 use crate::time::Time;
 

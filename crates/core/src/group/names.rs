@@ -6,6 +6,7 @@
 use super::identity::{same_process, unite};
 use super::{Context, Group};
 use crate::addr::Addr;
+use crate::event::{Refusal, RefusalCode};
 use crate::record::GroupEntry;
 use crate::watch::Watch;
 
@@ -88,6 +89,14 @@ impl Group {
         };
         let same = watch.facts().zip(recorded.facts()).is_some_and(|(a, b)| same_process(a, b));
         same || watch.socket().is_some_and(|socket| self.is_at(master, socket))
+    }
+
+    /// The instance that a client means by an address.
+    pub(super) fn instance_named(&self, addr: &Addr) -> Result<&Addr, Refusal> {
+        self.record.instance_of(addr).ok_or_else(|| {
+            let why = format!("{addr} is not an instance of the group {}", self.name);
+            (RefusalCode::UnknownInstance, why)
+        })
     }
 }
 

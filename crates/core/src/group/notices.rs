@@ -89,7 +89,7 @@ impl Group {
             Status::Paused { .. } => {
                 let sentence = format!(
                     "{}; it is monitored, but not changed",
-                    self.describe_pause().unwrap_or_default()
+                    self.record.describe_pause().unwrap_or_default()
                 );
                 self.publish(now, What::Paused, sentence);
             }

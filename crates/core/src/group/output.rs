@@ -12,6 +12,7 @@ use super::{Group, Leading};
 use crate::action::{Action, Command};
 use crate::addr::Addr;
 use crate::event::{CommandId, ProposalId};
+use crate::mutation::Mutation;
 use crate::node::NodeId;
 use crate::notice::{Notice, What};
 use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Outcome};
@@ -141,10 +142,18 @@ impl Group {
         id
     }
 
-    /// The run id that this node read at an address and bases its decisions on. Another node may reach a different process
-    /// there.
-    pub(super) fn process_read(&self, addr: &Addr) -> Option<Arc<str>> {
-        self.watches.facts(addr)?.run_id.clone()
+    /// The command that makes an instance the master, and gives it its fence in the same write. It is meant for the process
+    /// with this run id. A server without one is identified by having at least this offset.
+    pub(super) fn promote(
+        &self,
+        addr: &Addr,
+        run_id: Option<Arc<str>>,
+        offset: Option<u64>,
+    ) -> Command {
+        let counts = self.manners().counts_alone && !self.policy.has(Mutation::AnyProcess);
+        let at_least = offset.filter(|_| run_id.is_none() && counts);
+        let fenced = self.record.instances.get(addr).and_then(|known| known.fenced.as_ref());
+        Command::Promote { run_id, at_least, fence: fenced.map(|fenced| fenced.set) }
     }
 
     /// The command that tells an instance to follow the recorded master.
@@ -183,6 +192,14 @@ impl Group {
             bytes_possibly_lost: None,
             steps: Vec::new(),
             ranking: Vec::new(),
+        }
+    }
+
+    /// Publishes the warnings of a command.
+    pub(super) fn warn(&mut self, now: Time, addr: &Addr, warnings: &[String]) {
+        for warning in warnings {
+            let sentence = format!("{addr}: {warning}");
+            self.publish(now, What::Warned { addr: Some(addr.clone()) }, sentence);
         }
     }
 }

@@ -74,17 +74,6 @@ impl Group {
         matches!(self.record.status, Status::Paused { others_act: true, .. })
     }
 
-    /// Why, since when and until when it is paused, in one sentence.
-    pub(super) fn describe_pause(&self) -> Option<String> {
-        let Status::Paused { reason, until, at, .. } = &self.record.status else { return None };
-        let until = match until {
-            Some(until) => format!("until {until}"),
-            None => "until it is resumed".to_owned(),
-        };
-        let reason = reason.as_deref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        Some(format!("the group was paused on request at {at} {until}{reason}"))
-    }
-
     /// Does nothing to a halted group; the sentence says so, `None` that it is not halted.
     pub(super) fn keep_halted(&mut self, ctx: &Leading<'_>) -> Option<String> {
         let Status::Halted { reason, .. } = &self.record.status else { return None };
@@ -124,7 +113,10 @@ impl Group {
                 until.is_some_and(|until| until <= ctx.now)
             }
         };
-        let why = self.describe_pause().unwrap_or_else(|| "the pause of the group ends".to_owned());
+        let why = self
+            .record
+            .describe_pause()
+            .unwrap_or_else(|| "the pause of the group ends".to_owned());
         if self.lead.work().is_proposing() {
             return Some(why);
         }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use super::fencing::has_no_data;
 use super::{Context, Group, Leading};
 use crate::action::Action;
 use crate::addr::Addr;
@@ -147,7 +146,7 @@ impl PeerViews {
             match sight.state {
                 State::Down => Some(true),
                 State::Up => {
-                    Some(sight.facts.as_ref().is_some_and(|(facts, _)| has_no_data(facts)))
+                    Some(sight.facts.as_ref().is_some_and(|(facts, _)| facts.has_no_data()))
                 }
                 State::Unknown => None,
             }

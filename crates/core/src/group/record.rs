@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::Context;
 use crate::addr::Addr;
+use crate::limits::STEPS_MAX;
 use crate::node::{Leadership, NodeId};
-use crate::policy::STEPS_MAX;
-use crate::record::{GroupEntry, HistoryEntry, Outcome, Phase, Revision, Saga, Step};
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Phase, Revision, Saga, Status, Step};
 use crate::time::{Time, millis};
 
 /// The committed entry of the group. Only a commit replaces it.
@@ -239,5 +239,37 @@ impl RecordedGroup {
         history.finished_at = Some(now);
         let entry = GroupEntry { saga: None, ..self.draft() };
         Some((entry, history))
+    }
+
+    /// The offset of a candidate when it was elected.
+    pub(super) fn offset_elected(&self, target: &Addr) -> Option<u64> {
+        let ranking = &self.saga.as_ref()?.history.ranking;
+        ranking.iter().find(|ranked| ranked.addr == *target)?.offset
+    }
+
+    /// The master that is, or was, replaced by a switchover.
+    pub(super) fn switched_from(&self) -> Option<&Addr> {
+        let saga = self.saga.as_ref();
+        saga.filter(|saga| saga.history.kind == Kind::Switchover)
+            .map(|saga| &saga.history.old_master)
+    }
+
+    /// Whether the two servers are exchanging roles, so that a diagnosis would only describe the transition.
+    pub(super) fn roles_are_changing(&self) -> bool {
+        self.saga.as_ref().is_some_and(|saga| match saga.phase {
+            Phase::Demoting | Phase::Undoing => true,
+            Phase::Decided | Phase::Promoted => false,
+        })
+    }
+
+    /// Why, since when and until when it is paused, in one sentence.
+    pub(super) fn describe_pause(&self) -> Option<String> {
+        let Status::Paused { reason, until, at, .. } = &self.status else { return None };
+        let until = match until {
+            Some(until) => format!("until {until}"),
+            None => "until it is resumed".to_owned(),
+        };
+        let reason = reason.as_deref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        Some(format!("the group was paused on request at {at} {until}{reason}"))
     }
 }

@@ -20,14 +20,18 @@ use crate::time::Time;
 use crate::view::How;
 use crate::watch::Watch;
 
+mod copy;
 mod defect;
+mod deposed;
 mod failing;
-mod settled;
+mod snapshot;
+mod stop;
 
-pub(super) use defect::Defect;
+use defect::Defect;
 pub(super) use failing::Failing;
 use failing::waits_after_failure;
-pub(super) use settled::Settled;
+pub(super) use snapshot::Snapshot;
+pub(super) use stop::Stops;
 
 /// A repair whose command is in flight, or has an unknown outcome.
 #[derive(Clone, Copy, Debug)]
@@ -282,10 +286,7 @@ impl Group {
         if facts.takes_writes() {
             return Ok(RepairStep::Done);
         }
-        let (run_id, offset) = (facts.run_id.clone(), facts.offset);
-        let fence = self.promoted_fence(&self.record.master);
-        let at_least = self.identifying_offset(&run_id, Some(offset));
-        Ok(RepairStep::Command(Command::Promote { run_id, at_least, fence }))
+        Ok(RepairStep::Command(self.promote(&self.record.master, facts.run_id, Some(facts.offset))))
     }
 
     /// What is next when an instance is pointed at the recorded master.
@@ -379,12 +380,6 @@ impl Group {
         }
         let facts = self.watches.facts(addr);
         facts.is_some_and(|facts| facts.asked_at >= since && facts.takes_writes())
-    }
-
-    /// Whether an instance was read since `since` and follows the recorded master.
-    pub(super) fn follows(&self, addr: &Addr, since: Time) -> bool {
-        let facts = self.watches.facts(addr);
-        facts.is_some_and(|facts| facts.asked_at >= since && self.record.follows_master(facts))
     }
 
     fn end_repair(&mut self, ctx: &Leading<'_>, target: &Addr, end: Result<Repaired, String>) {

@@ -106,20 +106,12 @@ impl Group {
         self.standing_changed(ctx);
     }
 
-    /// The instance that a client means by an address.
-    pub(super) fn instance_named(&self, addr: &Addr) -> Result<&Addr, Refusal> {
-        self.record.instance_of(addr).ok_or_else(|| {
-            let why = format!("{addr} is not an instance of the group {}", self.name);
-            (RefusalCode::UnknownInstance, why)
-        })
-    }
-
     fn check_request(&self, kind: ChangeKind) -> Result<(), Refusal> {
         if let Status::Halted { reason, .. } = &self.record.status {
             let why = format!("the group is halted until it is resumed: {reason}");
             return Err((RefusalCode::Halted, why));
         }
-        if let Some(why) = self.describe_pause() {
+        if let Some(why) = self.record.describe_pause() {
             return Err((RefusalCode::Refused, format!("{why}; resume it first")));
         }
         if self.record.saga.is_some() || self.lead.request.0.is_some() {

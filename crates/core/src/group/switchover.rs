@@ -19,7 +19,7 @@ use crate::group::commands::{Owner, Sent};
 use crate::group::death::SeenDeath;
 use crate::group::{Context, Group, Leading};
 use crate::mutation::Mutation;
-use crate::record::{GroupEntry, Kind, Outcome, Phase, Saga, Status};
+use crate::record::{GroupEntry, Outcome, Phase, Saga, Status};
 use crate::time::Time;
 
 mod catch_up;
@@ -120,30 +120,7 @@ impl Switching {
     }
 }
 
-/// For how long after its beginning the group could still be written to, in ms: a switchover's gap begins with the
-/// pause, any other change of master with the first sign.
-pub(super) fn writable_until_ms(saga: &Saga) -> f64 {
-    let ends = |name: &str| matches!(name, "write_paused" | "demoted");
-    let paused = saga.history.steps.iter().find(|step| ends(&step.name));
-    paused.filter(|_| saga.history.kind == Kind::Switchover).map_or(0.0, |step| step.at_ms)
-}
-
 impl Group {
-    /// Whether the two servers are exchanging roles, so that a diagnosis would only describe the transition.
-    pub(super) fn roles_are_changing(&self) -> bool {
-        self.record.saga.as_ref().is_some_and(|saga| match saga.phase {
-            Phase::Demoting | Phase::Undoing => true,
-            Phase::Decided | Phase::Promoted => false,
-        })
-    }
-
-    /// The master that is, or was, replaced by a switchover.
-    pub(super) fn switched_from(&self) -> Option<&Addr> {
-        let saga = self.record.saga.as_ref();
-        saga.filter(|saga| saga.history.kind == Kind::Switchover)
-            .map(|saga| &saga.history.old_master)
-    }
-
     /// How long to wait after a proposal that was lost; clients wait meanwhile when there is a switchover.
     pub(super) fn pause_after_loss(&self) -> Duration {
         match self.lead.switchover.is_open() {
@@ -175,10 +152,7 @@ impl Group {
             self.switched(ctx, s, &sent, &unknown);
         }
         match phase {
-            Phase::Promoted => {
-                self.release(ctx, s);
-                self.drive_repointing(ctx);
-            }
+            Phase::Promoted => self.release(ctx, s),
             // First wait for the result of the pending command.
             Phase::Decided | Phase::Demoting | Phase::Undoing if self.awaits_switchover() => {}
             Phase::Decided => self.drive_pause(ctx, s, &target),

@@ -81,7 +81,7 @@ impl Group {
     fn status(&self) -> (StatusView, Option<String>) {
         match &self.record.status {
             Status::Halted { reason, .. } => return (StatusView::Halted, Some(reason.clone())),
-            Status::Paused { .. } => return (StatusView::Paused, self.describe_pause()),
+            Status::Paused { .. } => return (StatusView::Paused, self.record.describe_pause()),
             Status::Resuming | Status::Active => {}
         }
         let shown = self.record.saga.as_ref().and_then(|saga| match saga.history.kind {

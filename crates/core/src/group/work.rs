@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use super::Group;
-use super::failover::{Doubt, Promotion, Repointing, Vetting};
+use super::failover::{Doubt, Promotion, Vetting};
 use super::repair::Repairing;
+use super::repoint::Repointing;
 use crate::time::{Time, first};
 
 /// The operation in progress.

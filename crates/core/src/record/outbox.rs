@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::addr::Addr;
+use crate::limits::{HOOK_REASON_CHARS_MAX, UNTOLD_PER_GROUP_MAX};
 use crate::node::NodeId;
-use crate::policy::{HOOK_REASON_CHARS_MAX, UNTOLD_PER_GROUP_MAX};
 use crate::record::{
     Change, GroupEntry, HistoryEntry, HookEvent, Kind, Occurrence, Outcome, Phase, Status,
 };

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::addr::Addr;
 use crate::instance::{Flavor, MinReplicas, ReplicationId};
+use crate::limits::LINEAGE_MAX;
 use crate::node::NodeId;
-use crate::policy::LINEAGE_MAX;
 use crate::time::Time;
 
 mod occurrence;

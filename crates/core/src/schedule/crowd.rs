@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::policy::DENSE_INSTANCES_MAX;
+use crate::limits::DENSE_INSTANCES_MAX;
 use crate::time::Time;
 
 /// More than `DENSE_INSTANCES_MAX` instances that get into trouble within this time are a rush.

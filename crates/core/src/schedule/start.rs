@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use crate::limits::{FIRST_LOOK_PATIENCE, FIRST_LOOKS_MAX};
 use crate::node::GroupName;
-use crate::policy::{FIRST_LOOK_PATIENCE, FIRST_LOOKS_MAX};
 use crate::time::Time;
 
 /// The groups that wait for their first probes, or for the answers.

@@ -1,6 +1,6 @@
 use super::*;
 use crate::instance::Link;
-use crate::policy::DENSE_INSTANCES_MAX;
+use crate::limits::DENSE_INSTANCES_MAX;
 use crate::sample::{addr, at, master, replica, reply};
 use crate::schedule::UNANSWERED_MAX;
 

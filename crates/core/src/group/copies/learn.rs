@@ -49,17 +49,17 @@ impl Copies {
     }
 
     /// The replica that was repaired last, and when.
-    pub(super) fn repaired(&self) -> Option<&(Addr, Time)> {
+    pub(in crate::group) fn repaired(&self) -> Option<&(Addr, Time)> {
         self.repaired.as_ref()
     }
 
     /// When this leader told an instance to load a full copy.
-    pub(super) fn told_at(&self, addr: &Addr) -> Option<Time> {
+    pub(in crate::group) fn told_at(&self, addr: &Addr) -> Option<Time> {
         self.told.get(addr).copied()
     }
 
     /// Records a new snapshot for a replica that follows its master since `since`. Returns false if it had one already.
-    pub(super) fn note_renewed(&mut self, addr: Addr, since: Time) -> bool {
+    pub(in crate::group) fn note_renewed(&mut self, addr: Addr, since: Time) -> bool {
         self.renewed.insert(addr, since) != Some(since)
     }
 }

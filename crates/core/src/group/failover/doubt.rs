@@ -153,13 +153,4 @@ impl Group {
         let refused = master.and_then(Watch::refused_since);
         refused.map_or(asked_at, |refused| asked_at.max(refused - timeout))
     }
-
-    /// Probes all instances except the master at `at`, unless they were probed since `since`.
-    pub(in crate::group) fn ask_replicas(&mut self, at: Time, since: Time) {
-        for (addr, watch) in &mut self.watches {
-            if *addr != self.record.master {
-                watch.ask(at, since);
-            }
-        }
-    }
 }

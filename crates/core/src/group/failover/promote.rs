@@ -1,48 +1,18 @@
 //! Promoting the elected candidate, and giving it up: a time-out is *unknown*, never *failed*.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::group::commands::Owner;
-use crate::group::switchover::writable_until_ms;
 use crate::group::work::Work;
 use crate::group::{Group, Leading};
 use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::policy::OnFailedFailover;
-use crate::record::{Attempt, GroupEntry, Outcome, Phase, Saga, Status};
-use crate::time::{Time, millis};
+use crate::record::{Attempt, GroupEntry, Outcome, Saga, Status};
+use crate::time::Time;
 use crate::view::State;
-use crate::watch::Watch;
-
-/// What this leader knows for certain about the candidate that the record names.
-#[derive(Debug, Default)]
-pub(in crate::group) struct Candidate {
-    /// The epoch in which it has certainly not been promoted: this leader made the decision, and every command was refused.
-    untold_in: Option<u64>,
-    /// The epoch in which it was read as a replica, after its promotion was found half done.
-    reread_in: Option<u64>,
-}
-
-impl Candidate {
-    /// The record now names the candidate. Either this leader decided that and has sent nothing yet, or another leader did.
-    pub(in crate::group) fn decided(&mut self, epoch: u64, here: bool) {
-        self.untold_in = here.then_some(epoch);
-    }
-
-    /// Whether the candidate has certainly not received a promotion.
-    pub(in crate::group) fn is_untold(&self, epoch: u64) -> bool {
-        self.untold_in == Some(epoch)
-    }
-
-    /// Records that the candidate may have received a promotion.
-    pub(in crate::group) fn note_told(&mut self) {
-        self.untold_in = None;
-    }
-}
 
 /// How far the promotion of a candidate is.
 #[derive(Clone, Copy, Debug)]
@@ -63,7 +33,7 @@ impl Promotion {
 
 impl Group {
     /// Sends the promotion, reads its outcome, and sends it again while that is safe.
-    pub(super) fn drive_promotion(&mut self, ctx: &Leading<'_>) {
+    pub(in crate::group) fn drive_promotion(&mut self, ctx: &Leading<'_>) {
         let Some(target) = self.record.target().cloned() else { return };
         if !self.resume_promotion(ctx, &target) {
             return;
@@ -140,8 +110,7 @@ impl Group {
     /// candidate is read before anything is sent. Returns whether that is settled.
     fn resume_promotion(&mut self, ctx: &Leading<'_>, target: &Addr) -> bool {
         let epoch = self.record.epoch;
-        let candidate = &self.lead.candidate;
-        if candidate.is_untold(epoch) || candidate.reread_in == Some(epoch) {
+        if self.lead.candidate.is_known_replica(epoch) {
             return true;
         }
         let since = match self.lead.work().promotion() {
@@ -158,7 +127,7 @@ impl Group {
                 self.promoted(ctx, target, &facts);
             }
             Some(_) => {
-                self.lead.candidate.reread_in = Some(epoch);
+                self.lead.candidate.note_reread(Some(epoch));
                 self.turn_to(Work::Idle);
                 return true;
             }
@@ -177,45 +146,11 @@ impl Group {
         false
     }
 
-    /// The facts of the candidate from a probe sent at or after the given time. Starts a probe if there are none yet.
-    pub(super) fn read_target(
-        &mut self,
-        ctx: &Leading<'_>,
-        target: &Addr,
-        since: Time,
-    ) -> Option<Facts> {
-        let facts = self.facts_of(ctx.now, target).filter(|facts| facts.asked_at >= since).cloned();
-        if facts.is_none() {
-            self.watches.ask(target, ctx.now, since);
-            if self.watches.get(target).is_some_and(Watch::away) {
-                self.ask_peers(ctx, since);
-            }
-        }
-        facts
-    }
-
     fn command_promote(&mut self, ctx: &Leading<'_>, target: &Addr) {
         let elected = self.record.target_process().cloned();
         let run_id = elected.filter(|_| !self.policy.has(Mutation::AnyProcess));
-        let fence = self.promoted_fence(target);
-        let at_least = self.identifying_offset(&run_id, self.offset_elected(target));
-        let promote = Command::Promote { run_id, at_least, fence };
+        let promote = self.promote(target, run_id, self.record.offset_elected(target));
         self.command(ctx, target, promote, Owner::Promotion);
-    }
-
-    /// The offset that identifies an instance without a run id.
-    pub(in crate::group) fn identifying_offset(
-        &self,
-        run_id: &Option<Arc<str>>,
-        offset: Option<u64>,
-    ) -> Option<u64> {
-        let counts = self.manners().counts_alone && !self.policy.has(Mutation::AnyProcess);
-        offset.filter(|_| run_id.is_none() && counts)
-    }
-
-    /// The process behind an address, as it was last read here or by the node that reaches it.
-    pub(in crate::group) fn run_id_of(&self, now: Time, addr: &Addr) -> Option<Arc<str>> {
-        self.facts_of(now, addr).and_then(|facts| facts.run_id.clone())
     }
 
     /// The command of a promotion ended.
@@ -242,7 +177,7 @@ impl Group {
             CommandResult::Unknown(_) => self.promotion_may_be_done(ctx.now),
             CommandResult::NotSent(why) => {
                 // The candidate is not at fault, so keep it: another candidate may have less data.
-                self.lead.candidate.reread_in = None;
+                self.lead.candidate.note_reread(None);
                 self.block_after_unsent(ctx.now, &why);
                 self.turn_to(Work::Idle);
             }
@@ -263,57 +198,11 @@ impl Group {
         }
     }
 
-    /// The candidate was seen to be master: record it.
+    /// The candidate was seen to be master: records it, or gives it up.
     pub(in crate::group) fn promoted(&mut self, ctx: &Leading<'_>, target: &Addr, facts: &Facts) {
-        let elected = self.record.target_process().cloned();
-        let any = self.policy.has(Mutation::AnyProcess);
-        if elected.is_some() && elected != facts.run_id && !any {
-            let why = "it restarted after it was elected, and may have lost its data".to_owned();
+        if let Err(why) = self.propose_new_master(ctx, target, facts) {
             self.abandon(ctx, target, true, why);
-            return;
         }
-        if let Some(elected_at) = self.offset_elected(target).filter(|at| goes_back(facts, *at)) {
-            let why = format!(
-                "it is at offset {}, but was at {elected_at} when it was elected: it copied another history before its \
-                 promotion",
-                facts.offset
-            );
-            self.abandon(ctx, target, true, why);
-            return;
-        }
-        self.record.note_step(
-            ctx,
-            "promoted",
-            Some(target),
-            Some(format!("at offset {}", facts.offset)),
-        );
-        let Some(mut saga) = self.record.saga_so_far() else { return };
-        saga.phase = Phase::Promoted;
-        saga.history.new_master = Some(target.clone());
-        saga.history.write_gap_ms =
-            Some(millis(self.record.saga_age(ctx.now)) - writable_until_ms(&saga));
-        saga.promoted_at = facts.second_offset;
-        let mut entry = GroupEntry { saga: Some(saga), ..self.record.draft() };
-        entry.succeed(target);
-        // A master that was already dead at the first probe never reported its flavor.
-        entry.flavor = Some(facts.flavor);
-        self.note_owed_copies(&mut entry, facts);
-        for id in [&facts.second_replication_id, &facts.replication_id].into_iter().flatten() {
-            entry.begin_history(id);
-        }
-        entry.master_run_id.clone_from(&facts.run_id);
-        if let Some(known) = entry.instances.get_mut(target) {
-            known.attached = true;
-            known.abandoned = None;
-        }
-        let what = format!("{target} was promoted in {} under epoch {}", self.name, entry.epoch);
-        self.propose(ctx, what, entry, None);
-    }
-
-    /// The offset of a candidate when it was elected.
-    fn offset_elected(&self, target: &Addr) -> Option<u64> {
-        let ranking = &self.record.saga.as_ref()?.history.ranking;
-        ranking.iter().find(|ranked| ranked.addr == *target)?.offset
     }
 
     /// Gives the candidate up, and decides for the next one under a new epoch, or ends the failover.
@@ -335,7 +224,7 @@ impl Group {
         {
             // Another replica may be able to take over, and was not asked since the master died, as far as this node knows:
             // this node has just become the leader, or was paused. The candidate is asked once more meanwhile.
-            self.lead.candidate = Candidate::default();
+            self.lead.candidate.forget();
             self.turn_to(Work::Promoting(Promotion::Found { since: ctx.now }));
             self.ask_replicas(ctx.now, ctx.now);
             // A candidate that refuses does so at once, and would keep refusing until the others have answered.
@@ -417,13 +306,4 @@ impl Group {
         }
         self.propose(ctx, format!("the failover of {} failed", self.name), entry, Some(history));
     }
-}
-
-/// Whether a promoted replica has less than it had. A replica of a master that came back empty copies that as soon as it
-/// connects, and a process without a run id may have restarted. Redis without replication ids begins to count again as a
-/// master.
-fn goes_back(promoted: &Facts, elected_at: u64) -> bool {
-    let counts_on =
-        promoted.second_replication_id.is_some() || promoted.flavor.manners().counts_alone;
-    counts_on && promoted.offset < elected_at
 }

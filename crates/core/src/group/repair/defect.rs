@@ -9,7 +9,7 @@ use crate::view::State;
 use crate::watch::Watch;
 
 /// What is wrong with one instance.
-pub(in crate::group) enum Defect {
+pub(super) enum Defect {
     Nothing,
     LeaveAlone(String),
     Repair(Kind, String),
@@ -19,7 +19,7 @@ pub(in crate::group) enum Defect {
 
 impl Group {
     /// What is wrong with an instance that answers.
-    pub(in crate::group) fn defect_of(
+    pub(super) fn defect_of(
         &self,
         ctx: &Context<'_>,
         addr: &Addr,
@@ -200,13 +200,6 @@ impl Group {
             }
         }
         false
-    }
-
-    /// Whether it receives the writes of the recorded master, directly or indirectly.
-    pub(in crate::group) fn is_fed(&self, facts: &Facts) -> bool {
-        facts.link_up()
-            && facts.replication_id.is_some()
-            && facts.replication_id.as_ref() == self.record.lineage.first()
     }
 
     /// Whether it is still on a history that the group's master left behind, so that it missed a failover.

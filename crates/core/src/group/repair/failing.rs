@@ -26,7 +26,7 @@ impl Group {
     }
 
     /// Begins a repair, or says why not yet.
-    pub(in crate::group) fn repair_unless_failing(
+    pub(super) fn repair_unless_failing(
         &mut self,
         ctx: &Leading<'_>,
         addr: &Addr,

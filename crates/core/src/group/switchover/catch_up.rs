@@ -121,7 +121,7 @@ impl Group {
 
     /// Ends the pause, without retries: the pause expires by itself, and clients are redirected anyway.
     pub(super) fn release(&mut self, ctx: &Leading<'_>, s: &mut Switching) {
-        let Some(old) = self.switched_from().cloned() else { return };
+        let Some(old) = self.record.switched_from().cloned() else { return };
         let facts = self.watches.facts(&old);
         // A pause that does not expire keeps the old master from acting as a second master. It ends when the old master
         // follows.

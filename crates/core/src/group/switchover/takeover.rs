@@ -1,7 +1,6 @@
 //! After the demotion: promotes the candidate, or establishes that it was not promoted.
 
 use super::{SwitchStep, Switching};
-use crate::action::Command;
 use crate::addr::Addr;
 use crate::group::{Group, Leading};
 use crate::instance::Facts;
@@ -41,9 +40,7 @@ impl Group {
             return;
         }
         self.record.note_step(ctx, "promote_sent", Some(target), None);
-        let at_least = self.identifying_offset(&elected, Some(offset));
-        let fence = self.promoted_fence(target);
-        let promote = Command::Promote { run_id: elected, at_least, fence };
+        let promote = self.promote(target, elected, Some(offset));
         self.order(ctx, (target, SwitchStep::Promote), promote);
     }
 

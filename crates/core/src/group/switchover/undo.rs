@@ -1,7 +1,6 @@
 //! Undoing a switchover: the old master is the master again, and accepts writes.
 
 use super::{Outcome, Phase, Status, SwitchStep, Switching};
-use crate::action::Command;
 use crate::group::{Group, Leading};
 use crate::view::How;
 
@@ -55,8 +54,7 @@ impl Group {
             self.close_undone(ctx, s, Outcome::Failed);
             return;
         }
-        let fence = self.promoted_fence(&old);
-        let promote = Command::Promote { run_id: None, at_least: None, fence };
+        let promote = self.promote(&old, None, None);
         self.order(ctx, (&old, SwitchStep::Restore), promote);
     }
 

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use super::Defect;
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::group::backoff::Backoff;
 use crate::group::commands::Owner;
-use crate::group::repair::Defect;
 use crate::group::{Group, Leading};
 use crate::mutation::Mutation;
 use crate::record::{Kind, Phase};
@@ -54,7 +54,7 @@ impl Group {
     }
 
     /// Whether an instance takes writes that can be stopped before it becomes a replica.
-    pub(in crate::group) fn is_to_be_stopped(&self, addr: &Addr) -> bool {
+    pub(super) fn is_to_be_stopped(&self, addr: &Addr) -> bool {
         let watch = self.watches.get(addr);
         !self.manners().pause_ends
             && watch.is_some_and(|watch| self.takes_writes_beside(addr, watch))
@@ -65,7 +65,7 @@ impl Group {
     }
 
     /// Stops writes on a second master, once the recorded master has confirmed its role after the second master was seen.
-    pub(in crate::group) fn stop_writes(&mut self, ctx: &Leading<'_>, addr: &Addr) {
+    pub(super) fn stop_writes(&mut self, ctx: &Leading<'_>, addr: &Addr) {
         let Some(seen_at) = self.watches.get(addr).map(Watch::standing_since) else { return };
         let seen_at = seen_at.max(ctx.now - self.policy.testimony_age_max);
         let master = &self.record.master;

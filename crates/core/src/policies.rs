@@ -2,11 +2,9 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Fleet;
 use crate::node::GroupName;
 use crate::policy::{Policy, Room};
 use crate::record::{GivenSettings, HookEvent};
@@ -39,13 +37,5 @@ impl Policies {
             true => Cow::Borrowed(configured),
             false => Cow::Owned(configured.with(&group.settings)),
         }
-    }
-}
-
-impl Fleet {
-    /// The configured rules of a group. All groups without rules of their own share one copy.
-    pub(super) fn policy_of(&self, name: &GroupName) -> Arc<Policy> {
-        let own = self.policies.by_group.get(name).cloned().map(Arc::new);
-        own.unwrap_or_else(|| Arc::clone(&self.common))
     }
 }

@@ -62,7 +62,7 @@ impl<K: Ord + Clone> Claims<K> {
 
 impl Owners {
     /// Builds the index from a whole record.
-    pub(super) fn of_record(record: &Record) -> Self {
+    pub(crate) fn of_record(record: &Record) -> Self {
         let mut owners = Self::default();
         for (name, entry) in record.entries() {
             owners.note(name, None, Some(entry));
@@ -71,7 +71,7 @@ impl Owners {
     }
 
     /// One group's entry changed.
-    pub(super) fn note(
+    pub(crate) fn note(
         &mut self,
         name: &GroupName,
         before: Option<&GroupEntry>,
@@ -97,12 +97,12 @@ impl Owners {
     }
 
     /// Whether the masters of several groups had this history.
-    pub(super) fn is_shared(&self, id: &ReplicationId) -> bool {
+    pub(crate) fn is_shared(&self, id: &ReplicationId) -> bool {
         self.histories.others.contains_key(id)
     }
 
     /// The groups whose masters had this history, when there are several.
-    pub(super) fn sharers(&self, id: &ReplicationId) -> impl Iterator<Item = &GroupName> {
+    pub(crate) fn sharers(&self, id: &ReplicationId) -> impl Iterator<Item = &GroupName> {
         let others = self.histories.others.get(id);
         others.into_iter().flat_map(|others| others.iter().chain(self.histories.owner.get(id)))
     }

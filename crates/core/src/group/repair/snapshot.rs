@@ -3,18 +3,15 @@
 
 use std::time::Duration;
 
-use super::is_to_copy;
 use crate::action::Command;
 use crate::event::CommandResult;
 use crate::group::backoff::Backoff;
 use crate::group::commands::Owner;
+use crate::group::copies::{MADE_WITHIN, is_to_copy};
 use crate::group::{Group, Leading};
 use crate::record::FullCopy;
 use crate::time::Time;
 use crate::watch::Watch;
-
-/// How long a master may take to write a snapshot of all its data.
-pub(in crate::group) const MADE_WITHIN: Duration = Duration::from_secs(60 * 60);
 
 /// The copy that this leader told the recorded master to make.
 #[derive(Debug, Default)]
@@ -91,7 +88,7 @@ impl Group {
     /// A replica that gets an old copy, from which the log of its master does not continue, copies again and again. While
     /// it reads a copy it must not get any command, which may be nearly always. So the server that it follows is told to
     /// make a new copy, once.
-    pub(in crate::group) fn renew_old_copies(&mut self, ctx: &Leading<'_>) {
+    pub(super) fn renew_old_copies(&mut self, ctx: &Leading<'_>) {
         let mut stuck = Vec::new();
         for (addr, watch) in self.watches.iter().filter(|(_, watch)| watch.serves()) {
             let reads = watch.facts().filter(|facts| facts.reads_copy());

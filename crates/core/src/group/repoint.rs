@@ -1,4 +1,5 @@
-//! Pointing the other replicas at the new master, `parallel_syncs` at a time, and verifying each.
+//! The last part of a failover or a switchover: points the other replicas at the new master, `parallel_syncs` at a time, and
+//! verifies each.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +24,7 @@ const RUSH_REST: Duration = Duration::from_millis(250);
 
 /// The progress of repointing the other replicas to the new master.
 #[derive(Debug)]
-pub(in crate::group) struct Repointing {
+pub(super) struct Repointing {
     since: Time,
     waiting: Vec<Addr>,
     active: BTreeMap<Addr, InProgress>,
@@ -59,7 +60,7 @@ fn link_pause(policy: &Policy, age: Duration) -> Duration {
 
 impl Repointing {
     /// Excludes the time during which this node was paused.
-    pub(in crate::group) fn exclude_pause(&mut self, now: Time, stalled: Duration) {
+    pub(super) fn exclude_pause(&mut self, now: Time, stalled: Duration) {
         let times = self.active.values_mut().map(|active| &mut active.since);
         for since in times.chain([&mut self.since]) {
             *since = (*since + stalled).min(now);
@@ -67,7 +68,7 @@ impl Repointing {
     }
 
     /// The next timeout of the repointing.
-    pub(in crate::group) fn timeout(&self, policy: &Policy) -> Time {
+    pub(super) fn timeout(&self, policy: &Policy) -> Time {
         let overdue = self.active.values().map(|active| active.since + policy.link_timeout);
         overdue.fold(self.again_at.min(self.since + policy.failover_timeout), Time::min)
     }
@@ -75,25 +76,22 @@ impl Repointing {
 
 impl Group {
     /// Points the other replicas at the new master, `parallel_syncs` at a time, and verifies each.
-    pub(in crate::group) fn drive_repointing(&mut self, ctx: &Leading<'_>) {
+    pub(super) fn drive_repointing(&mut self, ctx: &Leading<'_>) {
         let down = self.watches.is_down(&self.record.master);
         if down && self.reached_by(ctx.now, &self.record.master).is_none() {
-            self.finish_failover(
-                ctx,
-                Some("the new master died while its replicas were repointed"),
-            );
+            self.finish_change(ctx, Some("the new master died while its replicas were repointed"));
             return;
         }
         if let Some(why) = self.restart_in_doubt() {
             // A replica that is pointed at it now loses its data.
-            self.finish_failover(ctx, Some(&why));
+            self.finish_change(ctx, Some(&why));
             return;
         }
         let master = self.record.master.clone();
         let certain = self.term.since().max(self.reign.since());
         let read = self.facts_of(ctx.now, &master);
         if read.is_some_and(|facts| !facts.is_master() && facts.asked_at >= certain) {
-            self.finish_failover(ctx, Some("the new master became a replica"));
+            self.finish_change(ctx, Some("the new master became a replica"));
             return;
         }
         if !matches!(self.lead.work(), Work::Repointing(_)) {
@@ -141,7 +139,7 @@ impl Group {
             // began with.
             waiting.sort_by_key(|addr| {
                 let serves = self.watches.serving(addr).is_some();
-                let was_master = Some(addr) == self.switched_from();
+                let was_master = Some(addr) == self.record.switched_from();
                 (was_master == self.manners().finds_common, serves)
             });
             self.turn_to(Work::Repointing(Repointing {
@@ -166,7 +164,7 @@ impl Group {
                 return;
             }
             let note = over.then_some("failover_timeout passed before every replica was verified");
-            self.finish_failover(ctx, note);
+            self.finish_change(ctx, note);
         }
     }
 
@@ -235,7 +233,7 @@ impl Group {
     fn is_next_the_old_master(&self) -> bool {
         let Work::Repointing(work) = self.lead.work() else { return false };
         let next = work.waiting.last();
-        next.is_some() && next == self.switched_from()
+        next.is_some() && next == self.record.switched_from()
     }
 
     /// An instance that comes back as a master while others are repointed is told at once: it accepts writes, and a full
@@ -296,12 +294,7 @@ impl Group {
     }
 
     /// The command of a repointing ended.
-    pub(in crate::group) fn repoint_ended(
-        &mut self,
-        ctx: &Context<'_>,
-        addr: &Addr,
-        result: CommandResult,
-    ) {
+    pub(super) fn repoint_ended(&mut self, ctx: &Context<'_>, addr: &Addr, result: CommandResult) {
         let addr = addr.clone();
         let copies = self.record.instances.get(&addr).is_some_and(|known| known.copy.is_some());
         let Work::Repointing(work) = self.lead.work_mut() else { return };
@@ -323,7 +316,7 @@ impl Group {
                     self.record.note_step(ctx, "demoted", Some(&addr), Some(note));
                 }
                 self.record.note_step(ctx, "repointed", Some(&addr), None);
-                if cut && (demoted || self.switched_from().is_some_and(|old| *old == addr)) {
+                if cut && (demoted || self.record.switched_from().is_some_and(|old| *old == addr)) {
                     // Its clients were disconnected by the same command.
                     self.record.note_step(ctx, "clients_cut", Some(&addr), None);
                 }
@@ -366,7 +359,7 @@ impl Group {
     }
 
     /// The promotion holds; what is left over is repaired later.
-    fn finish_failover(&mut self, ctx: &Leading<'_>, note: Option<&str>) {
+    fn finish_change(&mut self, ctx: &Leading<'_>, note: Option<&str>) {
         let (mut told, mut missed) = (BTreeMap::new(), Vec::new());
         if let Work::Repointing(work) = self.lead.work_mut() {
             let is_reached =
@@ -397,5 +390,34 @@ impl Group {
             entry,
             Some(history),
         );
+    }
+
+    /// Why the old master may still accept writes after a failover has done all it could.
+    fn not_fenced_because(&self, old: &Addr) -> Option<String> {
+        self.policy.fence()?;
+        let master = &self.record.master;
+        if self.follows(old, self.reign.since()) {
+            return None;
+        }
+        let known = self.record.instances.get(old).and_then(|known| known.fenced.as_ref());
+        if known.is_some_and(|fenced| fenced.set.to_write == 0) {
+            return Some(format!(
+                "the old master {old} is not fenced, because no replica followed it when it was lost"
+            ));
+        }
+        let missing: Vec<String> = self
+            .record
+            .instances
+            .iter()
+            .filter(|(addr, known)| known.attached && *addr != old && *addr != master)
+            .filter(|(addr, _)| !self.follows(addr, Time::ZERO))
+            .map(|(addr, _)| addr.to_string())
+            .collect();
+        (!missing.is_empty()).then(|| {
+            format!(
+                "the old master {old} is not fenced until {} no longer follow it",
+                missing.join(", ")
+            )
+        })
     }
 }

@@ -9,7 +9,7 @@ use crate::time::Time;
 
 /// An instance that was seen to follow the recorded master.
 #[derive(Debug)]
-pub(in crate::group) struct Settled {
+pub(super) struct Settled {
     /// The address that it used for the master.
     pub(super) of: Addr,
     /// Its run id at that time.
@@ -22,7 +22,7 @@ impl Group {
     /// Records which instances follow the recorded master. If the same process later follows another server, it was changed
     /// by hand, even if this node had no contact with it then. A new process, or an instance that never followed the master,
     /// missed a failover or is a different server.
-    pub(in crate::group) fn note_settled(&mut self) {
+    pub(super) fn note_settled(&mut self) {
         for (addr, watch) in &self.watches {
             let another = |before: &Settled| {
                 // A server without a run id may have restarted whenever its connection ended.
