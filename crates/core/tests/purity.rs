@@ -136,6 +136,31 @@ fn the_state_of_a_group_has_owners() {
     assert!(judged > 15, "only {judged} types");
 }
 
+/// What two procedures need belongs in a file below them, and only `group.rs` decides which one runs.
+#[test]
+fn no_procedure_calls_another() {
+    let folder = Path::new(ROOT).join("crates/core/src/group");
+    let names = ["failover", "fencing", "pause", "repair", "repoint", "switchover"];
+    let procedures = names.map(|name| {
+        let own = files().filter(|file| file.with_extension("").starts_with(folder.join(name)));
+        (name, own.map(|file| read(&file)).collect::<String>())
+    });
+    for (name, text) in &procedures {
+        let blocks = text.split("\nimpl Group {").skip(1).filter_map(|rest| rest.split_once("\n}"));
+        let functions = blocks.flat_map(|(block, _)| block.split(" fn ").skip(1));
+        let mut uses: Vec<String> = functions
+            .filter_map(|rest| Some(format!("self.{}(", rest.split_once('(')?.0)))
+            .collect();
+        assert!(!uses.is_empty(), "{name} has no functions");
+        uses.push(format!("::{name}::"));
+        for (other, text) in procedures.iter().filter(|(other, _)| other != name) {
+            let code: String = text.split_whitespace().collect();
+            let found = uses.iter().find(|used| code.contains(*used));
+            assert_eq!(found, None, "{other} uses this of {name}");
+        }
+    }
+}
+
 /// Every text that we write by hand.
 fn files() -> impl Iterator<Item = PathBuf> {
     let mut found = Vec::new();

@@ -29,6 +29,8 @@ struct Server {
     of: Option<u16>,
     offset: u64,
     run_id: u16,
+    /// The history that it had before its promotion.
+    former_history: Option<&'static str>,
     refuses: bool,
     silent: bool,
     can_pause: bool,
@@ -92,6 +94,7 @@ impl Desk {
             of,
             offset: 100,
             run_id: 0,
+            former_history: None,
             refuses: false,
             silent: false,
             can_pause: true,
@@ -229,7 +232,7 @@ impl Desk {
                 Some(of) => Role::Replica { master: addr(of), link: Link::Up { last_io_secs: 0 } },
             },
             replication_id: Some(ReplicationId("h".into())),
-            second_replication_id: None,
+            second_replication_id: server.former_history.map(|id| ReplicationId(id.into())),
             second_offset: None,
             offset: server.offset,
             priority: 100,
@@ -714,6 +717,26 @@ fn a_candidate_that_lost_its_data_is_not_promoted() {
     desk.server(REPLICA).offset = 100;
     desk.pass(100);
     desk.assert_undone();
+}
+
+#[test]
+fn a_candidate_that_is_a_master_with_less_data_gives_the_old_master_back() {
+    let mut desk = Desk::new();
+    desk.kill(OTHER);
+    desk.pass(10);
+    desk.dies_at = Some(Phase::Demoting);
+    desk.switch_over(Some(REPLICA), false);
+    desk.pass(10);
+    desk.server(MASTER).of = Some(REPLICA);
+    let candidate = desk.server(REPLICA);
+    (candidate.of, candidate.offset, candidate.former_history) = (None, 10, Some("other"));
+    desk.succeed();
+    desk.pass(3_000);
+    let view = desk.view();
+    assert_eq!((view.master, view.status), (addr(MASTER), StatusView::Active));
+    let switchover = view.history.iter().find(|entry| entry.kind == Kind::Switchover);
+    assert_eq!(switchover.map(|entry| entry.outcome), Some(Outcome::Undone));
+    assert_eq!((desk.servers[&MASTER].of, desk.servers[&REPLICA].of), (None, Some(MASTER)));
 }
 
 #[test]

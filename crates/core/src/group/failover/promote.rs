@@ -199,7 +199,7 @@ impl Group {
     }
 
     /// The candidate was seen to be master: records it, or gives it up.
-    pub(in crate::group) fn promoted(&mut self, ctx: &Leading<'_>, target: &Addr, facts: &Facts) {
+    fn promoted(&mut self, ctx: &Leading<'_>, target: &Addr, facts: &Facts) {
         if let Err(why) = self.propose_new_master(ctx, target, facts) {
             self.abandon(ctx, target, true, why);
         }

@@ -65,6 +65,8 @@ impl Group {
             }
             return;
         }
-        self.promoted(ctx, target, facts);
+        if let Err(why) = self.propose_new_master(ctx, target, facts) {
+            self.begin_undoing(ctx, s, format!("{target} lost data: {why}"));
+        }
     }
 }
