@@ -100,6 +100,20 @@ mod tests {
     }
 
     #[test]
+    fn the_end_of_a_problem_is_logged_whenever_the_problem_was() {
+        let mut log = NoticeLog::default();
+        let mut is_logged = |diagnosis| {
+            let notice = diagnosed("a", diagnosis, diagnosis == Diagnosis::Healthy);
+            log.line(&notice, false).0 != NoticeLevel::Debug
+        };
+        for problem in [Diagnosis::MasterCrashed, Diagnosis::TwoMasters] {
+            for time in 1..=7 {
+                assert_eq!([problem, Diagnosis::Healthy].map(&mut is_logged), [time <= 5; 2]);
+            }
+        }
+    }
+
+    #[test]
     fn a_quorum_that_one_group_lacks_is_said_of_it() {
         let lost = diagnosed("a", Diagnosis::QuorumLost, false);
         assert_eq!(Unsaid::default().level(&lost, false), NoticeLevel::Warn);

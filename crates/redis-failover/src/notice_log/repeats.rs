@@ -1,7 +1,7 @@
 //! Logs repeated notices less and less often. A damaged server that is restarted whenever it dies would fill a disk in
 //! a few days, and hide everything else.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use failover_core::node::GroupName;
@@ -19,6 +19,8 @@ const REMEMBERED_MIN: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct Repeats {
     said: BTreeMap<(GroupName, String), LoggedLine>,
+    /// The groups whose last diagnosis in the log is a problem. Its end is always logged.
+    unhealthy: BTreeSet<GroupName>,
     /// The size at which old kinds are removed next.
     crowded_at: usize,
 }
@@ -33,6 +35,9 @@ struct LoggedLine {
 impl Repeats {
     /// Whether to log a notice, with the number of similar ones that were left out before.
     pub(super) fn note(&mut self, notice: &Notice) -> Option<u64> {
+        if notice.what == What::GroupRemoved {
+            self.unhealthy.remove(&notice.group);
+        }
         if !is_repeated(&notice.what) {
             return Some(0);
         }
@@ -43,11 +48,17 @@ impl Repeats {
         }
         let key = (notice.group.clone(), format!("{:?}", notice.what));
         let said = self.said.entry(key).or_insert(LoggedLine { new_at: now, left_out: 0 });
-        if said.new_at.since(now) > AGAIN * (AT_ONCE - 1) {
+        let is_healthy = matches!(notice.what, What::Diagnosed { healthy: true, .. });
+        let ends_problem = is_healthy && self.unhealthy.remove(&notice.group);
+        if said.new_at.since(now) <= AGAIN * (AT_ONCE - 1) {
+            said.new_at = said.new_at.max(now) + AGAIN;
+        } else if !ends_problem {
             said.left_out += 1;
             return None;
         }
-        said.new_at = said.new_at.max(now) + AGAIN;
+        if let What::Diagnosed { healthy: false, .. } = notice.what {
+            self.unhealthy.insert(notice.group.clone());
+        }
         Some(std::mem::take(&mut said.left_out))
     }
 }
