@@ -175,14 +175,17 @@ async fn either_way(
 
 /// Whether the peer of a connection to `here` is a socket of this process.
 fn is_ours(peer: SocketAddr, here: SocketAddr) -> io::Result<bool> {
-    let sockets = fs::read_to_string("/proc/self/net/tcp")?;
     let (Some(peer), Some(here)) = (as_listed(peer), as_listed(here)) else { return Ok(false) };
-    let inode = sockets.lines().find_map(|line| {
-        let mut words = line.split_whitespace().skip(1);
-        let is_it = words.next() == Some(&peer) && words.next() == Some(&here);
-        // The fields in between are state, queues, timer, retransmissions, user and time-out.
-        is_it.then(|| words.nth(6)).flatten()
-    });
+    let read = || -> io::Result<Option<String>> {
+        Ok(fs::read_to_string("/proc/self/net/tcp")?.lines().find_map(|line| {
+            let mut words = line.split_whitespace().skip(1);
+            let is_it = words.next() == Some(&peer) && words.next() == Some(&here);
+            // The fields in between are state, queues, timer, retransmissions, user and time-out.
+            is_it.then(|| words.nth(6)).flatten().map(str::to_owned)
+        }))
+    };
+    // The list skips a line if other sockets are closed while it is read.
+    let inode = (0..3).find_map(|_| read().transpose()).transpose()?;
     let Some(inode) = inode else { return Ok(false) };
     let socket = format!("socket:[{inode}]");
     let mut files = fs::read_dir("/proc/self/fd")?.flatten();
