@@ -18,7 +18,7 @@ use crate::notice::{Notice, What};
 use crate::owners::Owners;
 use crate::policy::Policy;
 use crate::record::{Change, GroupEntry, Record, Revision};
-use crate::schedule::{Crowd, StartQueue};
+use crate::schedule::{Crowd, StartQueue, Timers};
 use crate::time::{Time, first};
 use crate::view::GroupView;
 
@@ -31,7 +31,7 @@ mod seat;
 
 pub use crate::policies::Policies;
 use proposals::{Proposals, Purpose};
-use seat::{Seat, Timers};
+use seat::Seat;
 
 /// All groups of one node.
 #[derive(Debug)]
@@ -52,8 +52,6 @@ pub struct Fleet {
     groups: BTreeMap<GroupName, Box<Seat>>,
     owners: Owners,
     timers: Timers,
-    /// A reused buffer for the groups whose timers are due.
-    due: Vec<GroupName>,
     starts: StartQueue,
     proposals: Proposals,
     actions: VecDeque<Action>,
@@ -78,8 +76,7 @@ impl Fleet {
             record: Record::default(),
             groups: BTreeMap::new(),
             owners: Owners::default(),
-            timers: BTreeSet::new(),
-            due: Vec::new(),
+            timers: Timers::default(),
             starts: StartQueue::default(),
             proposals: Proposals::default(),
             actions: VecDeque::new(),
@@ -173,7 +170,8 @@ impl Fleet {
         self.start_groups(now);
     }
 
-    /// Lets time pass. `poll` must be called until it returns `None` afterwards.
+    /// Lets time pass. `poll` must be called until it returns `None` afterwards. If many groups are due, only some are
+    /// woken, and `poll_timeout` asks for the next call at once. Pass in the answers that have arrived before that call.
     pub fn handle_timeout(&mut self, now: Time) {
         self.guard_stall(now);
         if self.led_until.take_if(|until| *until <= now).is_some() {
@@ -181,14 +179,9 @@ impl Fleet {
             self.for_all(now, Group::standing_changed);
         }
         // Wake each group once. A group that is due again at once is woken after the driver has taken the actions.
-        let mut due = std::mem::take(&mut self.due);
-        while self.timers.first().is_some_and(|(at, _)| *at <= now) {
-            due.extend(self.timers.pop_first().map(|(_, name)| name));
-        }
-        for name in due.drain(..) {
+        for (_, name) in self.timers.take_due(now) {
             self.with_group(now, &name, Group::handle_timeout);
         }
-        self.due = due;
         self.start_groups(now);
     }
 
@@ -212,8 +205,7 @@ impl Fleet {
     /// When `handle_timeout` is to be called; to be asked again after every drain.
     #[must_use = "without it nothing is ever probed"]
     pub fn poll_timeout(&self) -> Option<Time> {
-        let timer = self.timers.first().map(|(at, _)| *at);
-        first([timer, self.led_until, self.starts.timeout()])
+        first([self.timers.next_at(), self.led_until, self.starts.timeout()])
     }
 
     /// The groups in which anything other than ages changed since the last call, including removed groups.

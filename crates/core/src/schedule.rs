@@ -31,6 +31,12 @@
 //! - Those that are down share a fixed number of probes a second ([`Schedule::share_probes`]), and a refused connection is
 //!   tried again later ([`Schedule::make_room`]).
 //! - While the crowd grows quickly, which is called a *rush*, healthy instances get a [`rush_pause`] after each answer.
+//!
+//! # Overload
+//!
+//! Silence is counted from the moment when a probe is due and taken, so no probe may wait in a queue after that. The [`Timers`]
+//! wake a few groups at a time, and the driver sends their probes and reads all answers before it asks for more. A node that
+//! cannot keep up therefore probes less often, and does not take its own delay for silence of the servers.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -43,9 +49,11 @@ use crate::time::Time;
 mod crowd;
 mod grid;
 mod start;
+mod timers;
 
 pub(crate) use crowd::{Crowd, rush_pause};
 pub(crate) use start::StartQueue;
+pub(crate) use timers::{Timer, Timers};
 
 /// Most unanswered probes of one instance that are remembered.
 pub(crate) const UNANSWERED_MAX: usize = 8;

@@ -139,6 +139,9 @@ impl Watch {
             }
             Probed::NotAsked(why) => {
                 self.schedule.not_sent(now, policy);
+                if let Some(trouble) = self.trouble.as_mut().filter(|_| self.state != State::Down) {
+                    trouble.note_not_sent(now, policy);
+                }
                 self.detail = Some(why);
                 true
             }

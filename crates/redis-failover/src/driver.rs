@@ -9,8 +9,7 @@ use std::future::poll_fn;
 use std::time::Duration;
 
 use failover_core::action::Action;
-use failover_core::addr::Addr;
-use failover_core::event::{Answer, CommandResult, Event, ProbeSeq, ProposalId, RequestId};
+use failover_core::event::{Answer, CommandResult, Event, ProposalId, RequestId};
 use failover_core::journal::Recorded;
 use failover_core::node::{GroupName, Leadership, NodeId, Token};
 use failover_core::notice::Notice;
@@ -33,10 +32,6 @@ use crate::requests::Waiting;
 
 /// The number of the request that registers the configured groups.
 pub(crate) const FIRST_REQUEST: RequestId = 0;
-/// Maximum number of events that are handled before the clock is read again.
-const BATCH_EVENTS_MAX: usize = 256;
-/// Maximum number of instances that are probed before urgent events are handled. Each takes about ten microseconds.
-const ASKED_AT_ONCE_MAX: usize = 64;
 /// How often some of the groups get new ages and offsets, even if nothing has changed.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum and minimum number of groups that are refreshed at once.
@@ -86,8 +81,6 @@ struct Round {
     next_request: RequestId,
     refreshed: Option<GroupName>,
     words: Vec<DeferredMessage>,
-    /// Probes that are sent after urgent events are handled.
-    later: VecDeque<(GroupName, Addr, ProbeSeq)>,
 }
 
 impl Driver {
@@ -107,7 +100,6 @@ impl Driver {
             next_request: FIRST_REQUEST,
             refreshed: None,
             words: Vec::new(),
-            later: VecDeque::new(),
         };
         let mut refresh = tokio::time::interval(REFRESH_INTERVAL);
         refresh.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -122,6 +114,7 @@ impl Driver {
                 timer.as_mut().reset(self.clock.instant(at));
             }
             timer_at = at;
+            let is_due = at.is_some_and(|at| at <= self.clock.now());
             let mut answers = false;
             loop {
                 tokio::select! {
@@ -144,10 +137,9 @@ impl Driver {
                         continue;
                     }
                     () = poll_fn(|cx| self.instances.poll_hear(cx, &mut round.at_once)) => {}
-                    () = tokio::task::yield_now(), if answers || !round.later.is_empty() => {
-                        self.ask_later(&mut round);
-                    }
-                    () = &mut timer => timer_at = None,
+                    // The tasks of the servers get their turn before more groups are woken.
+                    () = tokio::task::yield_now(), if answers || is_due => {}
+                    () = &mut timer, if !is_due => timer_at = None,
                 }
                 break;
             }
@@ -155,16 +147,15 @@ impl Driver {
         }
     }
 
-    /// Takes the other waiting events, urgent ones first.
+    /// Takes all other waiting events, urgent ones first. An answer that stayed unread would count as silence.
     fn gather(&mut self, round: &mut Round) {
-        while round.at_once.len() < BATCH_EVENTS_MAX {
+        let waiting = self.heard.len() + self.lanes.urgent.len() + self.lanes.routine.len();
+        for _ in 0..waiting {
             let next = self.heard.try_recv();
             let next = next.or_else(|_| self.lanes.urgent.try_recv());
-            let next = next.or_else(|_| self.lanes.routine.try_recv());
-            let Ok(event) = next else { break };
-            round.at_once.push_back(event);
+            round.at_once.extend(next.or_else(|_| self.lanes.routine.try_recv()));
         }
-        self.instances.hear(&mut round.at_once);
+        self.instances.hear_all(&mut round.at_once);
     }
 
     /// Handles all waiting events, lets time pass, carries out every action, and publishes the changed groups.
@@ -329,28 +320,11 @@ impl Driver {
         }));
     }
 
-    /// Sends some of the postponed probes.
-    fn ask_later(&mut self, round: &mut Round) {
-        for _ in 0..ASKED_AT_ONCE_MAX {
-            let Some((group, addr, seq)) = round.later.pop_front() else { return };
-            // The instance may have been removed meanwhile.
-            if self.instances.knows(&addr) {
-                self.instances.probe(&group, &addr, seq, false);
-            }
-        }
-    }
-
     async fn drain(&mut self, round: &mut Round) {
-        let mut asked = 0;
         while let Some(action) = self.fleet.poll() {
             match action {
                 Action::Probe { group, addr, seq, fresh } => {
-                    if fresh || asked < ASKED_AT_ONCE_MAX {
-                        asked += 1;
-                        self.instances.probe(&group, &addr, seq, fresh);
-                    } else {
-                        round.later.push_back((group, addr, seq));
-                    }
+                    self.instances.probe(&group, &addr, seq, fresh);
                 }
                 Action::Forget { addr } => {
                     self.instances.forget(&addr);

@@ -1,21 +1,16 @@
 //! A group with the fleet's bookkeeping for it.
 
-use std::collections::BTreeSet;
-
 use crate::group::Group;
 use crate::node::GroupName;
-use crate::schedule::Crowd;
+use crate::schedule::{Crowd, Timer, Timers};
 use crate::time::Time;
-
-/// The next timeout of each group, earliest first.
-pub(super) type Timers = BTreeSet<(Time, GroupName)>;
 
 /// One group of the fleet.
 #[derive(Debug)]
 pub(super) struct Seat {
     pub(super) group: Group,
     /// When the timer of the group fires next.
-    armed: Option<Time>,
+    armed: Option<Timer>,
     /// How many of its instances were in trouble when they were counted last.
     in_trouble: usize,
 }
@@ -27,18 +22,12 @@ impl Seat {
 
     /// Sets the timer to the next timeout of the group.
     pub(super) fn rearm(&mut self, now: Time, name: &GroupName, timers: &mut Timers) {
-        let at = self.group.poll_timeout();
-        // A timer that is due may have been taken from the set.
-        if self.armed != at || self.armed <= Some(now) {
-            self.arm(at, name, timers);
+        let is_urgent = self.in_trouble > 0 || !self.group.is_idle();
+        let timer = self.group.poll_timeout().map(|at| Timer { at, is_urgent });
+        // A timer that is due may have been taken from its queue.
+        if self.armed != timer || timer.is_some_and(|timer| timer.at <= now) {
+            timers.replace(name, std::mem::replace(&mut self.armed, timer), timer);
         }
-    }
-
-    fn arm(&mut self, at: Option<Time>, name: &GroupName, timers: &mut Timers) {
-        if let Some(before) = std::mem::replace(&mut self.armed, at) {
-            timers.remove(&(before, name.clone()));
-        }
-        timers.extend(at.map(|at| (at, name.clone())));
     }
 
     /// Updates the number of failing instances.
@@ -49,13 +38,13 @@ impl Seat {
 
     /// Takes a removed group out of the timers and the count of failing instances.
     pub(super) fn vacate(
-        mut self,
+        self,
         now: Time,
         name: &GroupName,
         crowd: &mut Crowd,
         timers: &mut Timers,
     ) -> Group {
-        self.arm(None, name, timers);
+        timers.replace(name, self.armed, None);
         crowd.recount(now, self.in_trouble, 0);
         self.group
     }

@@ -86,7 +86,7 @@ impl Alarm {
 
 impl Group {
     /// Whether no operation is in progress, on this node or in the record.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.lead.work().is_idle() && self.record.saga.is_none()
     }
 

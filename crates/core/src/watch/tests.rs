@@ -343,6 +343,21 @@ fn a_want_of_our_own_is_no_silence_of_theirs() {
 }
 
 #[test]
+fn an_instance_in_doubt_is_not_down_until_this_node_can_open_a_connection() {
+    let mut watch = heard();
+    watch.ended(at(2));
+    for ms in 2..10_000 {
+        if let Some((seq, _)) = watch.due(at(ms), &policy()) {
+            watch.probed(at(ms), seq, Probed::NotAsked("no descriptors".to_owned()), &policy());
+        }
+        watch.update(at(ms), &policy());
+        assert_eq!(watch.state(), State::Up, "after {ms} ms");
+    }
+    pass(&mut watch, 10_000, 14_000);
+    assert_eq!(watch.state(), State::Down, "these probes were sent");
+}
+
+#[test]
 fn one_that_answers_without_a_word_about_itself_is_not_asked_as_fast_as_it_answers() {
     let mut watch = heard();
     let mut asked = 0;

@@ -86,6 +86,14 @@ impl Outage {
         self.tried_fresh = true;
     }
 
+    /// This node could not open a connection. Unless an earlier one was accepted or timed out, only the old connection is known
+    /// to have failed, so the time until the instance is down begins again.
+    pub(super) fn note_not_sent(&mut self, now: Time, policy: &Policy) {
+        if !self.accepted && !self.unreached {
+            self.not_before = self.not_before.max(now + policy.max_down_time);
+        }
+    }
+
     /// The instance had the time to answer and did not, which proves as much as another refusal.
     pub(super) fn note_proven(&mut self) {
         self.unproven = false;
@@ -100,7 +108,7 @@ impl Outage {
         refused_at: Option<Time>,
         policy: &Policy,
     ) -> bool {
-        self.not_before = now + policy.corroboration_timeout;
+        self.not_before = self.not_before.max(now + policy.corroboration_timeout);
         let is_recent = refused_at.is_some_and(|at| now.since(at) <= policy.dead_interval);
         if was_down && self.refused.is_some() && is_recent {
             return false;

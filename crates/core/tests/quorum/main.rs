@@ -1,6 +1,7 @@
 //! Several voters, at the level of the fleet: whose word counts, and how a new leader goes on.
 
 mod desk;
+mod overload;
 mod resume;
 mod rush;
 mod slow;

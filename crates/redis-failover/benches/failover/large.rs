@@ -72,6 +72,24 @@ pub(crate) fn together(bench: &Bench) -> Vec<Row> {
     rows
 }
 
+/// A node that is told to probe several times as often as it can.
+pub(crate) fn overload(bench: &Bench) -> Vec<Row> {
+    raise_file_limit();
+    let groups = if bench.quick { 1000 } else { 5000 };
+    let (fleet, dir) = (Fleet::start(groups), temporary_dir());
+    let config = format!("-config={}", write_config(&dir, &fleet));
+    let daemon = bench.start(&[&config, "-check_interval=50", "-max_down_time=3"]);
+    wait_until_all_are_healthy(&daemon, groups);
+    let cost = measure(bench, "overloaded", daemon.pid(), &fleet);
+    let history = daemon.get("/v1/history").json;
+    assert_eq!(history["history"], serde_json::json!([]), "nothing is done to healthy groups");
+    let gaps = failovers(bench, &daemon, groups);
+    vec![
+        bench.row("overloaded node, CPU", "% of a core", cost.percent, Target::None, ""),
+        bench.row(&format!("overloaded node, {}", name(groups)), "ms", gaps, Target::None, ""),
+    ]
+}
+
 fn three(bench: &Bench) -> Cluster {
     Cluster::plan(NODES)
         .with_binary(&bench.binary)

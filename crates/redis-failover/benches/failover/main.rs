@@ -2,7 +2,7 @@
 //!
 //! Prints one table and writes `target/bench.json` of the workspace. Names on the command line
 //! (`kill9 hang shutdown leader switchover return hundred idle large`, each beside Sentinel; `single flicker busy
-//! obstacles flood front emptied fencing together fleets commit tls stores takeover`) run these alone. From the environment:
+//! obstacles flood front emptied fencing together overload fleets commit tls stores takeover`) run these alone. From the environment:
 //!
 //! - `BENCH_QUICK=1`: few runs, to try the benchmark itself;
 //! - `BENCH_ALONE=1`: without Sentinel, which takes most of the time;
@@ -50,7 +50,7 @@ use table::Row;
 /// A name on the command line and what it runs.
 type Scenario = (&'static str, fn(&Bench) -> Vec<Row>);
 
-const SCENARIOS: [Scenario; 23] = [
+const SCENARIOS: [Scenario; 24] = [
     ("kill9", faults::kill9),
     ("hang", faults::hang),
     ("shutdown", faults::shutdown),
@@ -69,6 +69,7 @@ const SCENARIOS: [Scenario; 23] = [
     ("idle", idle::idle),
     ("large", large::large),
     ("together", large::together),
+    ("overload", large::overload),
     ("fleets", fleets::fleets),
     ("commit", cluster::commit),
     ("tls", tls::kill9),

@@ -26,7 +26,7 @@ use super::probe::{ProbeContext, ProbeTask, told};
 use crate::clock::Clock;
 use crate::tls::Tls;
 
-/// Maximum number of connections that are read before urgent events are handled. Each takes some microseconds.
+/// Maximum number of connections that are returned by one call of the epoll.
 const HEARD_AT_ONCE_MAX: usize = 64;
 /// The flags of a connection that has ended.
 const ENDS: epoll::EventFlags =
@@ -120,11 +120,6 @@ impl Instances {
         })
     }
 
-    /// Whether this server has a task.
-    pub(crate) fn knows(&self, addr: &Addr) -> bool {
-        self.places.contains_key(addr)
-    }
-
     /// Stops the task of a server and closes its connections.
     pub(crate) fn forget(&mut self, addr: &Addr) {
         if let Some(number) = self.places.remove(addr) {
@@ -190,8 +185,18 @@ impl Instances {
         }
     }
 
-    /// Adds the events for data on lent connections. Returns whether there was any.
-    pub(crate) fn hear(&mut self, events: &mut VecDeque<Event>) -> bool {
+    /// Adds the events for all data that has arrived on lent connections.
+    pub(crate) fn hear_all(&mut self, events: &mut VecDeque<Event>) {
+        for _ in 0..=self.all.len() / HEARD_AT_ONCE_MAX {
+            self.hear(events);
+            if !self.has_more {
+                return;
+            }
+        }
+    }
+
+    /// Adds the events for data on some lent connections. Returns whether there was any.
+    fn hear(&mut self, events: &mut VecDeque<Event>) -> bool {
         let nothing =
             epoll::Event { flags: epoll::EventFlags::empty(), data: epoll::EventData::new_u64(0) };
         let mut woken = [nothing; HEARD_AT_ONCE_MAX];
