@@ -11,7 +11,6 @@ mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
-use std::fs::File;
 use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -143,7 +142,7 @@ impl Store {
         Ok(Opened { store, thread, meta })
     }
 
-    fn start(file: StoreFile, lock: File, mirror: Mirror) -> (Self, StoreThread) {
+    fn start(file: StoreFile, lock: disk::StoreLock, mirror: Mirror) -> (Self, StoreThread) {
         let (sender, jobs) = mpsc::channel(JOBS_MAX);
         let failure = DiskFailure::default();
         let (last, written) = watch::channel(mirror.last_log_id());

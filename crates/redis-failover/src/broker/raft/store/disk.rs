@@ -93,7 +93,7 @@ struct VersionOnly {
 pub(super) struct OpenedDisk {
     pub(super) file: StoreFile,
     /// Prevents that another process opens the store.
-    pub(super) lock: File,
+    pub(super) lock: StoreLock,
     pub(super) meta: Meta,
     pub(super) mirror: Mirror,
 }
@@ -116,6 +116,7 @@ pub(super) fn open(dir: &Path, addr: &Addr) -> Result<OpenedDisk, OpenError> {
         Errno::WOULDBLOCK => place.locked(),
         error => place.unwritable(&error.into()),
     })?;
+    let lock = StoreLock(lock);
     let (bytes, content);
     match fs::read(&place.path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -137,6 +138,16 @@ pub(super) fn open(dir: &Path, addr: &Addr) -> Result<OpenedDisk, OpenError> {
     let file = file.map_err(|error| place.unwritable(&error))?;
     place.mark(&meta)?;
     Ok(OpenedDisk { file, lock, meta, mirror })
+}
+
+/// A locked file, which is unlocked when this is dropped.
+pub(super) struct StoreLock(pub(super) File);
+
+impl Drop for StoreLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that is being started has a copy of the descriptor, which keeps the lock.
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
 }
 
 /// The files of a store.

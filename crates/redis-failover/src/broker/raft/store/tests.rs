@@ -1,4 +1,4 @@
-use std::fs;
+use std::fs::{self, File};
 use std::path::PathBuf;
 
 use openraft::CommittedLeaderId;
@@ -211,6 +211,15 @@ async fn two_cannot_have_one_store() {
     open(dir.path());
 }
 
+#[test]
+fn a_descriptor_that_a_child_inherited_does_not_keep_the_lock() {
+    let dir = TempDir::new().expect("directory");
+    let first = disk::open(dir.path(), &addr()).expect("open");
+    let _inherited = first.lock.0.try_clone().expect("a descriptor");
+    drop(first);
+    open(dir.path());
+}
+
 #[tokio::test]
 async fn the_store_of_another_node_is_refused() {
     let dir = filled().await;
@@ -237,7 +246,7 @@ fn a_directory_that_cannot_be_made_is_named() {
 #[tokio::test]
 async fn a_full_disk_is_the_end_and_says_so() {
     let dir = TempDir::new().expect("directory");
-    let lock = || File::create(dir.path().join("lock")).expect("file");
+    let lock = || disk::StoreLock(File::create(dir.path().join("lock")).expect("file"));
     let full = StoreFile::full("/data/record.log".into());
     let (mut store, _thread) = Store::start(full, lock(), Mirror::default());
     assert_eq!(store.failure().get(), None);

@@ -2,13 +2,13 @@
 //!
 //! All jobs that wait when a write begins are written in one frame.
 
-use std::fs::File;
 use std::io;
 use std::sync::{Arc, OnceLock};
 
 use openraft::storage::LogFlushed;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::disk::StoreLock;
 use super::file::{Name, StoreChange, StoreFile};
 use crate::broker::raft::types::{LogId, Types};
 
@@ -69,7 +69,7 @@ pub(crate) type DiskFailure = Arc<OnceLock<String>>;
 pub(super) struct DiskWriter {
     pub(super) file: StoreFile,
     /// Locks the store for this process while the thread runs.
-    pub(super) _lock: File,
+    pub(super) _lock: StoreLock,
     pub(super) jobs: mpsc::Receiver<WriteJob>,
     /// The last entry that is on disk.
     pub(super) written: watch::Sender<Option<LogId>>,
