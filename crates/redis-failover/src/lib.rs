@@ -95,6 +95,8 @@ mod peers;
 mod published;
 mod redis;
 mod requests;
+#[cfg(test)]
+mod reserved_port;
 mod resolve;
 mod restored;
 mod sentinel;

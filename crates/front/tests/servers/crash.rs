@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use failover_front::{Route, Settings};
 
-use crate::rig::Rig;
+use crate::rig::{Rig, wait_for_blocked};
 
 #[tokio::test]
 async fn only_writes_that_were_sent_and_not_answered_are_unknown() {
@@ -18,6 +18,7 @@ async fn only_writes_that_were_sent_and_not_answered_are_unknown() {
     assert_eq!(busy.ask("PING").await, "+PONG");
     let mut pops = rig.client().await;
     pops.send("BLPOP none 0").await;
+    wait_for_blocked(&rig.master, 1).await;
     rig.wait_for_replica().await;
     rig.master.suspend();
     busy.send("GET a|INCR a|GET a|MULTI|INCR a|EXEC|GET a").await;

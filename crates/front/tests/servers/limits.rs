@@ -3,30 +3,11 @@
 use std::time::Duration;
 
 use failover_front::{Role, Route, Settings};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::rig::{PATIENCE, Rig, Server};
+use crate::rig::{Rig, wait_for_blocked};
 
 const HOLD_MAX: Duration = Duration::from_secs(2);
-
-async fn wait_for_blocked(server: &Server, count: usize) {
-    let expected = format!("blocked_clients:{count}");
-    let waiting = async {
-        let mut client = server.client().await;
-        loop {
-            client.send("INFO clients|PING").await;
-            loop {
-                match client.line().await {
-                    line if line == expected => return,
-                    line if line == "+PONG" => break,
-                    _ => {}
-                }
-            }
-            sleep(Duration::from_millis(2)).await;
-        }
-    };
-    timeout(PATIENCE, waiting).await.expect(&expected);
-}
 
 #[tokio::test]
 async fn a_blocked_client_that_goes_away_takes_no_element() {

@@ -19,7 +19,7 @@ const CASES: &[(&str, &str, &str, &str)] = &[
     ("CLIENT SETNAME ann", "+OK", "INCR k|CLIENT GETNAME", ":1 $3 ann"),
     ("WATCH l|MULTI|INCR l", "+OK +OK +QUEUED", "EXEC|INCR l", "*-1 :1"),
     ("HELLO 3 SETNAME bob", "%7", "INCR m|CLIENT GETNAME|HGETALL none", ":1 $3 bob %0"),
-    ("", "", "INCR n|WAIT 1 2000", ":1 :1"),
+    ("", "", "INCR n|WAIT 1 9000", ":1 :1"),
     ("INCR o", ":1", "FLUSHALL|INCR p", "+OK :1"),
 ];
 

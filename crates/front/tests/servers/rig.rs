@@ -59,6 +59,20 @@ impl Server {
         assert!(self.ask(&format!("REPLICAOF {host} {port}")).await.starts_with("+OK"));
     }
 
+    /// Ends a pause, and returns when the held requests are answered. It blocks the thread of the front, whose short wait
+    /// for these replies would otherwise run out on a busy machine.
+    fn unpause(&self) {
+        use std::io::{Read as _, Write as _};
+        let mut stream = std::net::TcpStream::connect(&self.addr).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        for (request, expected) in [("CLIENT UNPAUSE\r\n", "+OK\r\n"), ("PING\r\n", "+PONG\r\n")] {
+            stream.write_all(request.as_bytes()).unwrap();
+            let mut reply = vec![0; expected.len()];
+            stream.read_exact(&mut reply).unwrap();
+            assert_eq!(String::from_utf8_lossy(&reply), expected);
+        }
+    }
+
     /// Stops the process, so that requests wait in its socket.
     pub(crate) fn suspend(&self) {
         let status = Command::new("kill").args(["-STOP", &self.process.id().to_string()]).status();
@@ -92,6 +106,26 @@ impl Drop for Server {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+/// Waits until exactly this many clients of a server are blocked.
+pub(crate) async fn wait_for_blocked(server: &Server, count: usize) {
+    let expected = format!("blocked_clients:{count}");
+    let waiting = async {
+        let mut client = server.client().await;
+        loop {
+            client.send("INFO clients|PING").await;
+            loop {
+                match client.line().await {
+                    line if line == expected => return,
+                    line if line == "+PONG" => break,
+                    _ => {}
+                }
+            }
+            sleep(Duration::from_millis(2)).await;
+        }
+    };
+    timeout(PATIENCE, waiting).await.expect(&expected);
 }
 
 /// A client that sees every byte.
@@ -212,9 +246,10 @@ impl Rig {
         assert_eq!(self.replica.ask("REPLICAOF NO ONE").await, "+OK");
         std::mem::swap(&mut self.master, &mut self.replica);
         self.lead_to_master();
+        // The front sees the new route, and begins to wait for the replies of the old master.
+        tokio::task::yield_now().await;
+        self.replica.unpause();
         let mut old = self.replica.client().await;
-        old.send("CLIENT UNPAUSE|PING").await;
-        old.expect("+OK +PONG").await;
         old.send("CLIENT KILL TYPE normal").await;
         old.line().await;
         self.wait_for_replica().await;

@@ -264,7 +264,16 @@ mod tests {
         let body = format!("sleep 600 & echo $! > {}; wait", pid_file.display());
         let limits =
             ScriptLimits { timeout: Duration::from_millis(500), ..ScriptLimits::default() };
-        let (end, took) = run(&body, limits).await;
+        let mut running = std::pin::pin!(run(&body, limits));
+        // The first poll starts the script. Only a later one can kill it, however long it takes to start its child.
+        assert!(futures_util::poll!(running.as_mut()).is_pending());
+        let started = async {
+            while !std::fs::read_to_string(&pid_file).is_ok_and(|pid| pid.ends_with('\n')) {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        timeout(Duration::from_secs(5), started).await.expect("it starts its child");
+        let (end, took) = running.await;
         assert!(matches!(&end, ScriptEnd::Killed { why } if why.contains("too long")), "{end:?}");
         assert!(took < Duration::from_secs(5), "{took:?}");
         let pid = std::fs::read_to_string(pid_file).expect("it was started");
@@ -290,9 +299,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_background_child_that_keeps_the_pipe_holds_nobody_up() {
-        let (end, took) = run("sleep 2 & echo done >&2; exit 0", ScriptLimits::default()).await;
+        // The child lives until the script is deleted, which happens after the run.
+        let body = r#"while [ -e "$0" ]; do sleep 0.1; done & echo done >&2; exit 0"#;
+        let running = timeout(Duration::from_secs(5), run(body, ScriptLimits::default()));
+        let (end, _) = running.await.expect("the child is not waited for");
         assert_eq!(exited(end), (0, "done".to_owned()));
-        assert!(took < Duration::from_secs(1), "{took:?}");
     }
 
     #[tokio::test]

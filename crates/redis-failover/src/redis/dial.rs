@@ -106,6 +106,7 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     use super::*;
+    use crate::reserved_port::reserve;
 
     #[tokio::test]
     async fn a_name_refuses_when_none_of_its_addresses_accepts() {
@@ -115,8 +116,7 @@ mod tests {
         let closed = SocketAddr::from(([127, 0, 0, 2], open.port()));
         let connection = connect_first(&[closed, open]).await.ok().expect("the second accepts");
         assert_eq!(connection.dialogue.socket(), open);
-        drop(listener);
-        assert!(matches!(connect_first(&[closed, open]).await, Err(ConnectError::Refused)));
+        assert!(matches!(connect_first(&[closed, reserve()]).await, Err(ConnectError::Refused)));
     }
 
     #[tokio::test]

@@ -23,7 +23,8 @@ async function guard(groups) {
   await writeFile(file, text.join('\n'));
   const node = await rig.program([`-config=${file}`, ...QUICK]);
   const isReady = ({ successor, severity }) => successor && severity === 'ok';
-  await until('the node knows all servers', async () => (await api(node, 'v1/groups')).groups.every(isReady));
+  const countReady = async () => (await api(node, 'v1/groups')).groups.filter(isReady).length;
+  await until('the node knows all servers', async () => (await countReady()) === Object.keys(groups).length);
   return node;
 }
 
@@ -84,15 +85,17 @@ test('a switchover by mouse, and one by keyboard alone', async () => {
   const press = async (...keys) => {
     for (const key of keys) await page.keyboard.press(key);
   };
+  const focused = (locator) => locator.evaluate((node) => node === document.activeElement);
   // Until the old master is a replica that could take over again.
   await page.getByText(`${master.addr} would take over.`).waitFor();
   await press('Escape', '/');
+  // The list is shown by a later event, which further keys could overtake.
+  await until('the search has the focus', () => focused(page.getByRole('searchbox')));
   await page.keyboard.type('cac');
   assert.equal(await page.getByRole('searchbox').inputValue(), 'cac');
   await press('ArrowDown', 'Enter');
   const button = page.getByRole('button', { name: 'Switch over…' });
   await button.waitFor();
-  const focused = (locator) => locator.evaluate((node) => node === document.activeElement);
   await until('the button has the focus', async () => (await focused(button)) || (await press('Tab')));
   await press('Enter');
   const act = dialog(page).getByRole('button', { name: `Switch over to ${master.addr}` });

@@ -2,12 +2,12 @@
 
 mod founders;
 mod long_entries;
+mod membership;
 mod rivals;
 mod survivors;
 
 use std::net::SocketAddr;
 
-use failover_core::event::RefusalCode;
 use failover_core::node::{GroupName, Leadership, NodeId};
 use failover_core::record::{GroupEntry, Record, Revision};
 use tempfile::TempDir;
@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::*;
+use crate::reserved_port::reserve;
 use crate::resolve::Resolver;
 
 /// The timeout for steps that normally take milliseconds.
@@ -34,11 +35,9 @@ struct Node {
     _port: oneshot::Sender<()>,
 }
 
-/// Addresses that are currently free.
+/// Addresses that no other test gets, even while their nodes are stopped.
 fn addrs(count: usize) -> Vec<Addr> {
-    let bind = || std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let listeners: Vec<_> = (0..count).map(|_| bind()).collect();
-    listeners.iter().map(|listener| listener.local_addr().expect("address").into()).collect()
+    (0..count).map(|_| Addr::from(reserve())).collect()
 }
 
 fn settings(addr: &Addr, cluster: &[Addr], dir: &TempDir) -> RaftSettings {
@@ -214,6 +213,7 @@ async fn one_node_alone_leads_and_remembers() {
     assert!(nodes[0].broker.allows(token));
     nodes[0].broker.stop().await;
     until("it says so", &mut nodes, |nodes| nodes[0].leadership == Leadership::None).await;
+    until("it has ended", &mut nodes, |nodes| nodes[0].broker.ended().borrow().is_some()).await;
     assert_eq!(*nodes[0].broker.ended().borrow(), Some(Ended::Stopped));
     assert!(!nodes[0].broker.allows(token));
     drop(nodes);
@@ -361,69 +361,6 @@ async fn a_member_that_lost_its_store_is_another_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_come_and_go() {
-    let dir = TempDir::new().expect("directory");
-    let addrs = addrs(5);
-    let mut nodes = three(&addrs, &dir).await;
-    let at = leader(&nodes).expect("leader");
-    let (leading, following) = (nodes[at].broker.clone(), nodes[(at + 1) % 3].broker.clone());
-
-    let refused = following.add(&addrs[3], None).await.expect_err("it does not lead");
-    assert_eq!(refused.code, RefusalCode::NoLeader);
-    let error = leading.add(&addrs[3], None).await.expect_err("nobody is there");
-    assert!(error.to_string().contains("start it first"), "{error}");
-    let error = leading.add(&addrs[1], None).await.expect_err("a member");
-    assert!(error.to_string().contains("is a member already"), "{error}");
-    let error = leading.remove(&addrs[4]).await.expect_err("no member");
-    assert!(error.to_string().contains("is not a member"), "{error}");
-
-    // The new node's list names existing members, so it waits to be added.
-    nodes.push(start(settings(&addrs[3], &addrs[..3], &dir)).await);
-    sleep(Duration::from_millis(300)).await;
-    assert_eq!(leading.add(&addrs[3], None).await, Ok(()));
-    until("four are whole", &mut nodes, |nodes| whole(nodes, 1)).await;
-
-    let out = nodes.remove((leader(&nodes).expect("leader") + 1) % 4);
-    let leading = nodes[leader(&nodes).expect("leader")].broker.clone();
-    assert_eq!(leading.remove(out.addr()).await, Ok(()));
-    until("three are whole", &mut nodes, |nodes| whole(nodes, 1)).await;
-    let mut removed = [out];
-    until("it sees that it is none", &mut removed, |nodes| {
-        nodes[0].leadership == Leadership::None && nodes[0].broker.problem().is_some()
-    })
-    .await;
-    // A busy host causes an occasional election. A disruptive node would cause them continuously.
-    for second in 1.. {
-        let term = leading.term();
-        sleep(Duration::from_secs(1)).await;
-        until("three are whole still", &mut nodes, |nodes| whole(nodes, 1)).await;
-        if leading.term() == term {
-            break;
-        }
-        assert!(second < 10, "it disturbs the others");
-    }
-
-    nodes.push(start(settings(&addrs[4], &addrs[..3], &dir)).await);
-    let at = leader(&nodes).expect("leader");
-    let replaced = nodes.remove((at + 1) % 3);
-    let leading = nodes[leader(&nodes).expect("leader")].broker.clone();
-    assert_eq!(leading.add(&addrs[4], Some(replaced.addr())).await, Ok(()));
-    until("the new one is in its place", &mut nodes, |nodes| whole(nodes, 1)).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_can_take_itself_out() {
-    let dir = TempDir::new().expect("directory");
-    let addrs = addrs(3);
-    let mut nodes = three(&addrs, &dir).await;
-    let leading = nodes.remove(leader(&nodes).expect("leader"));
-    assert_eq!(leading.broker.remove(leading.addr()).await, Ok(()));
-    until("the others go on", &mut nodes, |nodes| whole(nodes, 1)).await;
-    let mut removed = [leading];
-    until("it does not lead", &mut removed, |nodes| nodes[0].leadership == Leadership::None).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_configured_node_is_taken_in_by_itself() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(2);
@@ -454,8 +391,10 @@ async fn a_survivor_goes_on_with_the_record_and_without_the_others() {
 
     // A removed node returns with its old store. It and the cluster ignore each other's messages.
     let mut back = vec![start(settings(&addrs[1], &addrs[..3], &dir)).await];
-    until("it is told", &mut back, |nodes| nodes[0].broker.problem().is_some()).await;
-    assert!(back[0].broker.problem().is_some_and(|why| why.contains("belongs to the cluster")));
+    until("it is told", &mut back, |nodes| {
+        nodes[0].broker.problem().is_some_and(|why| why.contains("belongs to the cluster"))
+    })
+    .await;
     until("both are there still", &mut nodes, |nodes| whole(nodes, 1)).await;
 
     nodes.remove(0).end().await;

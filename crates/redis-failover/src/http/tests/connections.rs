@@ -13,6 +13,7 @@ use super::*;
 use crate::config::ListenAddr;
 use crate::http::{Limits, serve};
 use crate::listen::Listener;
+use crate::reserved_port::reserve;
 
 const SHORT: Duration = Duration::from_millis(300);
 const LONG: Duration = Duration::from_secs(30);
@@ -25,8 +26,8 @@ struct Server {
 
 /// All limits are long, except those that a test shortens.
 async fn start(rig: &Rig, limits: impl FnOnce(&mut Limits)) -> Server {
-    let any: ListenAddr = "127.0.0.1:0".parse().expect("an address");
-    let listener = Listener::open(&any, None).await.expect("a free port");
+    let ours: ListenAddr = reserve().to_string().parse().expect("an address");
+    let listener = Listener::open(&ours, None).await.expect("a free port");
     let addr = listener.local_addr().expect("an address");
     let mut context = rig.context.clone();
     context.limits = Limits {
@@ -228,10 +229,14 @@ async fn more_requests_than_places_wait_and_none_is_broken_off() {
         (limits.connections_max, limits.answer_timeout) = (1, SHORT);
     })
     .await;
-    let mut busy = [server.connect().await, server.connect().await, server.connect().await];
-    for stream in &mut busy {
-        write(stream, "POST /master?masters=127.0.0.1:1 HTTP/1.1\r\nHost: x\r\n\r\n").await;
-    }
+    // Blocking calls keep the server from running, so its limit for a first request cannot pass before they are sent.
+    let mut busy = [(); 3].map(|()| {
+        let mut stream = std::net::TcpStream::connect(server.addr).expect("a connection");
+        let request = b"POST /master?masters=127.0.0.1:1 HTTP/1.1\r\nHost: x\r\n\r\n";
+        std::io::Write::write_all(&mut stream, request).expect("written");
+        stream.set_nonblocking(true).expect("a socket");
+        TcpStream::from_std(stream).expect("a runtime")
+    });
     for stream in &mut busy {
         assert!(until(stream, "\r\n").await.starts_with("HTTP/1.1 504"));
     }

@@ -1,6 +1,7 @@
 //! Calls that are answered.
 
 use super::*;
+use crate::reserved_port::reserve;
 
 #[tokio::test]
 async fn both_lanes_with_and_without_a_secret() {
@@ -106,8 +107,9 @@ async fn one_connection_is_kept_for_many_calls() {
 
 #[tokio::test]
 async fn it_connects_again_after_the_other_node_was_started_again() {
-    let node = Node::start(None).await;
-    let (to, socket) = (node.addr.clone(), node.socket().to_string());
+    let socket = reserve().to_string();
+    let node = Node::start_at(&socket, None).await;
+    let to = node.addr.clone();
     let peers = peers(None);
     assert_eq!(say(&peers, &to, "here").await, echo("here"));
     node.stop().await;

@@ -1,11 +1,11 @@
 //! Calls that are not answered, and what is known of them.
 
 use super::*;
+use crate::reserved_port::reserve;
 
 #[tokio::test]
 async fn refused_is_not_sent() {
-    let (listener, to) = listener().await;
-    drop(listener);
+    let to = Addr::from(reserve());
     let why = not_sent(say(&peers(None), &to, "x").await);
     assert!(why.contains(&to.to_string()) && why.contains("cannot be connected to"), "{why}");
 }
@@ -26,8 +26,8 @@ async fn an_answer_that_takes_too_long_is_unknown() {
     let call = peers.call(&node.addr, Lane::Talk, b"sleep 60000".to_vec(), limit);
     let why = unknown(call.await);
     assert!(why.contains("was not answered within 50 ms"), "{why}");
-    assert_eq!(node.heard(), 2);
     assert_eq!(say(&peers, &node.addr, "y").await, echo("y"), "the connection is as good as ever");
+    assert_eq!(node.heard(), 3, "the unanswered call arrived too");
 }
 
 #[tokio::test]
@@ -91,6 +91,13 @@ async fn a_connection_that_ends_fails_its_calls_at_once() {
 async fn a_node_that_stands_still_holds_nobody_up() {
     let (listener, to) = listener().await;
     let peers = peers(None);
+    // The connection is opened first, so that the handshake does not use up the time of the calls below.
+    let _opening = tokio::spawn({
+        let (peers, to) = (peers.clone(), to.clone());
+        async move { say(&peers, &to, "first").await }
+    });
+    let (mut wire, _) = accept_by_hand(&listener, None).await;
+    wire.reader.next().await.expect("a call").expect("a frame");
     let clock = Clock::start();
     let limit = Duration::from_millis(300);
     let mut calls = JoinSet::new();
@@ -100,7 +107,6 @@ async fn a_node_that_stands_still_holds_nobody_up() {
         let (peers, to) = (peers.clone(), to.clone());
         calls.spawn(async move { peers.call(&to, Lane::Talk, vec![0; 64 * 1024], limit).await });
     }
-    let (wire, _) = accept_by_hand(&listener, None).await;
     let results = calls.join_all().await;
     let took = clock.now().since(started);
     assert!(took < Duration::from_secs(10), "{took:?}");

@@ -1,0 +1,90 @@
+//! Requests to add and remove members.
+
+use failover_core::event::RefusalCode;
+
+use super::*;
+
+/// Long enough that the leader keeps its lease on a busy host. Without it, the leader refuses every request.
+const ELECTION_MS: u64 = 800;
+
+fn patient(addr: &Addr, cluster: &[Addr], dir: &TempDir) -> RaftSettings {
+    RaftSettings {
+        election_min_ms: ELECTION_MS,
+        election_max_ms: 2 * ELECTION_MS,
+        ..settings(addr, cluster, dir)
+    }
+}
+
+/// Three nodes with one group, settled.
+async fn patient_three(addrs: &[Addr], dir: &TempDir) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for addr in &addrs[..3] {
+        nodes.push(start(patient(addr, &addrs[..3], dir)).await);
+    }
+    agree(&mut nodes, &[change("first", 0)]).await;
+    until("all have it", &mut nodes, |nodes| whole(nodes, 1)).await;
+    nodes
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_come_and_go() {
+    let dir = TempDir::new().expect("directory");
+    let addrs = addrs(5);
+    let mut nodes = patient_three(&addrs, &dir).await;
+    let at = leader(&nodes).expect("leader");
+    let (leading, following) = (nodes[at].broker.clone(), nodes[(at + 1) % 3].broker.clone());
+
+    let refused = following.add(&addrs[3], None).await.expect_err("it does not lead");
+    assert_eq!(refused.code, RefusalCode::NoLeader);
+    let error = leading.add(&addrs[3], None).await.expect_err("nobody is there");
+    assert!(error.to_string().contains("start it first"), "{error}");
+    let error = leading.add(&addrs[1], None).await.expect_err("a member");
+    assert!(error.to_string().contains("is a member already"), "{error}");
+    let error = leading.remove(&addrs[4]).await.expect_err("no member");
+    assert!(error.to_string().contains("is not a member"), "{error}");
+
+    // The new node's list names existing members, so it waits to be added.
+    nodes.push(start(patient(&addrs[3], &addrs[..3], &dir)).await);
+    sleep(Duration::from_millis(300)).await;
+    assert_eq!(leading.add(&addrs[3], None).await, Ok(()));
+    until("four are whole", &mut nodes, |nodes| whole(nodes, 1)).await;
+
+    let out = nodes.remove((leader(&nodes).expect("leader") + 1) % 4);
+    let leading = nodes[leader(&nodes).expect("leader")].broker.clone();
+    assert_eq!(leading.remove(out.addr()).await, Ok(()));
+    until("three are whole", &mut nodes, |nodes| whole(nodes, 1)).await;
+    let mut removed = [out];
+    until("it sees that it is none", &mut removed, |nodes| {
+        nodes[0].leadership == Leadership::None && nodes[0].broker.problem().is_some()
+    })
+    .await;
+    // A busy host causes an occasional election. A disruptive node would cause them continuously.
+    for round in 1.. {
+        let term = leading.term();
+        sleep(Duration::from_millis(7 * ELECTION_MS)).await;
+        until("three are whole still", &mut nodes, |nodes| whole(nodes, 1)).await;
+        if leading.term() == term {
+            break;
+        }
+        assert!(round < 10, "it disturbs the others");
+    }
+
+    nodes.push(start(patient(&addrs[4], &addrs[..3], &dir)).await);
+    let at = leader(&nodes).expect("leader");
+    let replaced = nodes.remove((at + 1) % 3);
+    let leading = nodes[leader(&nodes).expect("leader")].broker.clone();
+    assert_eq!(leading.add(&addrs[4], Some(replaced.addr())).await, Ok(()));
+    until("the new one is in its place", &mut nodes, |nodes| whole(nodes, 1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_leader_can_take_itself_out() {
+    let dir = TempDir::new().expect("directory");
+    let addrs = addrs(3);
+    let mut nodes = patient_three(&addrs, &dir).await;
+    let leading = nodes.remove(leader(&nodes).expect("leader"));
+    assert_eq!(leading.broker.remove(leading.addr()).await, Ok(()));
+    until("the others go on", &mut nodes, |nodes| whole(nodes, 1)).await;
+    let mut removed = [leading];
+    until("it does not lead", &mut removed, |nodes| nodes[0].leadership == Leadership::None).await;
+}
