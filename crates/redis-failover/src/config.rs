@@ -43,6 +43,8 @@ pub use journal::JournalConfig;
 pub use listen::ListenAddr;
 pub use raft::RaftConfig;
 pub use secrecy::{ExposeSecret, SecretString};
+#[cfg(feature = "cli")]
+pub(crate) use sentinel::DISARMED;
 pub use sentinel::SentinelUser;
 #[cfg(feature = "cli")]
 pub(crate) use sentinel::guarded::keep_own_replicas;

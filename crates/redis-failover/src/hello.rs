@@ -30,10 +30,6 @@ const TOLD_AT_ONCE_MAX: usize = 16;
 /// Maximum time until all of them agree. What is missing then is logged.
 const TOLD_WITHIN: Duration = Duration::from_secs(15);
 
-/// `takeover` adds this to the quorum, which can be restored from the sum. No Sentinel can reach it, so it does not act, but
-/// still answers clients.
-pub(crate) const DISARMED: u32 = 1_000_000;
-
 /// What a Sentinel announces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {

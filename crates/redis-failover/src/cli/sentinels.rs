@@ -7,9 +7,8 @@ use failover_core::addr::Addr;
 
 use super::Environment;
 use crate::config::{
-    ConfigError, Origin, SecretString, parse_server, read_password, split_addresses,
+    ConfigError, DISARMED, Origin, SecretString, parse_server, read_password, split_addresses,
 };
-use crate::hello::DISARMED;
 use crate::redis::{Client, Frame, Unanswered};
 
 const FROM: &str = "from";

@@ -23,6 +23,10 @@ use guarded::Guarded;
 use lines::Lines;
 use node::Node;
 
+/// `takeover` adds this to the quorum, which can be restored from the sum. No Sentinel can reach it, so it does not act, but
+/// still answers clients.
+pub(crate) const DISARMED: u32 = 1_000_000;
+
 /// A user who may log in as a Sentinel client. `Debug` shows digests and no password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SentinelUser {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use failover_core::addr::Addr;
 
+use super::DISARMED;
 use super::lines::{DirectiveLine, Lines, Word};
 use super::node::{Node, is_yes, one};
 use crate::config::draft::GivenGroup;
 use crate::config::{ConfigError, Given, Origin, Setting, Value};
-use crate::hello::DISARMED;
 
 /// Sentinel's defaults for a group. Sentinel does not write default values to its file.
 const DOWN_AFTER_MS: u32 = 30_000;
