@@ -8,14 +8,17 @@
 
 mod check;
 mod codis;
+mod deferred;
 mod draft;
 mod error;
 mod external;
 mod file;
 mod front;
+mod given;
 mod hooks;
 mod journal;
 mod listen;
+mod password;
 mod raft;
 mod reload;
 mod sentinel;
@@ -33,14 +36,16 @@ use failover_core::addr::Addr;
 use failover_core::policy::{GROUP_NAME_BYTES_MAX, Policy};
 
 pub use codis::{CodisConfig, GroupSet, XcodisConfig};
-pub(crate) use draft::{Draft, Given, Password, password_in, read_password};
+pub(crate) use draft::Draft;
 pub use error::{ConfigError, Origin};
 pub use external::{EtcdConfig, ZkConfig};
 pub(crate) use file::read as read_file;
 pub use front::FrontConfig;
+pub(crate) use given::Given;
 pub use hooks::{ScriptLimits, Scripts, WEBHOOKS_MAX, WebhookConfig};
 pub use journal::JournalConfig;
 pub use listen::ListenAddr;
+pub(crate) use password::{Password, password_in, read_password};
 pub use raft::RaftConfig;
 pub use secrecy::{ExposeSecret, SecretString};
 #[cfg(feature = "cli")]

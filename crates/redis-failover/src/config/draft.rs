@@ -2,105 +2,13 @@
 //! place.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read;
-use std::path::{Path, PathBuf};
 
-use failover_core::addr::Addr;
-use failover_core::policy::InstancePolicy;
-use secrecy::SecretString;
-
+use super::deferred::{DeferredValues, DraftLogin};
+use super::given::{Given, GivenFile, GivenFront, GivenGroup, GivenWebhook};
 use super::sentinel::SentinelFile;
 use super::settings::Set;
 use super::value::Fault;
-use super::{
-    BrokerKind, Config, ConfigError, Credentials, FrontConfig, GroupConfig, InvalidSetting, Origin,
-    Setting, TlsConfig, Value, WebhookConfig,
-};
-use crate::text_file;
-
-/// Maximum length of a password file in bytes.
-const PASSWORD_FILE_BYTES_MAX: u64 = 64 * 1024;
-
-/// One value of one source.
-pub(crate) struct Given {
-    pub(crate) setting: &'static Setting,
-    pub(crate) value: Value,
-    pub(crate) origin: Origin,
-}
-
-/// A `[[group]]`, before all sources are read.
-pub(crate) struct GivenGroup {
-    pub(crate) origin: Origin,
-    /// Where `name`, `master` and `replicas` were written.
-    pub(crate) origins: BTreeMap<&'static str, Origin>,
-    pub(crate) name: Option<String>,
-    pub(crate) master: Addr,
-    pub(crate) replicas: Vec<Addr>,
-    pub(crate) given: Vec<Given>,
-    /// The settings of single instances.
-    pub(crate) instances: BTreeMap<Addr, InstancePolicy>,
-    pub(crate) paused: bool,
-}
-
-/// A `[[webhook]]`, before the file with its secret is read.
-pub(crate) struct GivenWebhook {
-    pub(crate) origin: Origin,
-    pub(crate) webhook: WebhookConfig,
-    pub(crate) secret: Password,
-}
-
-/// One `[[front]]`.
-pub(crate) struct GivenFront {
-    pub(crate) origin: Origin,
-    pub(crate) front: FrontConfig,
-}
-
-/// The content of a configuration file.
-#[derive(Default)]
-pub(crate) struct GivenFile {
-    pub(crate) given: Vec<Given>,
-    pub(crate) groups: Vec<GivenGroup>,
-    pub(crate) webhooks: Vec<GivenWebhook>,
-    pub(crate) fronts: Vec<GivenFront>,
-}
-
-/// The login for servers, before the password file is read.
-#[derive(Clone, Default)]
-pub(crate) struct DraftLogin {
-    pub(crate) user: Option<String>,
-    pub(crate) password: Password,
-    pub(crate) speaks_tls: Option<SpeaksTls>,
-    pub(crate) tls: TlsConfig,
-}
-
-/// Whether connections to servers use TLS.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SpeaksTls {
-    Off,
-    On,
-    Prefer,
-}
-
-#[derive(Clone, Default)]
-pub(crate) enum Password {
-    #[default]
-    None,
-    Text(SecretString),
-    File(PathBuf),
-}
-
-/// Values that are checked after all sources are read.
-#[derive(Default)]
-pub(crate) struct DeferredValues {
-    pub(crate) node_addr: Option<Addr>,
-    pub(crate) secret: Password,
-    pub(crate) zk_password: Password,
-    /// The setting `zk_tls`, if it is given.
-    pub(crate) zk_speaks_tls: Option<bool>,
-    pub(crate) zk_tls: TlsConfig,
-    pub(crate) etcd_password: Password,
-}
+use super::{BrokerKind, Config, ConfigError, GroupConfig, InvalidSetting, Origin};
 
 /// The settings while the sources are read.
 #[derive(Default)]
@@ -295,67 +203,6 @@ impl GivenGroup {
     }
 }
 
-impl DraftLogin {
-    fn read(
-        &self,
-        outer: &BTreeMap<&'static str, Origin>,
-        own: Option<&BTreeMap<&'static str, Origin>>,
-    ) -> Result<Credentials, ConfigError> {
-        let key = "redis_password_file";
-        let origin = own.and_then(|own| own.get(key)).or_else(|| outer.get(key));
-        let password = self.password.read("password", origin)?;
-        let password_file = match &self.password {
-            Password::File(path) => Some(path.clone()),
-            Password::None | Password::Text(_) => None,
-        };
-        Ok(Credentials { user: self.user.clone(), password, password_file, tls: self.tls() })
-    }
-}
-
-impl DraftLogin {
-    /// Files for TLS turn TLS on, unless `redis_tls` is given.
-    fn tls(&self) -> Option<TlsConfig> {
-        let is_given = self.tls != TlsConfig::default();
-        let speaks =
-            self.speaks_tls.unwrap_or(if is_given { SpeaksTls::On } else { SpeaksTls::Off });
-        let optional = speaks == SpeaksTls::Prefer;
-        (speaks != SpeaksTls::Off).then(|| TlsConfig { optional, ..self.tls.clone() })
-    }
-}
-
-impl DeferredValues {
-    /// The settings of TLS to ZooKeeper. Files for TLS turn it on, unless `zk_tls` is given.
-    fn zk_tls(&self, origin: Option<&Origin>) -> Result<Option<TlsConfig>, ConfigError> {
-        let has_files = self.zk_tls != TlsConfig::default();
-        match (self.zk_speaks_tls, origin) {
-            (Some(false), Some(origin)) if has_files => Err(origin.error(
-                "a certificate or a key for ZooKeeper is set, but zk_tls is false: set it to true, or leave out the files",
-            )),
-            (speaks, _) => Ok(speaks.unwrap_or(has_files).then(|| self.zk_tls.clone())),
-        }
-    }
-}
-
-impl Password {
-    /// The password itself, or the one in the file. `what` is its name in errors.
-    pub(crate) fn read(
-        &self,
-        what: &str,
-        origin: Option<&Origin>,
-    ) -> Result<Option<SecretString>, ConfigError> {
-        match self {
-            Self::None => Ok(None),
-            Self::Text(text) => Ok(Some(text.clone())),
-            Self::File(path) => {
-                read_password(path, what).map(Some).map_err(|message| match origin {
-                    Some(origin) => origin.error(message),
-                    None => ConfigError::Invalid(message),
-                })
-            }
-        }
-    }
-}
-
 /// Refuses two passwords in one source. A later source overrides an earlier one in any case.
 fn refuse_two_passwords(source: &[Given]) -> Result<(), ConfigError> {
     let has =
@@ -371,30 +218,6 @@ fn refuse_two_passwords(source: &[Given]) -> Result<(), ConfigError> {
         }
     }
     Ok(())
-}
-
-/// Reads a file that contains only a password. `what` is its name in errors.
-pub(crate) fn read_password(path: &Path, what: &str) -> Result<SecretString, String> {
-    let fail = |why: &str| format!("the {what} file {} {why}", path.display());
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(PASSWORD_FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| fail(&format!("cannot be read: {error}")))?;
-    password_in(&bytes).map_err(fail)
-}
-
-/// The password in the content of such a file. An error continues a sentence about the file.
-pub(crate) fn password_in(bytes: &[u8]) -> Result<SecretString, &'static str> {
-    if bytes.len() as u64 > PASSWORD_FILE_BYTES_MAX {
-        return Err("is longer than 64 KiB");
-    }
-    let text = text_file::decode(bytes).map_err(|_| "is not UTF-8")?;
-    // Editors and `echo` end a file with a newline that is no part of the password.
-    let line = text.strip_suffix('\n').map(|line| line.strip_suffix('\r').unwrap_or(line));
-    match line.unwrap_or(&text) {
-        "" => Err("is empty"),
-        password => Ok(SecretString::from(password)),
-    }
 }
 
 /// The place of a problem: the first of its settings that was written somewhere. A default value has no place.

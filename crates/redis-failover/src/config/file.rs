@@ -15,7 +15,8 @@ use secrecy::{ExposeSecret, SecretString};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::draft::{GivenFile, GivenFront, GivenGroup, GivenWebhook, Password};
+use super::given::{GivenFile, GivenFront, GivenGroup, GivenWebhook};
+use super::password::Password;
 use super::value::Fault;
 use super::{ConfigError, FrontConfig, Given, ListenAddr, Origin, Setting, Value, WebhookConfig};
 use crate::text_file::{self, NoText};

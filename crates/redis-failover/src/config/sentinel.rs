@@ -17,7 +17,7 @@ mod users;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::draft::GivenGroup;
+use super::given::GivenGroup;
 use super::{Config, ConfigError, Given, ListenAddr, Origin, Setting, Value};
 use guarded::Guarded;
 use lines::Lines;

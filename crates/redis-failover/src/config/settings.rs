@@ -3,7 +3,7 @@
 
 use failover_core::policy::{AcrossLocations, Fencing, OnFailedFailover, Policy};
 
-use super::draft::{DeferredValues, DraftLogin, SpeaksTls};
+use super::deferred::{DeferredValues, DraftLogin, SpeaksTls};
 use super::value::{Fault, Value, store};
 use super::{BrokerKind, Config, GroupSet, LogFormat, LogLevel, Scripts};
 

@@ -9,7 +9,7 @@ use failover_core::addr::Addr;
 use failover_core::record::{HookEvent, Rule};
 use secrecy::SecretString;
 
-use super::draft::Password;
+use super::password::Password;
 use super::{ConfigError, ListenAddr, Origin, SavedState};
 
 /// A value as its source wrote it. It may be a password, so it cannot be printed.

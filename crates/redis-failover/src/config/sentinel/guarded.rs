@@ -7,7 +7,7 @@ use failover_core::addr::Addr;
 use super::DISARMED;
 use super::lines::{DirectiveLine, Lines, Word};
 use super::node::{Node, is_yes, one};
-use crate::config::draft::GivenGroup;
+use crate::config::given::GivenGroup;
 use crate::config::{ConfigError, Given, Origin, Setting, Value};
 
 /// Sentinel's defaults for a group. Sentinel does not write default values to its file.
