@@ -3,7 +3,7 @@
 //! Both store small values under paths, and remove the values of a session when it ends. Everything else is built on
 //! that: the oldest candidate leads (`standing`), each group is a value that only the leader writes (`groups`,
 //! `write`), every node reads each change (`run`), and members are values that outlive their sessions (`members`).
-//! `store` is the interface of the two, and only `zk` and `etcd` know which of them is used. `layout` defines what is
+//! `store` has the terms that the two share, and `session` passes each call to `zk` or `etcd`. `layout` defines what is
 //! stored where.
 
 mod absent;
@@ -16,6 +16,7 @@ mod layout;
 mod members;
 mod migrate;
 mod run;
+mod session;
 mod standing;
 mod store;
 mod write;
@@ -32,8 +33,8 @@ use secrecy::SecretString;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
+use self::session::StoreSession;
 use self::standing::Standing;
-use self::store::StoreSession;
 use self::write::PendingProposal;
 use super::Ended;
 use crate::clock::Clock;

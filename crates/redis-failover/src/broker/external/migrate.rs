@@ -10,7 +10,8 @@ use tokio::time::timeout;
 use super::Where;
 use super::groups::{StoredGroups, put};
 use super::layout::{self, ParsedPath, StoredGroup, StoredHistory, StoredMarker};
-use super::store::{Expect, NotWritten, OPS_MAX, Op, StoreNews, StoreSession, WRITE_BYTES_MAX};
+use super::session::{StoreSession, StoreWatch};
+use super::store::{Expect, NotWritten, OPS_MAX, Op, StoreNews, WRITE_BYTES_MAX};
 
 /// Maximum time to read or write everything.
 const COPY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -18,7 +19,7 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A store from which, or to which, a record is copied.
 pub(crate) struct Copy {
     session: StoreSession,
-    watch: super::store::StoreWatch,
+    watch: StoreWatch,
 }
 
 /// The content of a store.

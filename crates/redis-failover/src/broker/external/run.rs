@@ -15,9 +15,8 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use super::absent::Absent;
 use super::groups::{StoredGroups, put};
 use super::layout::{self, LeaderInfo, ParsedPath};
-use super::store::{
-    Candidacy, Expect, Item, NotWritten, StoreNews, StoreSession, StoreWatch, Update,
-};
+use super::session::{StoreSession, StoreWatch};
+use super::store::{Candidacy, Expect, Item, NotWritten, StoreNews, Update};
 use super::write::{PendingProposal, ProposalWriter};
 use super::{ExternalBroker, lock};
 use crate::broker::Ended;

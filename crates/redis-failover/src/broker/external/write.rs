@@ -15,7 +15,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::groups::{StoredGroups, WritePlan};
-use super::store::{Candidacy, NotWritten, OPS_MAX, StoreSession, WRITE_BYTES_MAX};
+use super::session::StoreSession;
+use super::store::{Candidacy, NotWritten, OPS_MAX, WRITE_BYTES_MAX};
 
 /// Maximum number of changes in one part. With its history each change takes up to three operations, and the end of a
 /// write takes two more.
