@@ -14,13 +14,12 @@ use tokio::time::sleep;
 
 use super::machine::Applied;
 use super::network::Network;
+use super::runtime::LOOK_INTERVAL;
 use super::silence::{Patience, Silence};
 use super::store::DiskFailure;
 use super::types::{LogId, MemberId, Raft, RaftMember, StoredMembership, name};
 use crate::broker::Ended;
 
-/// How often the lease is checked, and whether this node should start an election.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// Longest pause between two checks while there is a leader that was heard a moment ago. With few groups, these checks
 /// are most of the node's work. The pause is shorter if the election time-out is short.
 const CALM_INTERVAL_MAX: Duration = Duration::from_millis(50);

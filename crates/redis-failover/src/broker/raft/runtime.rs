@@ -12,8 +12,8 @@ use std::time::Duration;
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use tokio::time::{Instant, Sleep};
 
-use super::leadership::LOOK_INTERVAL;
-
+/// How often the lease is checked, and whether this node should start an election.
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 /// A time-out consists of steps of this length. A step that ends late, because the process did not run, counts only as
 /// one step. The silence before the next election is measured in the same way.
 const STEP: Duration = LOOK_INTERVAL;
