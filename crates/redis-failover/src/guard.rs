@@ -19,16 +19,13 @@ use crate::hooks::{Desk, HookView, Hooks};
 use crate::http;
 use crate::published::Published;
 use crate::redis::Logins;
+use crate::reload::Reloader;
 use crate::requests::Requests;
 
 mod builder;
-mod configured;
-mod reload;
 mod requests;
 
 pub use builder::Builder;
-pub use reload::{ReloadError, Reloaded, Reloader};
-pub use requests::Refused;
 
 /// Maximum number of notices that a subscriber may be behind. After that it loses the oldest.
 const NOTICES_MAX: usize = 1024;

@@ -52,10 +52,10 @@ use crate::auth::Access;
 use crate::cluster::Cluster;
 use crate::doctor::{Examiner, Rounds};
 use crate::feed::Feed;
-use crate::guard::Reloader;
 use crate::hooks;
 use crate::open_files::clients_max;
 use crate::published::Published;
+use crate::reload::Reloader;
 use crate::requests::{Requests, patience};
 #[cfg(feature = "cli")]
 pub(crate) use health::problems;

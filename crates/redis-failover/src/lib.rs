@@ -67,6 +67,7 @@ pub mod cli;
 mod clock;
 mod cluster;
 pub mod config;
+mod configured;
 #[cfg(test)]
 mod damage;
 mod doctor;
@@ -94,6 +95,7 @@ mod open_files;
 mod peers;
 mod published;
 mod redis;
+mod reload;
 mod requests;
 #[cfg(test)]
 mod reserved_port;
@@ -115,11 +117,13 @@ pub use failover_core::node::{GroupName, NodeId};
 pub use failover_core::notice::{Notice, Weight, What};
 pub use failover_core::record::HookEvent;
 pub use failover_core::time::Time;
-pub use guard::{Builder, Guard, Refused, ReloadError, Reloaded, Reloader};
+pub use guard::{Builder, Guard};
 pub use hooks::{
     FailoverPlan, HandlerError, HookCall, HookView, MasterChange, Proxy, ProxyError, ProxyFuture,
     ProxyUpdate, Verdict,
 };
+pub use reload::{ReloadError, Reloaded, Reloader};
+pub use requests::Refused;
 pub use start_error::StartError;
 
 /// The rules by which a group is guarded.

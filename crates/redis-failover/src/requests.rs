@@ -18,6 +18,16 @@ const REPLACEMENT_PATIENCE: Duration = Duration::from_secs(10);
 const LEADER_RETRIES_MAX: u32 = 30;
 const LEADER_RETRY: Duration = Duration::from_millis(50);
 
+/// Why a request was not carried out. Nothing was changed, unless the code is [`RefusalCode::UnknownOutcome`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Refused {
+    /// The machine-readable reason.
+    pub code: RefusalCode,
+    /// The human-readable reason.
+    pub message: String,
+}
+
 /// Time that a request may take in addition to its commit. Some are answered only when the change has ended.
 pub(crate) fn patience(request: &Request) -> Duration {
     match request {

@@ -15,6 +15,7 @@ use tokio::sync::{broadcast, oneshot, watch};
 use crate::auth::{self, Access};
 use crate::clock::Clock;
 use crate::config::{BrokerKind, Config, ConfigError, ListenAddr};
+use crate::configured::{logins, policies, wanted, warn_of_other_names};
 use crate::doctor::{Examiner, Rounds};
 use crate::driver::{Driver, FIRST_REQUEST};
 use crate::events::Events;
@@ -33,14 +34,13 @@ use crate::member::{self, MemberContext, MemberParts};
 use crate::notice_log::NoticeLog;
 use crate::published::Published;
 use crate::redis::{Instances, Logins, ProbeContext, Turns};
+use crate::reload::{Reloader, Source};
 use crate::requests::Requests;
 use crate::resolve::Resolver;
 use crate::sentinel::{self, ClientLogins, Endpoint};
 use crate::start_error::StartError;
 use crate::tls::Certificates;
 
-use super::configured::{logins, policies, wanted, warn_of_other_names};
-use super::reload::{Reloader, Source};
 use super::{Guard, until_stopped};
 
 /// Collects settings and handlers before the start.

@@ -11,16 +11,7 @@ use failover_core::record::GivenRule;
 use failover_core::time::Time;
 
 use super::Guard;
-
-/// Why a request was not carried out. Nothing was changed, unless the code is [`RefusalCode::UnknownOutcome`].
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct Refused {
-    /// The machine-readable reason.
-    pub code: RefusalCode,
-    /// The human-readable reason.
-    pub message: String,
-}
+use crate::requests::Refused;
 
 impl Guard {
     /// Starts monitoring these masters, and returns when the change is committed. An address that is already known, in any

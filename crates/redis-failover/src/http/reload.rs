@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 
 use super::reply::{self, ErrorCode, Problem};
 use super::{ApiState, body};
-use crate::guard::ReloadError;
+use crate::reload::ReloadError;
 
 /// The body is optional; its fields are reserved for later versions.
 pub(super) async fn reload(

@@ -5,12 +5,12 @@ use serde_json::{Map, Value, json};
 
 use super::make::Document;
 use crate::cluster::ClusterView;
-use crate::guard::Reloaded;
 use crate::http::reply::{ErrorCode, Read};
 use crate::http::{
     HISTORY_LIMIT, HISTORY_LIMIT_MAX, HooksAnswer, checks, cluster, doctor, events, groups, health,
     history, operate, register, replace, settings,
 };
+use crate::reload::Reloaded;
 
 const TEXT: &str = "text/plain";
 

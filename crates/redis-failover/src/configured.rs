@@ -16,7 +16,7 @@ use crate::start_error::StartError;
 
 /// The request that registers the configured groups, in addition to the present ones or in their place; `None` if there
 /// is nothing to do.
-pub(super) fn wanted(config: &Config) -> Result<Option<Request>, StartError> {
+pub(crate) fn wanted(config: &Config) -> Result<Option<Request>, StartError> {
     let specs = specs(config)?;
     if specs.is_empty() {
         // A missing list is not a request to remove all groups.
@@ -38,7 +38,7 @@ pub(super) fn wanted(config: &Config) -> Result<Option<Request>, StartError> {
 
 /// Warns of each `[[group]]` whose servers are registered under another name, because its settings then apply to nothing.
 /// Returns when all groups were found, which in a cluster takes a leader, or after an hour.
-pub(super) async fn warn_of_other_names(mut groups: Vec<GroupConfig>, published: Arc<Published>) {
+pub(crate) async fn warn_of_other_names(mut groups: Vec<GroupConfig>, published: Arc<Published>) {
     for doublings in 0..12 {
         if groups.is_empty() {
             return;
@@ -72,7 +72,7 @@ fn specs(config: &Config) -> Result<Vec<GroupSpec>, StartError> {
         .collect()
 }
 
-pub(super) fn policies(config: &Config) -> Result<Policies, StartError> {
+pub(crate) fn policies(config: &Config) -> Result<Policies, StartError> {
     let default = config.policy.clone();
     let mut policies =
         Policies { default, room: room(!config.fronts.is_empty()), ..Policies::default() };
@@ -85,7 +85,7 @@ pub(super) fn policies(config: &Config) -> Result<Policies, StartError> {
     Ok(policies)
 }
 
-pub(super) fn logins(config: &Config) -> Result<LoginsByGroup, StartError> {
+pub(crate) fn logins(config: &Config) -> Result<LoginsByGroup, StartError> {
     let login = |credentials| {
         Login::try_from(credentials).map_err(|why| StartError::Config(ConfigError::Invalid(why)))
     };

@@ -13,13 +13,12 @@ use failover_core::node::GroupName;
 use serde::Serialize;
 use tokio::sync::Mutex;
 
-use super::Refused;
-use super::configured::{logins, policies, wanted};
 use crate::config::{Config, ConfigError, GroupConfig, SavedState};
+use crate::configured::{logins, policies, wanted};
 use crate::events::Events;
 use crate::published::Published;
 use crate::redis::{Logins, LoginsByGroup};
-use crate::requests::Requests;
+use crate::requests::{Refused, Requests};
 use crate::start_error::StartError;
 
 /// Maximum time for the registration of new groups.
@@ -32,9 +31,9 @@ type OnReloaded = Arc<dyn Fn(&Config) + Send + Sync>;
 
 /// The host's callbacks that read the settings and apply its own part of them.
 #[derive(Clone)]
-pub(super) struct Source {
-    pub(super) read: ReadSettings,
-    pub(super) taken: OnReloaded,
+pub(crate) struct Source {
+    pub(crate) read: ReadSettings,
+    pub(crate) taken: OnReloaded,
 }
 
 impl fmt::Debug for Source {
@@ -91,7 +90,7 @@ impl fmt::Debug for ReloaderInner {
 }
 
 impl Reloader {
-    pub(super) fn new(
+    pub(crate) fn new(
         source: Option<Source>,
         config: Config,
         (policies, logins): (Arc<ArcSwap<Policies>>, Logins),
