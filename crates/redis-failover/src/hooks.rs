@@ -13,6 +13,7 @@
 mod ask;
 mod call;
 mod codis;
+mod context;
 mod desk;
 mod line;
 mod proxy;
@@ -39,7 +40,8 @@ use failover_core::view::GroupView;
 use crate::config::{Config, Scripts};
 pub use call::HookCall;
 use codis::Codis;
-pub(crate) use desk::{Desk, HookContext};
+pub(crate) use context::HookContext;
+pub(crate) use desk::Desk;
 pub use proxy::{Proxy, ProxyError, ProxyFuture, ProxyUpdate};
 use script::{Script, ScriptKind};
 pub(crate) use sights::Sights;

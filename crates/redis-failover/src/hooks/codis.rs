@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use failover_core::addr::Addr;
 use failover_core::instance::Flavor;
+use failover_core::node::GroupName;
 use failover_core::view::GroupView;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{HeaderValue, USER_AGENT};
@@ -20,10 +21,10 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout_at};
 
+use super::proxy::{Proxy, ProxyError, ProxyFuture, ProxyUpdate};
 use super::webhook::{Connector, chain, connector};
 use super::{MasterChange, printable};
 use crate::config::{CodisConfig, GroupSet};
-use crate::{GroupName, Proxy, ProxyError, ProxyFuture, ProxyUpdate};
 
 /// Enough for a thousand slots, a thousand groups and a hundred proxies with their statistics.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;

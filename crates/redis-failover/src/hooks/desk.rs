@@ -18,13 +18,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::ask::{self, Asked};
+use super::context::HookContext;
 use super::line::{Delivery, FollowUp, HookQueue, Ran};
 use super::views::HookViews;
 use super::{FailoverPlan, Hook, HookCall, Hooks, tell};
-use crate::broker::Broker;
 use crate::clock::Clock;
-use crate::events::Events;
-use crate::published::Published;
 
 /// Maximum number of messages that wait for this task. Events that are lost here are sent by the next leader.
 const MESSAGES_MAX: usize = 65_536;
@@ -46,18 +44,6 @@ pub(crate) struct Desk {
     views: HookViews,
     node: NodeId,
     clock: Clock,
-}
-
-/// What the task needs from the rest of the program.
-#[derive(Clone)]
-pub(crate) struct HookContext {
-    pub(crate) node: NodeId,
-    pub(crate) clock: Clock,
-    pub(crate) broker: Broker,
-    pub(crate) events: Events,
-    /// The groups as they are now.
-    pub(crate) groups: Arc<Published>,
-    pub(crate) stop: watch::Receiver<bool>,
 }
 
 enum DeskMessage {

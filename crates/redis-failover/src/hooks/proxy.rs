@@ -9,7 +9,7 @@ use failover_core::record::HookEvent;
 use failover_core::time::Time;
 use failover_core::view::GroupView;
 
-use super::desk::HookContext;
+use super::context::HookContext;
 use super::line::Delivery;
 use super::{FailoverPlan, HandlerError, HookCall, Verdict};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::{Instant, timeout};
 
-use super::desk::HookContext;
+use super::context::HookContext;
 use super::line::{Delivery, Ran};
 use super::proxy::{ProxyError, ProxyUpdate, UPDATE_TIMEOUT};
 use super::script::{Script, ScriptEnd, ScriptKind};

@@ -23,6 +23,7 @@ use failover_core::addr::Addr;
 use failover_core::node::GroupName;
 use failover_core::record::HookEvent;
 use failover_core::time::Time;
+use failover_core::view::GroupView;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::timeout;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriteResult};
@@ -30,11 +31,9 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWrit
 use self::link::XcodisLink;
 use self::lock::{HeldLocks, Lock};
 use self::tree::{ActionTarget, Paths, ProxyAction, XcodisPlan, XcodisServer};
+use super::proxy::{Proxy, ProxyError, ProxyFuture, ProxyUpdate};
+use super::{FailoverPlan, HandlerError, MasterChange, Verdict};
 use crate::config::{GroupSet, XcodisConfig};
-use crate::view::GroupView;
-use crate::{
-    FailoverPlan, HandlerError, MasterChange, Proxy, ProxyError, ProxyFuture, ProxyUpdate, Verdict,
-};
 
 /// Maximum time for an answer of ZooKeeper.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use zookeeper_client::{Client, Error};
 
 use super::tree::{self, WrittenAction};
 use super::{ANSWER_LIMIT, Xcodis, silent, value};
-use crate::ProxyUpdate;
+use crate::hooks::ProxyUpdate;
 
 /// How often to check that the proxies that have not acknowledged are still online.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
