@@ -36,7 +36,7 @@ use link::{Call, Dialer};
 /// Largest frame after the handshake, before it is encrypted.
 const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Largest frame after encryption.
-const SEALED_FRAME_BYTES_MAX: usize = encryption::encrypted_bytes_max(FRAME_BYTES_MAX);
+const SEALED_FRAME_BYTES_MAX: usize = seal::encrypted_bytes_max(FRAME_BYTES_MAX);
 /// The overhead of a frame: a number, a status, the seal of earlier releases.
 const FRAME_EXTRA_BYTES_MAX: usize = 8 + 1 + seal::SEAL_BYTES;
 /// Largest body of a call or an answer.

@@ -7,24 +7,18 @@
 
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use hmac::{Hmac, Mac as _};
 use secrecy::{ExposeSecret as _, SecretString};
 use sha2::Sha256;
-use snow::{Builder, HandshakeState, StatelessTransportState};
+use snow::{Builder, HandshakeState};
 
-use super::handshake::Seals;
-use super::seal::{Seal, Side};
+use super::seal::{Seal, Seals, Side, TAG_BYTES};
 
 /// The secret comes with the second message, when both keys are known.
 const PROTOCOL: &str = "Noise_NNpsk2_25519_ChaChaPoly_BLAKE2s";
 const SECRET_PLACE: u8 = 2;
 /// Length of both messages: a public key, and a tag.
 pub(super) const KEY_BYTES: usize = 32 + TAG_BYTES;
-/// Length of the authentication tag at the end of each encrypted piece.
-pub(super) const TAG_BYTES: usize = 16;
-/// Longest piece that is encrypted at once, with its tag.
-const PIECE_BYTES_MAX: usize = 65_535;
 
 /// A message with a public key.
 pub(super) type Key = [u8; KEY_BYTES];
@@ -81,57 +75,12 @@ fn seals(state: HandshakeState) -> Result<Seals, snow::Error> {
     Ok(Seals { outgoing: Seal::encrypted(Arc::clone(&state)), incoming: Seal::encrypted(state) })
 }
 
-/// Maximum length of an encrypted frame.
-pub(super) const fn encrypted_bytes_max(plain_bytes_max: usize) -> usize {
-    plain_bytes_max + TAG_BYTES * (plain_bytes_max / (PIECE_BYTES_MAX - TAG_BYTES) + 1)
-}
-
-/// Encrypts a frame in pieces, each with a number of its own. The last one is marked, so a truncated or spliced frame fails
-/// to decrypt.
-pub(super) fn encrypt(
-    by: &StatelessTransportState,
-    pieces: &mut u64,
-    frame: &[u8],
-) -> Result<BytesMut, snow::Error> {
-    let mut out = BytesMut::zeroed(encrypted_bytes_max(frame.len()));
-    let (mut rest, mut at) = (frame, 0);
-    loop {
-        let piece;
-        (piece, rest) = rest.split_at(rest.len().min(PIECE_BYTES_MAX - TAG_BYTES));
-        let is_last = [rest.is_empty().into()];
-        at += by.write_message_with_additional_data(*pieces, &is_last, piece, &mut out[at..])?;
-        *pieces += 1;
-        if rest.is_empty() {
-            out.truncate(at);
-            return Ok(out);
-        }
-    }
-}
-
-/// Decrypts a frame. Fails unless it is the frame that was sent at this position in the stream.
-pub(super) fn decrypt(
-    by: &StatelessTransportState,
-    pieces: &mut u64,
-    frame: &[u8],
-) -> Result<BytesMut, snow::Error> {
-    let mut out = BytesMut::zeroed(frame.len());
-    let (mut rest, mut at) = (frame, 0);
-    loop {
-        let piece;
-        (piece, rest) = rest.split_at(rest.len().min(PIECE_BYTES_MAX));
-        let is_last = [rest.is_empty().into()];
-        at += by.read_message_with_additional_data(*pieces, &is_last, piece, &mut out[at..])?;
-        *pieces += 1;
-        if rest.is_empty() {
-            out.truncate(at);
-            return Ok(out);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use bytes::BytesMut;
+
     use super::*;
+    use crate::peers::seal::{PIECE_BYTES_MAX, encrypted_bytes_max};
 
     const HELLO: &[u8] = b"hello";
 

@@ -21,22 +21,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Lane;
 use super::encryption::{self, Invitation, Key};
-use super::seal::{Seal, Side, Transcript};
+pub(super) use super::seal::Seals;
+use super::seal::{Side, Transcript};
 use super::stream::Wire;
 use super::wire::{Garbage, Greeting, HandshakeRefusal, HelloReply, NONCE_BYTES, VERSION};
-
-/// The seals of an open connection.
-pub(super) struct Seals {
-    pub(super) outgoing: Seal,
-    pub(super) incoming: Seal,
-}
-
-impl Seals {
-    /// Between nodes that have no secret.
-    fn plain() -> Self {
-        Self { outgoing: Seal::plain(), incoming: Seal::plain() }
-    }
-}
 
 /// What the answering side knows of an open connection.
 pub(super) struct AcceptedCaller {

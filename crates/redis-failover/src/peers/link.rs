@@ -10,8 +10,8 @@ use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::handshake::{self, Seals};
-use super::seal::Seal;
+use super::handshake;
+use super::seal::{Seal, Seals};
 use super::stream::{self, Wire};
 use super::warnings::Warnings;
 use super::wire::{self, CallStatus};

@@ -12,14 +12,16 @@ use secrecy::{ExposeSecret as _, SecretString};
 use sha2::Sha256;
 use snow::StatelessTransportState;
 
-use super::encryption;
-
 type HmacSha256 = Hmac<Sha256>;
 
 /// Length of a proof.
 pub(super) const PROOF_BYTES: usize = 32;
 /// Length of the authentication tag at the end of a sealed frame.
 pub(super) const SEAL_BYTES: usize = 32;
+/// Length of the authentication tag at the end of each encrypted piece.
+pub(super) const TAG_BYTES: usize = 16;
+/// Longest piece that is encrypted at once, with its tag.
+pub(super) const PIECE_BYTES_MAX: usize = 65_535;
 
 /// A proof of knowing the secret.
 pub(super) type Proof = [u8; PROOF_BYTES];
@@ -87,6 +89,19 @@ fn keyed(key: &[u8]) -> HmacSha256 {
     HmacSha256::new_from_slice(key).expect("HMAC takes a key of any length")
 }
 
+/// The seals of an open connection.
+pub(super) struct Seals {
+    pub(super) outgoing: Seal,
+    pub(super) incoming: Seal,
+}
+
+impl Seals {
+    /// Between nodes that have no secret.
+    pub(super) fn plain() -> Self {
+        Self { outgoing: Seal::plain(), incoming: Seal::plain() }
+    }
+}
+
 /// Seals the frames of one direction of one connection, or opens them.
 #[cfg_attr(test, derive(Clone))]
 pub(super) struct Seal {
@@ -131,7 +146,7 @@ impl Seal {
                 self.count += 1;
             }
             Protection::Encrypted(by) => {
-                *frame = encryption::encrypt(by, &mut self.count, frame)
+                *frame = encrypt(by, &mut self.count, frame)
                     .expect("the pieces are short, and nobody sends 2^64 of them");
             }
         }
@@ -150,7 +165,7 @@ impl Seal {
                 self.count += 1;
                 mac.verify_slice(&seal).is_ok()
             }
-            Protection::Encrypted(by) => match encryption::decrypt(by, &mut self.count, frame) {
+            Protection::Encrypted(by) => match decrypt(by, &mut self.count, frame) {
                 Ok(opened) => {
                     *frame = opened;
                     true
@@ -163,6 +178,54 @@ impl Seal {
 
 fn signed(key: &HmacSha256, number: u64, frame: &[u8]) -> HmacSha256 {
     key.clone().chain_update(number.to_be_bytes()).chain_update(frame)
+}
+
+/// Maximum length of an encrypted frame.
+pub(super) const fn encrypted_bytes_max(plain_bytes_max: usize) -> usize {
+    plain_bytes_max + TAG_BYTES * (plain_bytes_max / (PIECE_BYTES_MAX - TAG_BYTES) + 1)
+}
+
+/// Encrypts a frame in pieces, each with a number of its own. The last one is marked, so a truncated or spliced frame fails
+/// to decrypt.
+fn encrypt(
+    by: &StatelessTransportState,
+    pieces: &mut u64,
+    frame: &[u8],
+) -> Result<BytesMut, snow::Error> {
+    let mut out = BytesMut::zeroed(encrypted_bytes_max(frame.len()));
+    let (mut rest, mut at) = (frame, 0);
+    loop {
+        let piece;
+        (piece, rest) = rest.split_at(rest.len().min(PIECE_BYTES_MAX - TAG_BYTES));
+        let is_last = [rest.is_empty().into()];
+        at += by.write_message_with_additional_data(*pieces, &is_last, piece, &mut out[at..])?;
+        *pieces += 1;
+        if rest.is_empty() {
+            out.truncate(at);
+            return Ok(out);
+        }
+    }
+}
+
+/// Decrypts a frame. Fails unless it is the frame that was sent at this position in the stream.
+fn decrypt(
+    by: &StatelessTransportState,
+    pieces: &mut u64,
+    frame: &[u8],
+) -> Result<BytesMut, snow::Error> {
+    let mut out = BytesMut::zeroed(frame.len());
+    let (mut rest, mut at) = (frame, 0);
+    loop {
+        let piece;
+        (piece, rest) = rest.split_at(rest.len().min(PIECE_BYTES_MAX));
+        let is_last = [rest.is_empty().into()];
+        at += by.read_message_with_additional_data(*pieces, &is_last, piece, &mut out[at..])?;
+        *pieces += 1;
+        if rest.is_empty() {
+            out.truncate(at);
+            return Ok(out);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -18,8 +18,8 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::handshake::{self, AcceptedCaller, Here, Seals};
-use super::seal::Seal;
+use super::handshake::{self, AcceptedCaller, Here};
+use super::seal::{Seal, Seals};
 use super::stream::{self, Wire};
 use super::warnings::Warnings;
 use super::wire::{self, CallStatus};
