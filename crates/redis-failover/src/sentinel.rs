@@ -75,6 +75,8 @@ const CONNECTIONS_MAX: usize = 10_000;
 const SPOKEN_VERSION: &str = "7.2.0";
 /// Maximum number of events that a subscriber may be behind. After that it is disconnected.
 const EVENTS_MAX: usize = 4096;
+/// Maximum time to wait for a change; after that its outcome is unknown. codis gives up after 10 s.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 /// A node that starts names no master until it knows what the leader knows, for at most this time.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Everything that answers are made from.

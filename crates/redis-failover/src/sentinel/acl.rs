@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::commands::text;
 use super::reply::ClientReply;
+use super::request::text;
 use super::session::Session;
 
 /// The categories of the commands in this program.

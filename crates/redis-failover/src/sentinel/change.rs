@@ -11,15 +11,13 @@ use failover_core::node::GroupName;
 use failover_core::view::{GroupView, State, StatusView};
 use tokio::time::timeout;
 
-use super::commands::text;
 use super::groups::{replicas_of, unknown};
-use super::reply::ClientReply;
-use super::{SentinelState, events, removals, settings};
+use super::reply::{ClientReply, refused};
+use super::request::text;
+use super::{ANSWER_TIMEOUT, SentinelState, events, removals, settings};
 use crate::glob;
 use crate::requests::patience;
 
-/// Maximum time to wait for a change; after that its outcome is unknown. codis gives up after 10 s.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum time to wait for the result of a failover. Sentinel does not wait at all, but then a refusal would be lost.
 const FAILOVER_BEGUN: Duration = Duration::from_millis(500);
 
@@ -166,11 +164,6 @@ pub(super) async fn reset(context: &SentinelState, pattern: &str) -> ClientReply
         }
     }
     ClientReply::Integer(count)
-}
-
-/// An error with a message of this program.
-pub(super) fn refused(why: &str) -> ClientReply {
-    ClientReply::error(format!("ERR {why}"))
 }
 
 async fn ask(context: &SentinelState, request: Request) -> Result<(), ClientReply> {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::reply::ClientReply;
+use super::request::text;
 use super::session::Session;
 use super::{acl, change, connection, describe, groups, info, lists, node, settings};
 use crate::auth::Rights;
@@ -219,11 +220,6 @@ fn unknown(name: &Bytes, args: &[Bytes]) -> ClientReply {
 
 fn shortened(word: &Bytes) -> String {
     text(word).chars().take(REPEATED_CHARS_MAX).collect()
-}
-
-/// A word as text. Names are always UTF-8, so a lossy conversion cannot match a wrong one.
-pub(super) fn text(word: &Bytes) -> String {
-    String::from_utf8_lossy(word).into_owned()
 }
 
 #[cfg(test)]

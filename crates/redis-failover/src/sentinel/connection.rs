@@ -6,8 +6,8 @@ use bytes::Bytes;
 use failover_core::time::Time;
 
 use super::clients::SentinelClient;
-use super::commands::text;
 use super::reply::{ClientReply, Proto};
+use super::request::text;
 use super::session::Session;
 use super::{SPOKEN_VERSION, SentinelState};
 use crate::auth::{Caller, Rights};

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 
-use super::commands::{COMMANDS, CommandSpec, text};
+use super::commands::{COMMANDS, CommandSpec};
 use super::reply::ClientReply;
+use super::request::text;
 
 const HELP: &[&str] = &[
     "COMMAND <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

@@ -4,9 +4,9 @@ use bytes::{Bytes, BytesMut};
 use failover_core::view::{GroupView, InstanceView, State};
 
 use super::SentinelState;
-use super::commands::text;
 use super::maps::{self, Common};
 use super::reply::{ClientReply, Proto, put_array_head};
+use super::request::text;
 use crate::broker::Role;
 
 pub(super) fn role(context: &SentinelState) -> ClientReply {

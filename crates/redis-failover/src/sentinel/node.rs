@@ -6,8 +6,8 @@ use bytes::Bytes;
 use failover_core::policy::Policy;
 
 use super::SentinelState;
-use super::commands::text;
 use super::reply::ClientReply;
+use super::request::text;
 use crate::glob;
 
 const HELP: &[&str] = &[

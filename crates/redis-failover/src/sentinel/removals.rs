@@ -14,8 +14,7 @@ use failover_core::node::GroupName;
 use failover_core::view::GroupView;
 use tokio::time::{Instant, sleep};
 
-use super::SentinelState;
-use super::change::ANSWER_TIMEOUT;
+use super::{ANSWER_TIMEOUT, SentinelState};
 
 /// Time in which a removed group can be added again and keeps its history.
 const GRACE: Duration = Duration::from_secs(5);

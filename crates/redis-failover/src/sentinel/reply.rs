@@ -159,6 +159,11 @@ fn put_line(out: &mut BytesMut, kind: u8, text: &str) {
     out.put_slice(b"\r\n");
 }
 
+/// An error with a message of this program.
+pub(super) fn refused(why: &str) -> ClientReply {
+    ClientReply::error(format!("ERR {why}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

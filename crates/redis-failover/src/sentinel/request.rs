@@ -142,6 +142,11 @@ fn escaped(kind: u8, rest: &mut impl Iterator<Item = u8>) -> Option<u8> {
     })
 }
 
+/// A word as text. Names are always UTF-8, so a lossy conversion cannot match a wrong one.
+pub(super) fn text(word: &Bytes) -> String {
+    String::from_utf8_lossy(word).into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -8,11 +8,10 @@ use failover_core::event::{Answer, RefusalCode, Request, Tunable};
 use failover_core::node::GroupName;
 use tokio::time::{Instant, sleep};
 
-use super::change::{ANSWER_TIMEOUT, refused};
-use super::commands::text;
 use super::groups::unknown;
-use super::reply::ClientReply;
-use super::{SentinelState, events, removals};
+use super::reply::{ClientReply, refused};
+use super::request::text;
+use super::{ANSWER_TIMEOUT, SentinelState, events, removals};
 use crate::config::ExposeSecret;
 use crate::redis::Login;
 
