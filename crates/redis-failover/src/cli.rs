@@ -21,6 +21,7 @@ mod man;
 mod members;
 mod migrate;
 mod mistake;
+mod node_answer;
 mod nodes;
 mod operate;
 mod ours;

@@ -13,7 +13,8 @@ use hyper::Method;
 use serde::Deserialize;
 
 use super::login::NodeLogin;
-use super::nodes::{self, NodeAnswer, Nodes, segment};
+use super::node_answer::NodeAnswer;
+use super::nodes::{self, Nodes, segment};
 use super::output::{self, Output, clean};
 use super::{Environment, Parsed};
 use crate::config::{ConfigError, Origin};

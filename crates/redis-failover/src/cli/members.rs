@@ -8,7 +8,8 @@ use serde_json::{Map, json};
 
 use super::answers::{ShownCluster, ShownMember};
 use super::consent::{Consent, Plan};
-use super::nodes::{self, NodeAnswer, Nodes, segment};
+use super::node_answer::NodeAnswer;
+use super::nodes::{self, Nodes, segment};
 use super::operate::{self, ChangeRequest, Operator};
 use super::output::{self, Output, Tone, age};
 use super::table::{Row, Table, Text};

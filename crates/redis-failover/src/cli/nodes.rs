@@ -14,11 +14,11 @@ use failover_core::addr::Addr;
 use hyper::body::Incoming;
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
 use super::exchange::{NoAnswer, exchange, send, uninterrupted};
 use super::login::{self, NodeLogin};
+use super::node_answer::NodeAnswer;
 use super::output::clean;
 use super::{Environment, Exit, Failure};
 use crate::config::{ConfigError, Origin};
@@ -45,15 +45,6 @@ pub(super) struct Nodes {
     login: NodeLogin,
 }
 
-/// The answer of a node.
-#[derive(Clone, Debug)]
-pub(super) struct NodeAnswer {
-    /// Which node.
-    pub(super) node: HttpAddr,
-    /// The content of the answer.
-    pub(super) body: Bytes,
-}
-
 /// Why a node did not do what it was asked.
 enum No {
     /// It refused, and other nodes would do the same.
@@ -73,18 +64,6 @@ struct ErrorBody {
 struct ProblemText {
     message: String,
     leader: Option<HttpAddr>,
-}
-
-/// Whether the answering node knows a leader. Answers without this field count as if it does.
-#[derive(Deserialize)]
-struct Leader {
-    #[serde(default = "some")]
-    leader: Option<IgnoredAny>,
-}
-
-#[expect(clippy::unnecessary_wraps, reason = "it stands for a key that is missing")]
-fn some() -> Option<IgnoredAny> {
-    Some(IgnoredAny)
 }
 
 /// The flag `--nodes`, and those for the login.
@@ -224,31 +203,6 @@ impl Nodes {
         let mut addrs = self.addrs.borrow_mut();
         addrs.retain(|addr| addr != node);
         addrs.insert(0, node.clone());
-    }
-}
-
-impl NodeAnswer {
-    pub(super) fn knows_leader(&self) -> bool {
-        serde_json::from_slice(&self.body).map_or(true, |Leader { leader }| leader.is_some())
-    }
-
-    /// The answer as text.
-    pub(super) fn text(&self) -> String {
-        String::from_utf8_lossy(&self.body).into_owned()
-    }
-
-    /// The content of the answer.
-    ///
-    /// # Errors
-    /// If it does not have the format of this version.
-    pub(super) fn read<T: DeserializeOwned>(&self) -> Result<T, Failure> {
-        serde_json::from_slice(&self.body).map_err(|_| {
-            let node = &self.node;
-            Failure::new(
-                Exit::NotAsked,
-                format!("what listens at {node} is not redis-failover of this version: its answer cannot be read"),
-            )
-        })
     }
 }
 

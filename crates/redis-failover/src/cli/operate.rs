@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use super::answers::{OneGroup, ReadMetadata, ShownCluster, ShownGroup, ShownGroups};
 use super::consent::{self, Consent, Plan};
-use super::nodes::{self, NodeAnswer, Nodes, segment};
+use super::node_answer::NodeAnswer;
+use super::nodes::{self, Nodes, segment};
 use super::output::{self, Output};
 use super::{Environment, Failure};
 use crate::config::{ConfigError, Origin};

@@ -7,7 +7,8 @@ use hyper::Method;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::nodes::{NodeAnswer, Nodes, segment};
+use super::node_answer::NodeAnswer;
+use super::nodes::{Nodes, segment};
 use super::{Exit, Failure};
 
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -12,7 +12,7 @@ use clap::{Arg, ArgMatches};
 use failover_core::time::Time;
 
 use super::Environment;
-use super::nodes::NodeAnswer;
+use super::node_answer::NodeAnswer;
 
 const FORMAT: &str = "format";
 /// Clears the terminal and moves the cursor to the first line.
