@@ -312,6 +312,14 @@ pub(crate) enum ErrorKind {
 /// Maximum length of a server's message in bytes.
 pub(crate) const SENTENCE_BYTES_MAX: usize = 200;
 
+impl Frame {
+    /// The server's refusal, when it is one.
+    #[must_use]
+    pub(crate) fn refusal(&self) -> Option<ServerError> {
+        if let Self::Error(text) = self { Some(ServerError::new(text)) } else { None }
+    }
+}
+
 /// An error of a server: its kind, and its text in a form that can be shown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server answered \"{sentence}\"")]

@@ -9,8 +9,6 @@ use std::fmt::Write as _;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
-use super::flavor::ServerError;
-
 /// The size limits of one reply. Exceeding a limit is a protocol error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReplyLimits {
@@ -407,12 +405,6 @@ impl Frame {
             | Self::Push(_)
             | Self::Map(_) => None,
         }
-    }
-
-    /// The server's refusal, when it is one.
-    #[must_use]
-    pub(crate) fn refusal(&self) -> Option<ServerError> {
-        if let Self::Error(text) = self { Some(ServerError::new(text)) } else { None }
     }
 }
 
