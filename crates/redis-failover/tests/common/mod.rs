@@ -30,6 +30,7 @@
     reason = "every test file and the benchmark includes this module and uses its own part of it"
 )]
 
+mod attempt;
 pub mod certificates;
 pub mod child;
 pub mod cluster;

@@ -12,9 +12,9 @@ use rustix::event::{Timespec, epoll};
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
+use super::attempt::{Outcome, Write, key_of};
 use super::now;
 use super::witness::lock;
-use super::writer::{Outcome, Write, key_of};
 
 /// A server that is not stopped answers in far less; a write that took longer is *unknown*.
 const WRITE_LIMIT: Duration = Duration::from_millis(250);

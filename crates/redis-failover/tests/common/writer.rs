@@ -6,6 +6,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+pub use super::attempt::{Outcome, Write, key_of};
 use super::group::Group;
 use super::pen::{Pen, Pens};
 use super::server::Server;
@@ -15,41 +16,11 @@ use super::{now, wait_until};
 /// One attempt per server and millisecond.
 const PERIOD: Duration = Duration::from_millis(1);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    Acknowledged,
-    /// The server, or the lack of one, said no: `-READONLY …`, or a refused connection. Not done.
-    Refused(String),
-    /// No answer: done, not done, or still to be done.
-    Unknown(String),
-}
-
-/// One attempt to write one number.
-#[derive(Clone, Debug)]
-pub struct Write {
-    /// Unique over all servers of the writer, rising per server.
-    pub number: u64,
-    pub sent_at: Instant,
-    pub answered_at: Instant,
-    pub outcome: Outcome,
-}
-
 /// Writes a unique number each millisecond to *each* server of a group, into the key of that server ([`key_of`]).
 #[derive(Debug)]
 pub struct Writer {
     records: Vec<(String, Arc<Mutex<Vec<Write>>>)>,
     stop: Stopper,
-}
-
-impl Write {
-    /// No connection was accepted for it.
-    fn is_unconnected(&self) -> bool {
-        matches!(&self.outcome, Outcome::Refused(why) if why.contains("os error") || why.contains("timed out"))
-    }
-
-    fn is_read_only(&self) -> bool {
-        matches!(&self.outcome, Outcome::Refused(why) if why.starts_with("READONLY") || why.starts_with("write not support"))
-    }
 }
 
 /// The first acknowledged write on another server after a fault.
@@ -217,9 +188,4 @@ impl Writer {
         let record = self.records.iter().find(|(a, _)| a == addr);
         &record.unwrap_or_else(|| panic!("nobody writes to {addr}")).1
     }
-}
-
-/// The key into which a writer writes while it talks to the server at `addr`.
-pub fn key_of(addr: &str) -> String {
-    format!("rig:writer:{addr}")
 }
