@@ -5,6 +5,8 @@
 //! does not need to include the schema generator.
 
 #[cfg(test)]
+mod document;
+#[cfg(test)]
 mod make;
 #[cfg(test)]
 mod operations;

@@ -3,7 +3,7 @@
 use failover_core::event::{Replacement, Tunable};
 use serde_json::{Map, Value, json};
 
-use super::make::Document;
+use super::document::Document;
 use crate::cluster::ClusterView;
 use crate::http::reply::{ErrorCode, Read};
 use crate::http::{
