@@ -132,7 +132,7 @@ impl Builder {
 
     /// Registers a proxy that the leader points at each new master.
     #[must_use]
-    pub fn proxy(mut self, proxy: impl crate::Proxy) -> Self {
+    pub fn proxy(mut self, proxy: impl hooks::Proxy) -> Self {
         self.hooks.add_proxy(proxy);
         self
     }
