@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::Shared;
 use crate::fate::Said;
-use crate::places::Place;
-use crate::relay::{Event, Relay};
+use crate::places::ClientPlace;
+use crate::relay::{Relay, RelayEvent};
 use crate::requests::Lost;
 use crate::room::Share;
 use crate::route::{Role, Route};
@@ -30,7 +30,7 @@ pub(crate) struct Carrier<C> {
     front: Arc<Shared>,
     relay: Relay<C>,
     /// The client's place at the connected server.
-    place: Option<Place>,
+    place: Option<ClientPlace>,
     /// The previous server, if the client needed a new one as soon as it left.
     left: Option<Arc<str>>,
     /// Whether the client has left a server before.
@@ -57,7 +57,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
             let event = if self.has_to_leave(&route.borrow()) {
                 // This path is rare. Without the box, the future of every client would reserve memory for a timer.
                 let answers = self.next(&mut route, writes_wait);
-                Box::pin(timeout(ANSWERS_TIMEOUT, answers)).await.unwrap_or(Event::ServerEnded)
+                Box::pin(timeout(ANSWERS_TIMEOUT, answers)).await.unwrap_or(RelayEvent::ServerEnded)
             } else if writes_wait {
                 let hold_max = self.front.settings.hold_max;
                 let Ok(event) = Box::pin(timeout(hold_max, self.next(&mut route, true))).await
@@ -70,10 +70,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
                 self.next(&mut route, false).await
             };
             let needs_server = match event {
-                Event::Over => return,
-                Event::Changed => continue,
-                Event::ServerNeeded => true,
-                Event::ServerEnded => {
+                RelayEvent::Over => return,
+                RelayEvent::Changed => continue,
+                RelayEvent::ServerNeeded => true,
+                RelayEvent::ServerEnded => {
                     let left = self.place.take().map(|place| Arc::clone(&place.server));
                     self.is_moved = true;
                     if self.relay.leave().is_err() {
@@ -106,17 +106,17 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
     }
 
     /// Relays bytes until the next event.
-    async fn next(&mut self, route: &mut watch::Receiver<Route>, writes_wait: bool) -> Event {
+    async fn next(&mut self, route: &mut watch::Receiver<Route>, writes_wait: bool) -> RelayEvent {
         let leaves = self.has_to_leave(&route.borrow());
         let mut changed = pin!(route.changed());
         let mut is_told = true;
         poll_fn(|cx| {
             if leaves && self.relay.is_at_rest() {
-                return Poll::Ready(Event::ServerEnded);
+                return Poll::Ready(RelayEvent::ServerEnded);
             }
             if is_told && let Poll::Ready(changed) = changed.as_mut().poll(cx) {
                 if changed.is_ok() {
-                    return Poll::Ready(Event::Changed);
+                    return Poll::Ready(RelayEvent::Changed);
                 }
                 // The sender was dropped, so the last route stays in effect.
                 is_told = false;
@@ -172,7 +172,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
     }
 
     /// The next server to try.
-    fn next_place(&self, route: &Route, tried: &[Arc<str>]) -> Option<Place> {
+    fn next_place(&self, route: &Route, tried: &[Arc<str>]) -> Option<ClientPlace> {
         if self.is_changing(route) && !self.relay.needs_server(true) {
             return None;
         }

@@ -2,7 +2,7 @@
 
 /// The class of a request, which decides how it is handled when the server changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum CommandClass {
     /// Changes nothing.
     Read,
     /// May change data. This includes all unknown commands.
@@ -43,7 +43,7 @@ pub(crate) enum Kind {
     Untraceable,
 }
 
-impl Kind {
+impl CommandClass {
     /// Whether the request can be sent again even if it was already executed.
     pub(crate) fn is_repeatable(self) -> bool {
         match self {
@@ -89,7 +89,7 @@ impl Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Named {
     /// The name determines the kind.
-    Kind(Kind),
+    Kind(CommandClass),
     /// The kind depends on the arguments; see [`kind_of`].
     Depends,
 }
@@ -100,62 +100,62 @@ const NAME_BYTES_MAX: usize = 20;
 /// Classifies a request by its name, ignoring case.
 pub(crate) fn named(name: &[u8]) -> Named {
     let mut upper = [0; NAME_BYTES_MAX];
-    let Some(upper) = upper.get_mut(..name.len()) else { return Named::Kind(Kind::Write) };
+    let Some(upper) = upper.get_mut(..name.len()) else { return Named::Kind(CommandClass::Write) };
     upper.copy_from_slice(name);
     upper.make_ascii_uppercase();
     Named::Kind(match &*upper {
         b"GET" | b"MGET" | b"EXISTS" | b"TTL" | b"PTTL" | b"TYPE" | b"STRLEN" | b"GETRANGE"
         | b"SUBSTR" | b"GETBIT" | b"BITCOUNT" | b"BITPOS" | b"BITFIELD_RO" | b"LCS" | b"DIGEST" => {
-            Kind::Read
+            CommandClass::Read
         }
         b"HGET" | b"HMGET" | b"HGETALL" | b"HEXISTS" | b"HKEYS" | b"HVALS" | b"HLEN"
         | b"HSTRLEN" | b"HSCAN" | b"HRANDFIELD" | b"HTTL" | b"HPTTL" | b"HEXPIRETIME"
-        | b"HPEXPIRETIME" => Kind::Read,
-        b"LRANGE" | b"LLEN" | b"LINDEX" | b"LPOS" => Kind::Read,
+        | b"HPEXPIRETIME" => CommandClass::Read,
+        b"LRANGE" | b"LLEN" | b"LINDEX" | b"LPOS" => CommandClass::Read,
         b"SMEMBERS" | b"SISMEMBER" | b"SMISMEMBER" | b"SCARD" | b"SRANDMEMBER" | b"SSCAN"
-        | b"SINTER" | b"SINTERCARD" | b"SUNION" | b"SDIFF" => Kind::Read,
+        | b"SINTER" | b"SINTERCARD" | b"SUNION" | b"SDIFF" => CommandClass::Read,
         b"ZSCORE" | b"ZMSCORE" | b"ZRANGE" | b"ZREVRANGE" | b"ZRANGEBYSCORE"
         | b"ZREVRANGEBYSCORE" | b"ZRANGEBYLEX" | b"ZREVRANGEBYLEX" | b"ZRANK" | b"ZREVRANK"
         | b"ZCARD" | b"ZCOUNT" | b"ZLEXCOUNT" | b"ZRANDMEMBER" | b"ZSCAN" | b"ZINTER"
-        | b"ZINTERCARD" | b"ZUNION" | b"ZDIFF" => Kind::Read,
-        b"XRANGE" | b"XREVRANGE" | b"XLEN" | b"XPENDING" | b"XINFO" => Kind::Read,
+        | b"ZINTERCARD" | b"ZUNION" | b"ZDIFF" => CommandClass::Read,
+        b"XRANGE" | b"XREVRANGE" | b"XLEN" | b"XPENDING" | b"XINFO" => CommandClass::Read,
         b"GEOPOS"
         | b"GEODIST"
         | b"GEOHASH"
         | b"GEOSEARCH"
         | b"GEORADIUS_RO"
-        | b"GEORADIUSBYMEMBER_RO" => Kind::Read,
+        | b"GEORADIUSBYMEMBER_RO" => CommandClass::Read,
         b"SCAN" | b"KEYS" | b"DBSIZE" | b"PFCOUNT" | b"RANDOMKEY" | b"EXPIRETIME"
         | b"PEXPIRETIME" | b"TOUCH" | b"DUMP" | b"OBJECT" | b"SORT_RO" | b"EVAL_RO"
-        | b"EVALSHA_RO" | b"FCALL_RO" => Kind::Read,
+        | b"EVALSHA_RO" | b"FCALL_RO" => CommandClass::Read,
         b"PING" | b"ECHO" | b"TIME" | b"INFO" | b"ROLE" | b"COMMAND" | b"LASTSAVE" | b"MEMORY"
-        | b"SLOWLOG" | b"LATENCY" | b"LOLWUT" | b"PUBSUB" => Kind::Read,
+        | b"SLOWLOG" | b"LATENCY" | b"LOLWUT" | b"PUBSUB" => CommandClass::Read,
         b"BLPOP" | b"BRPOP" | b"BRPOPLPUSH" | b"BLMOVE" | b"BLMPOP" | b"BZPOPMIN" | b"BZPOPMAX"
-        | b"BZMPOP" => Kind::Pop,
-        b"EVAL" | b"EVALSHA" | b"FCALL" | b"PUBLISH" | b"SPUBLISH" => Kind::Script,
-        b"WAIT" | b"WAITAOF" => Kind::Wait,
-        b"AUTH" | b"HELLO" | b"SELECT" | b"READONLY" | b"READWRITE" => Kind::Setting,
-        b"MULTI" => Kind::Multi,
-        b"EXEC" => Kind::Exec,
-        b"DISCARD" => Kind::Discard,
-        b"WATCH" => Kind::Watch,
-        b"UNWATCH" => Kind::Unwatch,
-        b"SUBSCRIBE" | b"PSUBSCRIBE" | b"SSUBSCRIBE" => Kind::Subscribe,
-        b"UNSUBSCRIBE" | b"PUNSUBSCRIBE" | b"SUNSUBSCRIBE" => Kind::Unsubscribe,
-        b"RESET" => Kind::Reset,
-        b"QUIT" => Kind::Quit,
+        | b"BZMPOP" => CommandClass::Pop,
+        b"EVAL" | b"EVALSHA" | b"FCALL" | b"PUBLISH" | b"SPUBLISH" => CommandClass::Script,
+        b"WAIT" | b"WAITAOF" => CommandClass::Wait,
+        b"AUTH" | b"HELLO" | b"SELECT" | b"READONLY" | b"READWRITE" => CommandClass::Setting,
+        b"MULTI" => CommandClass::Multi,
+        b"EXEC" => CommandClass::Exec,
+        b"DISCARD" => CommandClass::Discard,
+        b"WATCH" => CommandClass::Watch,
+        b"UNWATCH" => CommandClass::Unwatch,
+        b"SUBSCRIBE" | b"PSUBSCRIBE" | b"SSUBSCRIBE" => CommandClass::Subscribe,
+        b"UNSUBSCRIBE" | b"PUNSUBSCRIBE" | b"SUNSUBSCRIBE" => CommandClass::Unsubscribe,
+        b"RESET" => CommandClass::Reset,
+        b"QUIT" => CommandClass::Quit,
         b"SYNC" | b"PSYNC" | b"REPLCONF" | b"REPLICAOF" | b"SLAVEOF" | b"FAILOVER" => {
-            Kind::Replication
+            CommandClass::Replication
         }
-        b"MONITOR" => Kind::Untraceable,
+        b"MONITOR" => CommandClass::Untraceable,
         b"CLIENT" | b"CONFIG" | b"XREAD" | b"XREADGROUP" => return Named::Depends,
-        _ => Kind::Write,
+        _ => CommandClass::Write,
     })
 }
 
 /// Classifies a request by its name and arguments.
-pub(crate) fn kind_of(words: &[&[u8]]) -> Kind {
-    let Some((name, arguments)) = words.split_first() else { return Kind::Write };
+pub(crate) fn kind_of(words: &[&[u8]]) -> CommandClass {
+    let Some((name, arguments)) = words.split_first() else { return CommandClass::Write };
     let has = |word: &str| {
         arguments.iter().any(|argument| argument.eq_ignore_ascii_case(word.as_bytes()))
     };
@@ -166,37 +166,37 @@ pub(crate) fn kind_of(words: &[&[u8]]) -> Kind {
         Named::Kind(kind) => kind,
         Named::Depends if name.eq_ignore_ascii_case(b"XREADGROUP") => {
             if has("BLOCK") {
-                Kind::Pop
+                CommandClass::Pop
             } else {
-                Kind::Write
+                CommandClass::Write
             }
         }
         Named::Depends if name.eq_ignore_ascii_case(b"XREAD") => {
             let is_new = arguments.iter().any(|argument| *argument == b"$");
             match (has("BLOCK"), is_new) {
-                (true, true) => Kind::FollowNew,
-                (true, false) => Kind::Follow,
-                (false, _) => Kind::Read,
+                (true, true) => CommandClass::FollowNew,
+                (true, false) => CommandClass::Follow,
+                (false, _) => CommandClass::Read,
             }
         }
         Named::Depends if name.eq_ignore_ascii_case(b"CONFIG") => {
             if is(0, "GET") {
-                Kind::Read
+                CommandClass::Read
             } else {
-                Kind::Write
+                CommandClass::Write
             }
         }
         Named::Depends => {
             match arguments.first().map(|word| word.to_ascii_uppercase()).as_deref() {
                 Some(b"SETNAME" | b"SETINFO" | b"NO-EVICT" | b"NO-TOUCH" | b"CAPA") => {
-                    Kind::Setting
+                    CommandClass::Setting
                 }
                 // Another connection receives the invalidations, and its client ID is valid only on this server.
-                Some(b"TRACKING") if has("REDIRECT") => Kind::Untraceable,
-                Some(b"TRACKING") => Kind::Setting,
-                Some(b"REPLY") if !is(1, "ON") => Kind::Untraceable,
-                Some(b"KILL" | b"PAUSE" | b"UNPAUSE" | b"UNBLOCK") => Kind::Write,
-                _ => Kind::Read,
+                Some(b"TRACKING") if has("REDIRECT") => CommandClass::Untraceable,
+                Some(b"TRACKING") => CommandClass::Setting,
+                Some(b"REPLY") if !is(1, "ON") => CommandClass::Untraceable,
+                Some(b"KILL" | b"PAUSE" | b"UNPAUSE" | b"UNBLOCK") => CommandClass::Write,
+                _ => CommandClass::Read,
             }
         }
     }
@@ -206,21 +206,21 @@ pub(crate) fn kind_of(words: &[&[u8]]) -> Kind {
 mod tests {
     use super::*;
 
-    fn kind(request: &str) -> Kind {
+    fn kind(request: &str) -> CommandClass {
         kind_of(&request.split(' ').map(str::as_bytes).collect::<Vec<_>>())
     }
 
     #[test]
     fn what_is_not_known_counts_as_a_write() {
         for (request, expected) in [
-            ("get a", Kind::Read),
-            ("GET a", Kind::Read),
-            ("SET a 1", Kind::Write),
-            ("EVAL x 0", Kind::Script),
-            ("PUBLISH a 1", Kind::Script),
-            ("JSON.GET a", Kind::Write),
-            ("A.COMMAND.WITH.A.VERY.LONG.NAME", Kind::Write),
-            ("", Kind::Write),
+            ("get a", CommandClass::Read),
+            ("GET a", CommandClass::Read),
+            ("SET a 1", CommandClass::Write),
+            ("EVAL x 0", CommandClass::Script),
+            ("PUBLISH a 1", CommandClass::Script),
+            ("JSON.GET a", CommandClass::Write),
+            ("A.COMMAND.WITH.A.VERY.LONG.NAME", CommandClass::Write),
+            ("", CommandClass::Write),
         ] {
             assert_eq!(kind(request), expected, "{request}");
         }
@@ -229,20 +229,20 @@ mod tests {
     #[test]
     fn some_depend_on_their_arguments() {
         for (request, expected) in [
-            ("xread streams a 0", Kind::Read),
-            ("XREAD BLOCK 0 STREAMS a 1-1", Kind::Follow),
-            ("XREAD COUNT 1 BLOCK 0 STREAMS a b 1-1 $", Kind::FollowNew),
-            ("XREADGROUP GROUP g c STREAMS a >", Kind::Write),
-            ("XREADGROUP GROUP g c block 5 STREAMS a >", Kind::Pop),
-            ("CONFIG GET a", Kind::Read),
-            ("CONFIG SET a 1", Kind::Write),
-            ("CLIENT SETNAME a", Kind::Setting),
-            ("client id", Kind::Read),
-            ("CLIENT REPLY ON", Kind::Read),
-            ("CLIENT REPLY SKIP", Kind::Untraceable),
-            ("CLIENT TRACKING ON", Kind::Setting),
-            ("CLIENT TRACKING ON redirect 7", Kind::Untraceable),
-            ("CLIENT KILL TYPE normal", Kind::Write),
+            ("xread streams a 0", CommandClass::Read),
+            ("XREAD BLOCK 0 STREAMS a 1-1", CommandClass::Follow),
+            ("XREAD COUNT 1 BLOCK 0 STREAMS a b 1-1 $", CommandClass::FollowNew),
+            ("XREADGROUP GROUP g c STREAMS a >", CommandClass::Write),
+            ("XREADGROUP GROUP g c block 5 STREAMS a >", CommandClass::Pop),
+            ("CONFIG GET a", CommandClass::Read),
+            ("CONFIG SET a 1", CommandClass::Write),
+            ("CLIENT SETNAME a", CommandClass::Setting),
+            ("client id", CommandClass::Read),
+            ("CLIENT REPLY ON", CommandClass::Read),
+            ("CLIENT REPLY SKIP", CommandClass::Untraceable),
+            ("CLIENT TRACKING ON", CommandClass::Setting),
+            ("CLIENT TRACKING ON redirect 7", CommandClass::Untraceable),
+            ("CLIENT KILL TYPE normal", CommandClass::Write),
         ] {
             assert_eq!(kind(request), expected, "{request}");
         }

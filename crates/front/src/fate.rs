@@ -3,11 +3,11 @@
 //! A missing reply proves nothing. Servers explicitly refuse every write that a switchover held back, so a write without a
 //! reply may have been executed, regardless of which side closed the connection.
 
-use crate::command::Kind;
+use crate::command::CommandClass;
 
 /// The state of a request when the front leaves its server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum RequestState {
     /// The request was not sent completely.
     Unsent,
     /// The server refused the request without executing it.
@@ -32,7 +32,7 @@ pub(crate) enum Scope {
 
 /// The action for an unanswered request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum RequestFate {
     /// Send the request to the next server.
     Again,
     /// The front replies to the client itself.
@@ -69,48 +69,55 @@ pub(crate) enum Said {
 }
 
 /// Chooses the action for an unanswered request.
-pub(crate) fn fate(kind: Kind, known: Known, scope: Scope) -> Fate {
+pub(crate) fn fate(kind: CommandClass, known: RequestState, scope: Scope) -> RequestFate {
     match (known, scope) {
-        (Known::Unsent, _) => Fate::Again,
+        (RequestState::Unsent, _) => RequestFate::Again,
         // The queued requests were executed together with the `EXEC`, or not at all.
-        (Known::Refused | Known::Silent, Scope::Transaction { exec_is_silent: true, .. }) => {
-            Fate::Say(if kind == Kind::Exec {
-                Said::Unknown
-            } else if kind == Kind::Multi {
-                Said::Begun
-            } else {
-                Said::Queued
-            })
+        (
+            RequestState::Refused | RequestState::Silent,
+            Scope::Transaction { exec_is_silent: true, .. },
+        ) => RequestFate::Say(if kind == CommandClass::Exec {
+            Said::Unknown
+        } else if kind == CommandClass::Multi {
+            Said::Begun
+        } else {
+            Said::Queued
+        }),
+        (RequestState::Refused, _) if kind == CommandClass::FollowNew => {
+            RequestFate::Say(Said::NewWhere)
         }
-        (Known::Refused, _) if kind == Kind::FollowNew => Fate::Say(Said::NewWhere),
-        (Known::Refused, _) => Fate::Again,
-        (Known::Silent, Scope::Transaction { is_begun: true, .. }) => Fate::Again,
-        (Known::Silent, Scope::Transaction { .. }) if kind.is_repeatable() => Fate::Again,
+        (RequestState::Refused, _) => RequestFate::Again,
+        (RequestState::Silent, Scope::Transaction { is_begun: true, .. }) => RequestFate::Again,
+        (RequestState::Silent, Scope::Transaction { .. }) if kind.is_repeatable() => {
+            RequestFate::Again
+        }
         // If the server refused the `MULTI`, it executed this request immediately.
-        (Known::Silent, Scope::Transaction { .. }) => Fate::Cut,
-        (Known::Silent, Scope::Alone) => match kind {
-            Kind::FollowNew => Fate::Say(Said::NewWhere),
-            Kind::Write | Kind::Script | Kind::Pop | Kind::Exec => Fate::Say(Said::Unknown),
-            Kind::Read
-            | Kind::Follow
-            | Kind::Wait
-            | Kind::Setting
-            | Kind::Multi
-            | Kind::Discard
-            | Kind::Watch
-            | Kind::Unwatch
-            | Kind::Subscribe
-            | Kind::Unsubscribe
-            | Kind::Reset
-            | Kind::Quit => Fate::Again,
-            Kind::Replication | Kind::Untraceable => Fate::Cut,
+        (RequestState::Silent, Scope::Transaction { .. }) => RequestFate::Cut,
+        (RequestState::Silent, Scope::Alone) => match kind {
+            CommandClass::FollowNew => RequestFate::Say(Said::NewWhere),
+            CommandClass::Write | CommandClass::Script | CommandClass::Pop | CommandClass::Exec => {
+                RequestFate::Say(Said::Unknown)
+            }
+            CommandClass::Read
+            | CommandClass::Follow
+            | CommandClass::Wait
+            | CommandClass::Setting
+            | CommandClass::Multi
+            | CommandClass::Discard
+            | CommandClass::Watch
+            | CommandClass::Unwatch
+            | CommandClass::Subscribe
+            | CommandClass::Unsubscribe
+            | CommandClass::Reset
+            | CommandClass::Quit => RequestFate::Again,
+            CommandClass::Replication | CommandClass::Untraceable => RequestFate::Cut,
         },
     }
 }
 
 /// The connection state that decides whether a request may be sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct ConnectionState {
     /// A previous server executed the last write of this client.
     pub(crate) wrote_elsewhere: bool,
     /// Keys were watched on a previous server.
@@ -120,13 +127,17 @@ pub(crate) struct Standing {
 }
 
 /// The reply that the front gives instead of the server. With [`Said::Changed`] the server discards the transaction.
-pub(crate) fn said_instead(kind: Kind, in_transaction: bool, standing: Standing) -> Option<Said> {
-    let Standing { wrote_elsewhere, watched_elsewhere, is_read_only } = standing;
-    if kind == Kind::Replication {
+pub(crate) fn said_instead(
+    kind: CommandClass,
+    in_transaction: bool,
+    standing: ConnectionState,
+) -> Option<Said> {
+    let ConnectionState { wrote_elsewhere, watched_elsewhere, is_read_only } = standing;
+    if kind == CommandClass::Replication {
         Some(Said::Replication)
-    } else if kind == Kind::Wait && wrote_elsewhere && !in_transaction {
+    } else if kind == CommandClass::Wait && wrote_elsewhere && !in_transaction {
         Some(Said::WaitElsewhere)
-    } else if kind == Kind::Exec && watched_elsewhere && in_transaction {
+    } else if kind == CommandClass::Exec && watched_elsewhere && in_transaction {
         Some(Said::Changed)
     } else if kind.may_write() && is_read_only {
         Some(Said::ReadOnly)
@@ -178,39 +189,72 @@ mod tests {
 
     #[test]
     fn what_no_server_has_goes_to_the_next_one() {
-        for kind in [Kind::Read, Kind::Write, Kind::Pop, Kind::Exec, Kind::FollowNew] {
-            assert_eq!(fate(kind, Known::Unsent, Scope::Alone), Fate::Again, "{kind:?}");
+        for kind in [
+            CommandClass::Read,
+            CommandClass::Write,
+            CommandClass::Pop,
+            CommandClass::Exec,
+            CommandClass::FollowNew,
+        ] {
+            assert_eq!(
+                fate(kind, RequestState::Unsent, Scope::Alone),
+                RequestFate::Again,
+                "{kind:?}"
+            );
         }
     }
 
     #[test]
     fn what_was_refused_goes_to_the_next_one() {
-        for kind in [Kind::Read, Kind::Write, Kind::Pop, Kind::Follow, Kind::Exec] {
-            assert_eq!(fate(kind, Known::Refused, Scope::Alone), Fate::Again, "{kind:?}");
-            assert_eq!(fate(kind, Known::Refused, OPEN), Fate::Again, "{kind:?}");
+        for kind in [
+            CommandClass::Read,
+            CommandClass::Write,
+            CommandClass::Pop,
+            CommandClass::Follow,
+            CommandClass::Exec,
+        ] {
+            assert_eq!(
+                fate(kind, RequestState::Refused, Scope::Alone),
+                RequestFate::Again,
+                "{kind:?}"
+            );
+            assert_eq!(fate(kind, RequestState::Refused, OPEN), RequestFate::Again, "{kind:?}");
         }
     }
 
     #[test]
     fn entries_that_are_new_for_a_server_that_went_cannot_be_asked_for_again() {
-        for known in [Known::Refused, Known::Silent] {
-            assert_eq!(fate(Kind::FollowNew, known, Scope::Alone), Fate::Say(Said::NewWhere));
+        for known in [RequestState::Refused, RequestState::Silent] {
+            assert_eq!(
+                fate(CommandClass::FollowNew, known, Scope::Alone),
+                RequestFate::Say(Said::NewWhere)
+            );
         }
     }
 
     #[test]
     fn reads_and_settings_without_an_answer_are_repeated() {
-        for kind in [Kind::Read, Kind::Follow, Kind::Setting, Kind::Watch, Kind::Subscribe] {
-            assert_eq!(fate(kind, Known::Silent, Scope::Alone), Fate::Again, "{kind:?}");
+        for kind in [
+            CommandClass::Read,
+            CommandClass::Follow,
+            CommandClass::Setting,
+            CommandClass::Watch,
+            CommandClass::Subscribe,
+        ] {
+            assert_eq!(
+                fate(kind, RequestState::Silent, Scope::Alone),
+                RequestFate::Again,
+                "{kind:?}"
+            );
         }
     }
 
     #[test]
     fn a_write_without_an_answer_is_unknown() {
-        for kind in [Kind::Write, Kind::Pop, Kind::Exec] {
+        for kind in [CommandClass::Write, CommandClass::Pop, CommandClass::Exec] {
             assert_eq!(
-                fate(kind, Known::Silent, Scope::Alone),
-                Fate::Say(Said::Unknown),
+                fate(kind, RequestState::Silent, Scope::Alone),
+                RequestFate::Say(Said::Unknown),
                 "{kind:?}"
             );
         }
@@ -219,8 +263,8 @@ mod tests {
     #[test]
     fn replicas_are_counted_for_writes_of_the_same_server_only() {
         let said = |wrote_elsewhere, in_transaction| {
-            let standing = Standing { wrote_elsewhere, ..Standing::default() };
-            said_instead(Kind::Wait, in_transaction, standing)
+            let standing = ConnectionState { wrote_elsewhere, ..ConnectionState::default() };
+            said_instead(CommandClass::Wait, in_transaction, standing)
         };
         assert_eq!(said(false, false), None);
         assert_eq!(said(true, false), Some(Said::WaitElsewhere));
@@ -230,43 +274,60 @@ mod tests {
 
     #[test]
     fn a_transaction_that_depends_on_keys_of_a_server_that_was_left_is_not_carried_out() {
-        let standing = Standing { watched_elsewhere: true, ..Standing::default() };
-        assert_eq!(said_instead(Kind::Exec, true, standing), Some(Said::Changed));
-        assert_eq!(said_instead(Kind::Exec, true, Standing::default()), None);
+        let standing = ConnectionState { watched_elsewhere: true, ..ConnectionState::default() };
+        assert_eq!(said_instead(CommandClass::Exec, true, standing), Some(Said::Changed));
+        assert_eq!(said_instead(CommandClass::Exec, true, ConnectionState::default()), None);
     }
 
     #[test]
     fn an_address_for_reads_takes_no_writes() {
-        let standing = Standing { is_read_only: true, ..Standing::default() };
-        assert_eq!(said_instead(Kind::Write, false, standing), Some(Said::ReadOnly));
-        assert_eq!(said_instead(Kind::Read, false, standing), None);
-        assert_eq!(said_instead(Kind::Replication, false, standing), Some(Said::Replication));
+        let standing = ConnectionState { is_read_only: true, ..ConnectionState::default() };
+        assert_eq!(said_instead(CommandClass::Write, false, standing), Some(Said::ReadOnly));
+        assert_eq!(said_instead(CommandClass::Read, false, standing), None);
+        assert_eq!(
+            said_instead(CommandClass::Replication, false, standing),
+            Some(Said::Replication)
+        );
     }
 
     #[test]
     fn a_transaction_that_was_not_carried_out_is_queued_again() {
-        for kind in [Kind::Multi, Kind::Write, Kind::Read, Kind::Pop] {
-            assert_eq!(fate(kind, Known::Silent, OPEN), Fate::Again, "{kind:?}");
+        for kind in
+            [CommandClass::Multi, CommandClass::Write, CommandClass::Read, CommandClass::Pop]
+        {
+            assert_eq!(fate(kind, RequestState::Silent, OPEN), RequestFate::Again, "{kind:?}");
         }
     }
 
     #[test]
     fn a_transaction_whose_exec_has_no_answer_is_unknown_as_a_whole() {
-        assert_eq!(fate(Kind::Multi, Known::Silent, SENT), Fate::Say(Said::Begun));
-        assert_eq!(fate(Kind::Write, Known::Silent, SENT), Fate::Say(Said::Queued));
-        assert_eq!(fate(Kind::Exec, Known::Silent, SENT), Fate::Say(Said::Unknown));
+        assert_eq!(
+            fate(CommandClass::Multi, RequestState::Silent, SENT),
+            RequestFate::Say(Said::Begun)
+        );
+        assert_eq!(
+            fate(CommandClass::Write, RequestState::Silent, SENT),
+            RequestFate::Say(Said::Queued)
+        );
+        assert_eq!(
+            fate(CommandClass::Exec, RequestState::Silent, SENT),
+            RequestFate::Say(Said::Unknown)
+        );
     }
 
     #[test]
     fn a_write_after_a_multi_that_may_have_been_refused_has_no_true_answer() {
-        assert_eq!(fate(Kind::Write, Known::Silent, IN_DOUBT), Fate::Cut);
-        assert_eq!(fate(Kind::Read, Known::Silent, IN_DOUBT), Fate::Again);
-        assert_eq!(fate(Kind::Multi, Known::Silent, IN_DOUBT), Fate::Again);
+        assert_eq!(fate(CommandClass::Write, RequestState::Silent, IN_DOUBT), RequestFate::Cut);
+        assert_eq!(fate(CommandClass::Read, RequestState::Silent, IN_DOUBT), RequestFate::Again);
+        assert_eq!(fate(CommandClass::Multi, RequestState::Silent, IN_DOUBT), RequestFate::Again);
     }
 
     #[test]
     fn what_cannot_be_followed_ends_with_its_server() {
-        assert_eq!(fate(Kind::Untraceable, Known::Silent, Scope::Alone), Fate::Cut);
+        assert_eq!(
+            fate(CommandClass::Untraceable, RequestState::Silent, Scope::Alone),
+            RequestFate::Cut
+        );
     }
 
     #[test]

@@ -58,7 +58,7 @@ pub use route::{Role, Route};
 use carry::Carrier;
 use dial::Dial;
 use places::Places;
-use room::Room;
+use room::MemoryBudget;
 
 /// The role and the limits of a front.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +87,7 @@ struct Shared {
     settings: Settings,
     route: watch::Receiver<Route>,
     dial: Dial,
-    room: Arc<Room>,
+    room: Arc<MemoryBudget>,
     places: Arc<Places>,
 }
 
@@ -99,7 +99,7 @@ impl Front {
     }
 
     fn with(settings: Settings, route: watch::Receiver<Route>, dial: Dial) -> Self {
-        let room = Arc::new(Room::new(settings.hold_bytes_max));
+        let room = Arc::new(MemoryBudget::new(settings.hold_bytes_max));
         Self(Arc::new(Shared { settings, route, dial, room, places: Arc::default() }))
     }
 

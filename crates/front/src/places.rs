@@ -9,7 +9,7 @@ pub(crate) struct Places(Mutex<BTreeMap<Arc<str>, usize>>);
 
 /// The place of one client at a server.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct ClientPlace {
     pub(crate) server: Arc<str>,
     places: Arc<Places>,
 }
@@ -24,7 +24,7 @@ impl Places {
         self: &Arc<Self>,
         servers: &[Arc<str>],
         tried: &[Arc<str>],
-    ) -> Option<Place> {
+    ) -> Option<ClientPlace> {
         let mut counts = self.counts();
         let clients = |server: &Arc<str>| counts.get(server).copied().unwrap_or_default();
         let server = servers
@@ -33,11 +33,11 @@ impl Places {
             .min_by_key(|server| clients(server))?
             .clone();
         *counts.entry(Arc::clone(&server)).or_default() += 1;
-        Some(Place { server, places: Arc::clone(self) })
+        Some(ClientPlace { server, places: Arc::clone(self) })
     }
 }
 
-impl Drop for Place {
+impl Drop for ClientPlace {
     fn drop(&mut self) {
         let mut counts = self.places.counts();
         if let Some(count) = counts.get_mut(&self.server) {

@@ -16,15 +16,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 use tokio_util::io::poll_read_buf;
 
-use crate::command::Kind;
+use crate::command::CommandClass;
 use crate::dial::Stream;
 use crate::fate::Said;
 use crate::replies::{Refusal, Replies};
-use crate::requests::{Lost, Reply, Requests};
+use crate::requests::{Lost, OwedReply, PendingRequests};
 use crate::room::Share;
 use crate::route::Role;
-use crate::session::Session;
-use judge::Frame;
+use crate::session::ClientSession;
+use judge::FrameKind;
 
 /// Maximum size of one read from a server.
 const REPLIES_BYTES: usize = 64 << 10;
@@ -45,7 +45,7 @@ thread_local! {
 
 /// The reason why a relay returns to its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
+pub(crate) enum RelayEvent {
     /// The client disconnected, or can no longer be served correctly.
     Over,
     /// There is something to send, and no server.
@@ -61,11 +61,11 @@ pub(crate) enum Event {
 pub(crate) struct Relay<C> {
     client: C,
     server: Option<Stream>,
-    pub(crate) session: Session,
-    requests: Requests,
+    pub(crate) session: ClientSession,
+    requests: PendingRequests,
     share: Share,
     replies: Replies,
-    frame: Frame,
+    frame: FrameKind,
     /// The beginning of a frame that needs more bytes to be classified.
     received: Vec<u8>,
     /// Bytes that could not be written to the client yet.
@@ -101,11 +101,11 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         Self {
             client,
             server: None,
-            session: Session::default(),
-            requests: Requests::new(role == Role::PreferReplica),
+            session: ClientSession::default(),
+            requests: PendingRequests::new(role == Role::PreferReplica),
             share,
             replies: Replies::default(),
-            frame: Frame::default(),
+            frame: FrameKind::default(),
             received: Vec::new(),
             back: BytesMut::new(),
             has_to_flush: false,
@@ -134,7 +134,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             // The new server does not track the keys that were read from the last one.
             self.back.extend_from_slice(b">2\r\n$10\r\ninvalidate\r\n_\r\n");
         }
-        self.frame = Frame::Push;
+        self.frame = FrameKind::Push;
         let mut at = 0;
         while let (taken @ 1.., _) = self.replies.take(&messages[at..]).map_err(|_| Lost)? {
             at += taken;
@@ -153,7 +153,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return Ok(());
         }
         // The client may already have part of a reply, or some of several confirmations.
-        let is_torn = !self.replies.is_between() && self.frame != Frame::Refused
+        let is_torn = !self.replies.is_between() && self.frame != FrameKind::Refused
             || self.confirmed > 0
             || self.is_abandoned()
             || std::mem::take(&mut self.is_unsure);
@@ -226,7 +226,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         cx: &mut Context<'_>,
         writes_wait: bool,
         leaves: bool,
-    ) -> Poll<Event> {
+    ) -> Poll<RelayEvent> {
         loop {
             match self.step(cx, writes_wait, leaves) {
                 Ok(true) => {}
@@ -241,7 +241,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         cx: &mut Context<'_>,
         writes_wait: bool,
         leaves: bool,
-    ) -> Result<bool, Event> {
+    ) -> Result<bool, RelayEvent> {
         let mut moves = self.say(cx)?;
         if !self.back.is_empty() {
             moves |= self.write_back(cx)?;
@@ -249,7 +249,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         if self.has_to_flush {
             match Pin::new(&mut self.client).poll_flush(cx) {
                 Poll::Ready(Ok(())) => self.has_to_flush = false,
-                Poll::Ready(Err(_)) => return Err(Event::Over),
+                Poll::Ready(Err(_)) => return Err(RelayEvent::Over),
                 Poll::Pending => {}
             }
         }
@@ -265,7 +265,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         self.flush_server(cx);
         let is_over = self.ends || self.client_ended && !moves && self.requests.has_no_whole();
         if is_over && self.back.is_empty() && !self.has_to_flush {
-            return Err(Event::Over);
+            return Err(RelayEvent::Over);
         }
         Ok(moves)
     }
@@ -280,7 +280,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         self.client_ended && self.waits_since.is_some()
     }
 
-    fn read_client(&mut self, cx: &mut Context<'_>) -> Result<bool, Event> {
+    fn read_client(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
         let expected = self.requests.expected_bytes();
         let read = if expected > 0 {
             // Reserve extra space, so that one read gets the end of the string and the next request.
@@ -298,10 +298,10 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         };
         match read {
             Poll::Pending => return Ok(false),
-            Poll::Ready(Err(_)) => return Err(Event::Over),
+            Poll::Ready(Err(_)) => return Err(RelayEvent::Over),
             Poll::Ready(Ok(0)) => self.client_ended = true,
             Poll::Ready(Ok(_)) => {
-                self.requests.read().map_err(|_| Event::Over)?;
+                self.requests.read().map_err(|_| RelayEvent::Over)?;
                 if !self.share.fits(self.requests.kept_bytes()) {
                     self.requests.forget_sent();
                 }
@@ -311,12 +311,16 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         Ok(true)
     }
 
-    fn write_server(&mut self, cx: &mut Context<'_>, writes_wait: bool) -> Result<bool, Event> {
+    fn write_server(
+        &mut self,
+        cx: &mut Context<'_>,
+        writes_wait: bool,
+    ) -> Result<bool, RelayEvent> {
         let bytes = self.requests.to_send(writes_wait);
         if bytes.is_empty() {
             return Ok(false);
         }
-        let Some(server) = &mut self.server else { return Err(Event::ServerNeeded) };
+        let Some(server) = &mut self.server else { return Err(RelayEvent::ServerNeeded) };
         match Pin::new(server).poll_write(cx, bytes) {
             Poll::Pending => Ok(false),
             Poll::Ready(Ok(written)) => {
@@ -357,19 +361,21 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
     }
 
-    fn read_server(&mut self, cx: &mut Context<'_>) -> Result<bool, Event> {
+    fn read_server(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
         SHARED.with_borrow_mut(|shared| {
             let before = self.received.len();
             if before >= REPLIES_BYTES / 2 {
                 // No line, and no message about a subscription, is so long.
-                return Err(Event::Over);
+                return Err(RelayEvent::Over);
             }
             let Some(server) = &mut self.server else { return Ok(false) };
             let mut read = ReadBuf::new(&mut shared[before..]);
             match Pin::new(server).poll_read(cx, &mut read) {
                 Poll::Pending => return Ok(false),
-                Poll::Ready(Err(_)) => return Err(Event::ServerEnded),
-                Poll::Ready(Ok(())) if read.filled().is_empty() => return Err(Event::ServerEnded),
+                Poll::Ready(Err(_)) => return Err(RelayEvent::ServerEnded),
+                Poll::Ready(Ok(())) if read.filled().is_empty() => {
+                    return Err(RelayEvent::ServerEnded);
+                }
                 Poll::Ready(Ok(())) => {}
             }
             let end = before + read.filled().len();
@@ -379,12 +385,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             let taken = self.take(cx, &shared[..end])?;
             self.received.extend_from_slice(&shared[taken..end]);
             // A server that refused a request gets no more requests.
-            if self.refused_now.is_some() { Err(Event::Changed) } else { Ok(true) }
+            if self.refused_now.is_some() { Err(RelayEvent::Changed) } else { Ok(true) }
         })
     }
 
     /// Parses the server's bytes and forwards the frames for the client. Returns the number of bytes consumed.
-    fn take(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<usize, Event> {
+    fn take(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<usize, RelayEvent> {
         let (mut from, mut at) = (0, 0);
         while at < bytes.len() {
             if self.requests.is_untraced() {
@@ -396,12 +402,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
                 self.frame = frame;
             }
             let begin = at;
-            let (taken, is_whole) = self.replies.take(&bytes[at..]).map_err(|_| Event::Over)?;
+            let (taken, is_whole) =
+                self.replies.take(&bytes[at..]).map_err(|_| RelayEvent::Over)?;
             at += taken;
             let is_for_client = match self.frame {
-                Frame::Answer { reply, .. } => reply == Reply::Servers,
-                Frame::Confirmation { .. } | Frame::Push => true,
-                Frame::Refused => false,
+                FrameKind::Answer { reply, .. } => reply == OwedReply::Servers,
+                FrameKind::Confirmation { .. } | FrameKind::Push => true,
+                FrameKind::Refused => false,
             };
             if !is_for_client {
                 self.pass(cx, &bytes[from..begin])?;
@@ -411,17 +418,19 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
                 break;
             }
             match self.frame {
-                Frame::Answer { reply, is_error } => {
-                    if let Reply::Instead(said) = reply {
+                FrameKind::Answer { reply, is_error } => {
+                    if let OwedReply::Instead(said) = reply {
                         self.pass(cx, said.reply(self.session.is_resp3()))?;
                     }
                     self.answered(is_error)?;
                 }
-                Frame::Confirmation { is_last: true } => {
+                FrameKind::Confirmation { is_last: true } => {
                     self.confirmed = 0;
                     self.answered(false)?;
                 }
-                Frame::Confirmation { is_last: false } | Frame::Push | Frame::Refused => {}
+                FrameKind::Confirmation { is_last: false }
+                | FrameKind::Push
+                | FrameKind::Refused => {}
             }
             if self.requests.next_is_said() {
                 self.pass(cx, &bytes[from..at])?;
@@ -435,13 +444,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
 
     /// Stops matching replies to requests when the next request makes that impossible.
     fn trace(&mut self) {
-        if self.requests.peek().is_some_and(|next| next.kind == Kind::Untraceable) {
+        if self.requests.peek().is_some_and(|next| next.kind == CommandClass::Untraceable) {
             self.requests.trace_no_more();
         }
     }
 
     /// Sends the front's own replies that are next in request order.
-    fn say(&mut self, cx: &mut Context<'_>) -> Result<bool, Event> {
+    fn say(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
         let mut says = false;
         while self.refused.is_none()
             && self.replies.is_between()
@@ -458,21 +467,21 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Writes bytes to the client, and buffers the part that cannot be written now.
-    fn pass(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<(), Event> {
+    fn pass(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<(), RelayEvent> {
         let mut rest = bytes;
         self.has_to_flush |= !bytes.is_empty();
         while self.back.is_empty() && !rest.is_empty() {
             match Pin::new(&mut self.client).poll_write(cx, rest) {
                 Poll::Pending => break,
                 Poll::Ready(Ok(written @ 1..)) => rest = &rest[written..],
-                Poll::Ready(_) => return Err(Event::Over),
+                Poll::Ready(_) => return Err(RelayEvent::Over),
             }
         }
         self.back.extend_from_slice(rest);
         Ok(())
     }
 
-    fn write_back(&mut self, cx: &mut Context<'_>) -> Result<bool, Event> {
+    fn write_back(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
         match Pin::new(&mut self.client).poll_write(cx, &self.back) {
             Poll::Pending => Ok(false),
             Poll::Ready(Ok(written @ 1..)) => {
@@ -482,7 +491,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
                 }
                 Ok(true)
             }
-            Poll::Ready(_) => Err(Event::Over),
+            Poll::Ready(_) => Err(RelayEvent::Over),
         }
     }
 }

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
 
-use crate::command::{Kind, Named, kind_of, named};
-use crate::fate::{Said, Standing, said_instead};
+use crate::command::{CommandClass, Named, kind_of, named};
+use crate::fate::{ConnectionState, Said, said_instead};
 use crate::words::{line_end, number, request, words};
 
 /// Maximum length of a line outside a bulk string, such as an inline request.
@@ -23,7 +23,7 @@ const ENTRIES_KEPT_MAX: usize = 4;
 
 /// The requests that are not answered.
 #[derive(Debug, Default)]
-pub(crate) struct Requests {
+pub(crate) struct PendingRequests {
     /// All bytes from the first kept request to the last byte received.
     bytes: BytesMut,
     /// The complete requests in `bytes`.
@@ -36,8 +36,8 @@ pub(crate) struct Requests {
     sent: usize,
     /// The number of bytes of the buffer that may be written to the server.
     cleared: usize,
-    next: Next,
-    standing: Standing,
+    next: IncomingRequest,
+    standing: ConnectionState,
     /// The server executed a write of this client.
     wrote: bool,
     /// Keys are watched on the server.
@@ -56,15 +56,15 @@ pub(crate) struct Requests {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     bytes: u32,
-    pub(crate) kind: Kind,
+    pub(crate) kind: CommandClass,
     /// The request follows a `MULTI`.
     pub(crate) is_queued: bool,
-    pub(crate) reply: Reply,
+    pub(crate) reply: OwedReply,
 }
 
 /// The reply that the client gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reply {
+pub(crate) enum OwedReply {
     /// The server's reply.
     Servers,
     /// None: the client already has a reply from a previous server.
@@ -77,7 +77,7 @@ pub(crate) enum Reply {
 
 /// The request that is being received.
 #[derive(Debug, Default)]
-struct Next {
+struct IncomingRequest {
     /// The offset of the request in the buffer.
     begin: usize,
     /// The parse position. It may be beyond the end of the buffer, because strings are skipped before they arrive.
@@ -95,10 +95,13 @@ pub(crate) struct Malformed;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lost;
 
-impl Requests {
+impl PendingRequests {
     /// With `is_read_only`, the front refuses writes even if the server is a master.
     pub(crate) fn new(is_read_only: bool) -> Self {
-        Self { standing: Standing { is_read_only, ..Standing::default() }, ..Self::default() }
+        Self {
+            standing: ConnectionState { is_read_only, ..ConnectionState::default() },
+            ..Self::default()
+        }
     }
 
     /// The buffer to append the client's bytes to. Call [`Self::read`] afterwards.
@@ -135,7 +138,7 @@ impl Requests {
     /// among the unanswered requests.
     pub(crate) fn for_server(&self, skipped: usize) -> Option<(usize, Entry)> {
         let entries = self.entries.range(self.answered..).copied().enumerate();
-        entries.skip(skipped).find(|(_, entry)| !matches!(entry.reply, Reply::Said(_)))
+        entries.skip(skipped).find(|(_, entry)| !matches!(entry.reply, OwedReply::Said(_)))
     }
 
     /// Whether that request was sent.
@@ -154,7 +157,7 @@ impl Requests {
             return Ok(());
         }
         loop {
-            let Next { begin, at, arguments_left, name, .. } = self.next;
+            let IncomingRequest { begin, at, arguments_left, name, .. } = self.next;
             if at > self.bytes.len() {
                 break;
             }
@@ -202,7 +205,7 @@ impl Requests {
                 }
             }
         }
-        let Next { begin, at, name, .. } = self.next;
+        let IncomingRequest { begin, at, name, .. } = self.next;
         self.cleared = match name {
             Some(name) if !self.has_to_be_whole(name) => at.min(self.bytes.len()),
             Some(_) | None => begin,
@@ -218,32 +221,41 @@ impl Requests {
         match name {
             Named::Depends => true,
             Named::Kind(kind) => {
-                let standing =
-                    Standing { wrote_elsewhere: true, watched_elsewhere: true, ..self.standing };
-                said_instead(kind, kind == Kind::Exec, standing).is_some()
+                let standing = ConnectionState {
+                    wrote_elsewhere: true,
+                    watched_elsewhere: true,
+                    ..self.standing
+                };
+                said_instead(kind, kind == CommandClass::Exec, standing).is_some()
             }
         }
     }
 
     /// Adds a completely received request to the queue.
     fn complete(&mut self, name: Named, bytes: usize) -> Result<(), Malformed> {
-        let Next { begin, at, .. } = self.next;
+        let IncomingRequest { begin, at, .. } = self.next;
         let kind = match name {
             Named::Kind(kind) => kind,
-            Named::Depends => {
-                words(&self.bytes[begin..at]).map_or(Kind::Untraceable, |words| kind_of(&words))
-            }
+            Named::Depends => words(&self.bytes[begin..at])
+                .map_or(CommandClass::Untraceable, |words| kind_of(&words)),
         };
         // An inline request cannot be parsed reliably for replay.
-        let is_state = matches!(kind, Kind::Setting | Kind::Subscribe | Kind::Unsubscribe);
-        let kind =
-            if is_state && self.bytes.get(begin) != Some(&b'*') { Kind::Untraceable } else { kind };
-        let is_queued = self.next.after_multi && kind != Kind::Reset && kind != Kind::Quit;
+        let is_state = matches!(
+            kind,
+            CommandClass::Setting | CommandClass::Subscribe | CommandClass::Unsubscribe
+        );
+        let kind = if is_state && self.bytes.get(begin) != Some(&b'*') {
+            CommandClass::Untraceable
+        } else {
+            kind
+        };
+        let is_queued =
+            self.next.after_multi && kind != CommandClass::Reset && kind != CommandClass::Quit;
         let mut entry = Entry {
             bytes: u32::try_from(bytes).map_err(|_| Malformed)?,
             kind,
             is_queued,
-            reply: Reply::Servers,
+            reply: OwedReply::Servers,
         };
         let other = self.admit(&mut entry);
         let mut next = at;
@@ -254,11 +266,15 @@ impl Requests {
             next = self.bytes.len();
             self.bytes.unsplit(rest);
         }
-        self.next.after_multi |= kind == Kind::Multi;
+        self.next.after_multi |= kind == CommandClass::Multi;
         self.next.after_multi &= !kind.ends_transaction();
         self.entries.push_back(entry);
-        self.next =
-            Next { begin: next, at: next, after_multi: self.next.after_multi, ..Next::default() };
+        self.next = IncomingRequest {
+            begin: next,
+            at: next,
+            after_multi: self.next.after_multi,
+            ..IncomingRequest::default()
+        };
         Ok(())
     }
 
@@ -266,22 +282,22 @@ impl Requests {
     fn admit(&mut self, entry: &mut Entry) -> Option<Vec<u8>> {
         let Entry { kind, is_queued, .. } = *entry;
         let said = said_instead(kind, is_queued, self.standing);
-        if kind == Kind::Exec || kind.may_write() && !is_queued {
+        if kind == CommandClass::Exec || kind.may_write() && !is_queued {
             self.standing.wrote_elsewhere = false;
         }
-        if kind.ends_transaction() || kind == Kind::Unwatch && !is_queued {
+        if kind.ends_transaction() || kind == CommandClass::Unwatch && !is_queued {
             self.standing.watched_elsewhere = false;
         }
         let said = said?;
         let other = if said == Said::Changed {
-            entry.reply = Reply::Instead(said);
+            entry.reply = OwedReply::Instead(said);
             request(&[b"DISCARD"])
         } else if is_queued {
             // The server rejects this for its missing argument, and therefore aborts the transaction at `EXEC`.
-            entry.reply = Reply::Instead(said);
+            entry.reply = OwedReply::Instead(said);
             request(&[b"GET"])
         } else {
-            entry.reply = Reply::Said(said);
+            entry.reply = OwedReply::Said(said);
             Vec::new()
         };
         entry.bytes = u32::try_from(other.len()).unwrap_or_default();
@@ -326,7 +342,7 @@ impl Requests {
 
     /// Whether the front answers the next request.
     pub(crate) fn next_is_said(&self) -> bool {
-        self.peek().is_some_and(|next| matches!(next.reply, Reply::Said(_)))
+        self.peek().is_some_and(|next| matches!(next.reply, OwedReply::Said(_)))
     }
 
     /// The next unanswered request as the client wrote it.
@@ -336,7 +352,7 @@ impl Requests {
     }
 
     /// The requests of the open transaction that are answered, as the client wrote them.
-    pub(crate) fn queued(&self) -> impl Iterator<Item = (Kind, &[u8])> {
+    pub(crate) fn queued(&self) -> impl Iterator<Item = (CommandClass, &[u8])> {
         let mut at = 0;
         self.entries.iter().take(self.answered).map(move |entry| {
             let begin = at;
@@ -350,19 +366,19 @@ impl Requests {
         let Some(entry) = self.entries.get(self.answered).copied() else { return };
         let Entry { kind, is_queued, .. } = entry;
         let ends = kind.ends_transaction();
-        self.wrote |= kind == Kind::Exec || kind.may_write() && !is_queued;
-        self.watches |= kind == Kind::Watch && !is_queued && !is_error;
-        self.watches &= !ends && (kind != Kind::Unwatch || is_queued);
-        if kind == Kind::Multi && !is_queued {
+        self.wrote |= kind == CommandClass::Exec || kind.may_write() && !is_queued;
+        self.watches |= kind == CommandClass::Watch && !is_queued && !is_error;
+        self.watches &= !ends && (kind != CommandClass::Unwatch || is_queued);
+        if kind == CommandClass::Multi && !is_queued {
             self.may_begin |= !is_error;
             if is_error {
                 self.was_not_begun();
             }
-        } else if kind == Kind::Setting || kind == Kind::Reset {
+        } else if kind == CommandClass::Setting || kind == CommandClass::Reset {
             // Another user may have fewer permissions.
             self.may_begin = false;
         }
-        let begins = kind == Kind::Multi && !is_error;
+        let begins = kind == CommandClass::Multi && !is_error;
         if begins || is_queued && !ends {
             self.answered += 1;
             self.answered_bytes += entry.bytes as usize;
@@ -390,7 +406,10 @@ impl Requests {
         let following = self.entries.iter_mut().skip(self.answered + 1);
         for entry in following {
             entry.is_queued = false;
-            if matches!(entry.kind, Kind::Multi | Kind::Exec | Kind::Discard) {
+            if matches!(
+                entry.kind,
+                CommandClass::Multi | CommandClass::Exec | CommandClass::Discard
+            ) {
                 return;
             }
         }
@@ -399,7 +418,7 @@ impl Requests {
 
     /// If the front answers the next request itself, removes that request and returns the reply.
     pub(crate) fn take_said(&mut self) -> Option<Said> {
-        let Reply::Said(said) = self.peek()?.reply else { return None };
+        let OwedReply::Said(said) = self.peek()?.reply else { return None };
         self.entries.remove(self.answered);
         Some(said)
     }
@@ -415,10 +434,11 @@ impl Requests {
             let gone = left.min(entry.bytes as usize);
             entry.bytes -= u32::try_from(gone).unwrap_or_default();
             left -= gone;
-            self.is_pinned |= gone > 0 && entry.kind == Kind::Setting;
-            if gone > 0 && matches!(entry.kind, Kind::Subscribe | Kind::Unsubscribe) {
+            self.is_pinned |= gone > 0 && entry.kind == CommandClass::Setting;
+            if gone > 0 && matches!(entry.kind, CommandClass::Subscribe | CommandClass::Unsubscribe)
+            {
                 // Without the channels, the number of confirmations is unknown.
-                entry.kind = Kind::Untraceable;
+                entry.kind = CommandClass::Untraceable;
             }
         }
         self.bytes.advance(bytes);

@@ -8,11 +8,11 @@ const FREE_BYTES: usize = 64 << 10;
 
 /// The remaining memory.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct MemoryBudget {
     bytes_left: AtomicUsize,
 }
 
-impl Room {
+impl MemoryBudget {
     pub(crate) fn new(bytes: usize) -> Self {
         Self { bytes_left: AtomicUsize::new(bytes) }
     }
@@ -21,12 +21,12 @@ impl Room {
 /// The memory that one client has reserved.
 #[derive(Debug)]
 pub(crate) struct Share {
-    room: Arc<Room>,
+    room: Arc<MemoryBudget>,
     taken: usize,
 }
 
 impl Share {
-    pub(crate) fn of(room: &Arc<Room>) -> Self {
+    pub(crate) fn of(room: &Arc<MemoryBudget>) -> Self {
         Self { room: Arc::clone(room), taken: 0 }
     }
 
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn clients_share_what_there_is() {
-        let room = Arc::new(Room::new(3 * FREE_BYTES));
+        let room = Arc::new(MemoryBudget::new(3 * FREE_BYTES));
         let (mut one, mut other) = (Share::of(&room), Share::of(&room));
         assert!(one.fits(FREE_BYTES) && one.fits(2 * FREE_BYTES));
         assert!(!other.fits(2 * FREE_BYTES) && other.fits(FREE_BYTES));

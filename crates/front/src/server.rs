@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::dial::{Dial, NotOpened, Stream};
 use crate::replies::{Replies, Told, refusal, told};
-use crate::session::Session;
+use crate::session::ClientSession;
 use crate::words::request;
 
 /// Maximum time to restore a session.
@@ -17,7 +17,7 @@ const TELL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A server connection that is ready for the client's requests.
 #[derive(Debug)]
-pub(crate) struct Server {
+pub(crate) struct Upstream {
     pub(crate) stream: Stream,
     /// Messages for the client that arrived while the session was restored.
     pub(crate) messages: Vec<u8>,
@@ -47,10 +47,10 @@ impl From<NotOpened> for Closed {
 pub(crate) async fn open(
     addr: &Arc<str>,
     dial: &Dial,
-    session: &Session,
+    session: &ClientSession,
     is_other: bool,
-) -> Result<Server, Closed> {
-    let mut server = Server { stream: dial.open(addr).await?, messages: Vec::new() };
+) -> Result<Upstream, Closed> {
+    let mut server = Upstream { stream: dial.open(addr).await?, messages: Vec::new() };
     if is_other || !session.is_new() {
         let telling = introduce(&mut server, session);
         timeout(TELL_TIMEOUT, telling).await.unwrap_or(Err(Closed::NotNow))?;
@@ -58,7 +58,7 @@ pub(crate) async fn open(
     Ok(server)
 }
 
-async fn introduce(server: &mut Server, session: &Session) -> Result<(), Closed> {
+async fn introduce(server: &mut Upstream, session: &ClientSession) -> Result<(), Closed> {
     let mut requests = Vec::new();
     // For each request, whether an error reply means that the client cannot continue.
     let mut essential = Vec::new();

@@ -7,17 +7,17 @@ use crate::words::{request, words};
 
 /// The settings and subscriptions that the server accepted. Passwords are kept in memory, and are never shown.
 #[derive(Default)]
-pub(crate) struct Session(Option<Box<Recorded>>);
+pub(crate) struct ClientSession(Option<Box<SessionState>>);
 
 #[derive(Default)]
-struct Recorded {
-    settings: BTreeMap<Setting, Vec<u8>>,
+struct SessionState {
+    settings: BTreeMap<ClientSetting, Vec<u8>>,
     subscriptions: BTreeSet<(Subscribed, Vec<u8>)>,
 }
 
 /// A setting that a later request can overwrite. The variants are in the order in which they must be restored.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Setting {
+enum ClientSetting {
     Login,
     Protocol,
     Name,
@@ -28,7 +28,7 @@ enum Setting {
     Database,
 }
 
-impl Setting {
+impl ClientSetting {
     fn is_tracking(&self) -> bool {
         matches!(self, Self::Tracking(_))
     }
@@ -47,7 +47,7 @@ enum Subscribed {
     Shard,
 }
 
-impl fmt::Debug for Session {
+impl fmt::Debug for ClientSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count =
             self.0.as_ref().map_or(0, |told| told.settings.len() + told.subscriptions.len());
@@ -55,7 +55,7 @@ impl fmt::Debug for Session {
     }
 }
 
-impl Session {
+impl ClientSession {
     /// Whether there is no state to restore.
     pub(crate) fn is_new(&self) -> bool {
         self.0.is_none()
@@ -73,12 +73,12 @@ impl Session {
 
     /// Whether the client uses tracking, so that its cache must be invalidated after a change of server.
     pub(crate) fn tracks(&self) -> bool {
-        self.0.as_ref().is_some_and(|told| told.settings.keys().any(Setting::is_tracking))
+        self.0.as_ref().is_some_and(|told| told.settings.keys().any(ClientSetting::is_tracking))
     }
 
     /// Whether the client speaks RESP3.
     pub(crate) fn is_resp3(&self) -> bool {
-        let protocol = self.0.as_ref().and_then(|told| told.settings.get(&Setting::Protocol));
+        let protocol = self.0.as_ref().and_then(|told| told.settings.get(&ClientSetting::Protocol));
         protocol.and_then(|hello| words(hello)?.get(1).map(|version| *version == b"3"))
             == Some(true)
     }
@@ -92,22 +92,22 @@ impl Session {
             told.settings.insert(setting, request(words));
         };
         match (name.to_ascii_uppercase().as_slice(), arguments) {
-            (b"AUTH", _) => set(Setting::Login, &words),
-            (b"SELECT", _) => set(Setting::Database, &words),
-            (b"READONLY" | b"READWRITE", _) => set(Setting::Cluster, &words),
+            (b"AUTH", _) => set(ClientSetting::Login, &words),
+            (b"SELECT", _) => set(ClientSetting::Database, &words),
+            (b"READONLY" | b"READWRITE", _) => set(ClientSetting::Cluster, &words),
             (b"HELLO", [version, options @ ..]) => {
-                set(Setting::Protocol, &[b"HELLO", version]);
+                set(ClientSetting::Protocol, &[b"HELLO", version]);
                 let mut options = options;
                 loop {
                     options = match options {
                         [option, user, password, rest @ ..]
                             if option.eq_ignore_ascii_case(b"AUTH") =>
                         {
-                            set(Setting::Login, &[b"AUTH", user, password]);
+                            set(ClientSetting::Login, &[b"AUTH", user, password]);
                             rest
                         }
                         [option, name, rest @ ..] if option.eq_ignore_ascii_case(b"SETNAME") => {
-                            set(Setting::Name, &[b"CLIENT", b"SETNAME", name]);
+                            set(ClientSetting::Name, &[b"CLIENT", b"SETNAME", name]);
                             rest
                         }
                         _ => break,
@@ -115,25 +115,28 @@ impl Session {
                 }
             }
             (b"CLIENT", [word, rest @ ..]) => match (word.to_ascii_uppercase().as_slice(), rest) {
-                (b"SETNAME", _) => set(Setting::Name, &words),
+                (b"SETNAME", _) => set(ClientSetting::Name, &words),
                 (b"TRACKING", [state, ..]) if state.eq_ignore_ascii_case(b"OFF") => {
                     told.settings.retain(|setting, _| !setting.is_tracking());
                 }
                 (b"TRACKING", _) => {
                     let prefixes =
                         rest.windows(2).filter(|pair| pair[0].eq_ignore_ascii_case(b"PREFIX"));
-                    set(Setting::Tracking(prefixes.map(|pair| pair[1].to_vec()).collect()), &words);
+                    set(
+                        ClientSetting::Tracking(prefixes.map(|pair| pair[1].to_vec()).collect()),
+                        &words,
+                    );
                 }
                 // `LIB-NAME` and `LIB-VER` are separate settings.
                 (b"SETINFO", [field, ..]) => {
                     set(
-                        Setting::Client(
+                        ClientSetting::Client(
                             [b"SETINFO ", field.to_ascii_uppercase().as_slice()].concat(),
                         ),
                         &words,
                     );
                 }
-                (other, _) => set(Setting::Client(other.to_vec()), &words),
+                (other, _) => set(ClientSetting::Client(other.to_vec()), &words),
             },
             _ => {}
         }
@@ -167,7 +170,7 @@ impl Session {
             _ => Subscribed::Channel,
         };
         let of_kind =
-            |told: &Recorded| told.subscriptions.iter().filter(|(of, _)| *of == kind).count();
+            |told: &SessionState| told.subscriptions.iter().filter(|(of, _)| *of == kind).count();
         self.0.as_deref().map_or(0, of_kind)
     }
 
@@ -200,7 +203,7 @@ impl Session {
 mod tests {
     use super::*;
 
-    fn told(session: &Session) -> Vec<String> {
+    fn told(session: &ClientSession) -> Vec<String> {
         let settings = session.settings().map(|(request, _)| request.to_vec());
         let all = settings.chain(session.subscriptions());
         all.map(|request| {
@@ -210,8 +213,8 @@ mod tests {
         .collect()
     }
 
-    fn after(requests: &[&str]) -> Session {
-        let mut session = Session::default();
+    fn after(requests: &[&str]) -> ClientSession {
+        let mut session = ClientSession::default();
         for text in requests {
             session.accept(&request(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>()));
         }
@@ -252,7 +255,7 @@ mod tests {
 
     #[test]
     fn subscriptions_are_begun_again_until_they_end() {
-        let mut session = Session::default();
+        let mut session = ClientSession::default();
         for (word, channel) in
             [("subscribe", "a"), ("psubscribe", "b*"), ("ssubscribe", "c"), ("subscribe", "d")]
         {

@@ -15,7 +15,7 @@ use failover_core::node::{Leadership, NodeId, Token};
 use failover_core::record::Change;
 
 use self::external::ExternalBroker;
-pub(crate) use self::member::{MemberView, NotChanged, Role};
+pub(crate) use self::member::{MemberRole, MemberView, NotChanged};
 use self::raft::RaftBroker;
 
 /// The broker in use. A clone is the same one.

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 pub(crate) use self::listener::NodeListener;
 pub(crate) use self::several::Several;
-use crate::broker::{MemberView, NotChanged, Role};
+use crate::broker::{MemberRole, MemberView, NotChanged};
 use crate::http_addr::HttpAddr;
 use crate::node_calls::MemberChange;
 
@@ -63,7 +63,7 @@ impl Cluster {
                     id: node.clone(),
                     addr: None,
                     http: http.clone(),
-                    role: Role::Leader,
+                    role: MemberRole::Leader,
                     last_contact_ms: Some(0),
                     log_index: None,
                     reachable: true,

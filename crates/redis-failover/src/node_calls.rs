@@ -66,7 +66,7 @@ pub(crate) enum Ask {
         /// Maximum time for the command in milliseconds.
         limit_ms: u64,
     },
-    /// Asks for the [`Status`].
+    /// Asks for the [`NodeStatus`].
     Status,
     /// A change of the members that the sender was asked for, for the leader.
     Change(MemberChange),
@@ -84,7 +84,7 @@ pub(crate) enum Reply {
     /// The result of a command.
     Commanded(CommandResult),
     /// The state of the node.
-    Status(Status),
+    Status(NodeStatus),
     /// The result of a change of the members.
     Changed(Result<(), (RefusalCode, String)>),
     /// Nothing was done, for this reason.
@@ -93,7 +93,7 @@ pub(crate) enum Reply {
 
 /// The state that a member reports.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Status {
+pub(crate) struct NodeStatus {
     /// The address of its HTTP API.
     pub(crate) http: Option<Addr>,
     /// Whether its HTTP API uses TLS. Older releases do not send this, and do not use it.
@@ -110,7 +110,7 @@ pub(crate) struct Status {
     pub(crate) keeps_settings: bool,
 }
 
-impl Status {
+impl NodeStatus {
     pub(crate) fn http(&self) -> Option<HttpAddr> {
         self.http.clone().map(|addr| HttpAddr { addr, is_tls: self.https })
     }

@@ -10,6 +10,7 @@
 mod client;
 mod command;
 mod connection;
+mod context;
 mod dial;
 mod dialogue;
 mod flavor;
@@ -27,6 +28,7 @@ mod tests;
 mod turns;
 
 pub(crate) use client::{Client, Unanswered};
+pub(crate) use context::ProbeContext;
 pub(crate) use flavor::{ErrorKind, SLAVEOF, Version, Words, is_from};
 #[cfg(any(test, fuzzing))]
 pub(crate) use info::replication;
@@ -35,6 +37,5 @@ pub(crate) use instances::{Instances, Logins, LoginsByGroup};
 pub(crate) use interview::{Interview, Mute};
 pub(crate) use login::Login;
 pub(crate) use order::{Order, OrderedBy};
-pub(crate) use probe::ProbeContext;
 pub(crate) use resp::Frame;
 pub(crate) use turns::Turns;

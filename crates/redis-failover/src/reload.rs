@@ -31,12 +31,12 @@ type OnReloaded = Arc<dyn Fn(&Config) + Send + Sync>;
 
 /// The host's callbacks that read the settings and apply its own part of them.
 #[derive(Clone)]
-pub(crate) struct Source {
+pub(crate) struct ReloadCallbacks {
     pub(crate) read: ReadSettings,
     pub(crate) taken: OnReloaded,
 }
 
-impl fmt::Debug for Source {
+impl fmt::Debug for ReloadCallbacks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Source")
     }
@@ -73,7 +73,7 @@ pub enum ReloadError {
 pub struct Reloader(Arc<ReloaderInner>);
 
 struct ReloaderInner {
-    source: Option<Source>,
+    source: Option<ReloadCallbacks>,
     /// The present settings. Locked during a reload, so that there is only one at a time.
     config: Mutex<Config>,
     policies: Arc<ArcSwap<Policies>>,
@@ -91,7 +91,7 @@ impl fmt::Debug for ReloaderInner {
 
 impl Reloader {
     pub(crate) fn new(
-        source: Option<Source>,
+        source: Option<ReloadCallbacks>,
         config: Config,
         (policies, logins): (Arc<ArcSwap<Policies>>, Logins),
         (events, requests): (Events, Requests),

@@ -70,12 +70,12 @@ impl Written {
 
 /// All clients together.
 #[derive(Debug)]
-pub(crate) struct Clients {
+pub(crate) struct ModelClients {
     aim: Aim,
     written: Written,
 }
 
-impl Clients {
+impl ModelClients {
     pub(crate) fn new(aim: Aim) -> Self {
         Self { aim, written: Written::default() }
     }

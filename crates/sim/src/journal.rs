@@ -13,13 +13,13 @@ use crate::digest::Digest;
 
 /// The lines of a run, kept only on request.
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct RunLog {
     started: Time,
     lines: Option<Vec<String>>,
     digest: Option<Digest>,
 }
 
-impl Journal {
+impl RunLog {
     pub(crate) fn new(started: Time, options: &Options) -> Self {
         let lines = options.journal.then(Vec::new);
         Self { started, lines, digest: options.digest.then(Digest::default) }

@@ -16,7 +16,7 @@ use failover_sim::{Options, Outcome, Wrong, run};
 
 mod wish;
 
-use wish::{Mistake, USAGE, What, Wish};
+use wish::{Mistake, SimOptions, SimTask, USAGE};
 
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
@@ -37,22 +37,22 @@ fn main() -> ExitCode {
     };
     let options = options(&wish);
     match &wish.what {
-        What::Help => {
+        SimTask::Help => {
             say(USAGE);
             ExitCode::SUCCESS
         }
-        What::List => {
+        SimTask::List => {
             list(&mut say);
             ExitCode::SUCCESS
         }
-        What::One { seed } => {
+        SimTask::One { seed } => {
             let outcome = run(*seed, &Options { journal: true, ..options.clone() });
             for line in &outcome.journal {
                 say(line);
             }
             verdict(&[outcome], &options, wish.shrink, &mut say)
         }
-        What::Many { from, seeds, jobs } => {
+        SimTask::Many { from, seeds, jobs } => {
             let (outcomes, kinds) = run_many(*from, *seeds, *jobs, &options);
             let mut digests: Vec<_> = outcomes
                 .iter()
@@ -67,11 +67,11 @@ fn main() -> ExitCode {
             }
             verdict(&outcomes, &options, wish.shrink, &mut say)
         }
-        What::Scenario(path) => match read(path).and_then(|text| Scenario::parse(&text)) {
+        SimTask::Scenario(path) => match read(path).and_then(|text| Scenario::parse(&text)) {
             Err(why) => refuse(&format!("{path}: {why}")),
             Ok(scenario) => replay(&scenario, wish.shrink, &mut say),
         },
-        What::Journal(path) => match File::open(path) {
+        SimTask::Journal(path) => match File::open(path) {
             Err(why) => refuse(&format!("{path}: {why}")),
             Ok(file) => go_through(file, &mut say),
         },
@@ -83,7 +83,7 @@ fn refuse(why: &str) -> ExitCode {
     ExitCode::from(2)
 }
 
-fn options(wish: &Wish) -> Options {
+fn options(wish: &SimOptions) -> Options {
     let (mutation, wrong) = match wish.mistake {
         Some(Mistake::OfTheCore(mutation)) => (Some(mutation), None),
         Some(Mistake::OfTheDriver(wrong)) => (None, Some(wrong)),

@@ -22,7 +22,7 @@ const LEASE: Duration = Duration::from_millis(262);
 
 /// A proposal from a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Proposal {
+pub(crate) struct ModelProposal {
     pub(crate) node: usize,
     /// The process number of the node.
     pub(crate) life: u32,
@@ -33,7 +33,7 @@ pub(crate) struct Proposal {
 
 /// What becomes of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum ProposalFate {
     Committed,
     NotCommitted(&'static str),
 }
@@ -43,7 +43,7 @@ pub(crate) enum Fate {
 pub(crate) struct ModelBroker {
     record: Record,
     /// All committed proposals, in order.
-    log: Vec<Proposal>,
+    log: Vec<ModelProposal>,
     /// A node alone always leads.
     alone: bool,
     term: u64,
@@ -87,7 +87,7 @@ impl ModelBroker {
     }
 
     /// The committed proposals from `index` on.
-    pub(crate) fn log_from(&self, index: usize) -> &[Proposal] {
+    pub(crate) fn log_from(&self, index: usize) -> &[ModelProposal] {
         &self.log[index.min(self.log.len())..]
     }
 
@@ -129,30 +129,30 @@ impl ModelBroker {
     }
 
     /// Decides when a proposal ends, and how. Proposals end in their order.
-    pub(crate) fn propose(&mut self, rng: &mut Rng, now: Time) -> (Time, Fate) {
+    pub(crate) fn propose(&mut self, rng: &mut Rng, now: Time) -> (Time, ProposalFate) {
         let slow = !self.reliable && rng.u32(..SLOW_ONE_IN) == 0;
         let micros = if slow { rng.u64(5_000..300_000) } else { rng.u64(10..2_000) };
         let at = (now + Duration::from_micros(micros)).max(self.last + Duration::from_micros(1));
         self.last = at;
         let fate = if !self.reliable && rng.u32(..REFUSED_ONE_IN) == 0 {
-            Fate::NotCommitted("the quorum is lost for a moment")
+            ProposalFate::NotCommitted("the quorum is lost for a moment")
         } else {
-            Fate::Committed
+            ProposalFate::Committed
         };
         (at, fate)
     }
 
     /// Commits. A change against another revision, or under an old token, is no commit.
-    pub(crate) fn commit(&mut self, proposal: &Proposal) -> Fate {
+    pub(crate) fn commit(&mut self, proposal: &ModelProposal) -> ProposalFate {
         if proposal.token != self.token() {
-            return Fate::NotCommitted("it was proposed under an older token");
+            return ProposalFate::NotCommitted("it was proposed under an older token");
         }
         match self.record.apply(&proposal.changes) {
             Ok(()) => {
                 self.log.push(proposal.clone());
-                Fate::Committed
+                ProposalFate::Committed
             }
-            Err(_) => Fate::NotCommitted("another change came first"),
+            Err(_) => ProposalFate::NotCommitted("another change came first"),
         }
     }
 }

@@ -35,12 +35,12 @@ mod values;
 mod wordless;
 mod writes;
 
-use conns::Open;
+use conns::OpenConnection;
 pub use disk::Disk;
 pub use message::Denial;
-pub(crate) use message::{Effect, Message, Piece, Reply};
+pub(crate) use message::{Effect, Message, ServerMessage, StreamPiece};
 pub(crate) use orders::changes_role;
-use replication::{Feed, LinkState};
+use replication::{MasterLink, ReplicaFeed};
 pub(crate) use values::Values;
 pub(crate) use wordless::Wordless;
 
@@ -129,7 +129,7 @@ pub struct Server {
     /// When the priority last changed.
     prioritised_at: Time,
     /// What its configuration file says.
-    file: disk::File,
+    file: disk::SavedConfig,
     /// When the configuration file is rewritten: shortly after a promotion.
     rewrite_at: Option<Time>,
     running: Running,
@@ -153,7 +153,7 @@ pub struct Server {
     part: Part,
     /// It was told the host name of its master, and not the address.
     by_name: bool,
-    link: LinkState,
+    link: MasterLink,
     link_id: u64,
     down_since: Option<Time>,
     /// When its link was established last.
@@ -170,9 +170,9 @@ pub struct Server {
     /// What its process found on its disk, and when.
     began: (Disk, Time),
     /// A server that never had a replica has no backlog, and does not advance its offset.
-    backlog: Option<VecDeque<Piece>>,
+    backlog: Option<VecDeque<StreamPiece>>,
     backlog_from: u64,
-    attached: BTreeMap<usize, Feed>,
+    attached: BTreeMap<usize, ReplicaFeed>,
     /// The last count of the replicas that satisfy `min_replicas`.
     good_replicas: u32,
     /// Why the server reports no facts.
@@ -180,7 +180,7 @@ pub struct Server {
     paused_until: Option<Time>,
     held: Vec<Value>,
     /// The open connections, each with the time of its last key count.
-    conns: BTreeMap<Conn, Open>,
+    conns: BTreeMap<Conn, OpenConnection>,
     inbox: VecDeque<Message>,
     turns: u32,
     /// The state specific to LedisDB.
@@ -203,7 +203,7 @@ impl Server {
             version: if settings.flavor == Flavor::Ledisdb { "0.5" } else { "7.0.15" }.into(),
             prioritised_at: now,
             rewrite_at: None,
-            file: disk::File { part, by_name: false, settings },
+            file: disk::SavedConfig { part, by_name: false, settings },
             running: Running::Up,
             since: now,
             loading: false,
@@ -216,7 +216,7 @@ impl Server {
             run_id: id,
             part,
             by_name: false,
-            link: LinkState::Down,
+            link: MasterLink::Down,
             link_id: 0,
             down_since: None,
             linked_at: now,
@@ -261,7 +261,7 @@ impl Server {
         // The host's part: connections are accepted whether the server runs or hangs.
         if let Message::Ask { conn, connect: true, asked_at, .. } = &message {
             self.accept(now, *conn, *asked_at);
-            out.push(Effect::Reply(Reply::Accepted { conn: *conn }));
+            out.push(Effect::Reply(ServerMessage::Accepted { conn: *conn }));
         }
         if let Some(wordless) = self.wordless
             && self.excuse(now, wordless, &message, out)
@@ -294,7 +294,7 @@ impl Server {
                     let done = self.obey(now, &command, (conn, epoch, fresh_id), out);
                     let unwritten = done.is_ok() && self.leaves_unwritten(&command);
                     let done = done.map(|()| Box::new(self.facts(now, now)));
-                    self.say(now, Reply::Done { conn, id, done, unwritten }, out);
+                    self.say(now, ServerMessage::Done { conn, id, done, unwritten }, out);
                 }
             }
             Message::Write { value } => self.write(now, value, out),
@@ -360,7 +360,7 @@ impl Server {
     }
 
     /// Answers, as soon as it can.
-    fn say(&mut self, now: Time, reply: Reply, out: &mut Vec<Effect>) {
+    fn say(&mut self, now: Time, reply: ServerMessage, out: &mut Vec<Effect>) {
         let at = self.says_at.max(now + self.slow_by);
         if at <= now {
             out.push(Effect::Reply(reply));
@@ -397,7 +397,7 @@ impl Server {
         self.leave_master(out);
         self.drop_replicas(now, out);
         for conn in std::mem::take(&mut self.conns).into_keys() {
-            out.push(Effect::Reply(Reply::Lost { conn }));
+            out.push(Effect::Reply(ServerMessage::Lost { conn }));
         }
         if self.is_ledisdb() {
             self.turn_away(out);
@@ -471,7 +471,7 @@ fn connects(message: &Message) -> bool {
 fn refuse(message: &Message, out: &mut Vec<Effect>) {
     match message {
         Message::Ask { conn, connect: true, .. } => {
-            out.push(Effect::Reply(Reply::Refused { conn: *conn }));
+            out.push(Effect::Reply(ServerMessage::Refused { conn: *conn }));
         }
         Message::Psync { from, link, .. } => {
             out.push(Effect::Send { to: *from, message: Message::Rejected { link: *link } });

@@ -37,7 +37,7 @@ pub(crate) enum Way {
 
 /// The delays of one run.
 #[derive(Debug)]
-pub(crate) struct Network {
+pub(crate) struct ModelNetwork {
     /// The minimum replication delay between each pair of servers.
     lags: Vec<Vec<Duration>>,
     /// Temporary additional delays.
@@ -48,7 +48,7 @@ pub(crate) struct Network {
     cuts: BTreeSet<(Place, Place)>,
 }
 
-impl Network {
+impl ModelNetwork {
     /// Draws the distances between the servers.
     pub(crate) fn new(rng: &mut Rng, servers: usize) -> Self {
         let mut lag = || match rng.u8(..10) {

@@ -15,7 +15,7 @@ use failover_core::instance::Facts;
 use failover_core::node::{GroupName, Token};
 use failover_core::time::Time;
 
-use crate::model_redis::{Conn, Message, Reply};
+use crate::model_redis::{Conn, Message, ServerMessage};
 use crate::twin::Twinned;
 
 /// A connection whose last reply is older than this is asked again before anything is changed over it.
@@ -78,7 +78,7 @@ impl Wrong {
 
 /// A command on its way.
 #[derive(Clone, Debug)]
-pub(crate) struct Order {
+pub(crate) struct SentCommand {
     pub(crate) id: CommandId,
     /// The run id of the target process, if known.
     pub(crate) run_id: Option<Arc<str>>,
@@ -118,20 +118,20 @@ pub(crate) enum Wish {
 
 /// The node's side of the wires to one server.
 #[derive(Debug)]
-struct Line {
+struct ServerLine {
     addr: Addr,
     main: Option<Main>,
-    fresh: Option<Fresh>,
+    fresh: Option<FreshConnection>,
     probe: Option<(ProbeSeq, bool)>,
-    orders: VecDeque<Order>,
+    orders: VecDeque<SentCommand>,
     busy: Option<Busy>,
     /// The replies that arrived while a command was in flight.
-    held: Vec<Reply>,
+    held: Vec<ServerMessage>,
 }
 
 /// A connection that is being opened, or was accepted and gave no answer yet.
 #[derive(Clone, Copy, Debug)]
-struct Fresh {
+struct FreshConnection {
     conn: Conn,
     newest: ProbeSeq,
     since: Time,
@@ -156,7 +156,7 @@ impl Main {
 /// The command on its way.
 #[derive(Debug)]
 struct Busy {
-    order: Order,
+    order: SentCommand,
     /// When the command was written. A failure before that is a refusal; after that, the result is unknown.
     written: Option<Time>,
 }
@@ -167,13 +167,13 @@ pub(crate) struct Shell {
     /// The core under test.
     pub(crate) fleet: Twinned,
     group: GroupName,
-    lines: Vec<Line>,
+    lines: Vec<ServerLine>,
     next_conn: Conn,
 }
 
 impl Shell {
     pub(crate) fn new(fleet: Twinned, group: GroupName, addrs: &[Addr], base: Conn) -> Self {
-        let line = |addr: &Addr| Line {
+        let line = |addr: &Addr| ServerLine {
             addr: addr.clone(),
             main: None,
             fresh: None,
@@ -201,7 +201,7 @@ impl Shell {
     }
 
     /// Orders a change of a server.
-    pub(crate) fn order(&mut self, now: Time, server: usize, order: Order) -> Vec<Wish> {
+    pub(crate) fn order(&mut self, now: Time, server: usize, order: SentCommand) -> Vec<Wish> {
         self.lines[server].orders.push_back(order);
         let mut wishes = Vec::new();
         self.pump(now, server, &mut wishes);
@@ -233,7 +233,7 @@ impl Shell {
     }
 
     /// The command that is being sent to a server.
-    pub(crate) fn on_its_way(&self, server: usize, id: CommandId) -> Option<&Order> {
+    pub(crate) fn on_its_way(&self, server: usize, id: CommandId) -> Option<&SentCommand> {
         let busy = self.lines[server].busy.as_ref();
         busy.map(|busy| &busy.order).filter(|order| order.id == id)
     }
@@ -250,7 +250,13 @@ impl Shell {
     }
 
     /// Something arrives from a server.
-    pub(crate) fn hear(&mut self, now: Time, server: usize, reply: Reply, wishes: &mut Vec<Wish>) {
+    pub(crate) fn hear(
+        &mut self,
+        now: Time,
+        server: usize,
+        reply: ServerMessage,
+        wishes: &mut Vec<Wish>,
+    ) {
         let line = &mut self.lines[server];
         if line.busy.is_none() {
             self.take(now, server, reply, wishes);
@@ -308,7 +314,7 @@ impl Shell {
             let patience = if fresh.accepted { FRESH_AGE_MAX } else { CONNECT_TIMEOUT };
             now.since(fresh.since) >= patience
         });
-        if let Some(Fresh { newest, .. }) = lost.filter(|fresh| !fresh.accepted) {
+        if let Some(FreshConnection { newest, .. }) = lost.filter(|fresh| !fresh.accepted) {
             let why = "its host does not answer a connection attempt".to_owned();
             let (addr, outcome) = (line.addr.clone(), Probed::Unreachable(why));
             wishes.push(Wish::Tell(Event::Probed { addr, seq: newest, outcome }));
@@ -316,14 +322,15 @@ impl Shell {
         let (conn, connect) = match (&line.main, &mut line.fresh) {
             (Some(main), _) if !fresh => (main.conn, false),
             // Reuse a connection that is still being opened.
-            (_, Some(Fresh { newest, .. })) => {
+            (_, Some(FreshConnection { newest, .. })) => {
                 *newest = seq;
                 return;
             }
             (_, None) => {
                 self.next_conn += 1;
                 let conn = self.next_conn;
-                line.fresh = Some(Fresh { conn, newest: seq, since: now, accepted: false });
+                line.fresh =
+                    Some(FreshConnection { conn, newest: seq, since: now, accepted: false });
                 (conn, true)
             }
         };
@@ -348,32 +355,38 @@ impl Shell {
             return;
         }
         busy.written = Some(now);
-        let Order { id, command, epoch, .. } = busy.order.clone();
+        let SentCommand { id, command, epoch, .. } = busy.order.clone();
         let conn = main.conn;
         wishes.push(Wish::Send { conn, message: Message::Order { conn, id, command, epoch } });
     }
 
     /// Something arrives on the connection that carries the command.
-    fn take_busy(&mut self, now: Time, server: usize, reply: Reply, wishes: &mut Vec<Wish>) {
+    fn take_busy(
+        &mut self,
+        now: Time,
+        server: usize,
+        reply: ServerMessage,
+        wishes: &mut Vec<Wish>,
+    ) {
         let line = &mut self.lines[server];
         let written = line.busy.as_ref().and_then(|busy| busy.written);
         match reply {
-            Reply::Accepted { .. } => {}
-            Reply::Refused { .. } => {
+            ServerMessage::Accepted { .. } => {}
+            ServerMessage::Refused { .. } => {
                 line.main = None;
                 let why = "its host refuses connections; the command was not sent";
                 self.end(now, server, CommandResult::Refused(why.to_owned()), wishes);
             }
-            Reply::Lost { .. } if written.is_some() => {
+            ServerMessage::Lost { .. } if written.is_some() => {
                 let why = "the connection ended after the command was sent";
                 self.end(now, server, CommandResult::Unknown(why.to_owned()), wishes);
             }
-            Reply::Lost { conn } => {
-                line.held.push(Reply::Lost { conn });
+            ServerMessage::Lost { conn } => {
+                line.held.push(ServerMessage::Lost { conn });
                 let why = "the connection ended; the command was not sent";
                 self.end(now, server, CommandResult::Refused(why.to_owned()), wishes);
             }
-            Reply::Answer { seq, health, facts, .. } => {
+            ServerMessage::Answer { seq, health, facts, .. } => {
                 let facts = said(&health, facts);
                 if let Some(main) = &mut line.main {
                     main.last_reply = Some(now);
@@ -384,7 +397,7 @@ impl Shell {
                     self.write(now, server, wishes);
                 }
             }
-            Reply::Done { id, done, unwritten, .. } => {
+            ServerMessage::Done { id, done, unwritten, .. } => {
                 if let Some(main) = &mut line.main {
                     main.last_reply = Some(now);
                 }
@@ -405,14 +418,14 @@ impl Shell {
     }
 
     /// Something arrives while no command is on its way.
-    fn take(&mut self, now: Time, server: usize, reply: Reply, wishes: &mut Vec<Wish>) {
+    fn take(&mut self, now: Time, server: usize, reply: ServerMessage, wishes: &mut Vec<Wish>) {
         let line = &mut self.lines[server];
         let conn = reply.conn();
         let addr = line.addr.clone();
         let told = |seq, outcome| Wish::Tell(Event::Probed { addr: addr.clone(), seq, outcome });
         if let Some(main) = line.main.as_mut().filter(|main| main.conn == conn) {
             match reply {
-                Reply::Answer { seq, health, facts, .. } => {
+                ServerMessage::Answer { seq, health, facts, .. } => {
                     main.last_reply = Some(now);
                     line.fresh = None;
                     let facts = said(&health, facts);
@@ -423,22 +436,22 @@ impl Shell {
                     }
                     wishes.push(replied(&line.addr, seq, health, facts));
                 }
-                Reply::Lost { .. } | Reply::Refused { .. } => {
+                ServerMessage::Lost { .. } | ServerMessage::Refused { .. } => {
                     line.main = None;
                     wishes.push(Wish::Tell(Event::Ended { addr: line.addr.clone() }));
                 }
-                Reply::Accepted { .. } | Reply::Done { .. } => {}
+                ServerMessage::Accepted { .. } | ServerMessage::Done { .. } => {}
             }
             return;
         }
         let Some(fresh) = line.fresh.as_mut().filter(|fresh| fresh.conn == conn) else { return };
         let newest = fresh.newest;
         match reply {
-            Reply::Accepted { .. } => {
+            ServerMessage::Accepted { .. } => {
                 fresh.accepted = true;
                 wishes.push(Wish::Tell(Event::Accepted { addr: line.addr.clone() }));
             }
-            Reply::Refused { .. } => {
+            ServerMessage::Refused { .. } => {
                 line.fresh = None;
                 let outcome = match line.main {
                     Some(_) => Probed::Unreachable("the old connection has not ended".to_owned()),
@@ -446,11 +459,11 @@ impl Shell {
                 };
                 wishes.push(told(newest, outcome));
             }
-            Reply::Lost { .. } => {
+            ServerMessage::Lost { .. } => {
                 line.fresh = None;
                 wishes.push(told(newest, Probed::Ended));
             }
-            Reply::Answer { health, facts, .. } => {
+            ServerMessage::Answer { health, facts, .. } => {
                 line.fresh = None;
                 let facts = said(&health, facts);
                 let mut main = Main { conn, last_reply: Some(now), run_id: None };
@@ -458,7 +471,7 @@ impl Shell {
                 line.main = lets_us_in(&health).then_some(main);
                 wishes.push(replied(&line.addr, newest, health, facts));
             }
-            Reply::Done { .. } => {}
+            ServerMessage::Done { .. } => {}
         }
     }
 

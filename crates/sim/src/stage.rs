@@ -12,7 +12,7 @@ use failover_core::instance::Facts;
 use failover_core::time::Time;
 
 use crate::model_redis::{
-    Conn, Denial, Disk, Effect, Message, Part, Reply, Running, Server, Settings, Value,
+    Conn, Denial, Disk, Effect, Message, Part, Running, Server, ServerMessage, Settings, Value,
 };
 
 /// The transit time of every message.
@@ -222,14 +222,16 @@ impl Stage {
                 Effect::Remind { after, message } => {
                     self.plan(index, after, Next::Message(message));
                 }
-                Effect::Reply(Reply::Done { done, .. }) => self.done = Some(done.map(|_| ())),
+                Effect::Reply(ServerMessage::Done { done, .. }) => {
+                    self.done = Some(done.map(|_| ()));
+                }
                 Effect::Acknowledge { value } => self.settle(value, Fate::Acknowledged),
                 Effect::Deny { value, why } => self.settle(value, Fate::Denied(why)),
                 Effect::Reply(
-                    Reply::Refused { .. }
-                    | Reply::Accepted { .. }
-                    | Reply::Answer { .. }
-                    | Reply::Lost { .. },
+                    ServerMessage::Refused { .. }
+                    | ServerMessage::Accepted { .. }
+                    | ServerMessage::Answer { .. }
+                    | ServerMessage::Lost { .. },
                 )
                 | Effect::Died
                 | Effect::Serves

@@ -11,7 +11,7 @@ use failover_core::instance::{Facts, Fence, Flavor, Link, MinReplicas, Replicati
 use failover_core::time::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::model_redis::{Conn, Denial, Effect, Message, Reply};
+use crate::model_redis::{Conn, Denial, Effect, Message, ServerMessage};
 
 /// The role of the server in its own group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,11 +50,11 @@ impl Stranger {
             Message::Ask { conn, connect, seq, asked_at } => {
                 if *connect {
                     self.conns.insert(*conn);
-                    out.push(Effect::Reply(Reply::Accepted { conn: *conn }));
+                    out.push(Effect::Reply(ServerMessage::Accepted { conn: *conn }));
                 }
                 if self.conns.contains(conn) {
                     let (conn, seq, facts) = (*conn, *seq, Box::new(self.facts(*asked_at)));
-                    out.push(Effect::Reply(Reply::Answer {
+                    out.push(Effect::Reply(ServerMessage::Answer {
                         conn,
                         seq,
                         health: Health::Fine,
@@ -65,7 +65,7 @@ impl Stranger {
             Message::Order { conn, id, .. } if self.conns.contains(conn) => {
                 let done = Err("-NOPERM");
                 let (conn, id) = (*conn, *id);
-                out.push(Effect::Reply(Reply::Done { conn, id, done, unwritten: false }));
+                out.push(Effect::Reply(ServerMessage::Done { conn, id, done, unwritten: false }));
             }
             Message::Psync { from, link, .. } => {
                 out.push(Effect::Send { to: *from, message: Message::Rejected { link: *link } });
@@ -95,7 +95,7 @@ impl Stranger {
 
     /// The server gives up the address, which closes its connections.
     pub(crate) fn leave(self, out: &mut Vec<Effect>) {
-        out.extend(self.conns.into_iter().map(|conn| Effect::Reply(Reply::Lost { conn })));
+        out.extend(self.conns.into_iter().map(|conn| Effect::Reply(ServerMessage::Lost { conn })));
     }
 
     pub(crate) fn facts(&self, asked_at: Time) -> Facts {

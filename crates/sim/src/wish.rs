@@ -26,8 +26,8 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--mutation NAME] [--
 
 /// The parsed command line.
 #[derive(Debug)]
-pub(crate) struct Wish {
-    pub(crate) what: What,
+pub(crate) struct SimOptions {
+    pub(crate) what: SimTask,
     pub(crate) minutes: u64,
     pub(crate) flavor: Option<Flavor>,
     pub(crate) mistake: Option<Mistake>,
@@ -36,7 +36,7 @@ pub(crate) struct Wish {
 }
 
 #[derive(Debug)]
-pub(crate) enum What {
+pub(crate) enum SimTask {
     Help,
     List,
     One { seed: u64 },
@@ -53,7 +53,7 @@ pub(crate) enum Mistake {
 }
 
 /// Reads the flags, as `--flag value` or `--flag=value`.
-pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<Wish, String> {
+pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions, String> {
     let (mut seed, mut seeds, mut from, mut minutes, mut jobs) = (None, None, None, None, None);
     let (mut scenario, mut journal, mut mistake, mut flavor) = (None, None, None, None);
     let (mut list, mut help, mut shrink, mut digests) = (false, false, false, false);
@@ -107,28 +107,31 @@ pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<Wish, Strin
     if minutes == 0 || minutes > 1_000_000 {
         return Err("--minutes must be between 1 and 1000000".to_owned());
     }
-    let what =
-        match (list, seed, seeds, scenario.map(What::Scenario).or(journal.map(What::Journal))) {
-            _ if help => What::Help,
-            (true, None, None, None) => What::List,
-            (false, Some(seed), None, None) => What::One { seed },
-            (false, None, Some(0), None) => return Err("--seeds must be at least 1".to_owned()),
-            (false, None, Some(seeds), None) => {
-                let jobs =
-                    jobs.map_or_else(cores, |jobs| usize::try_from(jobs).unwrap_or(usize::MAX));
-                if jobs == 0 || jobs > 1024 {
-                    return Err("--jobs must be between 1 and 1024".to_owned());
-                }
-                What::Many { from: from.unwrap_or(0), seeds, jobs }
+    let what = match (
+        list,
+        seed,
+        seeds,
+        scenario.map(SimTask::Scenario).or(journal.map(SimTask::Journal)),
+    ) {
+        _ if help => SimTask::Help,
+        (true, None, None, None) => SimTask::List,
+        (false, Some(seed), None, None) => SimTask::One { seed },
+        (false, None, Some(0), None) => return Err("--seeds must be at least 1".to_owned()),
+        (false, None, Some(seeds), None) => {
+            let jobs = jobs.map_or_else(cores, |jobs| usize::try_from(jobs).unwrap_or(usize::MAX));
+            if jobs == 0 || jobs > 1024 {
+                return Err("--jobs must be between 1 and 1024".to_owned());
             }
-            (false, None, None, Some(what)) => what,
-            _ => {
-                return Err(
-                    "one of --seed, --seeds, --scenario, --journal and --list is wanted".to_owned()
-                );
-            }
-        };
-    Ok(Wish { what, minutes, flavor, mistake, shrink, digests })
+            SimTask::Many { from: from.unwrap_or(0), seeds, jobs }
+        }
+        (false, None, None, Some(what)) => what,
+        _ => {
+            return Err(
+                "one of --seed, --seeds, --scenario, --journal and --list is wanted".to_owned()
+            );
+        }
+    };
+    Ok(SimOptions { what, minutes, flavor, mistake, shrink, digests })
 }
 
 fn flavor_of(name: &str) -> Result<Flavor, String> {

@@ -15,14 +15,16 @@ use failover_core::time::Time;
 use failover_core::view::GroupView;
 use fastrand::Rng;
 
-use crate::clients::{Aim, Clients};
+use crate::clients::{Aim, ModelClients};
 use crate::deed::{Deed, Timed};
-use crate::invariants::{Invariants, Judgement, Seen, Sight, Truth, Violation, liveness};
-use crate::journal::{self, Journal};
-use crate::model_broker::{Fate, ModelBroker, Proposal};
-use crate::model_redis::{Effect, Message, Part, Reply, Running, Server, Settings, changes_role};
-use crate::network::{Network, Place};
-use crate::shell::{Order, Wish, Wrong};
+use crate::invariants::{Invariants, Judgement, Reachability, Seen, Truth, Violation, liveness};
+use crate::journal::{self, RunLog};
+use crate::model_broker::{ModelBroker, ModelProposal, ProposalFate};
+use crate::model_redis::{
+    Effect, Message, Part, Running, Server, ServerMessage, Settings, changes_role,
+};
+use crate::network::{ModelNetwork, Place};
+use crate::shell::{SentCommand, Wish, Wrong};
 use crate::{Options, SERVERS, flavor_of};
 
 mod agenda;
@@ -42,7 +44,7 @@ mod wires;
 
 use agenda::Agenda;
 use drawn::{draw_objections, draw_policy, draw_rules, draw_servers, draw_told, room};
-use node::Node;
+use node::ModelNode;
 use role_name::RoleName;
 use strangers::Strangers;
 
@@ -63,7 +65,7 @@ enum Happening {
     /// A message reaches a server.
     Reach { from: Place, server: usize, message: Message },
     /// A proposal ends.
-    Settle { proposal: Proposal, fate: Fate },
+    Settle { proposal: ModelProposal, fate: ProposalFate },
     /// A node gets what was committed.
     Apply { node: usize },
     /// A heartbeat between the nodes.
@@ -88,7 +90,7 @@ enum ForNode {
     /// The core is told.
     Tell(Event),
     /// A reply of a server.
-    Hear { server: usize, reply: Reply },
+    Hear { server: usize, reply: ServerMessage },
     /// A command's deadline passes.
     Overdue { server: usize, id: CommandId },
     /// A command that was relayed through another node got no answer.
@@ -98,7 +100,7 @@ enum ForNode {
     /// Another node asks what this one sees.
     Asked { by: usize, token: Token, asked_at: Time },
     /// The leader wants a command sent.
-    Relay { order: Order, server: usize },
+    Relay { order: SentCommand, server: usize },
 }
 
 /// What was counted.
@@ -151,12 +153,12 @@ pub struct World {
     /// The unrelated servers that have the addresses of dead servers.
     strangers: Strangers,
     role_name: RoleName,
-    network: Network,
+    network: ModelNetwork,
     broker: ModelBroker,
     /// The recorded master, while there is one.
     recorded: Option<usize>,
-    clients: Clients,
-    nodes: Vec<Node>,
+    clients: ModelClients,
+    nodes: Vec<ModelNode>,
     /// The messages in transit on a path that is cut. They arrive when the path is restored.
     stuck: Vec<Happening>,
     /// Reused buffers for the output of servers and shells, which is often a single item.
@@ -167,10 +169,10 @@ pub struct World {
     fenced: bool,
     /// The generator for a hook's objections to failovers, if the run has such a hook.
     objections: Option<Rng>,
-    journal: Journal,
+    journal: RunLog,
     trace: Vec<String>,
     invariants: Invariants,
-    sight: Sight,
+    sight: Reachability,
     violation: Option<Violation>,
     counts: Counts,
     troubles: bool,
@@ -233,13 +235,13 @@ impl World {
             ..Policies::default()
         };
         let has_twin = options.draw && seed.is_multiple_of(TWIN_SEEDS);
-        let nodes: Vec<Node> = (0..count)
-            .map(|index| Node::new(index, &policies, has_twin, &group, &addrs, started))
+        let nodes: Vec<ModelNode> = (0..count)
+            .map(|index| ModelNode::new(index, &policies, has_twin, &group, &addrs, started))
             .collect();
         let mut world = Self {
             started,
             now: started,
-            network: Network::new(&mut rng, SERVERS),
+            network: ModelNetwork::new(&mut rng, SERVERS),
             rng,
             fate: Rng::with_seed(seed ^ 0xfa7e),
             besides: Rng::with_seed(seed ^ 0x85f4),
@@ -261,16 +263,16 @@ impl World {
             recorded: None,
             nodes,
             stuck: Vec::new(),
-            clients: Clients::new(aim),
+            clients: ModelClients::new(aim),
             spare_effects: Vec::new(),
             spare_wishes: Vec::new(),
             wrong: options.wrong,
             fenced: policy.fence().is_some() && flavor != Flavor::Ledisdb,
             objections: draw_objections(seed, options.draw),
-            journal: Journal::new(started, options),
+            journal: RunLog::new(started, options),
             trace: Vec::new(),
             invariants: Invariants::new(started, &policy, count),
-            sight: Sight::new(SERVERS, started),
+            sight: Reachability::new(SERVERS, started),
             violation: None,
             counts: Counts::default(),
             troubles: false,
@@ -394,7 +396,7 @@ impl World {
         if self.broker.leader().is_none() {
             return Err("no node leads".to_owned());
         }
-        let view = |node: &Node| node.shell.fleet.view(node.pace.local(self.now), &self.group);
+        let view = |node: &ModelNode| node.shell.fleet.view(node.pace.local(self.now), &self.group);
         let views = || {
             let views: Option<Vec<GroupView>> = self.nodes.iter().map(view).collect();
             views.ok_or_else(|| "a node does not guard the group".to_owned())
@@ -474,7 +476,7 @@ impl World {
             }
             Happening::Write => {
                 self.write();
-                let pause = Clients::pause_us(&mut self.rng);
+                let pause = ModelClients::pause_us(&mut self.rng);
                 self.after(Duration::from_micros(pause), Happening::Write);
             }
             Happening::Due { deed, round, drawn } => self.due(deed, round, drawn),

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::switchover::SwitchStep;
 use super::{Context, Group};
 use crate::addr::Addr;
 use crate::event::{CommandId, CommandResult};
@@ -29,6 +28,21 @@ pub(super) enum Owner {
     Relink,
     /// A full copy that a replica needs: the master writes a new one.
     Snapshot,
+}
+
+/// What a command of a switchover is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SwitchStep {
+    /// The old master takes no more writes for a while.
+    Pause,
+    /// It follows the candidate.
+    Demote,
+    /// The candidate becomes the master.
+    Promote,
+    /// The old master is the master again.
+    Restore,
+    /// It takes writes again.
+    Unpause,
 }
 
 impl Owner {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
-use crate::group::commands::{Owner, Sent};
+use crate::group::commands::{Owner, Sent, SwitchStep};
 use crate::group::death::SeenDeath;
 use crate::group::{Context, Group, Leading};
 use crate::mutation::Mutation;
@@ -75,21 +75,6 @@ struct Switching {
     may_promote: bool,
     /// The old master was made a master again.
     restored: bool,
-}
-
-/// What a command of a switchover is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SwitchStep {
-    /// The old master takes no more writes for a while.
-    Pause,
-    /// It follows the candidate.
-    Demote,
-    /// The candidate becomes the master.
-    Promote,
-    /// The old master is the master again.
-    Restore,
-    /// It takes writes again.
-    Unpause,
 }
 
 impl Switching {

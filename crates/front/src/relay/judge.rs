@@ -3,17 +3,17 @@
 use memchr::{memchr, memmem};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Event, Relay};
-use crate::command::Kind;
+use super::{Relay, RelayEvent};
+use crate::command::CommandClass;
 use crate::replies::{Refusal, Replies, Told, has_refusal, refusal, told};
-use crate::requests::{Entry, Reply};
+use crate::requests::{Entry, OwedReply};
 use crate::words::words;
 
 /// The kind of a frame from the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Frame {
+pub(super) enum FrameKind {
     /// The reply to the oldest unanswered request.
-    Answer { reply: Reply, is_error: bool },
+    Answer { reply: OwedReply, is_error: bool },
     /// One of several confirmations that answer a request.
     Confirmation { is_last: bool },
     /// A message that is not the reply to a request.
@@ -25,7 +25,7 @@ pub(super) enum Frame {
 
 impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// Classifies the frame at the start of `frame`; `None` if more bytes are needed.
-    pub(super) fn judge(&mut self, frame: &[u8]) -> Result<Option<Frame>, Event> {
+    pub(super) fn judge(&mut self, frame: &[u8]) -> Result<Option<FrameKind>, RelayEvent> {
         let is_error = frame[0] == b'-';
         if is_error {
             let Some(end) = memchr(b'\n', frame) else { return Ok(None) };
@@ -37,51 +37,56 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
         let head = self.requests.head();
         let kind = head.map(|head| head.kind);
-        let changes_subscriptions = matches!(kind, Some(Kind::Subscribe | Kind::Unsubscribe));
+        let changes_subscriptions =
+            matches!(kind, Some(CommandClass::Subscribe | CommandClass::Unsubscribe));
         let may_be_told = changes_subscriptions || self.session.is_subscribed();
         if frame[0] == b'>' || frame[0] == b'*' && may_be_told && !self.session.is_resp3() {
             match told(frame) {
                 Told::More => return Ok(None),
-                Told::Push => return Ok(Some(Frame::Push)),
+                Told::Push => return Ok(Some(FrameKind::Push)),
                 Told::Subscription { word, channel } if self.refused.is_none() => {
                     return Ok(Some(self.confirm(word, channel)));
                 }
                 Told::Subscription { .. } | Told::Reply => {}
             }
         }
-        if kind == Some(Kind::Exec) && !self.is_for_reads && is_whole(frame) && has_refusal(frame) {
+        if kind == Some(CommandClass::Exec)
+            && !self.is_for_reads
+            && is_whole(frame)
+            && has_refusal(frame)
+        {
             self.note_refusal(Refusal::NotMaster);
         }
         if self.refused.is_some() {
             return self.skip(frame).map(Some);
         }
-        let reply = head.map_or(Reply::Servers, |head| head.reply);
-        Ok(Some(Frame::Answer { reply, is_error }))
+        let reply = head.map_or(OwedReply::Servers, |head| head.reply);
+        Ok(Some(FrameKind::Answer { reply, is_error }))
     }
 
     /// Completes the oldest unanswered request.
-    pub(super) fn answered(&mut self, is_error: bool) -> Result<(), Event> {
+    pub(super) fn answered(&mut self, is_error: bool) -> Result<(), RelayEvent> {
         let Some(head) = self.requests.head() else {
             // An unsolicited reply reports an error, and the server closes the connection after it.
             self.ends = true;
             return Ok(());
         };
         let Entry { kind, is_queued, .. } = head;
-        if kind == Kind::Quit {
+        if kind == CommandClass::Quit {
             self.ends = true;
-        } else if kind == Kind::Reset && !is_error {
+        } else if kind == CommandClass::Reset && !is_error {
             self.session.reset();
-        } else if kind == Kind::Setting && !is_queued && !is_error {
+        } else if kind == CommandClass::Setting && !is_queued && !is_error {
             self.session.accept(self.requests.head_bytes());
-        } else if kind == Kind::Exec && !is_error {
+        } else if kind == CommandClass::Exec && !is_error {
             let queued = self.requests.queued();
-            for (_, request) in queued.filter(|(kind, _)| *kind == Kind::Setting) {
+            for (_, request) in queued.filter(|(kind, _)| *kind == CommandClass::Setting) {
                 self.session.accept(request);
             }
         }
         self.requests.answered(is_error);
         // A replica accepts the `MULTI` of a replayed transaction again and again, and refuses the rest.
-        self.progress |= head.reply != Reply::Given || self.requests.has_no_whole();
+        self.progress |= head.reply != OwedReply::Given || self.requests.has_no_whole();
         if self.requests.are_none() {
             self.share.fits(0);
         }
@@ -102,13 +107,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Handles the confirmation that a subscription began or ended.
-    fn confirm(&mut self, word: &[u8], channel: Option<&[u8]>) -> Frame {
+    fn confirm(&mut self, word: &[u8], channel: Option<&[u8]>) -> FrameKind {
         let asked = words(self.requests.head_bytes());
         let name = asked.as_ref().and_then(|words| words.first().copied()).unwrap_or_default();
         // A server can also end a subscription without a request.
         if !name.eq_ignore_ascii_case(word) {
             self.session.subscription(word, channel.unwrap_or_default());
-            return Frame::Push;
+            return FrameKind::Push;
         }
         let expected = match asked.map_or(0, |words| words.len() - 1) {
             0 => self.confirmed + self.session.subscriptions_of(word).max(1),
@@ -118,26 +123,26 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             self.session.subscription(word, channel);
         }
         self.confirmed += 1;
-        Frame::Confirmation { is_last: self.confirmed >= expected }
+        FrameKind::Confirmation { is_last: self.confirmed >= expected }
     }
 
     /// Drops a refusal or a reply that follows one. These requests are sent to the next server in their original order.
-    fn skip(&mut self, frame: &[u8]) -> Result<Frame, Event> {
+    fn skip(&mut self, frame: &[u8]) -> Result<FrameKind, RelayEvent> {
         let refused = self.refused.unwrap_or_default();
         let Some((index, entry)) = self.requests.for_server(refused) else {
-            return Ok(Frame::Refused);
+            return Ok(FrameKind::Refused);
         };
         self.refused = Some(index + 1);
         if entry.kind.is_repeatable() || frame.starts_with(b"+QUEUED") || did_nothing(frame) {
-            return Ok(Frame::Refused);
+            return Ok(FrameKind::Refused);
         }
-        if !matches!(entry.kind, Kind::Script | Kind::Exec) {
+        if !matches!(entry.kind, CommandClass::Script | CommandClass::Exec) {
             // The server is a master again and executed this request, so the refused ones can no longer run before it.
-            return Err(Event::Over);
+            return Err(RelayEvent::Over);
         }
         // On a replica, a published message reaches the wrong clients, and scripts and transactions cannot write.
         self.is_unsure |= self.refused_now != Some(Refusal::NotMaster);
-        Ok(Frame::Refused)
+        Ok(FrameKind::Refused)
     }
 }
 

@@ -2,20 +2,20 @@ use std::time::Duration;
 
 use super::*;
 
-fn sent(text: &str) -> Requests {
-    let mut requests = Requests::new(false);
+fn sent(text: &str) -> PendingRequests {
+    let mut requests = PendingRequests::new(false);
     send(&mut requests, text);
     requests
 }
 
 /// Requests, separated by `|`, that come from the client and are written to the server.
-fn send(requests: &mut Requests, text: &str) {
+fn send(requests: &mut PendingRequests, text: &str) {
     come(requests, text);
     let bytes = requests.to_send(false).len();
     requests.sent(bytes);
 }
 
-fn come(requests: &mut Requests, text: &str) {
+fn come(requests: &mut PendingRequests, text: &str) {
     requests.buffer().extend_from_slice(&written(text));
     requests.read().expect("they are requests");
 }
@@ -28,7 +28,7 @@ fn written(text: &str) -> Vec<u8> {
 }
 
 /// The requests for the next server, and the replies for the client: `-` is a server's reply, `/` is a dropped reply.
-fn after(requests: &mut Requests, refused: usize) -> Option<(String, String)> {
+fn after(requests: &mut PendingRequests, refused: usize) -> Option<(String, String)> {
     requests.leave(refused, Duration::ZERO).ok()?;
     let sent = requests.to_send(false).to_vec();
     requests.sent(sent.len());
@@ -40,14 +40,14 @@ fn after(requests: &mut Requests, refused: usize) -> Option<(String, String)> {
     }
     assert!(rest.is_empty());
     let replies = requests.entries.iter().map(|entry| match entry.reply {
-        Reply::Servers => "-".to_owned(),
-        Reply::Given => "/".to_owned(),
-        Reply::Said(said) | Reply::Instead(said) => format!("{said:?}"),
+        OwedReply::Servers => "-".to_owned(),
+        OwedReply::Given => "/".to_owned(),
+        OwedReply::Said(said) | OwedReply::Instead(said) => format!("{said:?}"),
     });
     Some((texts.join("|"), replies.collect::<Vec<_>>().join(" ")))
 }
 
-fn expect(requests: &mut Requests, refused: usize, sent: &str, told: &str) {
+fn expect(requests: &mut PendingRequests, refused: usize, sent: &str, told: &str) {
     assert_eq!(after(requests, refused), Some((sent.to_owned(), told.to_owned())));
 }
 
@@ -61,7 +61,7 @@ fn requests_are_counted_however_they_are_cut() {
     ]
     .concat();
     for piece in 1..=all.len() {
-        let mut requests = Requests::new(false);
+        let mut requests = PendingRequests::new(false);
         let mut passed = Vec::new();
         for piece in all.chunks(piece) {
             requests.buffer().extend_from_slice(piece);
@@ -71,10 +71,16 @@ fn requests_are_counted_however_they_are_cut() {
             requests.sent(bytes);
         }
         assert_eq!(passed, all);
-        let kinds: Vec<Kind> = requests.entries.iter().map(|entry| entry.kind).collect();
+        let kinds: Vec<CommandClass> = requests.entries.iter().map(|entry| entry.kind).collect();
         assert_eq!(
             kinds,
-            [Kind::Read, Kind::Write, Kind::Read, Kind::Read, Kind::Read],
+            [
+                CommandClass::Read,
+                CommandClass::Write,
+                CommandClass::Read,
+                CommandClass::Read,
+                CommandClass::Read
+            ],
             "in pieces of {piece}"
         );
         for _ in 0..5 {
@@ -86,7 +92,7 @@ fn requests_are_counted_however_they_are_cut() {
 
 #[test]
 fn a_long_string_is_sent_before_it_is_whole() {
-    let mut requests = Requests::new(false);
+    let mut requests = PendingRequests::new(false);
     requests.buffer().extend_from_slice(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\nxxx");
     requests.read().expect("a beginning");
     assert_eq!(requests.kept_bytes(), requests.to_send(false).len());
@@ -101,7 +107,7 @@ fn a_long_string_is_sent_before_it_is_whole() {
 #[test]
 fn what_is_no_request_is_an_error() {
     for bytes in [&b"*1\r\nGET\r\n"[..], b"*a\r\n", b"*1\r\n$-1\r\n"] {
-        let mut requests = Requests::new(false);
+        let mut requests = PendingRequests::new(false);
         requests.buffer().extend_from_slice(bytes);
         assert_eq!(requests.read(), Err(Malformed));
     }
@@ -160,9 +166,9 @@ fn a_transaction_that_watches_keys_of_another_server_is_dropped() {
     requests.answered(false);
     assert_eq!(after(&mut requests, 0), Some((String::new(), String::new())));
     send(&mut requests, "MULTI|INCR a|EXEC|MULTI|EXEC");
-    let replies: Vec<Reply> = requests.entries.iter().map(|entry| entry.reply).collect();
-    let server = Reply::Servers;
-    assert_eq!(replies, [server, server, Reply::Instead(Said::Changed), server, server]);
+    let replies: Vec<OwedReply> = requests.entries.iter().map(|entry| entry.reply).collect();
+    let server = OwedReply::Servers;
+    assert_eq!(replies, [server, server, OwedReply::Instead(Said::Changed), server, server]);
     assert!(requests.bytes.ends_with(&written("DISCARD|MULTI|EXEC")));
     // `DISCARD` was sent, so the transaction has no effect whether or not the server received it.
     requests.answered(false);
@@ -202,15 +208,18 @@ fn replicas_are_not_asked_for_writes_that_another_master_took() {
     requests.answered(false);
     assert!(requests.leave(0, Duration::ZERO).is_ok());
     send(&mut requests, "WAIT 1 0|INCR a|WAIT 1 0");
-    let replies: Vec<Reply> = requests.entries.iter().map(|entry| entry.reply).collect();
-    assert_eq!(replies, [Reply::Said(Said::WaitElsewhere), Reply::Servers, Reply::Servers]);
+    let replies: Vec<OwedReply> = requests.entries.iter().map(|entry| entry.reply).collect();
+    assert_eq!(
+        replies,
+        [OwedReply::Said(Said::WaitElsewhere), OwedReply::Servers, OwedReply::Servers]
+    );
     assert_eq!(requests.take_said(), Some(Said::WaitElsewhere));
     assert_eq!(requests.take_said(), None);
 }
 
 #[test]
 fn while_writes_wait_reads_go_on() {
-    let mut requests = Requests::new(false);
+    let mut requests = PendingRequests::new(false);
     come(&mut requests, "GET a|GET b|INCR c|GET d");
     assert_eq!(requests.to_send(true), written("GET a|GET b"));
     requests.sent(written("GET a|GET b").len());
@@ -229,7 +238,7 @@ fn what_is_too_much_to_be_kept_ends_with_its_server() {
 
 #[test]
 fn what_waited_too_long_is_answered() {
-    let mut requests = Requests::new(false);
+    let mut requests = PendingRequests::new(false);
     come(&mut requests, "INCR a|GET a");
     assert_eq!(requests.give_up(Said::NotInTime), Ok(()));
     assert_eq!(requests.take_said(), Some(Said::NotInTime));
@@ -264,12 +273,12 @@ fn a_client_whose_setting_was_forgotten_is_not_moved() {
 
 #[test]
 fn a_subscription_whose_channels_are_unknown_is_not_traced() {
-    let mut inline = Requests::new(false);
+    let mut inline = PendingRequests::new(false);
     inline.buffer().extend_from_slice(b"SUBSCRIBE a\r\n");
     inline.read().expect("a request");
     let mut forgotten = sent("SUBSCRIBE a");
     forgotten.forget_sent();
     for requests in [inline, forgotten] {
-        assert_eq!(requests.peek().map(|entry| entry.kind), Some(Kind::Untraceable));
+        assert_eq!(requests.peek().map(|entry| entry.kind), Some(CommandClass::Untraceable));
     }
 }

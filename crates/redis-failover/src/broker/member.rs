@@ -16,7 +16,7 @@ pub(crate) struct MemberView {
     pub(crate) addr: Option<Addr>,
     /// The address of its HTTP API, if this node knows it.
     pub(crate) http: Option<HttpAddr>,
-    pub(crate) role: Role,
+    pub(crate) role: MemberRole,
     /// Time since the leader, or else this node, last heard from it.
     pub(crate) last_contact_ms: Option<u64>,
     /// The index of its newest log entry.
@@ -26,9 +26,9 @@ pub(crate) struct MemberView {
 
 /// The role of a member in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "MemberRole"))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Role {
+pub(crate) enum MemberRole {
     Leader,
     Follower,
     /// It receives the log and cannot vote yet.

@@ -14,7 +14,7 @@ use super::{ClusterView, Neighbour};
 use crate::broker::{Broker, MemberView, NotChanged};
 use crate::clock::Clock;
 use crate::http_addr::HttpAddr;
-use crate::node_calls::{Ask, MemberChange, NodeCalls, Reply, Status};
+use crate::node_calls::{Ask, MemberChange, NodeCalls, NodeStatus, Reply};
 use crate::peers::CallError;
 
 /// How often every member is asked for its state.
@@ -39,7 +39,7 @@ pub(crate) struct Several {
     http: Option<HttpAddr>,
     /// The address of this node for Sentinel clients.
     sentinel: Option<Addr>,
-    met: Arc<Mutex<BTreeMap<NodeId, (Status, Time)>>>,
+    met: Arc<Mutex<BTreeMap<NodeId, (NodeStatus, Time)>>>,
 }
 
 impl Several {
@@ -96,8 +96,8 @@ impl Several {
     }
 
     /// The state that this node reports to others.
-    pub(super) fn status(&self) -> Status {
-        Status {
+    pub(super) fn status(&self) -> NodeStatus {
+        NodeStatus {
             http: self.http.as_ref().map(|http| http.addr.clone()),
             https: self.http.as_ref().is_some_and(|http| http.is_tls),
             sentinel: self.sentinel.clone(),
@@ -134,7 +134,7 @@ impl Several {
 
     pub(super) fn neighbours(&self) -> Vec<Neighbour> {
         let now = self.clock.now();
-        let neighbour = |(id, (status, at)): (&NodeId, &(Status, Time))| {
+        let neighbour = |(id, (status, at)): (&NodeId, &(NodeStatus, Time))| {
             let sentinel = status.sentinel.clone()?;
             Some(Neighbour { id: id.clone(), sentinel, heard: now.since(*at) })
         };
@@ -194,7 +194,7 @@ impl Several {
         }
     }
 
-    fn met(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, (Status, Time)>> {
+    fn met(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, (NodeStatus, Time)>> {
         self.met.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

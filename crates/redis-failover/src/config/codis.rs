@@ -7,7 +7,7 @@ use failover_core::addr::Addr;
 use failover_core::node::GroupName;
 
 use super::external::{check_path, check_servers, check_session, path, with_port};
-use super::value::{Fault, Value};
+use super::value::{Value, ValueError};
 use super::{Config, InvalidSetting, check_group_name};
 
 /// The default path of xcodis. Its own programs use no other one.
@@ -65,7 +65,7 @@ pub struct CodisConfig {
 }
 
 impl GroupSet {
-    pub(super) fn of(value: &Value) -> Result<Self, Fault> {
+    pub(super) fn of(value: &Value) -> Result<Self, ValueError> {
         let names: BTreeSet<String> = value.texts()?.into_iter().collect();
         if names.is_empty() {
             return Ok(Self::None);
@@ -75,11 +75,11 @@ impl GroupSet {
             return if only {
                 Ok(Self::All)
             } else {
-                Err(Fault::new("\"all\" cannot be combined with names"))
+                Err(ValueError::new("\"all\" cannot be combined with names"))
             };
         }
         for name in &names {
-            check_group_name(name).map_err(|why| Fault::new(format!("\"{name}\": {why}")))?;
+            check_group_name(name).map_err(|why| ValueError::new(format!("\"{name}\": {why}")))?;
         }
         Ok(Self::Named(names))
     }

@@ -7,7 +7,7 @@ use super::deferred::{DeferredValues, DraftLogin};
 use super::given::{Given, GivenFile, GivenFront, GivenGroup, GivenWebhook};
 use super::sentinel::SentinelFile;
 use super::settings::Set;
-use super::value::Fault;
+use super::value::ValueError;
 use super::{BrokerKind, Config, ConfigError, GroupConfig, InvalidSetting, Origin};
 
 /// The settings while the sources are read.
@@ -178,7 +178,7 @@ impl GivenGroup {
                     set(own_scripts.get_or_insert_with(|| whole.scripts.clone()), value)
                 }
                 Set::Config(_) | Set::Late(_) => {
-                    Err(Fault::new("this is set for the whole node, not a group"))
+                    Err(ValueError::new("this is set for the whole node, not a group"))
                 }
             }
             .map_err(|fault| fault.of(given.setting.name, &given.origin))?;

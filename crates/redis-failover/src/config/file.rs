@@ -17,7 +17,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::given::{GivenFile, GivenFront, GivenGroup, GivenWebhook};
 use super::password::Password;
-use super::value::Fault;
+use super::value::ValueError;
 use super::{ConfigError, FrontConfig, Given, ListenAddr, Origin, Setting, Value, WebhookConfig};
 use crate::text_file::{self, NoText};
 
@@ -169,7 +169,7 @@ impl<'a> TomlReader<'a> {
         for entry in self.entries(table) {
             let at = entry.value_at.clone();
             let key = entry.key.clone();
-            let fail = |fault: Fault| fault.of(&key, &at);
+            let fail = |fault: ValueError| fault.of(&key, &at);
             match key.as_str() {
                 "name" => {
                     let value = self.value(entry.value);
@@ -228,7 +228,7 @@ impl<'a> TomlReader<'a> {
         for entry in self.entries(table) {
             let (at, key) = (entry.value_at, entry.key);
             let value = self.value(entry.value);
-            let fail = |fault: Fault| fault.of(&key, &at);
+            let fail = |fault: ValueError| fault.of(&key, &at);
             match key.as_str() {
                 "addr" => addr = Some(value.addr().map_err(fail)?),
                 "priority" => set.priority = Some(value.priority().map_err(fail)?),
@@ -253,7 +253,7 @@ impl<'a> TomlReader<'a> {
         for entry in self.entries(table) {
             let (at, key) = (entry.value_at, entry.key);
             let value = self.value(entry.value);
-            let fail = |fault: Fault| fault.of(&key, &at);
+            let fail = |fault: ValueError| fault.of(&key, &at);
             match key.as_str() {
                 "name" => value.text().map_err(fail)?.clone_into(&mut webhook.name),
                 "url" => webhook.url = SecretString::from(value.text().map_err(fail)?),
@@ -290,7 +290,7 @@ impl<'a> TomlReader<'a> {
         for entry in self.entries(table) {
             let (at, key) = (entry.value_at, entry.key);
             let value = self.value(entry.value);
-            let fail = |fault: Fault| fault.of(&key, &at);
+            let fail = |fault: ValueError| fault.of(&key, &at);
             if key == "listen" {
                 listen = value.listen_addr().map_err(fail)?;
             } else if !front.set(&key, &value).map_err(fail)? {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use failover_front::{Role, Settings};
 
-use super::value::{Fault, Value, store};
+use super::value::{Value, ValueError, store};
 use super::{Config, InvalidSetting, ListenAddr, check_group_name};
 
 /// Upper limit of the hold time. No client waits longer for a reply.
@@ -30,7 +30,7 @@ impl FrontConfig {
     }
 
     /// Sets a setting by its name in the file, which is also its flag. Returns whether the setting exists.
-    pub(crate) fn set(&mut self, name: &str, value: &Value) -> Result<bool, Fault> {
+    pub(crate) fn set(&mut self, name: &str, value: &Value) -> Result<bool, ValueError> {
         let settings = &mut self.settings;
         match name {
             "group" => store(&mut self.group, value.text().map(str::to_owned))?,

@@ -4,7 +4,7 @@
 use failover_core::policy::{AcrossLocations, Fencing, OnFailedFailover, Policy};
 
 use super::deferred::{DeferredValues, DraftLogin, SpeaksTls};
-use super::value::{Fault, Value, store};
+use super::value::{Value, ValueError, store};
 use super::{BrokerKind, Config, GroupSet, LogFormat, LogLevel, Scripts};
 
 /// One setting.
@@ -26,15 +26,15 @@ pub(crate) struct Setting {
 #[derive(Clone, Copy)]
 pub(crate) enum Set {
     /// A setting of the whole node.
-    Config(fn(&mut Config, &Value) -> Result<(), Fault>),
+    Config(fn(&mut Config, &Value) -> Result<(), ValueError>),
     /// A rule, of all groups or of one.
-    Policy(fn(&mut Policy, &Value) -> Result<(), Fault>),
+    Policy(fn(&mut Policy, &Value) -> Result<(), ValueError>),
     /// How to log in, to all groups or to one.
-    Login(fn(&mut DraftLogin, &Value) -> Result<(), Fault>),
+    Login(fn(&mut DraftLogin, &Value) -> Result<(), ValueError>),
     /// A script, of all groups or of one.
-    Scripts(fn(&mut Scripts, &Value) -> Result<(), Fault>),
+    Scripts(fn(&mut Scripts, &Value) -> Result<(), ValueError>),
     /// A setting of the whole node that is resolved after all sources are read.
-    Late(fn(&mut DeferredValues, &Value) -> Result<(), Fault>),
+    Late(fn(&mut DeferredValues, &Value) -> Result<(), ValueError>),
 }
 
 /// All settings in the order of the help, under its headings.

@@ -27,18 +27,18 @@ pub(crate) enum Value {
 }
 
 /// Why a value is refused, and where if that is more exact than the place of the whole value.
-pub(crate) struct Fault {
+pub(crate) struct ValueError {
     message: String,
     origin: Option<Origin>,
 }
 
-impl std::fmt::Display for Fault {
+impl std::fmt::Display for ValueError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.message)
     }
 }
 
-impl Fault {
+impl ValueError {
     pub(crate) fn new(message: impl Into<String>) -> Self {
         Self { message: message.into(), origin: None }
     }
@@ -66,7 +66,7 @@ impl Value {
         }
     }
 
-    pub(crate) fn text(&self) -> Result<&str, Fault> {
+    pub(crate) fn text(&self) -> Result<&str, ValueError> {
         match self {
             Self::Word(text) | Self::Text(text) => Ok(text),
             Self::Integer(_)
@@ -78,58 +78,58 @@ impl Value {
     }
 
     /// A text. An empty text clears the value from an earlier source.
-    pub(super) fn optional(&self) -> Result<Option<String>, Fault> {
+    pub(super) fn optional(&self) -> Result<Option<String>, ValueError> {
         self.text().map(|text| (!text.is_empty()).then(|| text.to_owned()))
     }
 
-    pub(crate) fn addr(&self) -> Result<Addr, Fault> {
+    pub(crate) fn addr(&self) -> Result<Addr, ValueError> {
         parse_server(self.text()?)
     }
 
     /// A listen address. An empty text disables the listener.
-    pub(super) fn listen_addr(&self) -> Result<Option<ListenAddr>, Fault> {
+    pub(super) fn listen_addr(&self) -> Result<Option<ListenAddr>, ValueError> {
         match self.text()? {
             "" => Ok(None),
             text => parse_address(text).map(Some),
         }
     }
 
-    pub(crate) fn addrs(&self) -> Result<Vec<Addr>, Fault> {
+    pub(crate) fn addrs(&self) -> Result<Vec<Addr>, ValueError> {
         let addrs = self.list(|text| split_addresses(text).map(parse_server).collect())?;
         Ok(addrs.into_iter().flat_map(|addrs: Vec<Addr>| addrs).collect())
     }
 
     /// Servers of a store, whose addresses are validated later.
-    pub(super) fn servers(&self) -> Result<Vec<String>, Fault> {
+    pub(super) fn servers(&self) -> Result<Vec<String>, ValueError> {
         Ok(self.texts()?.iter().flat_map(|text| split_addresses(text)).map(str::to_owned).collect())
     }
 
-    pub(super) fn texts(&self) -> Result<Vec<String>, Fault> {
+    pub(super) fn texts(&self) -> Result<Vec<String>, ValueError> {
         self.list(|text| Ok(text.to_owned()))
     }
 
     /// A password. An empty text clears the password from an earlier source.
-    pub(super) fn password(&self) -> Result<Password, Fault> {
+    pub(super) fn password(&self) -> Result<Password, ValueError> {
         self.text().map(|text| match text {
             "" => Password::None,
             text => Password::Text(SecretString::from(text)),
         })
     }
 
-    pub(super) fn password_file(&self) -> Result<Password, Fault> {
+    pub(super) fn password_file(&self) -> Result<Password, ValueError> {
         self.text().map(|text| match text {
             "" => Password::None,
             path => Password::File(path.into()),
         })
     }
 
-    pub(super) fn switch(&self) -> Result<bool, Fault> {
+    pub(super) fn switch(&self) -> Result<bool, ValueError> {
         match self {
             Self::Switch(on) => Ok(*on),
             Self::Word(text) => match text.to_ascii_lowercase().as_str() {
                 "true" => Ok(true),
                 "false" => Ok(false),
-                _ => Err(Fault::new(format!("\"{text}\" is neither true nor false"))),
+                _ => Err(ValueError::new(format!("\"{text}\" is neither true nor false"))),
             },
             Self::Text(_) | Self::Integer(_) | Self::Float(_) | Self::List(_) | Self::Other(_) => {
                 Err(self.expected("true or false, without quotes"))
@@ -138,35 +138,38 @@ impl Value {
     }
 
     /// A rule on the promotion of an instance.
-    pub(crate) fn rule(&self) -> Result<Rule, Fault> {
+    pub(crate) fn rule(&self) -> Result<Rule, ValueError> {
         let rules = [Rule::Never, Rule::Prefer, Rule::PreferNot];
         self.choice(&rules.map(|rule| (rule.name(), rule)))
     }
 
     /// A priority as servers have it.
-    pub(crate) fn priority(&self) -> Result<u32, Fault> {
+    pub(crate) fn priority(&self) -> Result<u32, ValueError> {
         let number = self.whole()?;
-        u32::try_from(number).map_err(|_| Fault::new(format!("{number} is too large")))
+        u32::try_from(number).map_err(|_| ValueError::new(format!("{number} is too large")))
     }
 
     /// A path. An empty text gives `None`.
-    pub(super) fn path(&self) -> Result<Option<PathBuf>, Fault> {
+    pub(super) fn path(&self) -> Result<Option<PathBuf>, ValueError> {
         self.text().map(|text| (!text.is_empty()).then(|| text.into()))
     }
 
     /// Events of hooks, by their names.
-    pub(super) fn events(&self) -> Result<BTreeSet<HookEvent>, Fault> {
+    pub(super) fn events(&self) -> Result<BTreeSet<HookEvent>, ValueError> {
         let event = |name: &str| {
             HookEvent::by_name(name).ok_or_else(|| {
                 let names = HookEvent::ALL.map(HookEvent::name).join(", ");
-                Fault::new(format!("there is no event \"{name}\"; there are {names}"))
+                ValueError::new(format!("there is no event \"{name}\"; there are {names}"))
             })
         };
         self.list(event).map(|events| events.into_iter().collect())
     }
 
     /// An array of texts, or one text with commas.
-    pub(super) fn list<T>(&self, one: impl Fn(&str) -> Result<T, Fault>) -> Result<Vec<T>, Fault> {
+    pub(super) fn list<T>(
+        &self,
+        one: impl Fn(&str) -> Result<T, ValueError>,
+    ) -> Result<Vec<T>, ValueError> {
         match self {
             Self::Word(text) | Self::Text(text) => {
                 text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(one).collect()
@@ -176,7 +179,7 @@ impl Value {
                 .map(|(item, origin)| {
                     item.text()
                         .and_then(|text| one(text.trim()))
-                        .map_err(|fault| Fault { origin: Some(origin.clone()), ..fault })
+                        .map_err(|fault| ValueError { origin: Some(origin.clone()), ..fault })
                 })
                 .collect(),
             Self::Integer(_) | Self::Float(_) | Self::Switch(_) | Self::Other(_) => {
@@ -185,38 +188,42 @@ impl Value {
         }
     }
 
-    pub(super) fn saved_state(&self) -> Result<SavedState, Fault> {
+    pub(super) fn saved_state(&self) -> Result<SavedState, ValueError> {
         self.choice(&[("existing", SavedState::Existing), ("new", SavedState::New)])
     }
 
-    pub(super) fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Result<T, Fault> {
+    pub(super) fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Result<T, ValueError> {
         let text = self.text()?;
         let chosen = choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(text.trim()));
         chosen.map(|(_, choice)| *choice).ok_or_else(|| {
             let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
             let (last, others) = names.split_last().expect("no setting is without choices");
-            Fault::new(format!("\"{text}\" is unknown: it must be {} or {last}", others.join(", ")))
+            ValueError::new(format!(
+                "\"{text}\" is unknown: it must be {} or {last}",
+                others.join(", ")
+            ))
         })
     }
 
-    pub(super) fn seconds(&self) -> Result<Duration, Fault> {
+    pub(super) fn seconds(&self) -> Result<Duration, ValueError> {
         self.duration(1.0)
     }
 
-    pub(super) fn millis(&self) -> Result<Duration, Fault> {
+    pub(super) fn millis(&self) -> Result<Duration, ValueError> {
         self.duration(1000.0)
     }
 
-    fn duration(&self, units_per_second: f64) -> Result<Duration, Fault> {
+    fn duration(&self, units_per_second: f64) -> Result<Duration, ValueError> {
         let number = self.number()?;
-        Duration::try_from_secs_f64(number / units_per_second)
-            .map_err(|_| Fault::new(format!("{number} is not a valid time: it must be at least 0")))
+        Duration::try_from_secs_f64(number / units_per_second).map_err(|_| {
+            ValueError::new(format!("{number} is not a valid time: it must be at least 0"))
+        })
     }
 
-    fn number(&self) -> Result<f64, Fault> {
+    fn number(&self) -> Result<f64, ValueError> {
         match self {
             Self::Word(text) => {
-                text.parse().map_err(|_| Fault::new(format!("\"{text}\" is not a number")))
+                text.parse().map_err(|_| ValueError::new(format!("\"{text}\" is not a number")))
             }
             // Values above 2^53 are rounded; real settings are far below that.
             Self::Integer(number) => Ok(*number as f64),
@@ -227,9 +234,9 @@ impl Value {
         }
     }
 
-    pub(super) fn whole(&self) -> Result<u64, Fault> {
+    pub(super) fn whole(&self) -> Result<u64, ValueError> {
         let refused = |number: &dyn std::fmt::Display| {
-            Fault::new(format!("\"{number}\" is not a whole number of at least 0"))
+            ValueError::new(format!("\"{number}\" is not a whole number of at least 0"))
         };
         match self {
             Self::Word(text) => text.parse().map_err(|_| refused(text)),
@@ -241,13 +248,13 @@ impl Value {
         }
     }
 
-    pub(super) fn count(&self) -> Result<usize, Fault> {
+    pub(super) fn count(&self) -> Result<usize, ValueError> {
         let number = self.whole()?;
-        usize::try_from(number).map_err(|_| Fault::new(format!("{number} is too large")))
+        usize::try_from(number).map_err(|_| ValueError::new(format!("{number} is too large")))
     }
 
     /// An error that names the type of the value, but not its content.
-    fn expected(&self, what: &str) -> Fault {
+    fn expected(&self, what: &str) -> ValueError {
         let is = match self {
             Self::Word(_) | Self::Text(_) => "a text",
             Self::Integer(_) | Self::Float(_) => "a number",
@@ -255,11 +262,11 @@ impl Value {
             Self::List(_) => "an array",
             Self::Other(is) => is,
         };
-        Fault::new(format!("this is {is}, but must be {what}"))
+        ValueError::new(format!("this is {is}, but must be {what}"))
     }
 }
 
-pub(super) fn store<T>(place: &mut T, value: Result<T, Fault>) -> Result<(), Fault> {
+pub(super) fn store<T>(place: &mut T, value: Result<T, ValueError>) -> Result<(), ValueError> {
     *place = value?;
     Ok(())
 }
@@ -271,17 +278,17 @@ pub(crate) fn split_addresses(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The address of a server, also as clients are given it: `redis://host:port/0`.
-pub(crate) fn parse_server(text: &str) -> Result<Addr, Fault> {
+pub(crate) fn parse_server(text: &str) -> Result<Addr, ValueError> {
     let (scheme, rest) = text.trim().split_once("://").unwrap_or(("redis", text.trim()));
     match scheme.to_ascii_lowercase().as_str() {
         "redis" | "valkey" | "tcp" => {}
         "rediss" | "valkeys" => {
-            return Err(Fault::new(format!(
+            return Err(ValueError::new(format!(
                 "{scheme}:// asks for TLS: write host:port, and set redis_tls = \"on\""
             )));
         }
         _ => {
-            return Err(Fault::new(format!(
+            return Err(ValueError::new(format!(
                 "{scheme}:// is not an address of a server: write host:port"
             )));
         }
@@ -292,12 +299,12 @@ pub(crate) fn parse_server(text: &str) -> Result<Addr, Fault> {
 }
 
 /// Refuses a URL with a login before it is repeated in a message.
-fn parse_address<T: FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, Fault> {
+fn parse_address<T: FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, ValueError> {
     if text.contains('@') {
-        return Err(Fault::new(
+        return Err(ValueError::new(
             "an address has no login in it: write host:port, and the login as redis_user and \
              redis_password",
         ));
     }
-    text.parse().map_err(|error| Fault::new(format!("{error}")))
+    text.parse().map_err(|error| ValueError::new(format!("{error}")))
 }

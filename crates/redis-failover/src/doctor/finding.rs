@@ -5,9 +5,9 @@ use serde::Serialize;
 
 /// How bad it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "FindingSeverity"))]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Severity {
+pub(crate) enum FindingSeverity {
     /// A failover fails, or loses what it need not lose, or writes are refused after it.
     Error,
     /// It may do so, or it surprises people.
@@ -73,7 +73,7 @@ pub(crate) enum Code {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Finding {
     pub(crate) code: Code,
-    pub(crate) severity: Severity,
+    pub(crate) severity: FindingSeverity,
     /// The instance that it is about; `None`: the group or the nodes as a whole.
     pub(crate) addr: Option<Addr>,
     pub(crate) message: String,
@@ -83,7 +83,7 @@ pub(crate) struct Finding {
 impl Finding {
     /// Whether this problem would make a failover fail and is not already shown by the diagnosis.
     pub(super) fn is_hidden_error(&self) -> bool {
-        self.severity == Severity::Error
+        self.severity == FindingSeverity::Error
             && !matches!(
                 self.code,
                 Code::Halted
@@ -97,7 +97,7 @@ impl Finding {
     }
 
     pub(super) fn new(
-        severity: Severity,
+        severity: FindingSeverity,
         code: Code,
         addr: Option<&Addr>,
         message: impl Into<String>,
@@ -113,7 +113,7 @@ impl Finding {
         message: impl Into<String>,
         fix: impl Into<String>,
     ) -> Self {
-        Self::new(Severity::Error, code, Some(addr), message, fix)
+        Self::new(FindingSeverity::Error, code, Some(addr), message, fix)
     }
 
     pub(super) fn warning(
@@ -122,7 +122,7 @@ impl Finding {
         message: impl Into<String>,
         fix: impl Into<String>,
     ) -> Self {
-        Self::new(Severity::Warning, code, Some(addr), message, fix)
+        Self::new(FindingSeverity::Warning, code, Some(addr), message, fix)
     }
 }
 

@@ -34,7 +34,7 @@ use crate::member::{self, MemberContext, MemberParts};
 use crate::notice_log::NoticeLog;
 use crate::published::Published;
 use crate::redis::{Instances, Logins, ProbeContext, Turns};
-use crate::reload::{Reloader, Source};
+use crate::reload::{ReloadCallbacks, Reloader};
 use crate::requests::Requests;
 use crate::resolve::Resolver;
 use crate::sentinel::{self, ClientLogins, Endpoint};
@@ -72,7 +72,7 @@ pub struct Builder {
     pub(super) config: Config,
     pub(super) hooks: Hooks,
     pub(super) notices: broadcast::Sender<Notice>,
-    pub(super) source: Option<Source>,
+    pub(super) source: Option<ReloadCallbacks>,
 }
 
 impl Builder {
@@ -145,7 +145,7 @@ impl Builder {
         read: impl Fn() -> Result<Config, ConfigError> + Send + Sync + 'static,
         taken: impl Fn(&Config) + Send + Sync + 'static,
     ) -> Self {
-        self.source = Some(Source { read: Arc::new(read), taken: Arc::new(taken) });
+        self.source = Some(ReloadCallbacks { read: Arc::new(read), taken: Arc::new(taken) });
         self
     }
 

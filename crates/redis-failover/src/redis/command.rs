@@ -13,7 +13,7 @@ use failover_core::event::CommandResult;
 use failover_core::instance::{Facts, MinReplicas};
 use failover_core::time::Time;
 
-use super::connection::Connection;
+use super::connection::ServerConnection;
 use super::dialogue::{Broken, ReplyMeaning};
 use super::flavor::Words;
 use super::info::{self, ServerInfo};
@@ -46,7 +46,7 @@ pub(super) fn fault_before(command: &Command) -> &'static str {
 /// time, and has checked that this node may act; that is checked again before a second write. A promoted server saves
 /// its new role before it accepts a write, if its flavor supports that. Otherwise it is told to save later.
 pub(super) async fn carry_out(
-    connection: &mut Connection,
+    connection: &mut ServerConnection,
     (run_id, command, remembers): (Option<&Arc<str>>, &Command, bool),
     clock: &Clock,
     allowed: &(dyn Fn() -> bool + Sync),
@@ -124,7 +124,7 @@ pub(super) async fn carry_out(
 type CommandOutcome = Result<Result<(Facts, Vec<String>), String>, Broken>;
 
 struct Talk<'a> {
-    connection: &'a mut Connection,
+    connection: &'a mut ServerConnection,
     clock: &'a Clock,
     allowed: &'a (dyn Fn() -> bool + Sync),
     answered: &'a mut ProbeReplies,

@@ -41,7 +41,7 @@ thread_local! {
 pub(super) type ConnectionEvent = Result<(ProbeSeq, Probed), Broken>;
 
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct ServerConnection {
     stream: TcpStream,
     /// The TLS session, if there is one.
     tls: Option<TlsSession>,
@@ -60,7 +60,7 @@ pub(super) struct Lent {
     end: Option<Broken>,
 }
 
-impl Connection {
+impl ServerConnection {
     pub(super) fn new(stream: TcpStream, socket: SocketAddr) -> Self {
         let raw = socket2::SockRef::from(&stream);
         // If one of these fails, probes still work, but the loss of a host is noticed later.
@@ -226,9 +226,9 @@ impl Connection {
 
 impl Lent {
     /// Returns the connection to its task.
-    pub(super) fn give_back(self) -> io::Result<Connection> {
+    pub(super) fn give_back(self) -> io::Result<ServerConnection> {
         let stream = TcpStream::from_std(self.stream)?;
-        Ok(Connection { stream, tls: self.tls, dialogue: self.dialogue })
+        Ok(ServerConnection { stream, tls: self.tls, dialogue: self.dialogue })
     }
 
     /// Sends a probe. Returns false if the connection no longer works; the next read reports its end.

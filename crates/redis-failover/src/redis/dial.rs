@@ -7,7 +7,7 @@ use std::time::Duration;
 use failover_core::addr::Addr;
 use tokio::net::TcpStream;
 
-use super::connection::Connection;
+use super::connection::ServerConnection;
 use crate::resolve::Resolver;
 
 /// Maximum time for a connection attempt.
@@ -27,7 +27,10 @@ pub(super) enum ConnectError {
 }
 
 /// Connects to an address with a host name or an IP address.
-pub(super) async fn connect(addr: Addr, resolver: Resolver) -> Result<Connection, ConnectError> {
+pub(super) async fn connect(
+    addr: Addr,
+    resolver: Resolver,
+) -> Result<ServerConnection, ConnectError> {
     if let Some(socket) = addr.socket() {
         return connect_socket(socket).await;
     }
@@ -46,7 +49,7 @@ pub(super) async fn connect(addr: Addr, resolver: Resolver) -> Result<Connection
 
 /// Connects to the first address that accepts. A name like `localhost` has several, and the server need not listen on
 /// all of them. It counts as refused only if all of them refuse.
-async fn connect_first(sockets: &[SocketAddr]) -> Result<Connection, ConnectError> {
+async fn connect_first(sockets: &[SocketAddr]) -> Result<ServerConnection, ConnectError> {
     let mut worst = ConnectError::Refused;
     for socket in sockets {
         match connect_socket(*socket).await {
@@ -60,7 +63,7 @@ async fn connect_first(sockets: &[SocketAddr]) -> Result<Connection, ConnectErro
 
 /// A connection attempt can be lost, for example if the process dies at that moment. The system repeats it only after a
 /// second. So a second attempt is started much earlier, and the first answer counts.
-async fn connect_socket(socket: SocketAddr) -> Result<Connection, ConnectError> {
+async fn connect_socket(socket: SocketAddr) -> Result<ServerConnection, ConnectError> {
     let mut first = pin!(connect_once(socket));
     tokio::select! {
         biased;
@@ -73,9 +76,9 @@ async fn connect_socket(socket: SocketAddr) -> Result<Connection, ConnectError> 
     }
 }
 
-async fn connect_once(socket: SocketAddr) -> Result<Connection, ConnectError> {
+async fn connect_once(socket: SocketAddr) -> Result<ServerConnection, ConnectError> {
     match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(socket)).await {
-        Ok(Ok(stream)) => Ok(Connection::new(stream, socket)),
+        Ok(Ok(stream)) => Ok(ServerConnection::new(stream, socket)),
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
             Err(ConnectError::Refused)
         }

@@ -20,9 +20,10 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use super::connection::Lent;
+use super::context::ProbeContext;
 use super::login::Login;
 use super::order::Order;
-use super::probe::{ProbeContext, ProbeTask, told};
+use super::probe::{ProbeTask, told};
 use crate::clock::Clock;
 use crate::tls::Tls;
 

@@ -11,7 +11,7 @@ use failover_core::event::{Health, Probed};
 use failover_core::instance::Facts;
 use tokio::time::timeout;
 
-use super::connection::Connection;
+use super::connection::ServerConnection;
 use super::dial::{ConnectError, connect};
 use super::dialogue::{Broken, ReplyMeaning};
 use super::info::ServerInfo;
@@ -41,7 +41,7 @@ pub(crate) enum Mute {
 /// A server that accepted the login.
 #[derive(Debug)]
 pub(crate) struct Interview {
-    connection: Connection,
+    connection: ServerConnection,
     clock: Clock,
     pub(crate) health: Health,
     pub(crate) facts: Option<Facts>,

@@ -17,7 +17,8 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::command::{ProbeReplies, WARM, carry_out, fault_before};
-use super::connection::{Connection, ConnectionEvent};
+use super::connection::{ConnectionEvent, ServerConnection};
+use super::context::ProbeContext;
 use super::dial::{ConnectError, connect};
 use super::dialogue::{Broken, ReplyMeaning};
 use super::login::Login;
@@ -25,12 +26,7 @@ use super::order::Order;
 use super::resp::Frame;
 use super::slot::{Slot, TaskWork};
 use super::snapshot;
-use super::turns::Turns;
-use crate::broker::Broker;
-use crate::clock::Clock;
-use crate::events::Events;
 use crate::fault;
-use crate::resolve::Resolver;
 
 /// Time that a new connection may stay silent before another one is opened. It is longer than the limit for connecting.
 const FRESH_AGE_MIN: Duration = Duration::from_millis(1500);
@@ -77,23 +73,13 @@ impl Drop for ProbeTask {
     }
 }
 
-/// What the tasks of all servers share.
-#[derive(Debug)]
-pub(crate) struct ProbeContext {
-    pub(crate) clock: Clock,
-    pub(crate) events: Events,
-    pub(crate) broker: Broker,
-    pub(crate) resolver: Resolver,
-    pub(crate) turns: Turns,
-}
-
 struct Task {
     addr: Addr,
     login: Login,
     around: Arc<ProbeContext>,
     slot: Arc<Slot>,
     /// The connection that answered last, unless it is in the slot or with the loop.
-    main: Option<Connection>,
+    main: Option<ServerConnection>,
     /// How long a newer connection may stay silent.
     fresh_age: Duration,
     /// The newer connection. It is opened if the main one is silent, or if there is none.
@@ -113,13 +99,13 @@ struct NewConnection {
 }
 
 enum FreshState {
-    Connecting(Pin<Box<dyn Future<Output = Result<Connection, ConnectError>> + Send>>),
-    Open(Connection),
+    Connecting(Pin<Box<dyn Future<Output = Result<ServerConnection, ConnectError>> + Send>>),
+    Open(ServerConnection),
 }
 
 /// What a connection returned.
 enum Yield {
-    Connected(Result<Connection, ConnectError>),
+    Connected(Result<ServerConnection, ConnectError>),
     Frame(Result<Frame, Broken>),
 }
 

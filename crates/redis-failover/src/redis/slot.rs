@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 
 use failover_core::event::ProbeSeq;
 
-use super::connection::Connection;
+use super::connection::ServerConnection;
 use super::order::Order;
 
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct Slot(Mutex<SlotContent>);
 #[derive(Debug, Default)]
 struct SlotContent {
     /// The task's idle connection, which has no outstanding replies.
-    rests: Option<Connection>,
+    rests: Option<ServerConnection>,
     /// The waker of the task.
     task: Option<Waker>,
     probe: Option<(ProbeSeq, bool)>,
@@ -39,12 +39,12 @@ impl Slot {
     }
 
     /// Takes the connection, if its task is idle.
-    pub(super) fn borrow(&self) -> Option<Connection> {
+    pub(super) fn borrow(&self) -> Option<ServerConnection> {
         self.shared().rests.take()
     }
 
     /// Returns the connection. Call this before giving the task work.
-    pub(super) fn give_back(&self, connection: Connection) {
+    pub(super) fn give_back(&self, connection: ServerConnection) {
         self.shared().rests = Some(connection);
     }
 
@@ -64,7 +64,11 @@ impl Slot {
     }
 
     /// Returns the task's pending work. If there is none, an idle connection is moved into the slot.
-    pub(super) fn poll(&self, cx: &Context<'_>, main: &mut Option<Connection>) -> Poll<TaskWork> {
+    pub(super) fn poll(
+        &self,
+        cx: &Context<'_>,
+        main: &mut Option<ServerConnection>,
+    ) -> Poll<TaskWork> {
         let mut shared = self.shared();
         let wanted = TaskWork { probe: shared.probe.take(), order: shared.orders.pop_front() };
         if wanted.probe.is_some() || wanted.order.is_some() {

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use failover_core::addr::Addr;
 use failover_core::event::CommandResult;
 
+use super::context::ProbeContext;
 use super::interview::{Interview, Mute};
 use super::login::Login;
 use super::order::Order;
-use super::probe::ProbeContext;
 
 /// Carries out the order, and reports the result to its sender.
 pub(super) async fn make(addr: Addr, login: Login, around: Arc<ProbeContext>, order: Order) {

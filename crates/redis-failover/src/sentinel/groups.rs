@@ -7,7 +7,7 @@ use super::SentinelState;
 use super::maps::{self, Common};
 use super::reply::{ClientReply, Proto, put_array_head};
 use super::request::text;
-use crate::broker::Role;
+use crate::broker::MemberRole;
 
 pub(super) fn role(context: &SentinelState) -> ClientReply {
     let names = context.groups().into_iter().map(|group| group.name.to_string());
@@ -79,7 +79,7 @@ pub(super) fn check_quorum(context: &SentinelState, name: &str) -> ClientReply {
     let Some(group) = context.group(name) else { return unknown() };
     let cluster = context.cluster.view();
     let me = context.published.node();
-    let voters = cluster.members.iter().filter(|member| member.role != Role::Learner);
+    let voters = cluster.members.iter().filter(|member| member.role != MemberRole::Learner);
     let all = voters.clone().count().max(1);
     let usable = voters.filter(|member| member.reachable || member.id == *me).count().max(1);
     let needed = match cluster.broker {

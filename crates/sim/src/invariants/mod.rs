@@ -133,7 +133,7 @@ pub(crate) struct Truth<'a> {
     pub(crate) token: Token,
     /// How many entries the group's history has.
     pub(crate) history: usize,
-    pub(crate) sight: &'a Sight,
+    pub(crate) sight: &'a Reachability,
     /// For each server: whether its last role change was manual.
     pub(crate) touched: &'a [bool],
     /// For each server: whether an operator asked to forget it.
@@ -147,7 +147,7 @@ const GIVEN_UP_AFTER: Duration = Duration::from_millis(2_500);
 
 /// The true reachability: which running nodes reach which running servers, and since when.
 #[derive(Debug)]
-pub(crate) struct Sight {
+pub(crate) struct Reachability {
     /// Per server: which nodes reach it, since when it is so, and since when a majority does.
     servers: Vec<Reached>,
     led_since: Time,
@@ -174,7 +174,7 @@ struct Reached {
     read_by_all: bool,
 }
 
-impl Sight {
+impl Reachability {
     pub(crate) fn new(servers: usize, now: Time) -> Self {
         let reached = Reached {
             by: Vec::new(),

@@ -9,7 +9,7 @@ const CONNS_MAX: usize = 256;
 
 /// An open connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Open {
+pub(super) struct OpenConnection {
     /// By the server's clock.
     since: Time,
     /// When the key count was last requested on this connection, by the node's clock.
@@ -25,6 +25,6 @@ impl Server {
         {
             self.conns.remove(&oldest);
         }
-        self.conns.insert(conn, Open { since: now, keys_at: asked_at });
+        self.conns.insert(conn, OpenConnection { since: now, keys_at: asked_at });
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use failover_core::time::Time;
 
 use super::ledisdb::Own;
-use super::{Effect, Kept, LinkState, Message, Part, Running, Server, Settings};
+use super::{Effect, Kept, MasterLink, Message, Part, Running, Server, Settings};
 
 /// What a new process finds on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum Disk {
 
 /// What the configuration file of a server says.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct File {
+pub(super) struct SavedConfig {
     pub(super) part: Part,
     /// The file names the master by its host name.
     pub(super) by_name: bool,
@@ -51,7 +51,7 @@ impl Server {
         self.rewrite_at = None;
         if self.settings.rewrites && !self.is_ledisdb() {
             let (part, by_name) = (self.part, self.by_name);
-            self.file = File { part, by_name, settings: self.settings };
+            self.file = SavedConfig { part, by_name, settings: self.settings };
         }
     }
 
@@ -97,7 +97,7 @@ impl Server {
         self.backlog_from = 0;
         self.synced = false;
         self.cached = false;
-        self.link = LinkState::Down;
+        self.link = MasterLink::Down;
         self.down_since = None;
         self.good_replicas = 0;
         self.turns = 0;

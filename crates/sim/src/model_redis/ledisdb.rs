@@ -13,8 +13,8 @@ use failover_core::event::CommandId;
 use failover_core::instance::{Facts, Flavor, Link, Role};
 use failover_core::time::Time;
 
-use super::replication::{Feed, LinkState};
-use super::{Conn, Effect, Kept, Message, Part, Piece, Reply, Running, Server};
+use super::replication::{MasterLink, ReplicaFeed};
+use super::{Conn, Effect, Kept, Message, Part, Running, Server, ServerMessage, StreamPiece};
 
 mod copies;
 
@@ -50,7 +50,7 @@ pub(super) struct Own {
     /// The servers that have connected as replicas before.
     known: BTreeSet<usize>,
     /// The requests that are blocked until the server has connected to its master.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<HeldMessage>,
     unlocked_at: Option<Time>,
 }
 
@@ -71,7 +71,7 @@ impl Own {
 }
 
 #[derive(Debug)]
-enum Waiting {
+enum HeldMessage {
     /// A probe or a command.
     For(Message),
     /// The report of the state after a command, with the offset before it.
@@ -92,7 +92,7 @@ impl Server {
     /// Whether the server is connecting to its master, which blocks role queries until the master answers.
     pub(crate) fn is_locked(&self) -> bool {
         let connects =
-            matches!((self.part, self.link), (Part::Replica(_), LinkState::Asking { .. }));
+            matches!((self.part, self.link), (Part::Replica(_), MasterLink::Asking { .. }));
         self.is_ledisdb() && connects
     }
 
@@ -107,7 +107,7 @@ impl Server {
         if !waits || !self.is_locked() {
             return Some(message);
         }
-        self.own.waiting.push_back(Waiting::For(message));
+        self.own.waiting.push_back(HeldMessage::For(message));
         None
     }
 
@@ -118,8 +118,8 @@ impl Server {
         {
             self.own.unlocked_at = Some(now);
             match waiting {
-                Waiting::For(message) => self.act(now, message, fresh_id, out),
-                Waiting::Report { conn, id, was } => self.report(now, (conn, id), was, out),
+                HeldMessage::For(message) => self.act(now, message, fresh_id, out),
+                HeldMessage::Report { conn, id, was } => self.report(now, (conn, id), was, out),
             }
         }
     }
@@ -138,10 +138,14 @@ impl Server {
             // A dead server sends no reply.
             _ if self.running == Running::Dead => {}
             Err(why) => {
-                self.say(now, Reply::Done { conn, id, done: Err(why), unwritten: false }, out);
+                self.say(
+                    now,
+                    ServerMessage::Done { conn, id, done: Err(why), unwritten: false },
+                    out,
+                );
             }
             Ok(was) if self.is_locked() => {
-                self.own.waiting.push_front(Waiting::Report { conn, id, was });
+                self.own.waiting.push_front(HeldMessage::Report { conn, id, was });
             }
             Ok(was) => self.report(now, (conn, id), was, out),
         }
@@ -156,7 +160,7 @@ impl Server {
     ) {
         let facts = Facts { second_offset: was, ..self.facts(now, now) };
         let done = Ok(Box::new(facts));
-        self.say(now, Reply::Done { conn, id, done, unwritten: false }, out);
+        self.say(now, ServerMessage::Done { conn, id, done, unwritten: false }, out);
     }
 
     /// Returns the offset before the command, if the command reads it.
@@ -250,7 +254,7 @@ impl Server {
         }
         self.leave_master(out);
         self.part = Part::Master;
-        self.link = LinkState::Down;
+        self.link = MasterLink::Down;
         self.down_since = None;
         self.own.read_only = read_only;
         self.own.restart = false;
@@ -258,7 +262,7 @@ impl Server {
 
     /// Runs once a second, and reconnects to the master if that is due.
     pub(super) fn look_for_master(&mut self, now: Time, out: &mut Vec<Effect>) {
-        if matches!(self.link, LinkState::Down) && now >= self.own.retry_at {
+        if matches!(self.link, MasterLink::Down) && now >= self.own.retry_at {
             self.ask_for(!self.own.restart, now, out);
         }
     }
@@ -311,7 +315,7 @@ impl Server {
         // A replica at the end of the log waits there, even if the log is empty.
         let logged = |at: u64| at >= self.own.log_from || at == last;
         let online = place.is_some_and(logged);
-        let feed = Feed { link, online, acked_at: now, listed };
+        let feed = ReplicaFeed { link, online, acked_at: now, listed };
         let send = |message| Effect::Send { to: from, message };
         match place {
             Some(at) if at > last => {
@@ -323,7 +327,7 @@ impl Server {
                 out.push(send(Message::Continue { link, replid: self.replid }));
                 let from = if at == last { self.data.len() } else { index(at) };
                 for (end, kept) in (at + 1..).zip(self.data.iter().skip(from)) {
-                    let piece = Piece { end, value: Some(kept.value) };
+                    let piece = StreamPiece { end, value: Some(kept.value) };
                     out.push(send(Message::Stream { link, piece }));
                 }
             }
@@ -336,7 +340,7 @@ impl Server {
     }
 
     /// Takes a write into its log, and passes it on.
-    pub(super) fn log(&mut self, now: Time, piece: Piece, out: &mut Vec<Effect>) {
+    pub(super) fn log(&mut self, now: Time, piece: StreamPiece, out: &mut Vec<Effect>) {
         self.data.extend(piece.value.map(|value| Kept { value, at: now }));
         self.offset = piece.end;
         for (to, feed) in self.attached.iter().filter(|(_, feed)| feed.online) {
@@ -349,23 +353,23 @@ impl Server {
     pub(super) fn hear_log(&mut self, now: Time, message: Message, out: &mut Vec<Effect>) {
         match message {
             Message::Continue { .. } => self.linked(now),
-            Message::FullSync { .. } => self.link = LinkState::Syncing { since: now },
+            Message::FullSync { .. } => self.link = MasterLink::Syncing { since: now },
             Message::Snapshot { link, data, .. } => self.begin_reading(link, data, out),
             Message::Taken { link } => self.end_reading(now, link, out),
             Message::Rejected { .. } => {
-                self.link = LinkState::Down;
+                self.link = MasterLink::Down;
                 self.own.retry_at = now + RETRY;
             }
             // A replica that loads a copy does not read its connection. It asks again afterwards.
             Message::Ahead { .. } if self.is_reading() => {}
             Message::Ahead { link } => {
-                self.link = LinkState::Astray;
+                self.link = MasterLink::Astray;
                 self.down_since.get_or_insert(now);
                 let message = Message::Again { link };
                 out.push(Effect::Remind { after: ASTRAY_RETRY, message });
             }
             Message::Again { .. } => {
-                if self.link == LinkState::Astray {
+                if self.link == MasterLink::Astray {
                     self.ask_for(!self.own.restart, now, out);
                 }
             }
@@ -399,7 +403,7 @@ impl Server {
     }
 
     fn linked(&mut self, now: Time) {
-        self.link = LinkState::Up { last_io: now };
+        self.link = MasterLink::Up { last_io: now };
         self.linked_at = now;
         self.down_since = None;
         self.synced = true;
@@ -428,10 +432,10 @@ impl Server {
                 let down = Link::Down { since_secs: (self.offset > 0).then_some(0) };
                 let flickers = (now.as_micros() / 1_000).is_multiple_of(FLICKER);
                 let link = match self.link {
-                    LinkState::Up { .. } => Link::Up { last_io_secs: 0 },
-                    LinkState::Astray if !flickers => Link::Up { last_io_secs: 0 },
-                    LinkState::Syncing { .. } => Link::Syncing,
-                    LinkState::Astray | LinkState::Down | LinkState::Asking { .. } => down,
+                    MasterLink::Up { .. } => Link::Up { last_io_secs: 0 },
+                    MasterLink::Astray if !flickers => Link::Up { last_io_secs: 0 },
+                    MasterLink::Syncing { .. } => Link::Syncing,
+                    MasterLink::Astray | MasterLink::Down | MasterLink::Asking { .. } => down,
                 };
                 Role::Replica { master: self.addrs[of].clone(), link }
             }

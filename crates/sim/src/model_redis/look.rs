@@ -10,7 +10,8 @@ use failover_core::instance::{Facts, Fence, Flavor, Link, ReplicationId, Role};
 use failover_core::time::Time;
 
 use super::{
-    Conn, Denial, Disk, Effect, Kept, LinkState, Open, Part, Reply, Running, Server, Settings,
+    Conn, Denial, Disk, Effect, Kept, MasterLink, OpenConnection, Part, Running, Server,
+    ServerMessage, Settings,
 };
 use crate::names::name_of;
 
@@ -46,12 +47,12 @@ impl Server {
 
     /// Whether it is a replica with an established link.
     pub fn link_up(&self) -> bool {
-        matches!((self.part, self.link), (Part::Replica(_), LinkState::Up { .. }))
+        matches!((self.part, self.link), (Part::Replica(_), MasterLink::Up { .. }))
     }
 
     /// Whether a full copy is on its way to it.
     pub fn syncing(&self) -> bool {
-        matches!((self.part, self.link), (Part::Replica(_), LinkState::Syncing { .. }))
+        matches!((self.part, self.link), (Part::Replica(_), MasterLink::Syncing { .. }))
     }
 
     /// When its link was established last.
@@ -176,7 +177,7 @@ impl Server {
         (seq, asked_at): (ProbeSeq, Time),
         out: &mut Vec<Effect>,
     ) {
-        let Some(Open { keys_at, .. }) = self.conns.get_mut(&conn) else { return };
+        let Some(OpenConnection { keys_at, .. }) = self.conns.get_mut(&conn) else { return };
         let counted = connect || asked_at.since(*keys_at) >= KEYS_INTERVAL;
         if counted {
             *keys_at = asked_at;
@@ -186,7 +187,7 @@ impl Server {
             facts.keys = u64::try_from(self.data.len()).ok();
         }
         let health = self.health();
-        self.say(now, Reply::Answer { conn, seq, health, facts }, out);
+        self.say(now, ServerMessage::Answer { conn, seq, health, facts }, out);
     }
 
     /// What it answers to `PING`.
@@ -216,13 +217,15 @@ impl Server {
             Part::Replica(of) => Role::Replica {
                 master: if self.by_name { name_of(of) } else { self.addrs[of].clone() },
                 link: match self.link {
-                    LinkState::Up { last_io } => {
+                    MasterLink::Up { last_io } => {
                         Link::Up { last_io_secs: now.since(last_io).as_secs() }
                     }
-                    LinkState::Syncing { .. } => Link::Syncing,
-                    LinkState::Down | LinkState::Asking { .. } | LinkState::Astray => Link::Down {
-                        since_secs: self.down_since.map(|since| now.since(since).as_secs()),
-                    },
+                    MasterLink::Syncing { .. } => Link::Syncing,
+                    MasterLink::Down | MasterLink::Asking { .. } | MasterLink::Astray => {
+                        Link::Down {
+                            since_secs: self.down_since.map(|since| now.since(since).as_secs()),
+                        }
+                    }
                 },
             },
         };

@@ -11,7 +11,7 @@ use super::{Conn, Disk, Kept, Value};
 
 /// One piece of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Piece {
+pub(crate) struct StreamPiece {
     /// The offset after this piece.
     pub(super) end: u64,
     /// The write in it; a keepalive has none.
@@ -23,7 +23,7 @@ pub(super) const WRITE_BYTES: u64 = 100;
 /// What the master's keepalive adds to it.
 const PING_BYTES: u64 = 14;
 
-impl Piece {
+impl StreamPiece {
     /// A piece that begins at `offset`.
     pub(super) fn after(offset: u64, value: Option<Value>) -> Self {
         Self { end: offset + Self::bytes(value), value }
@@ -65,7 +65,7 @@ pub(crate) enum Message {
     /// The process `life` has sent all its delayed replies.
     Quick { life: u32 },
     /// A delayed reply of the process `life`.
-    Say { life: u32, reply: Reply },
+    Say { life: u32, reply: ServerMessage },
     /// A write pause expires, unless a later pause extended it.
     PauseOver,
     /// The master goes on where the replica stopped.
@@ -83,7 +83,7 @@ pub(crate) enum Message {
     /// The master does not serve replicas now, or is dead.
     Rejected { link: u64 },
     /// The stream.
-    Stream { link: u64, piece: Piece },
+    Stream { link: u64, piece: StreamPiece },
     /// The connection to the master ended.
     LinkLost { link: u64 },
 }
@@ -98,7 +98,7 @@ pub(crate) enum Effect {
     /// A delayed message from the server to itself.
     Remind { after: Duration, message: Message },
     /// A reply for the node.
-    Reply(Reply),
+    Reply(ServerMessage),
     /// The client's write is acknowledged.
     Acknowledge { value: Value },
     /// The client's write is refused.
@@ -130,7 +130,7 @@ pub enum Denial {
 
 /// A message from a server to a node.
 #[derive(Clone, Debug)]
-pub(crate) enum Reply {
+pub(crate) enum ServerMessage {
     Refused {
         conn: Conn,
     },
@@ -156,7 +156,7 @@ pub(crate) enum Reply {
     },
 }
 
-impl Reply {
+impl ServerMessage {
     /// On which connection.
     pub(crate) fn conn(&self) -> Conn {
         match self {

@@ -6,7 +6,7 @@ use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::time::Time;
 
-use super::{Conn, Effect, Part, Reply, Server};
+use super::{Conn, Effect, Part, Server, ServerMessage};
 use crate::names::named;
 
 const LOADING: &str = "the server answered \"LOADING Redis is loading the dataset in memory\"";
@@ -151,7 +151,7 @@ impl Server {
         self.held.clear();
         self.conns.retain(|conn, _| {
             if *conn != by {
-                out.push(Effect::Reply(Reply::Lost { conn: *conn }));
+                out.push(Effect::Reply(ServerMessage::Lost { conn: *conn }));
             }
             *conn == by
         });

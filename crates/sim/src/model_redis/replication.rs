@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use failover_core::time::Time;
 
-use super::{Disk, Effect, Kept, Message, Part, Piece, Server};
+use super::{Disk, Effect, Kept, Message, Part, Server, StreamPiece};
 
 /// After this much silence a link is given up, by either end (`repl-timeout`).
 const LINK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -15,7 +15,7 @@ const JUST_BEGUN: Duration = Duration::from_millis(500);
 
 /// A replica's link to its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LinkState {
+pub(super) enum MasterLink {
     /// There is none; the next turn of the cron tries again.
     Down,
     /// It asked for the stream and has no answer yet.
@@ -30,7 +30,7 @@ pub(super) enum LinkState {
 
 /// What a server knows of one of its replicas.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Feed {
+pub(super) struct ReplicaFeed {
     pub(super) link: u64,
     /// It gets the stream; before that a copy is being made for it.
     pub(super) online: bool,
@@ -56,7 +56,7 @@ impl Server {
         }
         let pieces = place.and_then(|(replid, offset)| self.pieces_after(replid, offset));
         let online = pieces.is_some();
-        self.attached.insert(from, Feed { link, online, acked_at: now, listed: true });
+        self.attached.insert(from, ReplicaFeed { link, online, acked_at: now, listed: true });
         let Some(pieces) = pieces else {
             if self.backlog.is_none() {
                 // Creating the backlog begins a new history.
@@ -77,7 +77,7 @@ impl Server {
     }
 
     /// The pieces that a replica at this position lacks; `None` if it needs a full resync.
-    fn pieces_after(&self, replid: u64, offset: u64) -> Option<Vec<Piece>> {
+    fn pieces_after(&self, replid: u64, offset: u64) -> Option<Vec<StreamPiece>> {
         let backlog = self.backlog.as_ref()?;
         let known = replid == self.replid
             || self.replid2.is_some_and(|(id, valid)| replid == id && offset <= valid);
@@ -90,7 +90,7 @@ impl Server {
 
     /// A copy for a replica is complete. The server sends its current data, followed by the stream.
     pub(super) fn copied(&mut self, now: Time, to: usize, link: u64, out: &mut Vec<Effect>) {
-        let waits = |feed: &&mut Feed| feed.link == link && !feed.online;
+        let waits = |feed: &&mut ReplicaFeed| feed.link == link && !feed.online;
         let Some(feed) = self.attached.get_mut(&to).filter(waits) else { return };
         feed.online = true;
         feed.acked_at = now;
@@ -118,7 +118,7 @@ impl Server {
                 }
                 self.established(now);
             }
-            Message::FullSync { .. } => self.link = LinkState::Syncing { since: now },
+            Message::FullSync { .. } => self.link = MasterLink::Syncing { since: now },
             Message::Snapshot { replid, offset, data, .. } => {
                 self.replid = replid;
                 self.replid2 = None;
@@ -133,14 +133,16 @@ impl Server {
                 // The copy arrives as a file, which replaces the last save.
                 self.save();
             }
-            Message::Rejected { .. } => self.link = LinkState::Down,
+            Message::Rejected { .. } => self.link = MasterLink::Down,
             // A replica exits if it can neither save nor refuse a write.
-            Message::Stream { piece: Piece { value: Some(_), .. }, .. } if self.misconfigured => {
+            Message::Stream { piece: StreamPiece { value: Some(_), .. }, .. }
+                if self.misconfigured =>
+            {
                 self.kill(now, out);
                 out.push(Effect::Died);
             }
             Message::Stream { piece, .. } => {
-                if let LinkState::Up { last_io } = &mut self.link {
+                if let MasterLink::Up { last_io } = &mut self.link {
                     *last_io = now;
                     self.append(now, piece, out);
                 }
@@ -171,7 +173,7 @@ impl Server {
         self.leave_master(out);
         self.drop_replicas(now, out);
         self.part = Part::Master;
-        self.link = LinkState::Down;
+        self.link = MasterLink::Down;
         self.down_since = None;
         self.synced = false;
         self.replid2 = Some((self.replid, self.offset));
@@ -203,7 +205,7 @@ impl Server {
     }
 
     /// Takes a piece of the stream, and passes it on.
-    pub(super) fn append(&mut self, now: Time, piece: Piece, out: &mut Vec<Effect>) {
+    pub(super) fn append(&mut self, now: Time, piece: StreamPiece, out: &mut Vec<Effect>) {
         if let Some(value) = piece.value {
             self.data.push(Kept { value, at: now });
         }
@@ -230,29 +232,29 @@ impl Server {
     /// Sends a keepalive to the replicas when one is due.
     pub(super) fn ping_replicas(&mut self, now: Time, out: &mut Vec<Effect>) {
         if self.turns.is_multiple_of(self.settings.ping_period_secs) && !self.attached.is_empty() {
-            self.append(now, Piece::after(self.offset, None), out);
+            self.append(now, StreamPiece::after(self.offset, None), out);
         }
     }
 
     /// A replica's turn: it acknowledges, gives up a silent link, and tries again.
     pub(super) fn look_after_link(&mut self, now: Time, of: usize, out: &mut Vec<Effect>) {
         match self.link {
-            LinkState::Down => self.connect(now, out),
-            LinkState::Asking { since } if now.since(since) > LINK_TIMEOUT => {
-                self.link = LinkState::Down;
+            MasterLink::Down => self.connect(now, out),
+            MasterLink::Asking { since } if now.since(since) > LINK_TIMEOUT => {
+                self.link = MasterLink::Down;
             }
-            LinkState::Syncing { since: last_io } | LinkState::Up { last_io }
+            MasterLink::Syncing { since: last_io } | MasterLink::Up { last_io }
                 if now.since(last_io) > LINK_TIMEOUT =>
             {
                 self.leave_master(out);
                 self.lose_link(now);
                 self.connect(now, out);
             }
-            LinkState::Up { .. } => {
+            MasterLink::Up { .. } => {
                 let message = Message::Ack { from: self.index, link: self.link_id };
                 out.push(Effect::Send { to: of, message });
             }
-            LinkState::Asking { .. } | LinkState::Syncing { .. } | LinkState::Astray => {}
+            MasterLink::Asking { .. } | MasterLink::Syncing { .. } | MasterLink::Astray => {}
         }
     }
 
@@ -265,7 +267,7 @@ impl Server {
     pub(super) fn ask_for(&mut self, rest: bool, now: Time, out: &mut Vec<Effect>) {
         let Part::Replica(of) = self.part else { return };
         self.link_id += 1;
-        self.link = LinkState::Asking { since: now };
+        self.link = MasterLink::Asking { since: now };
         let message = Message::Psync {
             from: self.index,
             link: self.link_id,
@@ -277,7 +279,7 @@ impl Server {
     }
 
     fn established(&mut self, now: Time) {
-        self.link = LinkState::Up { last_io: now };
+        self.link = MasterLink::Up { last_io: now };
         self.linked_at = now;
         self.down_since = None;
         self.synced = true;
@@ -285,10 +287,10 @@ impl Server {
     }
 
     pub(super) fn lose_link(&mut self, now: Time) {
-        if let LinkState::Up { .. } = self.link {
+        if let MasterLink::Up { .. } = self.link {
             self.down_since = Some(now);
         }
-        self.link = LinkState::Down;
+        self.link = MasterLink::Down;
     }
 
     /// Ends its own connection to its master.
@@ -322,8 +324,9 @@ impl Server {
 
     /// Replicas that get the stream and acknowledged it within so many seconds.
     pub(super) fn replicas_within(&self, now: Time, secs: u32) -> u32 {
-        let good =
-            |feed: &&Feed| feed.online && now.since(feed.acked_at).as_secs() <= u64::from(secs);
+        let good = |feed: &&ReplicaFeed| {
+            feed.online && now.since(feed.acked_at).as_secs() <= u64::from(secs)
+        };
         u32::try_from(self.attached.values().filter(good).count()).unwrap_or(u32::MAX)
     }
 

@@ -3,7 +3,7 @@
 use failover_core::event::Health;
 use failover_core::time::Time;
 
-use super::{Denial, Effect, Message, Reply, Running, Server};
+use super::{Denial, Effect, Message, Running, Server, ServerMessage};
 
 /// Why a server reports no facts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl Server {
     pub(crate) fn shut_out(&mut self, why: Wordless, out: &mut Vec<Effect>) {
         self.wordless = Some(why);
         for conn in std::mem::take(&mut self.conns).into_keys() {
-            out.push(Effect::Reply(Reply::Lost { conn }));
+            out.push(Effect::Reply(ServerMessage::Lost { conn }));
         }
     }
 
@@ -92,7 +92,7 @@ impl Server {
                 }
             };
             let facts = Box::new(self.facts(now, asked_at));
-            self.say(now, Reply::Answer { conn, seq, health, facts }, out);
+            self.say(now, ServerMessage::Answer { conn, seq, health, facts }, out);
             return true;
         }
         if let Message::Order { conn, id, .. } = *message
@@ -100,7 +100,7 @@ impl Server {
             && self.conns.contains_key(&conn)
         {
             let why = if wordless == Wordless::Busy { BUSY } else { STRANGER };
-            self.say(now, Reply::Done { conn, id, done: Err(why), unwritten: false }, out);
+            self.say(now, ServerMessage::Done { conn, id, done: Err(why), unwritten: false }, out);
             return true;
         }
         false

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use failover_core::time::Time;
 
-use super::{Denial, Effect, Message, Part, Piece, Server, Value};
+use super::{Denial, Effect, Message, Part, Server, StreamPiece, Value};
 
 impl Server {
     /// A client writes.
@@ -15,8 +15,8 @@ impl Server {
             self.held.push(value);
         } else {
             match self.is_ledisdb() {
-                true => self.log(now, Piece::logged(self.offset, value), out),
-                false => self.append(now, Piece::after(self.offset, Some(value)), out),
+                true => self.log(now, StreamPiece::logged(self.offset, value), out),
+                false => self.append(now, StreamPiece::after(self.offset, Some(value)), out),
             }
             out.push(Effect::Acknowledge { value });
         }

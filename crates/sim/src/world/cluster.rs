@@ -7,13 +7,13 @@ use failover_core::event::{Event, ProposalId};
 use failover_core::node::{Leadership, NodeId, Token};
 use failover_core::record::{GroupEntry, Kind, Status};
 
-use super::node::Node;
+use super::node::ModelNode;
 use super::{ForNode, Happening, World};
 use crate::invariants::Seen;
-use crate::model_broker::{Fate, Proposal};
+use crate::model_broker::{ModelProposal, ProposalFate};
 use crate::model_redis::Running;
 use crate::network::Place;
-use crate::shell::{Order, Wrong};
+use crate::shell::{SentCommand, Wrong};
 
 /// A node that misses more changes than this receives the whole record instead.
 const CHANGES_MAX: usize = 5;
@@ -124,15 +124,15 @@ impl World {
         if let Some(record) = record {
             self.tell(node, Event::Restored(record));
         }
-        for Proposal { node: by, life, id, changes, .. } in missing {
+        for ModelProposal { node: by, life, id, changes, .. } in missing {
             let own = by == node && life == self.nodes[node].life;
             self.tell(node, Event::Committed { id: own.then_some(id), changes });
         }
     }
 
     /// Commits or rejects a proposal that is due.
-    pub(super) fn settle(&mut self, proposal: Proposal, fate: Fate) {
-        let Proposal { node, life, ref id, ref changes, .. } = proposal;
+    pub(super) fn settle(&mut self, proposal: ModelProposal, fate: ProposalFate) {
+        let ModelProposal { node, life, ref id, ref changes, .. } = proposal;
         let is_failover = |entry: &GroupEntry| {
             entry.saga.as_ref().is_some_and(|saga| saga.history.kind == Kind::Failover)
         };
@@ -149,12 +149,14 @@ impl World {
         let reached =
             leads && self.has_majority(node) || !self.broker.is_vacant(self.now) && self.rng.bool();
         let fate = match fate {
-            Fate::Committed if self.nodes.len() == 1 || reached => self.broker.commit(&proposal),
-            Fate::Committed => Fate::NotCommitted("the majority cannot be reached"),
-            Fate::NotCommitted(_) => fate,
+            ProposalFate::Committed if self.nodes.len() == 1 || reached => {
+                self.broker.commit(&proposal)
+            }
+            ProposalFate::Committed => ProposalFate::NotCommitted("the majority cannot be reached"),
+            ProposalFate::NotCommitted(_) => fate,
         };
         match fate {
-            Fate::NotCommitted(why) => {
+            ProposalFate::NotCommitted(why) => {
                 let (id, why) = (id.clone(), why.to_owned());
                 // Raft often cannot tell whether the proposal was committed.
                 let event = match self.nodes.len() > 1 && self.rng.bool() {
@@ -163,7 +165,7 @@ impl World {
                 };
                 self.at_node(node, life, ForNode::Tell(event));
             }
-            Fate::Committed => {
+            ProposalFate::Committed => {
                 self.recorded = self.agreed().and_then(|entry| self.index(&entry.master));
                 self.trace.extend(changes.iter().map(|change| change.what.clone()));
                 self.observe(&Seen::Committed { before: before.as_ref() });
@@ -207,7 +209,8 @@ impl World {
             let epoch = self.agreed().map_or(0, |entry| entry.epoch);
             let command = Box::new(command);
             let run_id = None;
-            let order = Order { id: u64::MAX, run_id, command, token, epoch, by: None, deadline };
+            let order =
+                SentCommand { id: u64::MAX, run_id, command, token, epoch, by: None, deadline };
             self.command(leader, None, &addr, order);
         }
     }
@@ -223,7 +226,7 @@ impl World {
         self.observe(&Seen::Proposed { changes: &changes });
         let (at, fate) = self.broker.propose(&mut self.rng, self.now);
         let life = self.nodes[node].life;
-        let proposal = Proposal { node, life, id, token, changes };
+        let proposal = ModelProposal { node, life, id, token, changes };
         self.at(at, Happening::Settle { proposal, fate });
     }
 
@@ -236,7 +239,7 @@ impl World {
         if self.network.is_cut(Place::Node(from), Place::Node(to)) {
             return;
         }
-        let Node { life, .. } = self.nodes[to];
+        let ModelNode { life, .. } = self.nodes[to];
         let wait = Duration::from_micros(self.rng.u64(40..1_500));
         self.after(wait, Happening::At { node: to, life, what });
     }

@@ -17,14 +17,14 @@ use crate::SERVERS;
 use crate::faults::Clock;
 use crate::invariants::Seen;
 use crate::journal;
-use crate::model_redis::{Message, Reply, Running};
+use crate::model_redis::{Message, Running, ServerMessage};
 use crate::network::{Place, Way};
-use crate::shell::{Order, Shell, Wish, Wrong, conn_base};
+use crate::shell::{SentCommand, Shell, Wish, Wrong, conn_base};
 use crate::twin::{departed, twinned};
 
 /// One node: the core under test and the shell around it.
 #[derive(Debug)]
-pub(super) struct Node {
+pub(super) struct ModelNode {
     pub(super) id: NodeId,
     pub(super) running: Running,
     /// The process number, which grows with each restart.
@@ -53,7 +53,7 @@ pub(super) struct Node {
     has_twin: bool,
 }
 
-impl Node {
+impl ModelNode {
     pub(super) fn new(
         index: usize,
         policies: &Policies,
@@ -170,7 +170,7 @@ impl World {
     }
 
     pub(super) fn kill_node(&mut self, node: usize) {
-        let Node { running, life, waiting, .. } = &mut self.nodes[node];
+        let ModelNode { running, life, waiting, .. } = &mut self.nodes[node];
         *running = Running::Dead;
         *life += 1;
         waiting.clear();
@@ -218,7 +218,7 @@ impl World {
     /// A node's timer is due.
     pub(super) fn wake(&mut self, node: usize, timer: Time) {
         let now = self.now.max(timer);
-        let Node { woken_at, wakes_at_once, .. } = &mut self.nodes[node];
+        let ModelNode { woken_at, wakes_at_once, .. } = &mut self.nodes[node];
         *wakes_at_once = if *woken_at == now { *wakes_at_once + 1 } else { 0 };
         *woken_at = now;
         if *wakes_at_once > WAKES_AT_ONCE_MAX {
@@ -259,7 +259,7 @@ impl World {
         self.nodes[node].note_due();
         let changed = self.nodes[node].shell.fleet.take_changed();
         if !changed.is_empty() {
-            let Node { shell, pace, .. } = &self.nodes[node];
+            let ModelNode { shell, pace, .. } = &self.nodes[node];
             self.journal.sum(|| shell.fleet.view(pace.local(self.now), &self.group));
         }
         if let Some(why) = departed(&self.nodes[node].shell.fleet) {
@@ -299,7 +299,7 @@ impl World {
             Action::Command { id, addr, run_id, command, token, via, deadline, .. } => {
                 let via = via.and_then(|via| self.number_of(&via));
                 let epoch = self.agreed().map_or(0, |entry| entry.epoch);
-                let order = Order { id, run_id, command, token, epoch, by: None, deadline };
+                let order = SentCommand { id, run_id, command, token, epoch, by: None, deadline };
                 self.command(node, via, &addr, order);
             }
             Action::AskPeer { node: whom, token, .. } => {
@@ -350,10 +350,16 @@ impl World {
         self.after(wait, Happening::At { node, life, what });
     }
 
-    pub(super) fn command(&mut self, node: usize, via: Option<usize>, addr: &Addr, order: Order) {
+    pub(super) fn command(
+        &mut self,
+        node: usize,
+        via: Option<usize>,
+        addr: &Addr,
+        order: SentCommand,
+    ) {
         let Some(server) = self.index(addr).or_else(|| self.led_to(addr)) else { return };
         if self.broker.allows(node, order.token, self.now) {
-            let Order { command, token, .. } = &order;
+            let SentCommand { command, token, .. } = &order;
             self.observe(&Seen::Commanded { node, addr, command, token: *token });
         }
         let refused = self.wrong == Some(Wrong::RefuseFollow)
@@ -372,7 +378,7 @@ impl World {
                 let command = Command::Promote { run_id: None, at_least: None, fence: None };
                 let command = Box::new(command);
                 let id = u64::MAX - order.id;
-                let twin = Order { id, run_id: None, command, ..order.clone() };
+                let twin = SentCommand { id, run_id: None, command, ..order.clone() };
                 self.order(node, other, twin);
             }
         }
@@ -385,13 +391,13 @@ impl World {
                 let wait = order.deadline.since(sent_at);
                 self.later(node, wait, ForNode::Unanswered { id });
                 let by = Some((node, self.nodes[node].life));
-                let order = Order { by, deadline: self.local(via) + wait, ..order };
+                let order = SentCommand { by, deadline: self.local(via) + wait, ..order };
                 self.between(node, via, ForNode::Relay { order, server });
             }
         }
     }
 
-    fn order(&mut self, node: usize, server: usize, order: Order) {
+    fn order(&mut self, node: usize, server: usize, order: SentCommand) {
         let local = self.local(node);
         let wait = order.deadline.since(local);
         self.later(node, wait, ForNode::Overdue { server, id: order.id });
@@ -469,9 +475,9 @@ impl World {
         at
     }
 
-    fn hear(&mut self, node: usize, server: usize, mut reply: Reply) {
+    fn hear(&mut self, node: usize, server: usize, mut reply: ServerMessage) {
         if self.wrong == Some(Wrong::TurnOffsets)
-            && let Reply::Answer { facts, .. } = &mut reply
+            && let ServerMessage::Answer { facts, .. } = &mut reply
             && !facts.is_master()
         {
             facts.offset = 1_000_000_000 - facts.offset;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use failover_core::time::Time;
 
 use super::World;
-use super::node::Node;
+use super::node::ModelNode;
 use crate::faults::Clock;
 
 /// Weeks of microseconds multiplied by this still fit into an `i64`.
@@ -100,7 +100,7 @@ impl World {
     }
 }
 
-impl Node {
+impl ModelNode {
     /// When the core's next timeout is due and the loop is free.
     pub(super) fn timer(&self) -> Option<Time> {
         Some(self.due_at?.max(self.pace.busy_until()))

@@ -15,7 +15,7 @@ use super::ExternalBroker;
 use super::groups::put;
 use super::layout::{self, MemberInfo, NodeInfo};
 use super::store::{Expect, NotWritten, Op};
-use crate::broker::{MemberView, NotChanged, Role};
+use crate::broker::{MemberRole, MemberView, NotChanged};
 
 /// Maximum number of members. Each of them is asked before every failover.
 const MEMBERS_MAX: usize = 31;
@@ -35,7 +35,11 @@ impl ExternalBroker {
                 id: id.clone(),
                 addr: Some(present.map_or_else(|| member.addr.clone(), |node| node.addr.clone())),
                 http: present.and_then(NodeInfo::http),
-                role: if leader.as_ref() == Some(id) { Role::Leader } else { Role::Follower },
+                role: if leader.as_ref() == Some(id) {
+                    MemberRole::Leader
+                } else {
+                    MemberRole::Follower
+                },
                 last_contact_ms: is_own
                     .then(|| standing.contact().map(|contact| now.since(contact)))
                     .flatten()

@@ -16,7 +16,7 @@ use zookeeper_client::{
     Acl, Acls, AuthId, Client, CreateMode, Error, MultiWriteError, MultiWriteResult, Permission,
 };
 
-use self::relay::Relay;
+use self::relay::TlsRelay;
 pub(super) use self::watch::ZkWatch;
 use super::Who;
 use super::layout::{self, CandidateInfo, NodeInfo};
@@ -72,7 +72,7 @@ pub(super) struct ZkSession {
     /// The nodes that end with the session.
     own: Mutex<Vec<String>>,
     /// The relay for its encrypted connections.
-    _relay: Option<Relay>,
+    _relay: Option<TlsRelay>,
 }
 
 impl ZkSession {
@@ -93,7 +93,7 @@ impl ZkSession {
         let (client, relay) = match &place.tls {
             None => (connector.connect(&servers).await.map_err(no_session)?, None),
             Some(tls) => {
-                let relay = Relay::open(&place.servers, tls).await?;
+                let relay = TlsRelay::open(&place.servers, tls).await?;
                 // A certificate that was refused will be refused again. Further attempts would only hide the
                 // reason.
                 let connected = connector.with_fail_eagerly().connect(relay.addrs()).await;

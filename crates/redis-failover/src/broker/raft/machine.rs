@@ -72,7 +72,7 @@ impl Machine {
 }
 
 /// The content of a store.
-pub(super) struct Replayed {
+pub(super) struct ReplayedStore {
     /// The part of the record that was certainly agreed.
     pub(super) record: Record,
     /// The last entry in that part.
@@ -89,7 +89,7 @@ pub(super) struct Replayed {
 ///
 /// # Errors
 /// A sentence, if the snapshot cannot be read.
-pub(super) fn replay(store: &Store) -> Result<Replayed, String> {
+pub(super) fn replay(store: &Store) -> Result<ReplayedStore, String> {
     let (mut agreed, mut all) =
         (MachineState::of_snapshot(store)?, MachineState::of_snapshot(store)?);
     let nobody = Ours::new(ProcessRun(0));
@@ -107,7 +107,7 @@ pub(super) fn replay(store: &Store) -> Result<Replayed, String> {
         }
     }
     let MachineState { record, last, .. } = agreed;
-    Ok(Replayed { record, last, rest, all: all.record, membership: all.membership })
+    Ok(ReplayedStore { record, last, rest, all: all.record, membership: all.membership })
 }
 
 impl Applied {

@@ -17,7 +17,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use super::message::{MemberAnswer, MemberCall};
 use super::types::{MemberId, RaftMember, name};
 use super::{RaftBroker, RunningRaft};
-use crate::broker::{MemberView, NotChanged, Role};
+use crate::broker::{MemberRole, MemberView, NotChanged};
 
 /// Maximum time for a new node to answer the invitation.
 const INVITE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -55,9 +55,9 @@ impl RaftBroker {
                     addr: Some(member.addr.clone()),
                     http: None,
                     role: match voters.contains(id) {
-                        true if seen.current_leader == Some(*id) => Role::Leader,
-                        true => Role::Follower,
-                        false => Role::Learner,
+                        true if seen.current_leader == Some(*id) => MemberRole::Leader,
+                        true => MemberRole::Follower,
+                        false => MemberRole::Learner,
                     },
                     last_contact_ms: age
                         .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),

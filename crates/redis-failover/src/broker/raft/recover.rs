@@ -11,7 +11,7 @@ use failover_core::addr::Addr;
 use openraft::{EntryPayload, Membership};
 use sha2::{Digest, Sha256};
 
-use super::machine::{Replayed, replay};
+use super::machine::{ReplayedStore, replay};
 use super::store::{Meta, Store};
 use super::types::{MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, show};
 
@@ -20,7 +20,7 @@ use super::types::{MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, s
 /// # Errors
 /// A sentence, if the store cannot be read or written.
 pub(super) async fn recover(store: &Store, meta: &mut Meta, list: &[Addr]) -> Result<(), String> {
-    let Replayed { record, last, mut rest, all, membership: saved } = replay(store)?;
+    let ReplayedStore { record, last, mut rest, all, membership: saved } = replay(store)?;
     let Some(cluster) = &mut meta.cluster else { return Ok(()) };
     let voters: BTreeMap<MemberId, RaftMember> = saved
         .voter_ids()

@@ -8,7 +8,7 @@ use failover_core::instance::Role;
 
 use super::super::answers::{Allowed, Answers, Parameter, Right, Topic, is_from};
 use super::super::ask::in_words;
-use super::super::finding::{Code, Finding, Severity};
+use super::super::finding::{Code, Finding, FindingSeverity};
 use super::passwords::undecided;
 use super::{Case, cli, is_loopback, listed, set};
 use crate::redis::{Mute, Version};
@@ -85,13 +85,13 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
         let is_master = case.is_master(addr);
         let (severity, means, fix) = if is_master {
             (
-                Severity::Error,
+                FindingSeverity::Error,
                 "the master has never answered",
                 "check whether it runs, and what GET /v1/groups says about it".to_owned(),
             )
         } else {
             (
-                Severity::Warning,
+                FindingSeverity::Warning,
                 "it cannot take over, and nothing else is known about it",
                 format!(
                     "start it, or if it no longer exists, DELETE /v1/groups/{}/replicas/{addr}",
@@ -161,7 +161,7 @@ pub(super) fn protected_mode(case: &Case<'_>) -> Vec<Finding> {
             && answers.is_open() == Some(true)
             && answers.by_loopback
             && (is_new || listens_everywhere());
-        let severity = if spread { Severity::Warning } else { Severity::Info };
+        let severity = if spread { FindingSeverity::Warning } else { FindingSeverity::Info };
         protected.then(|| {
             let message = format!(
                 "{addr} is in protected mode and has no password: it only serves clients on its own machine, and rejects \
@@ -174,27 +174,28 @@ pub(super) fn protected_mode(case: &Case<'_>) -> Vec<Finding> {
 }
 
 /// What fails without a right.
-fn loss(right: Right) -> (Severity, &'static str) {
+fn loss(right: Right) -> (FindingSeverity, &'static str) {
     match right {
-        Right::Ping => (Severity::Error, "it cannot be monitored"),
+        Right::Ping => (FindingSeverity::Error, "it cannot be monitored"),
         Right::Info => {
-            (Severity::Error, "its role and offset are unknown, and it cannot be promoted")
+            (FindingSeverity::Error, "its role and offset are unknown, and it cannot be promoted")
         }
-        Right::Follow => (Severity::Error, "it can be neither promoted nor repointed"),
-        Right::Rewrite => (Severity::Warning, "it forgets its new role at its next restart"),
+        Right::Follow => (FindingSeverity::Error, "it can be neither promoted nor repointed"),
+        Right::Rewrite => (FindingSeverity::Warning, "it forgets its new role at its next restart"),
         Right::Transaction | Right::Execute => (
-            Severity::Warning,
+            FindingSeverity::Warning,
             "its demotion and the end of its client connections are not one step",
         ),
         Right::CutClients => {
-            (Severity::Warning, "clients stay connected to a demoted master and get errors")
+            (FindingSeverity::Warning, "clients stay connected to a demoted master and get errors")
         }
         Right::PauseWrites | Right::ResumeWrites => {
-            (Severity::Warning, "a switchover away from it is undone")
+            (FindingSeverity::Warning, "a switchover away from it is undone")
         }
-        Right::Configure => {
-            (Severity::Error, "it cannot be fenced, and still accepts writes after it was replaced")
-        }
+        Right::Configure => (
+            FindingSeverity::Error,
+            "it cannot be fenced, and still accepts writes after it was replaced",
+        ),
     }
 }
 
@@ -208,8 +209,8 @@ pub(super) fn missing_rights(case: &Case<'_>) -> Vec<Finding> {
 
 fn rights_at(addr: &Addr, answers: &Answers, fences: bool) -> Vec<Finding> {
     let words = answers.words();
-    let lacking = |state: Allowed| -> BTreeMap<Severity, Vec<Right>> {
-        let mut by_severity: BTreeMap<Severity, Vec<Right>> = BTreeMap::new();
+    let lacking = |state: Allowed| -> BTreeMap<FindingSeverity, Vec<Right>> {
+        let mut by_severity: BTreeMap<FindingSeverity, Vec<Right>> = BTreeMap::new();
         for (right, allowed) in &answers.rights {
             if *allowed == state && (fences || *right != Right::Configure) {
                 by_severity.entry(loss(*right).0).or_default().push(*right);
@@ -308,7 +309,7 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     if !without.is_empty() {
         findings.push(Finding::new(
-            Severity::Info,
+            FindingSeverity::Info,
             Code::NotAsked,
             None,
             format!(
@@ -331,7 +332,7 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
         .collect();
     let grants: Vec<&str> = silent.keys().map(|topic| topic.words().1).collect();
     findings.push(Finding::new(
-        Severity::Info,
+        FindingSeverity::Info,
         Code::NotAsked,
         None,
         format!("some questions were not answered, so findings may be missing: {}", whats.join("; ")),

@@ -4,7 +4,7 @@ use failover_core::policy::AcrossLocations;
 use failover_core::record::Rule;
 use failover_core::view::InstanceView;
 
-use super::super::finding::{Code, Finding, Severity};
+use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, cli, common_host, listed};
 
 const ADD_REPLICA: &str =
@@ -13,14 +13,14 @@ const ADD_REPLICA: &str =
 pub(super) fn number(case: &Case<'_>) -> Vec<Finding> {
     match case.replicas().count() {
         0 => vec![Finding::new(
-            Severity::Error,
+            FindingSeverity::Error,
             Code::NoReplica,
             None,
             format!("{} has no replica: if it dies, no server can take over", case.group.master),
             ADD_REPLICA,
         )],
         1 => vec![Finding::new(
-            Severity::Warning,
+            FindingSeverity::Warning,
             Code::OneReplica,
             None,
             format!(
@@ -95,7 +95,7 @@ pub(super) fn none_eligible(case: &Case<'_>) -> Vec<Finding> {
             "bring at least one of them back in sync with the master".to_owned(),
         )
     };
-    vec![Finding::new(Severity::Error, code, None, message, fix)]
+    vec![Finding::new(FindingSeverity::Error, code, None, message, fix)]
 }
 
 /// Reports replicas that are unintentionally not eligible. Other rules cover unreachable replicas and groups without any
@@ -129,7 +129,7 @@ pub(super) fn one_host(case: &Case<'_>) -> Vec<Finding> {
     let addrs = case.group.instances.iter().map(|instance| &instance.addr);
     let Some(host) = common_host(addrs) else { return Vec::new() };
     vec![Finding::new(
-        Severity::Warning,
+        FindingSeverity::Warning,
         Code::InstancesOnOneHost,
         None,
         format!("every instance runs on {host}: if that machine fails, the whole group is down"),

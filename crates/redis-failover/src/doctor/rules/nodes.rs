@@ -3,12 +3,12 @@
 use failover_core::addr::Addr;
 use failover_core::view::StatusView;
 
-use super::super::finding::{Code, Finding, Severity};
+use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, common_host, listed};
-use crate::broker::{MemberView, Role};
+use crate::broker::{MemberRole, MemberView};
 
 fn voters<'a>(case: &Case<'a>) -> Vec<&'a MemberView> {
-    case.cluster.members.iter().filter(|member| member.role != Role::Learner).collect()
+    case.cluster.members.iter().filter(|member| member.role != MemberRole::Learner).collect()
 }
 
 const MORE_NODES: &str =
@@ -20,13 +20,13 @@ pub(super) fn number(case: &Case<'_>) -> Vec<Finding> {
     };
     match voters(case).len() {
         1 => one(
-            Severity::Info,
+            FindingSeverity::Info,
             Code::SingleNode,
             "only one node monitors this group: while it is down, a dead master is not replaced, and no other node checks \
              what it sees",
         ),
         2 => one(
-            Severity::Warning,
+            FindingSeverity::Warning,
             Code::TwoNodes,
             "two nodes monitor this group, and both are needed to decide: if either is down, a dead master is not replaced",
         ),
@@ -39,7 +39,7 @@ pub(super) fn quorum(case: &Case<'_>) -> Vec<Finding> {
     let majority = voters / 2 + 1;
     if voters > 2 && quorum >= voters {
         return vec![Finding::new(
-            Severity::Warning,
+            FindingSeverity::Warning,
             Code::QuorumOfAll,
             None,
             format!(
@@ -50,7 +50,7 @@ pub(super) fn quorum(case: &Case<'_>) -> Vec<Finding> {
     }
     if voters > 2 && quorum < majority {
         return vec![Finding::new(
-            Severity::Info,
+            FindingSeverity::Info,
             Code::QuorumBelowMajority,
             None,
             format!(
@@ -75,11 +75,17 @@ pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {
     let left = voters.len() - away.len();
     let majority = voters.len() / 2 + 1;
     let (severity, means) = if left < majority {
-        (Severity::Error, "too few are left to decide: a dead master is not replaced".to_owned())
+        (
+            FindingSeverity::Error,
+            "too few are left to decide: a dead master is not replaced".to_owned(),
+        )
     } else if left == majority {
-        (Severity::Warning, "if one more goes down, a dead master is not replaced".to_owned())
+        (
+            FindingSeverity::Warning,
+            "if one more goes down, a dead master is not replaced".to_owned(),
+        )
     } else {
-        (Severity::Warning, format!("{} more may go down", left - majority))
+        (FindingSeverity::Warning, format!("{} more may go down", left - majority))
     };
     let message = format!(
         "{} of {} nodes cannot be reached from here ({}): {means}",
@@ -96,7 +102,7 @@ pub(super) fn one_host(case: &Case<'_>) -> Vec<Finding> {
         voters(case).into_iter().filter_map(|member| member.addr.as_ref()).collect();
     let Some(host) = common_host(addrs.into_iter()) else { return Vec::new() };
     vec![Finding::new(
-        Severity::Warning,
+        FindingSeverity::Warning,
         Code::NodesOnOneHost,
         None,
         format!("all nodes run on {host}: if that machine fails, a dead master is not replaced"),
@@ -133,13 +139,13 @@ pub(super) fn state(case: &Case<'_>) -> Vec<Finding> {
     };
     match group.status {
         StatusView::Halted => find(
-            Severity::Error,
+            FindingSeverity::Error,
             Code::Halted,
             format!("the group is halted, and nothing is done to it: {why}"),
             resume,
         ),
         StatusView::Paused => find(
-            Severity::Warning,
+            FindingSeverity::Warning,
             Code::Paused,
             format!("the group is paused, and no dead master is replaced: {why}"),
             resume,
@@ -152,7 +158,7 @@ pub(super) fn state(case: &Case<'_>) -> Vec<Finding> {
         let idle = diagnosis.not_acting_because.as_deref();
         let idle = idle.map(|why| format!("; nothing is done about it: {why}")).unwrap_or_default();
         find(
-            Severity::Warning,
+            FindingSeverity::Warning,
             Code::Diagnosis,
             format!("the diagnosis is {}: {}{idle}", diagnosis.name, diagnosis.reason),
             format!("check GET /v1/groups/{}, which shows every instance", group.name),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::super::answers::{Answers, Parameter, is_from};
-use super::super::finding::{Code, Finding, Severity};
+use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, set, size};
 use crate::redis::Version;
 
@@ -152,7 +152,7 @@ pub(super) fn stale_data(case: &Case<'_>) -> Vec<Finding> {
         let message =
             format!("{addr} has {name} no: as a replica it answers no reads while its master is being replaced");
         let fix = format!("if old data is better than none: {}", set(addr, &name, "yes"));
-        Some(Finding::new(Severity::Info, Code::StaleDataRefused, Some(addr), message, fix))
+        Some(Finding::new(FindingSeverity::Info, Code::StaleDataRefused, Some(addr), message, fix))
     })
 }
 

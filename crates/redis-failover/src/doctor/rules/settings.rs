@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use failover_core::addr::Addr;
 
 use super::super::answers::{Answers, Parameter};
-use super::super::finding::{Code, Finding, Severity};
+use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, listed, set, size};
 use crate::redis::ServerInfo;
 
@@ -31,7 +31,7 @@ fn memory(addr: &Addr, answers: &Answers, master: &Answers) -> Option<Finding> {
         return None;
     }
     let used = master.info_number("used_memory").unwrap_or(0);
-    let severity = if used > own { Severity::Error } else { Severity::Warning };
+    let severity = if used > own { FindingSeverity::Error } else { FindingSeverity::Warning };
     let its = if its == 0 { "no limit".to_owned() } else { size(its as f64) };
     let means = if used > own {
         format!(
@@ -120,7 +120,7 @@ pub(super) fn versions(case: &Case<'_>) -> Vec<Finding> {
     let who: Vec<String> =
         versions.iter().map(|(version, addrs)| format!("{version} at {}", listed(addrs))).collect();
     vec![Finding::new(
-        Severity::Warning,
+        FindingSeverity::Warning,
         Code::VersionsApart,
         None,
         format!(

@@ -14,9 +14,9 @@ use secrecy::SecretString;
 
 use super::super::answers::{Account, Allowed, Answers, Growth, Parameter, Right, Topic};
 use super::super::ask::Examined;
-use super::super::finding::{Code, Finding, Severity};
+use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, all, cli, common_host, listed, size};
-use crate::broker::{MemberView, Role as NodeRole};
+use crate::broker::{MemberRole, MemberView};
 use crate::cluster::ClusterView;
 use crate::redis::{Frame, Mute, ServerInfo};
 
@@ -59,7 +59,7 @@ impl Ward {
             id: NodeId::new(text),
             addr: Some(addr(text)),
             http: None,
-            role: NodeRole::Follower,
+            role: MemberRole::Follower,
             last_contact_ms: Some(1),
             log_index: None,
             reachable: true,
@@ -92,7 +92,7 @@ impl Ward {
         all(&Case { group, policy, cluster, examined })
     }
 
-    fn codes(&self) -> Vec<(Code, Severity, Option<String>)> {
+    fn codes(&self) -> Vec<(Code, FindingSeverity, Option<String>)> {
         let brief = |finding: Finding| {
             (finding.code, finding.severity, finding.addr.map(|addr| addr.to_string()))
         };
@@ -100,7 +100,7 @@ impl Ward {
     }
 
     #[track_caller]
-    fn assert_only(&self, code: Code, severity: Severity, addr: Option<&str>) -> Finding {
+    fn assert_only(&self, code: Code, severity: FindingSeverity, addr: Option<&str>) -> Finding {
         let findings = self.findings();
         let [finding] = findings.as_slice() else { panic!("{findings:#?}") };
         assert_eq!((finding.code, finding.severity), (code, severity));
@@ -191,26 +191,26 @@ fn a_healthy_group_has_nothing() {
 fn the_nodes_are_counted() {
     let mut ward = Ward::healthy();
     ward.group.quorum = 1;
-    ward.assert_only(Code::QuorumBelowMajority, Severity::Info, None);
+    ward.assert_only(Code::QuorumBelowMajority, FindingSeverity::Info, None);
     ward.group.quorum = 3;
-    ward.assert_only(Code::QuorumOfAll, Severity::Warning, None);
+    ward.assert_only(Code::QuorumOfAll, FindingSeverity::Warning, None);
     ward.group.quorum = 2;
     // A learner decides nothing.
-    ward.cluster.members[0].role = NodeRole::Learner;
-    ward.assert_only(Code::TwoNodes, Severity::Warning, None);
+    ward.cluster.members[0].role = MemberRole::Learner;
+    ward.assert_only(Code::TwoNodes, FindingSeverity::Warning, None);
 
     let mut ward = Ward::healthy();
     ward.cluster.members[0].reachable = false;
-    let found = ward.assert_only(Code::NodeUnreachable, Severity::Warning, None);
+    let found = ward.assert_only(Code::NodeUnreachable, FindingSeverity::Warning, None);
     assert!(found.message.contains("if one more goes down"), "{}", found.message);
     ward.cluster.members[1].reachable = false;
-    ward.assert_only(Code::NodeUnreachable, Severity::Error, None);
+    ward.assert_only(Code::NodeUnreachable, FindingSeverity::Error, None);
 
     let mut ward = Ward::healthy();
     for (number, member) in ward.cluster.members.iter_mut().enumerate() {
         member.addr = Some(addr(&format!("10.1.0.1:{}", number + 1)));
     }
-    ward.assert_only(Code::NodesOnOneHost, Severity::Warning, None);
+    ward.assert_only(Code::NodesOnOneHost, FindingSeverity::Warning, None);
 }
 
 #[test]
@@ -231,12 +231,12 @@ fn the_state_of_the_group_is_told() {
     let mut ward = Ward::healthy();
     ward.group.status = StatusView::Halted;
     ward.group.status_reason = Some("nobody could be promoted".to_owned());
-    let found = ward.assert_only(Code::Halted, Severity::Error, None);
+    let found = ward.assert_only(Code::Halted, FindingSeverity::Error, None);
     assert!(found.message.contains("nobody could be promoted"), "{}", found.message);
     ward.group.status = StatusView::Active;
     ward.group.diagnosis.name = "TwoMasters";
     ward.group.diagnosis.not_acting_because = Some("it waits".to_owned());
-    let found = ward.assert_only(Code::Diagnosis, Severity::Warning, None);
+    let found = ward.assert_only(Code::Diagnosis, FindingSeverity::Warning, None);
     assert!(found.message.ends_with("it waits"), "{}", found.message);
 }
 
@@ -245,7 +245,7 @@ fn who_could_not_take_over_is_told_unless_it_is_meant() {
     let mut ward = Ward::healthy();
     ward.group.instances[1].eligible = false;
     ward.group.instances[1].not_eligible_because = Some("has lost its link".to_owned());
-    let found = ward.assert_only(Code::NotEligible, Severity::Warning, Some("10.0.0.2:1"));
+    let found = ward.assert_only(Code::NotEligible, FindingSeverity::Warning, Some("10.0.0.2:1"));
     assert!(found.message.ends_with("it has lost its link"), "{}", found.message);
     ward.group.instances[1].priority = Some(0);
     assert_eq!(ward.codes(), []);
@@ -254,7 +254,7 @@ fn who_could_not_take_over_is_told_unless_it_is_meant() {
     assert_eq!(ward.codes(), []);
     ward.group.instances[2].eligible = false;
     ward.group.instances[2].not_eligible_because = Some("is loading".to_owned());
-    let found = ward.assert_only(Code::NoCandidate, Severity::Error, None);
+    let found = ward.assert_only(Code::NoCandidate, FindingSeverity::Error, None);
     assert!(found.message.contains("10.0.0.3:1 is loading"), "{}", found.message);
 
     let mut ward = Ward::healthy();
@@ -265,7 +265,7 @@ fn who_could_not_take_over_is_told_unless_it_is_meant() {
     for number in [1, 2] {
         ward.group.instances[number].eligible = false;
     }
-    ward.assert_only(Code::LocationsExcludeAll, Severity::Error, None);
+    ward.assert_only(Code::LocationsExcludeAll, FindingSeverity::Error, None);
 }
 
 #[test]
@@ -284,7 +284,10 @@ fn one_machine_for_all_is_told_unless_it_is_a_trial() {
         ward.group.instances[number].addr = addr(&format!("10.0.0.1:{}", number + 1));
     }
     let codes = ward.codes();
-    assert!(codes.contains(&(Code::InstancesOnOneHost, Severity::Warning, None)), "{codes:?}");
+    assert!(
+        codes.contains(&(Code::InstancesOnOneHost, FindingSeverity::Warning, None)),
+        "{codes:?}"
+    );
 }
 
 #[test]
@@ -292,7 +295,8 @@ fn a_replica_of_a_replica_is_told() {
     let mut ward = Ward::healthy();
     let facts = ward.answers(2).facts.as_mut().expect("it has facts");
     facts.role = Role::Replica { master: addr("10.0.0.2:1"), link: Link::Up { last_io_secs: 0 } };
-    let found = ward.assert_only(Code::ChainedReplica, Severity::Warning, Some("10.0.0.3:1"));
+    let found =
+        ward.assert_only(Code::ChainedReplica, FindingSeverity::Warning, Some("10.0.0.3:1"));
     assert!(found.fix.contains("REPLICAOF 10.0.0.1 1"), "{}", found.fix);
 }
 
@@ -302,7 +306,7 @@ fn versions_apart_are_told_and_patches_are_not() {
     ward.answers(1).server = Some(server("redis_version:7.0.11\r\n"));
     assert_eq!(ward.codes(), []);
     ward.answers(1).server = Some(server("redis_version:7.2.4\r\nvalkey_version:8.0.1\r\n"));
-    let found = ward.assert_only(Code::VersionsApart, Severity::Warning, None);
+    let found = ward.assert_only(Code::VersionsApart, FindingSeverity::Warning, None);
     for words in ["redis 7.0 at 10.0.0.1:1 and 10.0.0.3:1", "valkey 8.0 at 10.0.0.2:1"] {
         assert!(found.message.contains(words), "{}", found.message);
     }
@@ -332,7 +336,10 @@ fn a_backlog_is_measured_in_seconds_of_writes() {
     ward.answers(0).growth = growth(40 * 1024);
     let found = ward.findings();
     assert_eq!(found.len(), 3, "every one of them feeds the others after a failover: {found:#?}");
-    assert_eq!((found[0].code, found[0].severity), (Code::BacklogTooSmall, Severity::Warning));
+    assert_eq!(
+        (found[0].code, found[0].severity),
+        (Code::BacklogTooSmall, FindingSeverity::Warning)
+    );
     assert!(
         found[0].message.contains("1.0 MiB) holds the writes of 12.8 s"),
         "{}",
@@ -349,7 +356,7 @@ fn a_backlog_is_measured_in_seconds_of_writes() {
 fn a_rare_ping_matters_only_when_nobody_writes() {
     let mut ward = Ward::healthy();
     ward.set(0, Parameter::PingPeriod, "30");
-    ward.assert_only(Code::SlowPing, Severity::Warning, Some("10.0.0.1:1"));
+    ward.assert_only(Code::SlowPing, FindingSeverity::Warning, Some("10.0.0.1:1"));
     ward.answers(0).growth = Some(Growth { bytes: 1000, within: Duration::from_millis(500) });
     assert_eq!(ward.codes(), []);
     ward.answers(0).growth = None;
@@ -361,7 +368,7 @@ fn a_number_of_replicas_that_the_program_keeps_is_its_own_affair() {
     let mut ward = Ward::healthy();
     ward.set_for_all(Parameter::MinReplicas, "2");
     let codes = ward.codes();
-    let of = |addr: &str| (Code::MinReplicasTooHigh, Severity::Error, Some(addr.to_owned()));
+    let of = |addr: &str| (Code::MinReplicasTooHigh, FindingSeverity::Error, Some(addr.to_owned()));
     assert_eq!(codes, [of("10.0.0.2:1"), of("10.0.0.3:1")], "the master has two");
     ward.group.fencing = FencingView { mode: "min-replicas", min_replicas: Some(2) };
     assert_eq!(ward.codes(), []);
@@ -376,7 +383,7 @@ fn valkey_may_throw_its_data_away_before_a_copy() {
     ward.set(1, Parameter::DisklessLoad, "swapdb");
     assert_eq!(ward.codes(), []);
     ward.set(1, Parameter::DisklessLoad, "flush-before-load");
-    ward.assert_only(Code::LoadFlushesFirst, Severity::Warning, Some("10.0.0.2:1"));
+    ward.assert_only(Code::LoadFlushesFirst, FindingSeverity::Warning, Some("10.0.0.2:1"));
 }
 
 #[test]
@@ -426,14 +433,14 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
     for number in 0..3 {
         ward.answers(number).accounts.insert("copier".to_owned(), None);
     }
-    ward.assert_only(Code::PasswordMismatch, Severity::Error, Some("10.0.0.2:1"));
+    ward.assert_only(Code::PasswordMismatch, FindingSeverity::Error, Some("10.0.0.2:1"));
     // Nothing is known of that user: no finding, and a note when that was refused.
     for number in 0..3 {
         ward.answers(number).accounts.clear();
     }
     assert_eq!(ward.codes(), []);
     ward.answers(0).unanswered.insert(Topic::Accounts, "the server answered \"NOPERM\"".to_owned());
-    let found = ward.assert_only(Code::NotAsked, Severity::Info, None);
+    let found = ward.assert_only(Code::NotAsked, FindingSeverity::Info, None);
     assert!(found.fix.contains("+acl|getuser"), "{}", found.fix);
 }
 
@@ -442,7 +449,7 @@ fn protected_mode_matters_as_far_as_others_are_elsewhere() {
     let mut ward = Ward::healthy();
     ward.examined[1].told =
         Err(Mute::TurnedAway("the server answered \"DENIED Redis is running\"".to_owned()));
-    ward.assert_only(Code::ProtectedMode, Severity::Error, Some("10.0.0.2:1"));
+    ward.assert_only(Code::ProtectedMode, FindingSeverity::Error, Some("10.0.0.2:1"));
 
     let mut ward = Ward::healthy();
     ward.set(1, Parameter::ProtectedMode, "yes");
@@ -464,7 +471,7 @@ fn protected_mode_matters_as_far_as_others_are_elsewhere() {
         );
         answers.read_account("default", &nobody);
     }
-    ward.assert_only(Code::ProtectedMode, Severity::Warning, Some("10.0.0.2:1"));
+    ward.assert_only(Code::ProtectedMode, FindingSeverity::Warning, Some("10.0.0.2:1"));
     ward.answers(1).by_loopback = false;
     assert_eq!(ward.codes(), [], "it let us in from elsewhere");
 }
@@ -473,16 +480,19 @@ fn protected_mode_matters_as_far_as_others_are_elsewhere() {
 fn what_is_silent_is_told_by_how_it_is_silent() {
     let mut ward = Ward::healthy();
     ward.examined[2].told = Err(Mute::Refused);
-    let announced =
-        ward.assert_only(Code::AnnouncedAddressUnreachable, Severity::Error, Some("10.0.0.3:1"));
+    let announced = ward.assert_only(
+        Code::AnnouncedAddressUnreachable,
+        FindingSeverity::Error,
+        Some("10.0.0.3:1"),
+    );
     assert!(announced.message.contains("a replica of 10.0.0.1:1 announces"), "{announced:?}");
     ward.examined[2].told = Err(Mute::Broken("it is silent".to_owned()));
-    ward.assert_only(Code::NoAnswer, Severity::Warning, Some("10.0.0.3:1"));
+    ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
     ward.examined[2].told = Err(Mute::Ours("no descriptors".to_owned()));
-    ward.assert_only(Code::NoAnswer, Severity::Warning, Some("10.0.0.3:1"));
+    ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
     let mut ward = Ward::healthy();
     ward.examined[0].told = Err(Mute::Refused);
-    ward.assert_only(Code::NoAnswer, Severity::Error, Some("10.0.0.1:1"));
+    ward.assert_only(Code::NoAnswer, FindingSeverity::Error, Some("10.0.0.1:1"));
 }
 
 #[test]
@@ -501,16 +511,16 @@ fn rights_are_told_once_a_severity() {
     assert_eq!(
         ward.codes(),
         [
-            (Code::MissingRights, Severity::Error, at.clone()),
-            (Code::MissingRights, Severity::Warning, at.clone()),
-            (Code::MissingCommand, Severity::Warning, at),
+            (Code::MissingRights, FindingSeverity::Error, at.clone()),
+            (Code::MissingRights, FindingSeverity::Warning, at.clone()),
+            (Code::MissingCommand, FindingSeverity::Warning, at),
         ]
     );
     let mut ward = Ward::healthy();
     ward.answers(1).rights.insert(Right::Configure, Allowed::No);
     assert_eq!(ward.codes(), [], "the program sets nothing");
     ward.group.fencing.mode = "min-replicas";
-    let found = ward.assert_only(Code::MissingRights, Severity::Error, Some("10.0.0.2:1"));
+    let found = ward.assert_only(Code::MissingRights, FindingSeverity::Error, Some("10.0.0.2:1"));
     assert!(found.fix.contains("ACL SETUSER USER +config|set"), "{}", found.fix);
 }
 
@@ -522,7 +532,7 @@ fn ledisdb_is_told_as_what_it_is() {
         let ledis = server("ledisdb_version:0.5\r\n");
         *old = Answers::new(Health::Fine, old.facts.clone(), Some(ledis));
     }
-    let found = ward.assert_only(Code::NotAsked, Severity::Info, None);
+    let found = ward.assert_only(Code::NotAsked, FindingSeverity::Info, None);
     assert!(
         found.message.contains("10.0.0.1:1, 10.0.0.2:1 and 10.0.0.3:1 is LedisDB"),
         "{found:?}"
@@ -593,7 +603,7 @@ fn whoever_follows_with_tls_needs_ports_for_it() {
     }
     assert_eq!(ward.codes(), []);
     ward.set(1, Parameter::TlsReplication, "yes");
-    let found = ward.assert_only(Code::TlsMismatch, Severity::Error, Some("10.0.0.2:1"));
+    let found = ward.assert_only(Code::TlsMismatch, FindingSeverity::Error, Some("10.0.0.2:1"));
     assert!(found.message.contains("10.0.0.1:1 and 10.0.0.3:1"), "{}", found.message);
     for number in 0..3 {
         ward.set(number, Parameter::TlsReplication, "yes");

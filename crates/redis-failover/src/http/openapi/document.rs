@@ -23,7 +23,7 @@ pub(super) struct Document {
 }
 
 /// A method on a path.
-pub(super) struct Operation<'a> {
+pub(super) struct ApiOperation<'a> {
     document: &'a mut Document,
     method: &'static str,
     path: &'static str,
@@ -51,7 +51,7 @@ impl Document {
         method: &'static str,
         path: &'static str,
         summary: &'static str,
-    ) -> Operation<'_> {
+    ) -> ApiOperation<'_> {
         let mut errors = vec![ErrorCode::Unauthorized];
         let names = path.split(['{', '}']).skip(1).step_by(2);
         let addr = self.read.subschema_for::<Addr>().to_value();
@@ -82,7 +82,7 @@ impl Document {
         }
         let (body, answers) = (None, BTreeMap::new());
         let is_open = false;
-        Operation {
+        ApiOperation {
             document: self,
             method,
             path,
@@ -135,7 +135,7 @@ impl Document {
     }
 }
 
-impl Operation<'_> {
+impl ApiOperation<'_> {
     /// A field of the query.
     pub(super) fn query(mut self, name: &str, description: &str, schema: Value) -> Self {
         self.parameters.push(json!({

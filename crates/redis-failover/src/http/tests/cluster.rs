@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::broker::{MemberView, NotChanged, Role};
+use crate::broker::{MemberRole, MemberView, NotChanged};
 use crate::cluster::ClusterView;
 use crate::cluster::pretended::Pretended;
 
@@ -26,12 +26,12 @@ fn view() -> ClusterView {
         id: NodeId::new("[::1]:12002"),
         addr: Some(addr("[::1]:12002")),
         http: None,
-        role: Role::Learner,
+        role: MemberRole::Learner,
         last_contact_ms: None,
         log_index: None,
         reachable: false,
     };
-    let members = vec![member(0, Role::Leader), member(1, Role::Follower), unknown];
+    let members = vec![member(0, MemberRole::Leader), member(1, MemberRole::Follower), unknown];
     ClusterView { broker: "raft", term: Some(3), members }
 }
 

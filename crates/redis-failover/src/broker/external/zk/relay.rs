@@ -32,7 +32,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// Forwards connections of this process to the servers. Dropping it closes only the ports: open connections continue
 /// until one side closes them, so that the client can still end its session.
 #[derive(Debug)]
-pub(super) struct Relay {
+pub(super) struct TlsRelay {
     addrs: String,
     state: Arc<Mutex<RelayState>>,
     _accept: JoinSet<()>,
@@ -46,7 +46,7 @@ struct RelayState {
     ready: Option<(OutgoingStream, Instant)>,
 }
 
-impl Relay {
+impl TlsRelay {
     /// Connects to the first server that answers, and opens a port on loopback for each of them.
     pub(super) async fn open(servers: &[String], tls: &Outgoing) -> Result<Self, String> {
         let (mut addrs, mut accept) = (Vec::new(), JoinSet::new());

@@ -1,0 +1,16 @@
+//! What the tasks of all servers share.
+
+use super::turns::Turns;
+use crate::broker::Broker;
+use crate::clock::Clock;
+use crate::events::Events;
+use crate::resolve::Resolver;
+
+#[derive(Debug)]
+pub(crate) struct ProbeContext {
+    pub(crate) clock: Clock,
+    pub(crate) events: Events,
+    pub(crate) broker: Broker,
+    pub(crate) resolver: Resolver,
+    pub(crate) turns: Turns,
+}
