@@ -11,13 +11,12 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use bytes::BytesMut;
 use failover_core::addr::Addr;
 use futures_util::{SinkExt as _, StreamExt as _};
 use secrecy::SecretString;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::Lane;
 use super::encryption::{self, Invitation, Key};
@@ -125,12 +124,12 @@ pub(super) struct Here<'a> {
     pub(super) local: SocketAddr,
 }
 
-/// The answering side.
+/// The answering side. `admit` gives a proven caller its place, before the caller learns that it may send.
 pub(super) async fn accept(
     wire: &mut Wire,
     here: Here<'_>,
     secret: Option<&SecretString>,
-    room: &Arc<Semaphore>,
+    admit: impl FnOnce() -> Option<OwnedSemaphorePermit>,
 ) -> Result<AcceptedCaller, HandshakeError> {
     let message = receive(wire).await?;
     let hello = match Greeting::decode(&message) {
@@ -163,7 +162,7 @@ pub(super) async fn accept(
     let Some((last, seals)) = proved else {
         return Err(refuse(wire, HandshakeRefusal::WrongSecret, from).await);
     };
-    let Ok(place) = Arc::clone(room).try_acquire_owned() else {
+    let Some(place) = admit() else {
         return Err(refuse(wire, HandshakeRefusal::Full, from).await);
     };
     send(wire, last).await?;

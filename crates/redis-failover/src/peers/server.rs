@@ -14,7 +14,7 @@ use failover_core::addr::Addr;
 use futures_util::{SinkExt as _, StreamExt as _};
 use secrecy::SecretString;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -104,7 +104,16 @@ impl House {
         }
     }
 
-    /// Removes a connection from the list of strangers after its handshake has succeeded or failed.
+    /// Gives a stranger one of the places of nodes, unless it was thrown out already or there is none.
+    fn admit(&self, id: u64) -> Option<OwnedSemaphorePermit> {
+        let mut strangers = self.strangers();
+        let at = strangers.iter().position(|(stranger, _)| *stranger == id)?;
+        let place = Arc::clone(&self.room).try_acquire_owned().ok()?;
+        strangers.remove(at);
+        Some(place)
+    }
+
+    /// Removes a connection from the list of strangers when its handshake has ended.
     fn is_no_stranger(&self, id: u64) {
         self.strangers().retain(|(stranger, _)| *stranger != id);
     }
@@ -121,7 +130,7 @@ where
     };
     let mut wire = Wire::new(stream);
     let here = Here { me: &house.me, local };
-    let shaken = handshake::accept(&mut wire, here, house.secret.as_ref(), &house.room);
+    let shaken = handshake::accept(&mut wire, here, house.secret.as_ref(), || house.admit(id));
     let shaken = timeout(HANDSHAKE_TIMEOUT, shaken).await;
     house.is_no_stranger(id);
     match shaken {

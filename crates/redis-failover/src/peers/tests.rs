@@ -145,7 +145,8 @@ async fn accept_by_hand(listener: &TcpListener, secret: Option<&SecretString>) -
     let room = Arc::new(tokio::sync::Semaphore::new(1));
     let me = Addr::from(local);
     let here = handshake::Here { me: &me, local };
-    let accepted = handshake::accept(&mut wire, here, secret, &room).await;
+    let accepted =
+        handshake::accept(&mut wire, here, secret, || room.try_acquire_owned().ok()).await;
     (wire, accepted.expect("the caller is a node").seals)
 }
 
