@@ -140,7 +140,7 @@ impl Watch {
             Probed::NotAsked(why) => {
                 self.schedule.not_sent(now, policy);
                 if let Some(trouble) = self.trouble.as_mut().filter(|_| self.state != State::Down) {
-                    trouble.note_not_sent(now, policy);
+                    trouble.note_not_sent();
                 }
                 self.detail = Some(why);
                 true
@@ -221,7 +221,7 @@ impl Watch {
     pub fn due(&mut self, now: Time, policy: &Policy) -> Option<(ProbeSeq, bool)> {
         let probe = self.schedule.take_due(now, self.condition(), policy)?;
         if let Some(trouble) = &mut self.trouble {
-            trouble.note_probe();
+            trouble.note_probe(now, policy);
         }
         Some(probe)
     }

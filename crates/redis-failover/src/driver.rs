@@ -166,7 +166,10 @@ impl Driver {
             }
             // The space of the handled events is used again.
             round.at_once.clear();
-            self.fleet.handle_timeout(self.clock.now());
+            // More probes would only wait, and that time would count as silence of the servers.
+            if !self.instances.is_behind() {
+                self.fleet.handle_timeout(self.clock.now());
+            }
             self.drain(round).await;
             if round.at_once.is_empty() {
                 break;

@@ -358,6 +358,16 @@ fn an_instance_in_doubt_is_not_down_until_this_node_can_open_a_connection() {
 }
 
 #[test]
+fn a_new_connection_that_this_node_opens_late_gets_time_to_answer() {
+    let mut watch = heard();
+    watch.ended(at(2));
+    pass(&mut watch, 5_000, 5_200);
+    assert_eq!(watch.state(), State::Up);
+    pass(&mut watch, 5_201, 5_300);
+    assert_eq!(watch.state(), State::Down);
+}
+
+#[test]
 fn one_that_answers_without_a_word_about_itself_is_not_asked_as_fast_as_it_answers() {
     let mut watch = heard();
     let mut asked = 0;

@@ -81,17 +81,16 @@ impl Outage {
         self.away = true;
     }
 
-    /// A probe was sent on a new connection.
-    pub(super) fn note_probe(&mut self) {
-        self.tried_fresh = true;
+    /// A probe was sent on a new connection. The first one gets some time, however late this node sends it.
+    pub(super) fn note_probe(&mut self, now: Time, policy: &Policy) {
+        if !std::mem::replace(&mut self.tried_fresh, true) {
+            self.not_before = self.not_before.max(now + policy.max_down_time / 4);
+        }
     }
 
-    /// This node could not open a connection. Unless an earlier one was accepted or timed out, only the old connection is known
-    /// to have failed, so the time until the instance is down begins again.
-    pub(super) fn note_not_sent(&mut self, now: Time, policy: &Policy) {
-        if !self.accepted && !self.unreached {
-            self.not_before = self.not_before.max(now + policy.max_down_time);
-        }
+    /// This node could not open that connection, so it counts as not tried, unless an earlier one was accepted or timed out.
+    pub(super) fn note_not_sent(&mut self) {
+        self.tried_fresh = self.accepted || self.unreached;
     }
 
     /// The instance had the time to answer and did not, which proves as much as another refusal.
@@ -108,7 +107,7 @@ impl Outage {
         refused_at: Option<Time>,
         policy: &Policy,
     ) -> bool {
-        self.not_before = self.not_before.max(now + policy.corroboration_timeout);
+        self.not_before = now + policy.corroboration_timeout;
         let is_recent = refused_at.is_some_and(|at| now.since(at) <= policy.dead_interval);
         if was_down && self.refused.is_some() && is_recent {
             return false;

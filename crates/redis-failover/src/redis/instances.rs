@@ -24,11 +24,14 @@ use super::context::ProbeContext;
 use super::login::Login;
 use super::order::Order;
 use super::probe::{ProbeTask, told};
+use super::slot::Backlog;
 use crate::clock::Clock;
 use crate::tls::Tls;
 
 /// Maximum number of connections that are returned by one call of the epoll.
 const HEARD_AT_ONCE_MAX: usize = 64;
+/// With more probes than this waiting for their tasks, the node is behind.
+const BACKLOG_MAX: usize = 64;
 /// The flags of a connection that has ended.
 const ENDS: epoll::EventFlags =
     epoll::EventFlags::RDHUP.union(epoll::EventFlags::HUP).union(epoll::EventFlags::ERR);
@@ -43,6 +46,7 @@ pub(crate) struct Instances {
     poll: AsyncFd<OwnedFd>,
     /// More connections may have data than were read at once.
     has_more: bool,
+    backlog: Backlog,
 }
 
 /// The logins of all groups. Clones share them, also after a change.
@@ -118,7 +122,13 @@ impl Instances {
             all: Slab::new(),
             poll,
             has_more: false,
+            backlog: Backlog::default(),
         })
+    }
+
+    /// Whether the tasks have not yet begun many of their probes.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.backlog.probes() > BACKLOG_MAX
     }
 
     /// Stops the task of a server and closes its connections.
@@ -140,7 +150,8 @@ impl Instances {
                 return;
             }
         }
-        self.task(group, addr).slot.wish(seq, fresh);
+        let backlog = self.backlog.clone();
+        self.task(group, addr).slot.wish(seq, fresh, backlog);
     }
 
     /// Sends a command to a server.

@@ -123,6 +123,7 @@ impl Task {
     async fn run(mut self) {
         loop {
             let next = poll_fn(|cx| self.poll_next(cx)).await;
+            self.slot.note_busy();
             // This is rare. Without the box, each of thousands of tasks would reserve memory for the largest case.
             Box::pin(self.go_on(next)).await;
         }
@@ -160,7 +161,7 @@ impl Task {
     /// Replies are handled before new commands, which can then rely on them.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<NextWork> {
         if self.main.is_none() {
-            self.main = self.slot.borrow();
+            self.main = self.slot.take_back();
         }
         while let Some(main) = &mut self.main
             && let Poll::Ready(heard) = main.poll_hear(&self.around.clock, cx)
@@ -268,7 +269,12 @@ impl Task {
         if matches!(outcome, Probed::Garbage(_) | Probed::Ended) {
             self.login.note(false);
         }
+        let is_unsent = matches!(outcome, Probed::NotAsked(_));
         self.probed(seq, outcome).await;
+        if is_unsent && self.main.as_ref().is_some_and(|main| main.dialogue.is_at_rest()) {
+            // An answer on the old connection ends the doubt as well.
+            self.ask(self.newest_probe, false).await;
+        }
     }
 
     /// The new connection has answered first, and replaces the main one.

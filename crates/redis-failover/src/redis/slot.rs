@@ -4,7 +4,7 @@
 //! instances, waking a task costs more than the probe.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use failover_core::event::ProbeSeq;
@@ -22,7 +22,21 @@ struct SlotContent {
     /// The waker of the task.
     task: Option<Waker>,
     probe: Option<(ProbeSeq, bool)>,
+    /// Counts that probe until the task runs.
+    counted: Option<Backlog>,
+    /// The task may be waiting for its server, which says nothing about the load of this node.
+    is_busy: bool,
     orders: VecDeque<Order>,
+}
+
+/// Counts the probes whose tasks wait for a processor: each holds a clone.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Backlog(Arc<()>);
+
+impl Backlog {
+    pub(super) fn probes(&self) -> usize {
+        Arc::strong_count(&self.0) - 1
+    }
 }
 
 /// Pending work for the task.
@@ -38,8 +52,15 @@ impl Slot {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the connection, if its task is idle.
+    /// Takes the connection for the loop, unless the task has work. Without it the task would open a second one.
     pub(super) fn borrow(&self) -> Option<ServerConnection> {
+        let mut shared = self.shared();
+        let is_idle = shared.probe.is_none() && shared.orders.is_empty();
+        shared.rests.take_if(|_| is_idle)
+    }
+
+    /// Takes the connection for the task.
+    pub(super) fn take_back(&self) -> Option<ServerConnection> {
         self.shared().rests.take()
     }
 
@@ -49,11 +70,18 @@ impl Slot {
     }
 
     /// Requests a probe. Replaces a probe that was not sent yet.
-    pub(super) fn wish(&self, seq: ProbeSeq, fresh: bool) {
+    pub(super) fn wish(&self, seq: ProbeSeq, fresh: bool, backlog: Backlog) {
         let mut shared = self.shared();
         let fresh = fresh || shared.probe.is_some_and(|(_, fresh)| fresh);
         shared.probe = Some((seq, fresh));
+        shared.counted = Some(backlog).filter(|_| !shared.is_busy);
         shared.wake();
+    }
+
+    /// The task runs, and is busy until it finds no more work here.
+    pub(super) fn note_busy(&self) {
+        let mut shared = self.shared();
+        (shared.is_busy, shared.counted) = (true, None);
     }
 
     /// Queues a command that changes the instance.
@@ -74,6 +102,7 @@ impl Slot {
         if wanted.probe.is_some() || wanted.order.is_some() {
             return Poll::Ready(wanted);
         }
+        shared.is_busy = false;
         shared.rests = main.take_if(|main| main.dialogue.is_at_rest());
         if !shared.task.as_ref().is_some_and(|task| task.will_wake(cx.waker())) {
             shared.task = Some(cx.waker().clone());
@@ -98,10 +127,27 @@ mod tests {
 
     #[tokio::test]
     async fn a_probe_that_replaces_another_still_goes_out_on_a_fresh_connection() {
-        let slot = Slot::default();
-        slot.wish(1, true);
-        slot.wish(2, false);
+        let (slot, backlog) = (Slot::default(), Backlog::default());
+        slot.wish(1, true, backlog.clone());
+        slot.wish(2, false, backlog.clone());
+        assert_eq!(backlog.probes(), 1);
         let wanted = poll_fn(|cx| slot.poll(cx, &mut None)).await;
         assert_eq!(wanted.probe, Some((2, true)));
+        slot.note_busy();
+        slot.wish(3, false, backlog.clone());
+        assert_eq!(backlog.probes(), 0);
+    }
+
+    #[tokio::test]
+    async fn the_loop_does_not_take_the_connection_of_a_task_that_has_work() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let addr = listener.local_addr().expect("it is bound");
+        let stream = tokio::net::TcpStream::connect(addr).await.expect("it listens");
+        let slot = Slot::default();
+        slot.give_back(ServerConnection::new(stream, addr));
+        slot.give_back(slot.borrow().expect("the task is idle"));
+        slot.wish(1, true, Backlog::default());
+        assert!(slot.borrow().is_none());
+        assert!(slot.take_back().is_some());
     }
 }
