@@ -26,8 +26,6 @@ const BUILT_FROM: [&str; 10] = [
 
 /// Lines of a file of `src` without its tests.
 const LINES_MAX: usize = 500;
-/// Files above it, with a bound of their own until they are divided.
-const LONG: [(&str, usize); 1] = [("crates/sim/src/world.rs", 550)];
 
 #[test]
 fn the_core_is_built_from_no_runtime() {
@@ -93,10 +91,9 @@ fn files_stay_short() {
         let text = read(&file);
         let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         let lines = code.lines().count();
-        let max = LONG.iter().find(|(long, _)| *long == name).map_or(LINES_MAX, |(_, max)| *max);
         assert!(
-            lines <= max,
-            "{name} has {lines} lines without tests, but may have {max}: divide it"
+            lines <= LINES_MAX,
+            "{name} has {lines} lines without tests, but may have {LINES_MAX}: divide it"
         );
     }
 }

@@ -18,6 +18,10 @@ use failover_core::time::Time;
 use crate::model_redis::{Conn, Message, ServerMessage};
 use crate::twin::Twinned;
 
+mod wrong;
+
+pub use wrong::Wrong;
+
 /// A connection whose last reply is older than this is asked again before anything is changed over it.
 const WARM: Duration = Duration::from_millis(200);
 /// How long the host of a server is waited for.
@@ -26,55 +30,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const FRESH_AGE_MAX: Duration = Duration::from_millis(1500);
 /// The probe that only warms a connection.
 const WARMING: ProbeSeq = 0;
-
-/// A mistake that a driver could make; see [`crate::Options::wrong`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wrong {
-    /// It acts on decisions that were never committed.
-    SkipCommit,
-    /// It promotes a second replica with each promotion.
-    PromoteTwice,
-    /// It never demotes or repoints a server.
-    RefuseFollow,
-    /// It inverts the offsets of replicas, so that a replica that is behind appears to be ahead.
-    TurnOffsets,
-    /// It goes on commanding when the group is halted.
-    CommandHalted,
-    /// It sends each probe five hundred times.
-    RepeatProbes,
-    /// It tells the core nothing any more when the faults have ended.
-    TurnDeaf,
-    /// It sends commands although another node now leads.
-    IgnoreLease,
-}
-
-impl Wrong {
-    /// All of them.
-    pub const ALL: [Self; 8] = [
-        Self::SkipCommit,
-        Self::PromoteTwice,
-        Self::RefuseFollow,
-        Self::TurnOffsets,
-        Self::CommandHalted,
-        Self::RepeatProbes,
-        Self::TurnDeaf,
-        Self::IgnoreLease,
-    ];
-
-    /// The name as it is written on a command line.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::SkipCommit => "skip-commit",
-            Self::PromoteTwice => "promote-twice",
-            Self::RefuseFollow => "refuse-follow",
-            Self::TurnOffsets => "turn-offsets",
-            Self::CommandHalted => "command-halted",
-            Self::RepeatProbes => "repeat-probes",
-            Self::TurnDeaf => "turn-deaf",
-            Self::IgnoreLease => "ignore-lease",
-        }
-    }
-}
 
 /// A command on its way.
 #[derive(Clone, Debug)]

@@ -17,8 +17,8 @@ use fastrand::Rng;
 
 use crate::clients::{Aim, ModelClients};
 use crate::deed::{Deed, Timed};
-use crate::invariants::{Invariants, Judgement, Reachability, Seen, Truth, Violation, liveness};
-use crate::journal::{self, RunLog};
+use crate::invariants::{Invariants, Reachability, Violation, liveness};
+use crate::journal::RunLog;
 use crate::model_broker::{ModelBroker, ModelProposal, ProposalFate};
 use crate::model_redis::{
     Effect, Message, Part, Running, Server, ServerMessage, Settings, changes_role,
@@ -33,6 +33,7 @@ mod ambush;
 mod cluster;
 mod drawn;
 mod faults;
+mod judging;
 mod names;
 mod node;
 mod operators;
@@ -392,21 +393,6 @@ impl World {
         self.violate("liveness", liveness::in_words(&why, view));
     }
 
-    fn settled(&self) -> Result<(), String> {
-        if self.broker.leader().is_none() {
-            return Err("no node leads".to_owned());
-        }
-        let view = |node: &ModelNode| node.shell.fleet.view(node.pace.local(self.now), &self.group);
-        let views = || {
-            let views: Option<Vec<GroupView>> = self.nodes.iter().map(view).collect();
-            views.ok_or_else(|| "a node does not guard the group".to_owned())
-        };
-        let entry = self.agreed().ok_or_else(|| "the group is not guarded".to_owned())?;
-        let forgot = self.servers[0].is_ledisdb() && self.sight.missed_loss();
-        let alone = self.invariants.forbid_all(entry, &self.addrs);
-        liveness::settled(&self.servers, entry, views, self.fenced, forgot, alone)
-    }
-
     /// Handles the next event, unless it is later than `end`. Returns whether there was one.
     fn advance(&mut self, end: Time) -> bool {
         let next = self.agenda.next_at();
@@ -484,46 +470,6 @@ impl World {
             Happening::Operator => self.look_as_operator(),
             Happening::Add { master, by_names, gone } => self.add(master, by_names, gone),
         }
-    }
-
-    fn observe(&mut self, seen: &Seen<'_>) {
-        self.judge(|invariants, truth| invariants.observe(seen, truth));
-    }
-
-    fn judge(&mut self, judge: impl FnOnce(&mut Invariants, &Truth<'_>) -> Judgement) {
-        let agreed = self.broker.record().group(&self.group);
-        let mut truth = Truth {
-            now: self.now,
-            servers: &self.servers,
-            strangers: &self.strangers.at,
-            addrs: &self.addrs,
-            entry: agreed.map(|group| &*group.entry),
-            recorded: self.recorded,
-            written: self.clients.written(),
-            token: self.broker.token(),
-            history: agreed.map_or(0, |group| group.history.len()),
-            sight: &self.sight,
-            touched: &self.touched,
-            forgotten: &self.forgotten,
-            lost_its_data: false,
-        };
-        truth.lost_its_data =
-            truth.recorded.is_some_and(|master| truth.had_lost_its_data(master, self.now));
-        if let Err((invariant, sentence)) = judge(&mut self.invariants, &truth) {
-            self.violate(invariant, sentence);
-        }
-    }
-
-    fn violate(&mut self, invariant: &'static str, sentence: String) {
-        if self.violation.is_some() {
-            return;
-        }
-        self.journal.note(self.now, || format!("## {invariant}: {sentence}"));
-        if let Some(why) = self.view().and_then(|view| view.diagnosis.not_acting_because) {
-            self.journal.note(self.now, || format!("## the leader says: {why}"));
-        }
-        let at = journal::clock(self.started, self.now).trim().to_owned();
-        self.violation = Some(Violation { invariant, at, sentence });
     }
 
     fn index(&self, addr: &Addr) -> Option<usize> {

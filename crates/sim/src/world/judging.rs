@@ -1,0 +1,64 @@
+//! Shows the world to the invariants, and keeps the first violation.
+
+use failover_core::view::GroupView;
+
+use super::{ModelNode, World};
+use crate::invariants::{Invariants, Judgement, Seen, Truth, Violation, liveness};
+use crate::journal;
+
+impl World {
+    pub(super) fn settled(&self) -> Result<(), String> {
+        if self.broker.leader().is_none() {
+            return Err("no node leads".to_owned());
+        }
+        let view = |node: &ModelNode| node.shell.fleet.view(node.pace.local(self.now), &self.group);
+        let views = || {
+            let views: Option<Vec<GroupView>> = self.nodes.iter().map(view).collect();
+            views.ok_or_else(|| "a node does not guard the group".to_owned())
+        };
+        let entry = self.agreed().ok_or_else(|| "the group is not guarded".to_owned())?;
+        let forgot = self.servers[0].is_ledisdb() && self.sight.missed_loss();
+        let alone = self.invariants.forbid_all(entry, &self.addrs);
+        liveness::settled(&self.servers, entry, views, self.fenced, forgot, alone)
+    }
+
+    pub(super) fn observe(&mut self, seen: &Seen<'_>) {
+        self.judge(|invariants, truth| invariants.observe(seen, truth));
+    }
+
+    pub(super) fn judge(&mut self, judge: impl FnOnce(&mut Invariants, &Truth<'_>) -> Judgement) {
+        let agreed = self.broker.record().group(&self.group);
+        let mut truth = Truth {
+            now: self.now,
+            servers: &self.servers,
+            strangers: &self.strangers.at,
+            addrs: &self.addrs,
+            entry: agreed.map(|group| &*group.entry),
+            recorded: self.recorded,
+            written: self.clients.written(),
+            token: self.broker.token(),
+            history: agreed.map_or(0, |group| group.history.len()),
+            sight: &self.sight,
+            touched: &self.touched,
+            forgotten: &self.forgotten,
+            lost_its_data: false,
+        };
+        truth.lost_its_data =
+            truth.recorded.is_some_and(|master| truth.had_lost_its_data(master, self.now));
+        if let Err((invariant, sentence)) = judge(&mut self.invariants, &truth) {
+            self.violate(invariant, sentence);
+        }
+    }
+
+    pub(super) fn violate(&mut self, invariant: &'static str, sentence: String) {
+        if self.violation.is_some() {
+            return;
+        }
+        self.journal.note(self.now, || format!("## {invariant}: {sentence}"));
+        if let Some(why) = self.view().and_then(|view| view.diagnosis.not_acting_because) {
+            self.journal.note(self.now, || format!("## the leader says: {why}"));
+        }
+        let at = journal::clock(self.started, self.now).trim().to_owned();
+        self.violation = Some(Violation { invariant, at, sentence });
+    }
+}
