@@ -14,8 +14,8 @@
 //!    their answer, and proposes the failover under a new epoch.
 //! 5. [`Group::committed`] (`commits.rs`) receives the decision. `drive_promotion` (`failover/promote.rs`) checks that the
 //!    master is still dead (`failover/due.rs`), and commands the promotion.
-//! 6. [`Group::commanded`] (`commands.rs`) receives the result of the command. `promoted` proposes the new master; when that
-//!    is committed, clients and hooks are notified.
+//! 6. [`Group::commanded`] (`commands.rs`) receives the result of the command. `propose_new_master` (`candidate.rs`)
+//!    proposes it; when that is committed, clients and hooks are notified.
 //! 7. `drive_repointing` (`repoint.rs`) points the other replicas at the new master, and `finish_change` closes
 //!    the change.
 //!
