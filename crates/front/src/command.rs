@@ -153,6 +153,12 @@ pub(crate) fn named(name: &[u8]) -> Named {
     })
 }
 
+/// Whether the first word of a line shows that the client speaks HTTP. A web page can make a browser send commands in the body
+/// of a request. A server closes such a connection, but the front would carry the body to the next one.
+pub(crate) fn is_http(name: &[u8]) -> bool {
+    name.eq_ignore_ascii_case(b"POST") || name.eq_ignore_ascii_case(b"Host:")
+}
+
 /// Classifies a request by its name and arguments.
 pub(crate) fn kind_of(words: &[&[u8]]) -> CommandClass {
     let Some((name, arguments)) = words.split_first() else { return CommandClass::Write };

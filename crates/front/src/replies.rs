@@ -89,7 +89,7 @@ pub(crate) fn refusal(error: &[u8]) -> Option<Refusal> {
     let error = error.strip_prefix(b"-")?;
     let has = |text: &[u8]| memchr::memmem::find(error, text).is_some();
     let is_not_master = match error.first() {
-        Some(b'R') => error.starts_with(READ_ONLY),
+        Some(b'R') => error.starts_with(READ_ONLY) || is_redirect(error),
         Some(b'U') => error.starts_with(b"UNBLOCKED ") && has(b"instance state changed"),
         Some(b'E') => {
             error.starts_with(b"EXECABORT ") && has(READ_ONLY)
@@ -110,6 +110,14 @@ pub(crate) fn refusal(error: &[u8]) -> Option<Refusal> {
     } else {
         error.starts_with(b"ERR max number of clients").then_some(Refusal::TurnedAway)
     }
+}
+
+/// Whether an error is `REDIRECT host:port`, with which a Valkey replica refuses clients that sent `CLIENT CAPA redirect`.
+fn is_redirect(error: &[u8]) -> bool {
+    let Some(addr) = error.strip_prefix(b"REDIRECT ") else { return false };
+    let addr = addr.trim_ascii_end();
+    let port = memchr::memrchr(b':', addr).and_then(|colon| number(&addr[colon + 1..]));
+    port.is_some() && !addr.contains(&b' ')
 }
 
 /// Whether the results of a transaction contain a [`Refusal::NotMaster`]. A replica executes none of the writes.
@@ -259,6 +267,8 @@ mod tests {
             ("-READONLY of my own\r\n".into(), None),
             ("-MISCONF Redis is configured to save\r\n".into(), None),
             ("+OK\r\n".into(), None),
+            ("-REDIRECT 10.0.0.2:6379\r\n".into(), Some(Refusal::NotMaster)),
+            ("-REDIRECT to the shop at 8:30\r\n".into(), None),
         ] {
             assert_eq!(refusal(error.as_bytes()), expected, "{error}");
         }

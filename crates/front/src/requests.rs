@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
 
-use crate::command::{CommandClass, Named, kind_of, named};
+use crate::command::{CommandClass, Named, is_http, kind_of, named};
 use crate::fate::{ConnectionState, Said, said_instead};
 use crate::words::{line_end, number, request, words};
 
@@ -200,7 +200,11 @@ impl PendingRequests {
                     // An inline request. Servers skip it too if it has no word.
                     line => {
                         let mut words = line.split(u8::is_ascii_whitespace);
-                        self.next.name = words.find(|word| !word.is_empty()).map(named);
+                        let name = words.find(|word| !word.is_empty());
+                        if name.is_some_and(is_http) {
+                            return Err(Malformed);
+                        }
+                        self.next.name = name.map(named);
                     }
                 }
             }

@@ -130,8 +130,12 @@ impl PendingRequests {
         scopes
     }
 
-    /// Answers all waiting requests with `said`. Fails if they include a transaction or an incomplete request.
+    /// Answers all waiting requests with `said`. Fails if they include a transaction or an incomplete request, or cannot
+    /// be counted.
     pub(crate) fn give_up(&mut self, said: Said) -> Result<(), Lost> {
+        if self.is_untraced {
+            return Err(Lost);
+        }
         let is_open =
             self.entries.iter().any(|entry| entry.is_queued || entry.kind == CommandClass::Multi);
         // An incomplete request cannot be answered.

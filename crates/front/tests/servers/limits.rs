@@ -107,3 +107,20 @@ async fn every_tracked_prefix_outlasts_a_change() {
     client.send("CLIENT TRACKINGINFO").await;
     client.expect("*6 $5 flags *2 $2 on $5 bcast $8 redirect :0 $8 prefixes *2 $1 a $1 b").await;
 }
+
+#[tokio::test]
+async fn a_web_page_cannot_send_commands_in_the_body_of_a_request() {
+    let rig = Rig::start(Settings::default()).await;
+    for head in ["POST / HTTP/1.1\r\n", "PUT / HTTP/1.1\r\nhost: localhost\r\n"] {
+        let mut browser = rig.client().await;
+        browser.send_bytes(head.as_bytes()).await;
+        assert_eq!(browser.line().await, "", "{head:?} ends the connection");
+    }
+}
+
+#[tokio::test]
+async fn requests_that_cannot_be_counted_do_not_wait_for_ever() {
+    let rig = Rig::start(Settings { hold_max: HOLD_MAX, ..Settings::default() }).await;
+    rig.route.send_replace(Route::default());
+    assert_eq!(rig.client().await.ask("MONITOR").await, "");
+}

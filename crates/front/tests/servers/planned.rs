@@ -1,8 +1,8 @@
 //! A planned change of master: nobody gets an error, and nothing happens twice or not at all.
 
-use failover_front::Settings;
+use failover_front::{Route, Settings};
 
-use crate::rig::{Client, Rig};
+use crate::rig::{Client, Rig, has_valkey};
 
 /// What a client did before, what it sends while writes wait, and what it hears when they go on.
 const CASES: &[(&str, &str, &str, &str)] = &[
@@ -65,6 +65,26 @@ async fn what_the_old_master_held_back_is_done_by_the_new_one() {
     let mut rig = Rig::start(Settings::default()).await;
     in_step(&CASES[..CASES.len() - 1], &mut rig, false).await;
     in_step(&CASES[CASES.len() - 1..], &mut rig, false).await;
+}
+
+#[tokio::test]
+async fn valkey_redirects_no_client_past_the_front() {
+    if !has_valkey() {
+        return;
+    }
+    let mut rig = Rig::start_program("valkey-server", Settings::default()).await;
+    let redirected = [
+        ("CLIENT CAPA redirect", "+OK", "INCR a|GET a", ":1 $1 1"),
+        ("CLIENT CAPA redirect", "+OK", "MULTI|INCR b|EXEC", "+OK +QUEUED *1 :1"),
+        ("CLIENT CAPA redirect|MULTI|INCR c", "+OK +OK +QUEUED", "EXEC|INCR c", "*1 :1 :2"),
+    ];
+    in_step(&redirected, &mut rig, false).await;
+    // The front learns of this change only after the request.
+    rig.route.send_replace(Route::to_master(&rig.replica.addr));
+    let mut client = rig.client().await;
+    assert_eq!(client.ask("CLIENT CAPA redirect|INCR a").await, "+OK");
+    rig.route.send_replace(Route::to_master(&rig.master.addr));
+    client.expect(":2").await;
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 /// How long a server or a front may take for anything on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A `redis-server` of its own, ended with the test.
+/// A server of its own, ended with the test.
 pub(crate) struct Server {
     process: Child,
     pub(crate) addr: String,
@@ -23,17 +23,21 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) async fn start() -> Self {
+        Self::start_program("redis-server").await
+    }
+
+    async fn start_program(program: &str) -> Self {
         loop {
             let port =
                 std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
             let dir = tempfile::tempdir().unwrap();
-            let mut process = Command::new("redis-server")
+            let mut process = Command::new(program)
                 .args(["--port", &port.to_string(), "--save", "", "--bind", "127.0.0.1"])
                 .args(["--repl-diskless-sync-delay", "0", "--dir"])
                 .arg(dir.path())
                 .stdout(Stdio::null())
                 .spawn()
-                .expect("redis-server is installed");
+                .expect("the server is installed");
             let addr = format!("127.0.0.1:{port}");
             // Another server may have taken the port in between, and answers there until this process has noticed it.
             while process.try_wait().unwrap().is_none() {
@@ -84,6 +88,16 @@ impl Server {
         self.process.kill().unwrap();
         self.process.wait().unwrap();
     }
+}
+
+/// Whether Valkey is installed. Debian has it in backports only, so only CI insists on it.
+pub(crate) fn has_valkey() -> bool {
+    let is_there = Command::new("valkey-server").arg("--version").output().is_ok();
+    if !is_there {
+        assert!(std::env::var_os("CI").is_none(), "valkey-server is missing, and CI needs it");
+        eprintln!("SKIPPED on Valkey: valkey-server is missing (scripts/install-deps.sh valkey)");
+    }
+    is_there
 }
 
 /// Whether it is this process that answers at an address.
@@ -146,7 +160,11 @@ impl Client {
                 bytes.extend_from_slice(format!("${}\r\n{word}\r\n", word.len()).as_bytes());
             }
         }
-        self.0.write_all(&bytes).await.unwrap();
+        self.send_bytes(&bytes).await;
+    }
+
+    pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) {
+        self.0.write_all(bytes).await.unwrap();
     }
 
     /// Sends nothing more.
@@ -194,7 +212,12 @@ pub(crate) struct Rig {
 
 impl Rig {
     pub(crate) async fn start(settings: Settings) -> Self {
-        let (master, replica) = tokio::join!(Server::start(), Server::start());
+        Self::start_program("redis-server", settings).await
+    }
+
+    pub(crate) async fn start_program(program: &str, settings: Settings) -> Self {
+        let (master, replica) =
+            tokio::join!(Server::start_program(program), Server::start_program(program));
         replica.follow(&master).await;
         let (route, known) = watch::channel(Route::to_master(&master.addr));
         let front = Front::new(settings, known);
