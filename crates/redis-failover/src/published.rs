@@ -17,6 +17,7 @@ use failover_core::view::{GroupView, Severity};
 use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::listen::Connections;
+use crate::redis::Unannounced;
 use crate::restored::restored;
 
 /// Text between the diagnosis of a healthy group and the reason why its next failover would fail.
@@ -35,6 +36,7 @@ pub(crate) struct Published {
     /// How often a leadership began since this node was started.
     leader_changes: AtomicU64,
     connections: Connections,
+    unannounced: Unannounced,
     /// When the loop last completed a round, in microseconds.
     beat: AtomicU64,
     directory: ArcSwap<BTreeMap<GroupName, Cell>>,
@@ -54,6 +56,7 @@ impl Published {
             leadership: ArcSwap::from_pointee(Leadership::None),
             leader_changes: AtomicU64::new(0),
             connections: Connections::default(),
+            unannounced: Unannounced::default(),
             beat: AtomicU64::new(clock.now().as_micros()),
             directory: ArcSwap::default(),
             errors: ArcSwap::default(),
@@ -113,6 +116,11 @@ impl Published {
     /// The connections of clients to this node.
     pub(crate) fn connections(&self) -> &Connections {
         &self.connections
+    }
+
+    /// The replicas that are hidden from Sentinel clients.
+    pub(crate) fn unannounced(&self) -> &Unannounced {
+        &self.unannounced
     }
 
     /// All groups, sorted by name.

@@ -6,6 +6,7 @@
 //! when promoted servers save their configuration, and `snapshot` has a server copy its data. `interview` asks a server
 //! many questions on a connection of its own, and `client` is a simple connection, also for Sentinels. `resp` is the
 //! protocol, `info` reads the replies to `INFO`, and `flavor` has the commands of each kind of server.
+//! `unannounced` has the replicas that are hidden from Sentinel clients.
 
 mod client;
 mod command;
@@ -26,6 +27,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod turns;
+mod unannounced;
 
 pub(crate) use client::{Client, Unanswered};
 pub(crate) use context::ProbeContext;
@@ -39,3 +41,4 @@ pub(crate) use login::Login;
 pub(crate) use order::{Order, OrderedBy};
 pub(crate) use resp::Frame;
 pub(crate) use turns::Turns;
+pub(crate) use unannounced::Unannounced;

@@ -249,6 +249,7 @@ impl Builder {
             broker: broker.clone(),
             resolver: resolver.clone(),
             turns: Turns::default(),
+            unannounced: published.unannounced().clone(),
         };
         let reloader = Reloader::new(
             source,

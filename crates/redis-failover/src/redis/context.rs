@@ -1,6 +1,7 @@
 //! What the tasks of all servers share.
 
 use super::turns::Turns;
+use super::unannounced::Unannounced;
 use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::events::Events;
@@ -13,4 +14,5 @@ pub(crate) struct ProbeContext {
     pub(crate) broker: Broker,
     pub(crate) resolver: Resolver,
     pub(crate) turns: Turns,
+    pub(crate) unannounced: Unannounced,
 }

@@ -18,6 +18,7 @@ use super::flavor::{ErrorKind, MIN_REPLICAS_NAMES, ServerError, Words, min_repli
 use super::info::{self, Dependence, ServerInfo};
 use super::login::Login;
 use super::resp::{Decoder, Frame, ReplyLimits, encode_command};
+use super::unannounced::Announcement;
 
 /// The name of this program in `CLIENT LIST`.
 const CLIENT_NAME: &str = "redis-failover";
@@ -94,6 +95,7 @@ pub(super) struct Dialogue {
     /// Its last known memory usage.
     memory: Option<Memory>,
     server: Option<ServerInfo>,
+    announcement: Option<Announcement>,
     /// The reply to `PING` of the current probe.
     health: Option<Result<Health, String>>,
     decoder: Decoder,
@@ -112,6 +114,7 @@ impl Dialogue {
             decoder: Decoder::new(),
             expected: VecDeque::new(),
             server: None,
+            announcement: None,
             history: None,
             other_name: None,
             ping_period_secs: None,
@@ -131,6 +134,11 @@ impl Dialogue {
     /// Sets that the server was reached by a name, so that its address is reported as well.
     pub(super) fn reached_by_name(&mut self) {
         self.other_name = Some(Arc::new(self.socket.into()));
+    }
+
+    /// Sets where the answers to probes note whether the server is announced to clients.
+    pub(super) fn report_to(&mut self, announcement: Announcement) {
+        self.announcement = Some(announcement);
     }
 
     /// The address of the connection.
@@ -455,6 +463,9 @@ impl Dialogue {
                     info::replication(text, server, self.history.as_ref(), asked_at)
                         .map_err(|error| Broken::Garbage(error.to_string()))?;
                 self.history.clone_from(&facts.replication_id);
+                if let Some(announcement) = &mut self.announcement {
+                    announcement.note(info::is_announced(text));
+                }
                 self.complete(&mut facts, dependence);
                 facts.keys = self.keys.take();
                 Some(Box::new(facts))

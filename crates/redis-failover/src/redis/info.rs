@@ -287,6 +287,11 @@ pub(crate) fn replication(
     Ok((facts, fields.dependence()))
 }
 
+/// Whether clients may be told of a server, according to `INFO replication`. Only a replica can say no.
+pub(super) fn is_announced(text: &[u8]) -> bool {
+    memchr::memmem::find(text, b"\nreplica_announced:0").is_none()
+}
+
 /// How the writes of a server depend on its replicas, according to `INFO replication`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Dependence {

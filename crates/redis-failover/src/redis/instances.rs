@@ -136,6 +136,7 @@ impl Instances {
         if let Some(number) = self.places.remove(addr) {
             self.all.remove(number);
         }
+        self.around.unannounced.remove(addr);
     }
 
     /// Probes a server. Replaces a probe that was not sent yet.

@@ -229,6 +229,7 @@ impl Task {
         let outcome = match (received, &mut fresh.state) {
             (Yield::Connected(Ok(mut connection)), _) => {
                 let now = self.around.clock.now();
+                connection.dialogue.report_to(self.around.unannounced.of(&self.addr));
                 let greeted = connection.greet(&self.addr, &self.login, seq, now).await;
                 fresh.state = FreshState::Open(connection);
                 self.send(Event::Accepted { addr: self.addr.clone() }).await;
@@ -400,6 +401,7 @@ impl Task {
                 | ConnectError::Unreachable(why)
                 | ConnectError::Unresolved(why) => why,
             })?;
+            connection.dialogue.report_to(self.around.unannounced.of(&self.addr));
             connection.greet(&self.addr, &self.login, 0, now).await.map_err(broken)?;
             self.main = Some(connection);
         } else if let Some(main) = &mut self.main {

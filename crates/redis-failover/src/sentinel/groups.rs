@@ -26,7 +26,9 @@ pub(super) fn replicas(context: &SentinelState, proto: Proto, name: &str) -> Cli
     let Some(group) = context.group(name) else { return unknown() };
     let policies = context.policies.load();
     let policy = policies.in_force(&group);
-    let replicas: Vec<&InstanceView> = replicas_of(&group).collect();
+    let hidden = context.published.unannounced();
+    let replicas: Vec<&InstanceView> =
+        replicas_of(&group).filter(|replica| !hidden.contains(&replica.addr)).collect();
     let mut out = BytesMut::new();
     put_array_head(&mut out, replicas.len());
     for replica in replicas {

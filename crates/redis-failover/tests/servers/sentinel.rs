@@ -15,7 +15,9 @@ use crate::common;
 use common::child::{self, Owned};
 use common::ports::Port;
 use common::scenario::holds_for;
-use common::{Agree, Cluster, Daemon, Group, PATIENCE, ServerKind, temporary_dir, wait_until};
+use common::{
+    Agree, Cluster, Daemon, Group, Options, PATIENCE, ServerKind, temporary_dir, wait_until,
+};
 use talk::{Said, Talk};
 
 /// What a client may take to write again after `kill -9` of the master: it has to notice, ask and connect.
@@ -212,6 +214,28 @@ fn a_node_answers_what_a_real_sentinel_answers() {
             }
         }
         sections_have_sentinels_fields(&ours, &real.addr);
+    }
+}
+
+#[test]
+fn a_replica_that_is_not_announced_is_counted_and_not_listed() {
+    for kind in ServerKind::all() {
+        let hidden = Options::new().set("replica-announced", "no");
+        let group = Group::start_each(kind, &Options::new(), &[Options::new(), hidden]);
+        let (_daemon, addr) = node(&group);
+        let mut talk = Talk::to(&addr);
+        assert_eq!(talk.ask("SENTINEL MASTER cache").fields()["num-slaves"], "2");
+        let mut wait_until_listed = |expected: [bool; 2]| {
+            wait_until("exactly the announced replicas are listed", PATIENCE, || {
+                let text = format!("{:?}", talk.ask("SENTINEL REPLICAS cache"));
+                let listed = group.replicas.iter().map(|replica| text.contains(&replica.addr()));
+                listed.eq(expected).then_some(())
+            });
+        };
+        wait_until_listed([true, false]);
+        group.replicas[0].cmd(&["CONFIG", "SET", "replica-announced", "no"]);
+        group.replicas[1].cmd(&["CONFIG", "SET", "replica-announced", "yes"]);
+        wait_until_listed([false, true]);
     }
 }
 

@@ -17,7 +17,7 @@ use super::common::{Options, PATIENCE, Server, ServerKind};
 use crate::broker::{Broker, SOLO_TOKEN};
 use crate::clock::Clock;
 use crate::events::{Events, Lanes};
-use crate::redis::{Instances, Logins, Order, OrderedBy, ProbeContext, Turns};
+use crate::redis::{Instances, Logins, Order, OrderedBy, ProbeContext, Turns, Unannounced};
 use crate::resolve::Resolver;
 
 struct Loop {
@@ -47,6 +47,7 @@ impl Loop {
             broker: Broker::Solo { node: NodeId::new("n") },
             resolver: Resolver::new(),
             turns: Turns::default(),
+            unannounced: Unannounced::default(),
         };
         let addr: Addr = server.addr().parse().expect("an address");
         Self {
