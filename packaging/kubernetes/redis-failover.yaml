@@ -1,4 +1,5 @@
-# Three nodes of redis-failover. docs/kubernetes.md says what to change before you apply it.
+# Three nodes of redis-failover. docs/kubernetes.md says what to change before you apply it. The pods wait until you have
+# created their Secret, which is not in this file because everybody would know it.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -13,14 +14,6 @@ data:
     name = "sessions"
     master = "redis-0.redis.default.svc:6379"
     replicas = ["redis-1.redis.default.svc:6379", "redis-2.redis.default.svc:6379"]
----
-apiVersion: v1
-kind: Secret
-metadata:
-  name: redis-failover
-stringData:
-  # Create one with: head -c 32 /dev/urandom | base64
-  cluster-secret: "change-me"
 ---
 # The nodes find each other here, and have to before they are ready.
 apiVersion: v1
