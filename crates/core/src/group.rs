@@ -56,6 +56,8 @@ mod request;
 
 // Conclusions about the servers.
 mod adoption;
+mod amounts;
+mod contest;
 mod copies;
 mod corroborate;
 mod death;

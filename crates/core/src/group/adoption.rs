@@ -1,6 +1,7 @@
 //! Masters that were made by hand: whether one has the data of the group, and the entry that makes it the recorded master.
 
-use super::elect::{Contest, judge_heir};
+use super::contest::Contest;
+use super::elect::judge_heir;
 use super::identity::same_process;
 use super::{Diagnosis, Group};
 use crate::addr::Addr;

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use super::Group;
-use super::elect::Contest;
+use super::contest::Contest;
 use super::identity::follows_recorded;
-use super::restart::Restarted;
+use super::reign::Restarted;
 use crate::action::Keep;
 use crate::addr::Addr;
 use crate::instance::Facts;

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use crate::addr::Addr;
+use crate::group::amounts::describe_keys;
 use crate::group::conclusion::Dissent;
 use crate::group::elect::{Drawback, ago, drawbacks, judge};
 use crate::group::fencing::not_durable;
 use crate::group::identity::{follows_recorded, same_process};
-use crate::group::restart::{Restarted, describe_keys};
+use crate::group::reign::Restarted;
 use crate::group::{Context, Diagnosis, Group};
 use crate::instance::{Link, Role};
 use crate::record::Phase;

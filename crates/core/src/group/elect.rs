@@ -5,18 +5,17 @@ use std::cmp::Reverse;
 use std::fmt;
 use std::time::Duration;
 
+use super::amounts::{is_copy, is_negligible};
+use super::contest::Contest;
 use super::copies::{is_being_promoted, is_parted, judge_copy};
 use super::identity::same_process;
 use super::lineage::{extent_in, history_age, is_unsettled, lineage};
-use super::quorum::PeerViews;
-use super::restart::{is_copy, is_negligible};
 use super::rules::{judge_rules, preference, priority_of};
 use crate::addr::Addr;
-use crate::group::Watches;
 use crate::instance::{Facts, Link, Role};
 use crate::mutation::Mutation;
 use crate::policy::Policy;
-use crate::record::{Attempt, GroupEntry, RankedCandidate};
+use crate::record::RankedCandidate;
 use crate::time::{Time, millis};
 use crate::view::{How, State};
 use crate::watch::Watch;
@@ -25,26 +24,6 @@ mod contests;
 mod drawbacks;
 
 pub(crate) use drawbacks::{Drawback, drawbacks, less_memory, size};
-
-/// The inputs of an election.
-#[derive(Clone, Copy)]
-pub(crate) struct Contest<'a> {
-    pub(crate) entry: &'a GroupEntry,
-    pub(crate) watches: &'a Watches,
-    pub(crate) policy: &'a Policy,
-    /// What the other nodes see: they may reach a candidate that is away for this one.
-    pub(crate) peers: &'a PeerViews,
-    /// Candidates that were tried already.
-    pub(crate) tried: &'a [Attempt],
-    /// When the master died; now, when it lives and the question is who could replace it.
-    pub(crate) dead_since: Time,
-    /// The recorded master lost its data. Every instance with data of the group is better than it, even one that has begun
-    /// to copy what the master has now.
-    pub(crate) emptied: bool,
-    /// Only offsets from probes sent at or after this time count. Candidates that have not answered since are excluded.
-    pub(crate) read_after: Option<Time>,
-    pub(crate) now: Time,
-}
 
 /// The outcome of an election.
 #[derive(Clone, Debug)]

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::Watches;
-use super::elect::Contest;
-use super::restart::{EMPTY_SHARE, is_less};
+use super::amounts::{EMPTY_SHARE, is_less};
+use super::contest::Contest;
 use crate::instance::{Facts, Link, ReplicationId, Role};
 use crate::record::GroupEntry;
 use crate::time::Time;

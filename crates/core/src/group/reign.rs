@@ -2,8 +2,45 @@
 
 use std::sync::Arc;
 
-use super::restart::Restarted;
+use crate::addr::Addr;
 use crate::time::Time;
+
+/// What is known of a recorded master that runs as another process than the recorded one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Restarted {
+    /// The master and the other instances are being asked how much data they have.
+    Asking {
+        /// Instances that have not answered by then are ignored.
+        until: Time,
+    },
+    /// The master came back empty, and the instances that may have its data do not answer.
+    Waiting {
+        /// The end of the wait.
+        until: Time,
+        /// What is known, a sentence.
+        why: String,
+    },
+    /// An instance has more data, and cannot be promoted: a sentence.
+    Held(String),
+    /// An instance that can be promoted has more data.
+    Emptied,
+    /// It has the same data as the others, or no instance has more: it stays the master.
+    Kept,
+}
+
+impl Restarted {
+    /// Why no instance is pointed at it for now; `None` when it stays the master.
+    pub(super) fn describe(&self, master: &Addr) -> Option<String> {
+        match self {
+            Self::Asking { .. } => {
+                Some(format!("{master} restarted; checking whether it still has its data"))
+            }
+            Self::Waiting { why, .. } | Self::Held(why) => Some(why.clone()),
+            Self::Emptied => Some(format!("{master} restarted without its data")),
+            Self::Kept => None,
+        }
+    }
+}
 
 /// The state that is kept while one instance is the recorded master.
 #[derive(Debug)]

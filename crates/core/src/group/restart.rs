@@ -7,11 +7,13 @@
 
 use std::time::Duration;
 
+use super::amounts::{EMPTY_SHARE, describe_keys, is_copy, is_less, is_negligible};
 use super::elect::judge;
 use super::identity::same_process;
+use super::reign::Restarted;
 use super::{Context, Group};
 use crate::addr::Addr;
-use crate::instance::{Facts, Flavor, Link, Role};
+use crate::instance::{Facts, Link, Role};
 use crate::mutation::Mutation;
 use crate::time::Time;
 use crate::view::State;
@@ -20,49 +22,6 @@ use crate::watch::Watch;
 mod at_risk;
 mod dump;
 mod loss;
-
-/// What is known of a recorded master that runs as another process than the recorded one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Restarted {
-    /// The master and the other instances are being asked how much data they have.
-    Asking {
-        /// Instances that have not answered by then are ignored.
-        until: Time,
-    },
-    /// The master came back empty, and the instances that may have its data do not answer.
-    Waiting {
-        /// The end of the wait.
-        until: Time,
-        /// What is known, a sentence.
-        why: String,
-    },
-    /// An instance has more data, and cannot be promoted: a sentence.
-    Held(String),
-    /// An instance that can be promoted has more data.
-    Emptied,
-    /// It has the same data as the others, or no instance has more: it stays the master.
-    Kept,
-}
-
-impl Restarted {
-    /// Why no instance is pointed at it for now; `None` when it stays the master.
-    pub(super) fn describe(&self, master: &Addr) -> Option<String> {
-        match self {
-            Self::Asking { .. } => {
-                Some(format!("{master} restarted; checking whether it still has its data"))
-            }
-            Self::Waiting { why, .. } | Self::Held(why) => Some(why.clone()),
-            Self::Emptied => Some(format!("{master} restarted without its data")),
-            Self::Kept => None,
-        }
-    }
-}
-
-/// A master that restarted with less than this fraction of the keys that one of its replicas holds lost its data: clients
-/// may have written a little by the time it is probed, and a replica may still hold what its master let expire.
-pub(super) const EMPTY_SHARE: u64 = 2;
-/// With less than this fraction of the keys, the master's data is negligible, even compared with data of an unknown history.
-pub(super) const NOTHING_SHARE: u64 = 100;
 
 /// How old the number of a master's keys may be when the master is replaced for having too few.
 const COUNT_AGE_MAX: Duration = Duration::from_secs(1);
@@ -374,32 +333,5 @@ impl Group {
                 false
             }
         }
-    }
-}
-
-/// Whether an instance holds only a copy of the master's data.
-pub(super) fn is_copy(master: &Facts, other: &Facts) -> bool {
-    other.link_up()
-        && master.replication_id.is_some()
-        && other.replication_id == master.replication_id
-}
-
-/// Whether `keys` is negligible compared with `other`.
-pub(super) fn is_negligible(keys: u64, other: u64) -> bool {
-    is_less(keys, other, NOTHING_SHARE)
-}
-
-/// Whether `keys` is less than `other` divided by `share`.
-pub(super) fn is_less(keys: u64, other: u64, share: u64) -> bool {
-    other > 0 && (keys == 0 || other / share > keys)
-}
-
-/// The reported key count of an instance, for messages.
-pub(super) fn describe_keys(watch: &Watch) -> String {
-    let holds = watch.facts().map_or(Flavor::Redis, |facts| facts.flavor).manners().holds;
-    match watch.keys_now() {
-        Some(0) => format!("no {holds}"),
-        Some(keys) => format!("{keys} {holds}"),
-        None => format!("an unknown number of {holds}"),
     }
 }

@@ -5,7 +5,7 @@
 //! because the difference would be lost.
 
 use super::Group;
-use super::elect::Contest;
+use super::contest::Contest;
 use crate::addr::Addr;
 use crate::event::Refusal;
 use crate::instance::Facts;

@@ -5,7 +5,7 @@
 //! follows one of its instances, or comes back in the role it had at its last command. Any other server that holds data is
 //! left to the operator.
 
-use super::restart::{EMPTY_SHARE, is_less};
+use super::amounts::{EMPTY_SHARE, is_less};
 use super::{Context, Group};
 use crate::addr::Addr;
 use crate::instance::{Facts, ReplicationId, Role};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::is_to_copy;
 use crate::addr::Addr;
 use crate::group::Group;
-use crate::group::restart::Restarted;
+use crate::group::reign::Restarted;
 use crate::record::{FullCopy, GroupEntry};
 use crate::time::Time;
 use crate::watch::Watch;

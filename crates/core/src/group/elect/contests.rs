@@ -1,8 +1,9 @@
 //! The elections that a group holds. They differ in what they assume about the master.
 
-use super::{Contest, Ineligible, judge};
+use super::{Ineligible, judge};
 use crate::addr::Addr;
 use crate::group::Group;
+use crate::group::contest::Contest;
 use crate::time::Time;
 use crate::watch::Watch;
 

@@ -1,9 +1,9 @@
 //! Drawbacks of an eligible successor. They exclude no candidate when the master is dead, because a poor master is better
 //! than none. A planned change can wait until they are fixed.
 
-use super::Contest;
 use crate::addr::Addr;
 use crate::formats::refuses_copy;
+use crate::group::contest::Contest;
 use crate::instance::{Facts, Memory};
 use crate::mutation::Mutation;
 

@@ -1,7 +1,10 @@
 use super::*;
 use crate::event::Probed;
+use crate::group::Watches;
+use crate::group::quorum::PeerViews;
 use crate::instance::{Flavor, Memory, ReplicationId};
 use crate::policy::{AcrossLocations, InstancePolicy};
+use crate::record::{Attempt, GroupEntry};
 use crate::record::{GivenRule, Known, Rule};
 use crate::sample::{addr, at, id, master, replica, reply};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Doubt;
 use crate::group::conclusion::Dissent;
 use crate::group::death::SeenDeath;
-use crate::group::restart::Restarted;
+use crate::group::reign::Restarted;
 use crate::group::{Context, Group, Leading};
 use crate::mutation::Mutation;
 use crate::record::{Kind, Outcome, Saga};

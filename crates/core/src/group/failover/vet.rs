@@ -5,9 +5,10 @@ use std::time::Duration;
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::CommandId;
+use crate::group::contest::Contest;
 use crate::group::death::SeenDeath;
 use crate::group::diagnose::describe_death;
-use crate::group::elect::{Contest, Election, elect};
+use crate::group::elect::{Election, elect};
 use crate::group::work::Work;
 use crate::group::{Context, Diagnosis, Group, Leading};
 use crate::record::{

@@ -1,7 +1,7 @@
 //! The recorded master answers, but is a replica or refuses writes.
 
 use crate::addr::Addr;
-use crate::group::restart::{EMPTY_SHARE, NOTHING_SHARE};
+use crate::group::amounts::{EMPTY_SHARE, NOTHING_SHARE};
 use crate::group::{Diagnosis, Group, Leading};
 use crate::instance::Facts;
 use crate::record::Kind;

@@ -1,9 +1,9 @@
 //! Detects data that would be lost if an instance followed the recorded master. Such an instance is not repointed.
 
-use super::is_negligible;
 use crate::addr::Addr;
 use crate::formats::refuses_copy;
 use crate::group::Group;
+use crate::group::amounts::is_negligible;
 use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::watch::Watch;

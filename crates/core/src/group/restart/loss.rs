@@ -1,7 +1,8 @@
 //! The history entry for a master that came back with less data than it had, when no instance has more.
 
 use super::dump::loaded_history;
-use super::{EMPTY_SHARE, Restarted, is_less};
+use crate::group::amounts::{EMPTY_SHARE, is_less};
+use crate::group::reign::Restarted;
 use crate::group::{Context, Diagnosis, Group};
 use crate::instance::Facts;
 use crate::record::{HistoryEntry, Kind, Outcome, Step};
