@@ -37,7 +37,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         ..Config::default()
     };
     let guard = Guard::builder(config).start().await?;
-    // The group keeps its name, which is the address that it was registered by, whoever its master is.
+    // The group keeps its name, which is the address that it was registered by, also after a failover.
     let front = guard.front(&FrontConfig::new(listen.parse()?, &master));
     let mut connections = JoinSet::new();
     println!("listening on {}, leading to the master of {master}", listener.local_addr()?);

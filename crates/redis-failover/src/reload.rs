@@ -38,7 +38,7 @@ pub(crate) struct ReloadCallbacks {
 
 impl fmt::Debug for ReloadCallbacks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Source")
+        f.write_str("ReloadCallbacks")
     }
 }
 
@@ -85,7 +85,7 @@ struct ReloaderInner {
 
 impl fmt::Debug for ReloaderInner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Inner").field("source", &self.source).finish_non_exhaustive()
+        f.debug_struct("ReloaderInner").field("source", &self.source).finish_non_exhaustive()
     }
 }
 

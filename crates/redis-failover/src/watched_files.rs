@@ -203,7 +203,7 @@ impl<S: Source> Clone for WatchedFiles<S> {
 
 impl<S: Source> fmt::Debug for WatchedFiles<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Kept").field("name", &self.0.source.name()).finish_non_exhaustive()
+        f.debug_struct("WatchedFiles").field("name", &self.0.source.name()).finish_non_exhaustive()
     }
 }
 

@@ -1,5 +1,5 @@
 //! `make upgrade-test`: three nodes of an earlier release are replaced one by one by this one, and back, while clients write.
-//! After each step the master is killed, and whoever leads by then replaces it.
+//! After each step the master is killed, and the current leader replaces it.
 //!
 //! `REDIS_FAILOVER_OLD` is the program of the earlier release.
 

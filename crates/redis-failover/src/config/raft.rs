@@ -79,7 +79,7 @@ impl RaftConfig {
             return Err(problem(
                 &["raft_data_dir", "raft_addr", "broker"],
                 "the broker \"raft\" needs raft_data_dir, the directory for what this node must not \
-                 forget; there is no default, so that a start from another place never begins anew",
+                 forget; there is no default, because a start from another directory would not find it",
             ));
         }
         if is_any(addr) {

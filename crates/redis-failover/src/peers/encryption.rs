@@ -110,7 +110,7 @@ mod tests {
     #[test]
     fn an_invitation_tells_a_stranger_nothing_of_the_secret() {
         let (_, key) = Invitation::new(&secret("a secret"), HELLO).expect("there is randomness");
-        // Whoever guesses a secret cannot find out from it whether that was right.
+        // It does not show whether a guessed secret is right.
         for guess in ["a secret", "another"] {
             assert!(join(&secret(guess), HELLO, &key).is_ok(), "{guess}");
         }

@@ -33,7 +33,7 @@ use crate::clock::Clock;
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
 /// What all connections share.
-struct House {
+struct PeerServer {
     me: Addr,
     secret: Option<SecretString>,
     room: Arc<Semaphore>,
@@ -51,7 +51,7 @@ pub(super) async fn serve<F, Fut>(
     F: Fn(Lane, Vec<u8>) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Vec<u8>> + Send + 'static,
 {
-    let house = Arc::new(House {
+    let server = Arc::new(PeerServer {
         me,
         secret,
         room: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
@@ -73,7 +73,7 @@ pub(super) async fn serve<F, Fut>(
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                     Err(error) => {
                         // The system is out of resources, so close all connections that are still in the handshake.
-                        house.throw_out(0);
+                        server.close_strangers(0);
                         tracing::debug!("no node can connect for a moment: {error}");
                         sleep(ACCEPT_RETRY).await;
                     }
@@ -81,21 +81,21 @@ pub(super) async fn serve<F, Fut>(
             }
         };
         // The lock is held until the task's handle is in the list, so that the task finds it there.
-        let mut strangers = house.strangers();
-        let task = attend(Arc::clone(&house), id, stream, from, answer.clone());
+        let mut strangers = server.strangers();
+        let task = attend(Arc::clone(&server), id, stream, from, answer.clone());
         strangers.push_back((id, connections.spawn(task)));
         drop(strangers);
-        house.throw_out(STRANGERS_MAX);
+        server.close_strangers(STRANGERS_MAX);
     }
 }
 
-impl House {
+impl PeerServer {
     fn strangers(&self) -> MutexGuard<'_, VecDeque<(u64, AbortHandle)>> {
         self.strangers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Closes the oldest connections that are still in the handshake, until at most `left_max` remain.
-    fn throw_out(&self, left_max: usize) {
+    fn close_strangers(&self, left_max: usize) {
         let mut strangers = self.strangers();
         while strangers.len() > left_max
             && let Some((_, oldest)) = strangers.pop_front()
@@ -104,7 +104,7 @@ impl House {
         }
     }
 
-    /// Gives a stranger one of the places of nodes, unless it was thrown out already or there is none.
+    /// Gives a stranger one of the places of nodes, unless it was closed already or there is none.
     fn admit(&self, id: u64) -> Option<OwnedSemaphorePermit> {
         let mut strangers = self.strangers();
         let at = strangers.iter().position(|(stranger, _)| *stranger == id)?;
@@ -120,19 +120,24 @@ impl House {
 }
 
 /// Serves one connection until it ends. The calling node also sees how it ends, and handles that.
-async fn attend<F, Fut>(house: Arc<House>, id: u64, stream: TcpStream, from: SocketAddr, answer: F)
-where
+async fn attend<F, Fut>(
+    server: Arc<PeerServer>,
+    id: u64,
+    stream: TcpStream,
+    from: SocketAddr,
+    answer: F,
+) where
     F: Fn(Lane, Vec<u8>) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Vec<u8>> + Send + 'static,
 {
     let Ok(local) = stream.local_addr() else {
-        return house.is_no_stranger(id);
+        return server.is_no_stranger(id);
     };
     let mut wire = Wire::new(stream);
-    let here = Here { me: &house.me, local };
-    let shaken = handshake::accept(&mut wire, here, house.secret.as_ref(), || house.admit(id));
+    let here = Here { me: &server.me, local };
+    let shaken = handshake::accept(&mut wire, here, server.secret.as_ref(), || server.admit(id));
     let shaken = timeout(HANDSHAKE_TIMEOUT, shaken).await;
-    house.is_no_stranger(id);
+    server.is_no_stranger(id);
     match shaken {
         Ok(Ok(AcceptedCaller { lane, seals, place })) => {
             converse(lane, wire, seals, answer).await;
@@ -141,7 +146,7 @@ where
         Ok(Err(failed)) if failed.is_mistake => {
             let host = from.ip().to_canonical();
             let why = format!("a connection from {host} is refused: it {}", failed.why);
-            house.warnings.warn(host, &why);
+            server.warnings.warn(host, &why);
         }
         // The client was too slow, or disconnected without sending anything, as a port check does.
         Ok(Err(_)) | Err(_) => {}

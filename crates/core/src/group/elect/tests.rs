@@ -4,8 +4,7 @@ use crate::group::Watches;
 use crate::group::quorum::PeerViews;
 use crate::instance::{Flavor, Memory, ReplicationId};
 use crate::policy::{AcrossLocations, InstancePolicy};
-use crate::record::{Attempt, GroupEntry};
-use crate::record::{GivenRule, Known, Rule};
+use crate::record::{Attempt, GivenRule, GroupEntry, Known, Rule};
 use crate::sample::{addr, at, id, master, replica, reply};
 
 const DOWN: Link = Link::Down { since_secs: Some(1) };

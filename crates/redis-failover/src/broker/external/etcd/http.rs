@@ -202,7 +202,7 @@ impl Http {
     }
 
     /// A stream was refused without a reason. In older releases an expired login looks like this.
-    pub(super) fn log_in_anew(&self, streamed: &Streamed) {
+    pub(super) fn log_in_again(&self, streamed: &Streamed) {
         self.forget(&streamed.token);
     }
 

@@ -200,7 +200,7 @@ async fn watch(
                 Some(end) => {
                     if matches!(end, WatchEnd::Refused(_)) {
                         // Some releases do not say that the login has expired.
-                        http.log_in_anew(&streamed);
+                        http.log_in_again(&streamed);
                     }
                     return end;
                 }
