@@ -7,7 +7,7 @@ use super::{Relay, RelayEvent};
 use crate::command::CommandClass;
 use crate::replies::{Refusal, Replies, Told, has_refusal, refusal, told};
 use crate::requests::{Entry, OwedReply};
-use crate::words::words;
+use crate::words::{line, words};
 
 /// The kind of a frame from the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,7 +58,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             self.note_refusal(Refusal::NotMaster);
         }
         if self.refused.is_some() {
-            return self.skip(frame).map(Some);
+            // Other replies may follow in `frame`, and a frame without a whole line is judged again.
+            return line(frame).map(|(first, _)| self.skip(first)).transpose();
         }
         let reply = head.map_or(OwedReply::Servers, |head| head.reply);
         Ok(Some(FrameKind::Answer { reply, is_error }))
@@ -127,13 +128,14 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Drops a refusal or a reply that follows one. These requests are sent to the next server in their original order.
-    fn skip(&mut self, frame: &[u8]) -> Result<FrameKind, RelayEvent> {
+    /// `line` is the first line of the frame.
+    fn skip(&mut self, line: &[u8]) -> Result<FrameKind, RelayEvent> {
         let refused = self.refused.unwrap_or_default();
         let Some((index, entry)) = self.requests.for_server(refused) else {
             return Ok(FrameKind::Refused);
         };
         self.refused = Some(index + 1);
-        if entry.kind.is_repeatable() || frame.starts_with(b"+QUEUED") || did_nothing(frame) {
+        if entry.kind.is_repeatable() || line.starts_with(b"+QUEUED") || did_nothing(line) {
             return Ok(FrameKind::Refused);
         }
         if !matches!(entry.kind, CommandClass::Script | CommandClass::Exec) {
@@ -146,12 +148,11 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 }
 
-/// Whether an answer says that nothing was executed.
-fn did_nothing(answer: &[u8]) -> bool {
-    let beginning = &answer[..answer.len().min(512)];
-    let has = |text: &[u8]| memmem::find(beginning, text).is_some();
+/// Whether the first line of an answer says that nothing was executed.
+fn did_nothing(line: &[u8]) -> bool {
+    let has = |text: &[u8]| memmem::find(line, text).is_some();
     let is_of_script = has(b"script:") || has(b"running script");
-    answer[0] == b'-' && (!is_of_script || refusal(answer).is_some())
+    line.starts_with(b"-") && (!is_of_script || refusal(line).is_some())
 }
 
 fn is_whole(frame: &[u8]) -> bool {

@@ -126,3 +126,23 @@ async fn a_server_that_is_busy_gets_the_session_later() {
     next.send("+OK\r\n+PONG\r\n").await;
     next.expect("GET a\r\n").await;
 }
+
+#[tokio::test]
+async fn refused_requests_are_repeated_however_their_replies_are_cut() {
+    let requests = "INCR a\r\nEXISTS a\r\nINCR b\r\nEVAL x 0\r\n";
+    let replies = "-REDIRECT master:2\r\n:1\r\n-REDIRECT master:2\r\n\
+                   -READONLY You can't write against a read only replica. script: ad06, on @user_script:1.\r\n";
+    for cut in 0..replies.len() {
+        let (mut client, mut server, mut servers) = after(PING, "+PONG\r\n").await;
+        client.send(requests).await;
+        server.expect(requests).await;
+        server.send(&replies[..cut]).await;
+        server.send(&replies[cut..]).await;
+        let mut next = timeout(PATIENCE, servers.recv()).await.unwrap().unwrap();
+        next.expect(PING).await;
+        next.send("+PONG\r\n").await;
+        next.expect(requests).await;
+        next.send(":1\r\n:1\r\n:1\r\n:2\r\n").await;
+        client.expect(":1\r\n:1\r\n:1\r\n:2\r\n").await;
+    }
+}
