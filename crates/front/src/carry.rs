@@ -108,6 +108,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
     /// Relays bytes until the next event.
     async fn next(&mut self, route: &mut watch::Receiver<Route>, writes_wait: bool) -> RelayEvent {
         let leaves = self.has_to_leave(&route.borrow());
+        let seen = route.clone();
+        let is_outdated = || seen.has_changed().unwrap_or(false);
         let mut changed = pin!(route.changed());
         let mut is_told = true;
         poll_fn(|cx| {
@@ -121,7 +123,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
                 // The sender was dropped, so the last route stays in effect.
                 is_told = false;
             }
-            self.relay.poll(cx, writes_wait, leaves)
+            self.relay.poll(cx, writes_wait, leaves, &is_outdated)
         })
         .await
     }

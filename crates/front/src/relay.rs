@@ -4,6 +4,7 @@
 //! keeps only the bytes that it cannot forward at once.
 
 mod judge;
+mod output;
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -11,7 +12,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf as _, BytesMut};
+use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 use tokio_util::io::poll_read_buf;
@@ -221,14 +222,16 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Relays all available bytes. With `writes_wait` it sends no possible write; with `leaves` it sends no request.
+    /// Both were derived from a route, and `is_outdated` says whether there is a newer one.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,
         writes_wait: bool,
         leaves: bool,
+        is_outdated: &impl Fn() -> bool,
     ) -> Poll<RelayEvent> {
         loop {
-            match self.step(cx, writes_wait, leaves) {
+            match self.step(cx, writes_wait, leaves, is_outdated) {
                 Ok(true) => {}
                 Ok(false) => return Poll::Pending,
                 Err(event) => return Poll::Ready(event),
@@ -241,6 +244,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         cx: &mut Context<'_>,
         writes_wait: bool,
         leaves: bool,
+        is_outdated: &impl Fn() -> bool,
     ) -> Result<bool, RelayEvent> {
         let mut moves = self.say(cx)?;
         if !self.back.is_empty() {
@@ -258,6 +262,11 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
         if !self.client_ended && !self.is_backed_up() {
             moves |= self.read_client(cx)?;
+        }
+        // A switchover takes less time than this thread may have waited for a processor. The old master would close the
+        // connection without a refusal, and the write would be unknown.
+        if is_outdated() {
+            return Err(RelayEvent::Changed);
         }
         if !leaves && !self.is_deaf {
             moves |= self.write_server(cx, writes_wait)?;
@@ -446,52 +455,6 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     fn trace(&mut self) {
         if self.requests.peek().is_some_and(|next| next.kind == CommandClass::Untraceable) {
             self.requests.trace_no_more();
-        }
-    }
-
-    /// Sends the front's own replies that are next in request order.
-    fn say(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
-        let mut says = false;
-        while self.refused.is_none()
-            && self.replies.is_between()
-            && let Some(said) = self.requests.take_said()
-        {
-            let reply = said.reply(self.session.is_resp3());
-            self.pass(cx, reply)?;
-            says = true;
-        }
-        if says {
-            self.trace();
-        }
-        Ok(says)
-    }
-
-    /// Writes bytes to the client, and buffers the part that cannot be written now.
-    fn pass(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<(), RelayEvent> {
-        let mut rest = bytes;
-        self.has_to_flush |= !bytes.is_empty();
-        while self.back.is_empty() && !rest.is_empty() {
-            match Pin::new(&mut self.client).poll_write(cx, rest) {
-                Poll::Pending => break,
-                Poll::Ready(Ok(written @ 1..)) => rest = &rest[written..],
-                Poll::Ready(_) => return Err(RelayEvent::Over),
-            }
-        }
-        self.back.extend_from_slice(rest);
-        Ok(())
-    }
-
-    fn write_back(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
-        match Pin::new(&mut self.client).poll_write(cx, &self.back) {
-            Poll::Pending => Ok(false),
-            Poll::Ready(Ok(written @ 1..)) => {
-                self.back.advance(written);
-                if self.back.is_empty() {
-                    self.back = BytesMut::new();
-                }
-                Ok(true)
-            }
-            Poll::Ready(_) => Err(RelayEvent::Over),
         }
     }
 }

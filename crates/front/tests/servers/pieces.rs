@@ -4,6 +4,7 @@ use failover_front::{Front, Route, Settings, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
+use tokio_util::io::InspectReader;
 
 use crate::rig::PATIENCE;
 
@@ -29,15 +30,21 @@ impl Peer {
     }
 }
 
-/// A client that has sent a request and got this reply, its server, and the servers after that one.
-async fn after(request: &str, reply: &str) -> (Peer, Peer, mpsc::UnboundedReceiver<Peer>) {
-    let (opened, mut servers) = mpsc::unbounded_channel();
-    let (_, route) = watch::channel(Route::to_master("master:1"));
+/// A front, and the servers that it connects to.
+fn front(route: watch::Receiver<Route>) -> (Front, mpsc::UnboundedReceiver<Peer>) {
+    let (opened, servers) = mpsc::unbounded_channel();
     let front = Front::new(Settings::default(), route).dial_with(move |_| {
         let (near, far) = duplex(1024);
         let _ = opened.send(Peer(far));
         async { Ok(Stream::Right(Box::new(near))) }
     });
+    (front, servers)
+}
+
+/// A client that has sent a request and got this reply, its server, and the servers after that one.
+async fn after(request: &str, reply: &str) -> (Peer, Peer, mpsc::UnboundedReceiver<Peer>) {
+    let (_, route) = watch::channel(Route::to_master("master:1"));
+    let (front, mut servers) = front(route);
     let (near, far) = duplex(1024);
     tokio::spawn(front.carry(near));
     let mut client = Peer(far);
@@ -145,4 +152,31 @@ async fn refused_requests_are_repeated_however_their_replies_are_cut() {
         next.send(":1\r\n:1\r\n:1\r\n:2\r\n").await;
         client.expect(":1\r\n:1\r\n:1\r\n:2\r\n").await;
     }
+}
+
+#[tokio::test]
+async fn a_write_that_was_being_read_during_a_change_goes_to_the_new_master() {
+    let (route, known) = watch::channel(Route::to_master("master:1"));
+    let (front, mut servers) = front(known);
+    let (near, far) = duplex(1024);
+    // As if the thread had waited for a processor right after it read the write.
+    tokio::spawn(front.carry(InspectReader::new(near, move |read: &[u8]| {
+        if read.starts_with(b"INCR") {
+            route.send_replace(Route::to_master("master:2"));
+        }
+    })));
+    let mut client = Peer(far);
+    client.send(PING).await;
+    let mut old = servers.recv().await.unwrap();
+    old.expect(PING).await;
+    old.send("+PONG\r\n").await;
+    client.expect("+PONG\r\n").await;
+    client.send("INCR a\r\n").await;
+    let mut sent = String::new();
+    timeout(PATIENCE, old.0.read_to_string(&mut sent)).await.unwrap().unwrap();
+    assert_eq!(sent, "");
+    let mut new = servers.recv().await.unwrap();
+    new.expect(PING).await;
+    new.send("+PONG\r\n").await;
+    new.expect("INCR a\r\n").await;
 }
