@@ -161,7 +161,8 @@ fn hooks_that_hang_hold_up_no_failover_of_three_nodes() {
     let name = group.master.addr();
     let pager = Webhook::start(Answer::Nothing);
     let (_dir, config) = config_with(&pager);
-    let hangs = Script::new("sleep 600 & wait");
+    // It ends with its node, which is killed at the end and cannot stop it.
+    let hangs = Script::new("while kill -0 $PPID; do sleep 1; done");
     let args = [
         config,
         hangs.flag("before_failover_script"),
