@@ -1,151 +1,96 @@
-//! One group: its events, its diagnosis and the actions that follow.
+//! One group: what is known of it, and which procedure acts on that.
 //!
-//! Every event ends in `Group::step`, the only decision table. It runs on every node; only the leader proposes and commands.
+//! Every event updates the `Knowledge`, and ends in `Group::step`. That runs on every node. On the leader it goes on to
+//! `Lead::act`, the only decision table, which lets one of the `procedures` look at the group and write into a `Plan`.
+//!
 //! A server is changed in this order: the leader proposes the change, the broker commits it, the leader commands the server
 //! and proposes the result. The record therefore shows a new leader how far the previous one got.
 //!
 //! # A failover, function by function
 //!
-//! 1. The connection to the master ends, and the next one is refused. [`Group::ended`] and [`Group::probed`] (`probing.rs`)
-//!    receive these events; the replicas are probed at the same time.
-//! 2. `Group::step` finds that this node sees the master dead: `sees_dead` in `death.rs`.
-//! 3. `consider_failover` (`failover/doubt.rs`) asks the other voters and the replicas, until no objection remains.
-//! 4. `elect_and_vet` (`failover/vet.rs`) chooses the most advanced replica and asks the hooks. [`Group::vetted`] receives
-//!    their answer, and proposes the failover under a new epoch.
-//! 5. [`Group::committed`] (`commits.rs`) receives the decision. `drive_promotion` (`failover/promote.rs`) checks that the
-//!    master is still dead (`failover/due.rs`), and commands the promotion.
-//! 6. [`Group::commanded`] (`commands.rs`) receives the result of the command. `propose_new_master` (`candidate.rs`)
-//!    proposes it; when that is committed, clients and hooks are notified.
-//! 7. `drive_repointing` (`repoint.rs`) points the other replicas at the new master, and `finish_change` closes
-//!    the change.
-//!
-//! A switchover (`switchover.rs`) and a repair (`repair.rs`) work the same way: one function begins the change, another
-//! continues it at each step of the group, and `commands.rs` delivers the results of its commands.
+//! 1. The connection to the master ends, and the next one is refused. [`Group::ended`] and [`Group::probed`] receive these
+//!    events; the replicas are probed at the same time.
+//! 2. `Lead::begin` finds that this node sees the master dead: `See::sees_dead`.
+//! 3. `Failover::consider` asks the other voters and the replicas, until no objection remains.
+//! 4. `Failover::elect_and_vet` chooses the most advanced replica and asks the hooks. `Failover::vetted` receives their answer,
+//!    and proposes the failover under a new epoch.
+//! 5. [`Group::committed`] receives the decision. `Lead::continue_change` finds it in the record, and `Failover::promote`
+//!    checks that the master is still dead, and commands the promotion.
+//! 6. [`Group::commanded`] receives the result. `Plan::propose_new_master` proposes it; when that is committed, clients and
+//!    hooks are notified.
+//! 7. `Repoint::look` points the other replicas at the new master, and closes the change.
 
 use std::sync::Arc;
 
-use crate::addr::Addr;
+use crate::knowledge::Knowledge;
+use crate::knowledge::death::SeenDeath;
+use crate::mutation::Mutation;
 use crate::node::{GroupName, Leadership};
-use crate::notice::What;
+use crate::plan::commands::Owner;
+use crate::plan::{Orders, Plan};
 use crate::policy::Policy;
-use crate::record::{GroupEntry, Kind, Phase, Revision};
-use crate::time::{Time, first};
-use crate::watch::Watch;
+use crate::procedures::failover::Failover;
+use crate::procedures::fencing::Fencing;
+use crate::procedures::learn::{Learning, register};
+use crate::procedures::pause::Pause;
+use crate::procedures::repair::Repair;
+use crate::procedures::replicas::ReplicaReports;
+use crate::procedures::repoint::Repoint;
+use crate::procedures::request::OpenRequest;
+use crate::procedures::switchover::Switchover;
+use crate::record::outbox::Deliveries;
+use crate::record::{GroupEntry, Kind, Phase, Revision, Saga};
+use crate::time::Time;
 
-// The state of a group: each file owns one type.
-mod backoff;
-mod brakes;
-mod candidate;
-mod commands;
-mod conclusion;
-mod context;
-mod lead;
-mod member;
-mod output;
-mod record;
-mod reign;
-mod settings;
-mod term;
-mod watches;
-mod work;
-
-// Events that arrive.
+// The events that arrive.
 mod commits;
-mod probing;
-mod request;
-
-// Conclusions about the servers.
-mod adoption;
-mod amounts;
-mod contest;
-mod copies;
-mod corroborate;
-mod death;
-mod drift;
-mod elect;
-mod identity;
-mod learn;
-mod lineage;
-mod names;
-mod quorum;
-mod readings;
-mod restart;
-mod rules;
-mod second_master;
-mod settled;
-mod strangers;
-
-// The procedures of the leader. None of them calls another.
-mod failover;
-mod fencing;
-mod pause;
-mod repair;
-mod repoint;
-mod switchover;
-
-// Reports to operators and hooks.
-mod diagnose;
-mod diagnosis;
 mod hooks;
+mod lead;
+mod probing;
+mod requests;
+mod voting;
+
+// What operators see.
 mod notices;
-mod replicas;
 mod view;
 
-use brakes::Brakes;
-use commands::Commands;
+pub use crate::knowledge::context::Context;
+pub use crate::knowledge::diagnosis::Diagnosis;
 pub(crate) use commits::Uncommitted;
-use conclusion::Conclusion;
-pub use context::Context;
-use context::Leading;
-use copies::Copies;
-use death::SeenDeath;
-pub use diagnosis::Diagnosis;
-use lead::Lead;
-use member::Members;
-use output::GroupOutput;
 use probing::Probing;
-use record::RecordedGroup;
-use reign::Reign;
-pub(crate) use request::{ChangeKind, RequestedChange};
-use settings::GroupPolicy;
-use term::Term;
-pub(crate) use watches::Watches;
-use work::{Alarm, Work};
+use voting::Suspicion;
 
 /// One guarded group.
-///
-/// Each field has its own type, and only the file of that type changes its contents.
 #[derive(Debug)]
 pub struct Group {
-    name: GroupName,
-    /// The effective policy: the configuration, plus the settings that were changed on request.
-    policy: GroupPolicy,
-    /// What the nodes agree on.
-    record: RecordedGroup,
-    /// What this node sees of each instance.
-    watches: Watches,
-    /// What this node remembers of each instance.
-    members: Members,
-    /// Full copies, for servers that do not detect by themselves that they need one.
-    copies: Copies,
-    /// What this node has learned about the recorded master since it became the master.
-    reign: Reign,
-    /// Conditions that temporarily forbid a new failover.
-    brakes: Brakes,
-    /// The present leadership, and what the other nodes see under it.
-    term: Term,
+    /// What this node knows.
+    knowledge: Knowledge,
     /// What this node does while it leads.
     lead: Lead,
-    /// This node's commands in flight.
-    commands: Commands,
-    /// The current diagnosis.
-    conclusion: Conclusion,
-    /// When the group is evaluated again if no event arrives.
-    alarm: Alarm,
+    /// What it has asked for, and is waiting for.
+    orders: Orders,
     /// Whether the instances are probed, and when their answers are worth a decision.
     probing: Probing,
-    /// The actions that the driver has to carry out.
-    output: GroupOutput,
+    /// What this node has told the other nodes about a master in trouble.
+    suspicion: Suspicion,
+    /// The events that the leader has delivered to hooks.
+    deliveries: Deliveries,
+}
+
+/// The procedures of the leader. None of them calls another.
+#[derive(Debug, Default)]
+struct Lead {
+    // Of these three, one runs at a time. Each proposal stops it; the record says where to go on.
+    failover: Failover,
+    repoint: Repoint,
+    repair: Repair,
+    // These keep their state through proposals.
+    switchover: Switchover,
+    request: OpenRequest,
+    fencing: Fencing,
+    pause: Pause,
+    learning: Learning,
+    replicas: ReplicaReports,
 }
 
 impl Group {
@@ -157,92 +102,26 @@ impl Group {
         entry: Arc<GroupEntry>,
         revision: Revision,
     ) -> Self {
-        let watches = entry
-            .instances
-            .keys()
-            .map(|addr| (addr.clone(), Watch::new(now, addr, &policy)))
-            .collect();
+        let mut orders = Orders::default();
+        orders.note_news(true);
         Self {
-            name,
-            policy: GroupPolicy::new(policy, &entry),
-            record: RecordedGroup::new(now, entry, revision),
-            watches,
-            members: Members::default(),
-            copies: Copies::default(),
-            reign: Reign::begin(now),
-            brakes: Brakes::default(),
-            term: Term::begin(now),
+            knowledge: Knowledge::new(now, name, policy, entry, revision),
             lead: Lead::default(),
-            commands: Commands::default(),
-            conclusion: Conclusion::new(now),
-            alarm: Alarm::default(),
+            orders,
             probing: Probing::new(now),
-            output: GroupOutput::new(),
+            suspicion: Suspicion::default(),
+            deliveries: Deliveries::default(),
         }
     }
 
     /// The committed entry.
     pub fn entry(&self) -> &GroupEntry {
-        &self.record
+        &self.knowledge.record
     }
 
     /// The revision of the committed entry.
     pub fn revision(&self) -> Revision {
-        self.record.revision()
-    }
-
-    /// Whether anything other than ages changed since the last call.
-    pub fn take_changed(&mut self) -> bool {
-        self.output.take_news()
-    }
-
-    /// Time passed. Spurious calls are harmless.
-    pub fn handle_timeout(&mut self, ctx: &Context<'_>) {
-        let mut changed = false;
-        let mut turned = Vec::new();
-        for (addr, watch) in &mut self.watches {
-            if watch.timeout(&self.policy) > ctx.now {
-                continue;
-            }
-            let before = (watch.shown_state(), watch.since());
-            watch.share_looks(ctx.crowd, &self.policy);
-            changed |= watch.update(ctx.now, &self.policy);
-            if watch.shown_state() != before.0 {
-                turned.push((addr.clone(), before));
-            }
-        }
-        for (addr, before) in turned {
-            self.announce_state(ctx.now, &addr, before);
-        }
-        self.output.note_news(changed);
-        if changed {
-            self.react(ctx);
-        } else if self.work_timeout().is_some_and(|at| at <= ctx.now) {
-            self.step(ctx);
-        }
-        self.send_due_probes(ctx);
-    }
-
-    /// When `handle_timeout` wants to be called next.
-    pub fn poll_timeout(&self) -> Option<Time> {
-        first([self.probe_timeout(), self.work_timeout()])
-    }
-
-    /// What this node sees of the recorded master.
-    fn master(&self) -> Option<&Watch> {
-        self.watches.get(&self.record.master)
-    }
-
-    /// What this node sees of all instances except the recorded master.
-    fn others(&self) -> impl DoubleEndedIterator<Item = (&Addr, &Watch)> {
-        self.watches.except(&self.record.master)
-    }
-
-    /// Forgets the operations in progress, which belonged to the old term. The record says where to continue.
-    fn begin_term(&mut self, now: Time) {
-        (self.term, self.lead) = (Term::begin(now), Lead::default());
-        self.commands.leadership_changed();
-        self.copies.leadership_changed();
+        self.knowledge.record.revision()
     }
 
     /// Evaluates the group after an event.
@@ -251,191 +130,201 @@ impl Group {
         self.step(ctx);
     }
 
-    /// The only decision table: updates the known state, takes the actions that are due, and updates the diagnosis.
+    /// Updates what is known, takes the actions that are due, and updates the diagnosis.
     fn step(&mut self, ctx: &Context<'_>) {
         self.probing.note_decision(ctx.now);
-        self.brakes.expire(ctx.now);
-        self.lead.unblock(ctx.now);
-        if !self.manners().finds_common {
-            self.watches.note_standstills(&self.record.master);
-        }
-        self.note_settled();
-        self.note_keys_left();
-        self.check_restart(ctx);
-        self.note_second_masters();
+        self.orders.begin_step(ctx.now);
+        self.orders.note_news(self.knowledge.update(ctx));
         self.share_suspicion(ctx);
-        self.conclusion.note_idle(None);
-        self.drop_late_request(ctx);
-        self.alarm.clear();
-        let because = match &ctx.leading() {
-            Some(ctx) => self.act(ctx),
-            None => Some(self.follow_leader(ctx)),
-        };
+        self.lead.expire(&self.knowledge.see(ctx), &mut self.orders);
+        let because = self.run(ctx, Lead::act).unwrap_or_else(|| Some(self.lead.stand_by(ctx)));
         self.record_deliveries(ctx);
-        if !self.record.roles_are_changing() && self.record.leaving.is_none() {
-            self.conclude(ctx);
-        }
-        self.conclude_idle(ctx.now, because);
+        self.conclude(ctx, because);
         self.send_due_probes(ctx);
     }
 
-    /// This node is not the leader. Returns a sentence that says so.
-    fn follow_leader(&mut self, ctx: &Context<'_>) -> String {
-        self.conclusion.end_dissent();
-        match ctx.leadership {
-            Leadership::Follower { leader } => {
-                format!("{leader} is the leader; this node only monitors")
-            }
-            Leadership::Leader(_) | Leadership::None => {
-                "no leader is known; this node only monitors".to_owned()
-            }
+    /// Lets procedures look at the group, and carries out their plan. Does nothing unless this node is the leader.
+    fn run<T>(
+        &mut self,
+        ctx: &Context<'_>,
+        look: impl FnOnce(&mut Lead, &mut Plan<'_>) -> T,
+    ) -> Option<T> {
+        let see = self.knowledge.see(ctx);
+        let mut plan = Plan::new(&see, &mut self.orders)?;
+        let result = look(&mut self.lead, &mut plan);
+        if plan.is_proposing() {
+            self.lead.stop_all(&mut plan);
         }
+        for note in plan.into_notes() {
+            self.knowledge.note(ctx.now, note);
+        }
+        Some(result)
     }
+}
 
-    /// Takes the next action, unless it is forbidden or waits for an answer. Returns the reason if no action is taken.
-    fn act(&mut self, ctx: &Leading<'_>) -> Option<String> {
+impl Lead {
+    /// The decision table. Takes the next action, unless it is forbidden or waits for an answer. Returns the reason if no
+    /// action is taken.
+    fn act(&mut self, plan: &mut Plan<'_>) -> Option<String> {
+        let see = plan.see;
         // The wait for a fencing command must time out on every path below.
-        self.wait_for_fence(ctx);
-        if self.lead.blocked().is_none() && self.drive_leaving(ctx) {
+        self.fencing.awaits_result(plan);
+        let blocked = plan.blocked().map(|(_, why)| why.clone());
+        if blocked.is_none() && see.record.leaving.is_some() {
+            self.stop_all(plan);
+            self.fencing.leave(plan);
             return None;
         }
-        if let Some(why) = self.keep_halted(ctx) {
-            return Some(why);
+        let halted = see.record.describe_halt();
+        if halted.is_some() && !see.policy.has(Mutation::HaltIgnored) {
+            self.stop_all(plan);
+            if blocked.is_none() && !plan.is_proposing() {
+                self.only_learn(plan);
+            }
+            return halted;
         }
-        if let Some((_, why)) = self.lead.blocked() {
-            return Some(why.clone());
+        if blocked.is_some() {
+            return blocked;
         }
-        if let Some(why) = self.keep_paused(ctx) {
-            return Some(why);
+        let paused = Pause::reason(plan);
+        if plan.is_proposing() {
+            return paused;
         }
-        if self.wait_for_answer(ctx) {
+        if paused.is_some() {
+            self.stay_paused(plan);
+            return paused;
+        }
+        if self.failover.awaits_hooks(plan) {
             return None;
         }
-        self.stop_second_masters(ctx);
-        match self.record.saga.as_ref().map(|saga| (saga.history.kind, saga.phase)) {
-            Some((kind, phase)) => self.continue_change(ctx, kind, phase),
-            None => self.begin(ctx),
+        self.repair.stop_second_masters(plan);
+        match &see.record.saga {
+            Some(saga) => self.continue_change(plan, saga),
+            None => self.begin(plan),
         }
     }
 
     /// Chooses the procedure that continues the open change, which another leader may have begun.
-    fn continue_change(&mut self, ctx: &Leading<'_>, kind: Kind, phase: Phase) -> Option<String> {
-        match (kind, phase) {
+    fn continue_change(&mut self, plan: &mut Plan<'_>, saga: &Saga) -> Option<String> {
+        match (saga.history.kind, saga.phase) {
+            (Kind::Failover | Kind::ManualFailover, Phase::Decided) => {
+                self.turn_to(plan, Owner::Failover);
+                self.failover.promote(plan, saga);
+            }
+            (Kind::Failover | Kind::ManualFailover | Kind::Switchover, Phase::Promoted) => {
+                self.turn_to(plan, Owner::Repoint);
+                if saga.history.kind == Kind::Switchover {
+                    // The writes on the old master are still paused.
+                    self.switchover.look(plan, saga);
+                }
+                self.repoint.look(plan);
+            }
+            (Kind::Failover | Kind::ManualFailover | Kind::Switchover, _) => {
+                self.stop_all(plan);
+                self.switchover.look(plan, saga);
+            }
             // The last two kinds are complete as soon as they are decided, so they never occur here.
             (Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent, _) => {
-                self.drive_repair(ctx);
-            }
-            (Kind::Failover | Kind::ManualFailover, Phase::Decided) => self.drive_promotion(ctx),
-            (Kind::Failover | Kind::ManualFailover, Phase::Promoted) => self.drive_repointing(ctx),
-            (Kind::Switchover, Phase::Decided) | (_, Phase::Demoting | Phase::Undoing) => {
-                self.drive_switchover(ctx);
-            }
-            (Kind::Switchover, Phase::Promoted) => {
-                // The writes on the old master are still paused.
-                self.drive_switchover(ctx);
-                self.drive_repointing(ctx);
+                self.turn_to(plan, Owner::Repair);
+                self.repair.look(plan, &saga.target);
             }
         }
-        let waits = self.lead.work().doubt().is_some();
-        self.conclusion.dissent().filter(|_| waits).map(|dissent| dissent.why().to_owned())
+        let waits = self.failover.is_doubting() && !plan.is_proposing();
+        self.failover.dissent().filter(|_| waits).map(|dissent| dissent.why().to_owned())
     }
 
     /// Begins a change, if one is needed.
-    fn begin(&mut self, ctx: &Leading<'_>) -> Option<String> {
-        if !self.record.confirmed {
-            self.register(ctx);
-            return Some(
-                "the master has never reported to be a master, so the members of the group are unknown"
-                    .to_owned(),
-            );
+    fn begin(&mut self, plan: &mut Plan<'_>) -> Option<String> {
+        let see = plan.see;
+        self.turn_to(plan, Owner::Failover);
+        if !see.record.confirmed {
+            register(plan);
+            return Some("the master has never reported to be a master, so the members of the group are unknown".to_owned());
         }
-        if self.lead.request.is_open() && self.consider_request(ctx) {
-            if let Some((doubt, until)) = self.lead.work().doubt().zip(self.request_due()) {
+        if self.request.look(plan) {
+            match self.request.timeout() {
                 // The master is checked again when the request is decided.
-                self.lead.work_mut().doubt_until(until.max(doubt.again_at()));
+                Some(until) => self.failover.doubt_at_least_until(until),
+                None => self.failover.overrule(),
             }
             return None;
         }
-        if self.master_is_asked_again() {
-            self.lead.work_mut().doubt_until(ctx.now + self.policy.check_interval);
+        if see.master_is_asked_again() {
+            self.failover.doubt_until(see.now + see.policy.check_interval);
             return Some("this node was paused; checking the master again".to_owned());
         }
-        match self.sees_dead(ctx.now) {
-            Some(seen) => self.replace_master(ctx, &seen),
-            None => self.maintain(ctx),
+        match see.sees_dead() {
+            Some(seen) => self.replace_master(plan, seen),
+            None => self.maintain(plan),
         }
     }
 
     /// Handles a master that this node considers dead.
-    fn replace_master(&mut self, ctx: &Leading<'_>, seen: &SeenDeath) -> Option<String> {
+    fn replace_master(&mut self, plan: &mut Plan<'_>, seen: SeenDeath) -> Option<String> {
         // Learn from the replicas before the election: the master may have begun a new replication history since it was last
         // read, and only they can still report that.
-        if self.learn(ctx) {
+        if self.learning.look(plan) {
             return Some(
                 "the replication history that the replicas report is recorded first".to_owned(),
             );
         }
-        let because = self.consider_failover(ctx, seen);
+        let because = self.failover.consider(plan, seen);
         // Only this node is cut off from the master. That must not delay the repair of a second master that returns.
-        if self.conclusion.dissent().is_some()
-            && self.reached_by(ctx.now, &self.record.master).is_some()
+        if self.failover.dissent().is_some()
+            && plan.see.reached_by(&plan.see.record.master).is_some()
         {
-            self.consider_repair(ctx);
+            self.repair.consider(plan);
         }
         because
     }
 
-    /// Repairs other faults, one at a time, while the master is not dead.
-    fn maintain(&mut self, ctx: &Leading<'_>) -> Option<String> {
-        self.turn_to(Work::Idle);
-        self.conclusion.end_dissent();
-        if self.watches.serving(&self.record.master).is_some() {
-            self.brakes.release();
+    /// Repairs other faults while the master is not dead. Once one procedure has proposed something, the others wait.
+    fn maintain(&mut self, plan: &mut Plan<'_>) -> Option<String> {
+        self.stop_all(plan);
+        self.failover.end_dissent();
+        if plan.see.watches.serving(&plan.see.record.master).is_some() {
+            self.failover.release();
         }
-        if let Some(why) = self.consider_deposed(ctx) {
-            self.note_replicas(ctx);
-            return Some(why).filter(|_| self.lead.work().is_idle());
+        if let Some(why) = self.repair.consider_master(plan) {
+            self.replicas.look(plan);
+            return Some(why).filter(|_| !plan.is_proposing());
         }
-        if self.lead.work().is_proposing() || self.learn(ctx) {
+        if plan.is_proposing() || self.learning.look(plan) {
             return None;
         }
-        let because = self.consider_repair(ctx);
-        self.consider_fencing(ctx);
-        self.note_replicas(ctx);
+        let because = self.repair.consider(plan);
+        self.fencing.look(plan);
+        self.replicas.look(plan);
         because
     }
 
-    /// Records why no action is taken although the group is unhealthy.
-    fn conclude_idle(&mut self, now: Time, because: Option<String>) {
-        let diagnosis = self.conclusion.diagnosis();
-        if diagnosis == Diagnosis::Healthy {
-            return;
-        }
-        let work = self.lead.work();
-        let is_idle = (work.is_idle() || work.doubt().is_some()) && self.record.saga.is_none();
-        let by_itself = || diagnosis.why_idle().filter(|_| is_idle).map(str::to_owned);
-        let flapping = || self.brakes.describe_flapping(now, &self.policy).filter(|_| is_idle);
-        let because = because.or_else(by_itself).or_else(flapping);
-        self.conclusion.note_idle(because);
+    /// This node is not the leader. Returns a sentence that says so.
+    fn stand_by(&mut self, ctx: &Context<'_>) -> String {
+        self.failover.end_dissent();
+        let who = match ctx.leadership {
+            Leadership::Follower { leader } => format!("{leader} is the leader"),
+            Leadership::Leader(_) | Leadership::None => "no leader is known".to_owned(),
+        };
+        format!("{who}; this node only monitors")
     }
 
-    /// Diagnoses the group, and publishes the diagnosis if it changed.
-    fn conclude(&mut self, ctx: &Context<'_>) {
-        if self.master_is_asked_again() {
-            return;
+    /// Drops any prepared work, and changes no server until the pause ends.
+    fn stay_paused(&mut self, plan: &mut Plan<'_>) {
+        self.stop_all(plan);
+        self.failover.end_dissent();
+        self.repair.forget_drifts();
+        if !self.pause.look(plan) {
+            self.only_learn(plan);
         }
-        let assessment = diagnose::diagnose(self, ctx);
-        let diagnosis = assessment.diagnosis;
-        if diagnosis == self.conclusion.diagnosis() {
-            return;
+    }
+
+    /// Keeps learning about the instances of a halted or paused group, so that a master that restarted meanwhile is
+    /// recognised when the group is resumed.
+    fn only_learn(&mut self, plan: &mut Plan<'_>) {
+        if !plan.see.record.confirmed {
+            register(plan);
+        } else if plan.see.sees_dead().is_none() && !self.learning.look(plan) {
+            self.replicas.look(plan);
         }
-        let reason = assessment.reason();
-        self.output.note_news(true);
-        let what = What::Diagnosed {
-            name: diagnosis.name().to_owned(),
-            healthy: diagnosis == Diagnosis::Healthy,
-        };
-        self.publish(ctx.now, what, format!("{}: {reason}", diagnosis.name()));
-        self.conclusion.conclude(ctx.now, diagnosis, reason);
     }
 }

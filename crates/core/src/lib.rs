@@ -46,6 +46,7 @@
 //! ```
 //!
 //! Reading order: [`event`] and [`action`], then [`group`], whose first page leads through a failover function by function.
+//! Below it are `procedures.rs` (what the leader does), `plan.rs` (how it acts) and `knowledge.rs` (what it reads).
 //! [`fleet`] has many groups; [`watch`] turns probes into *up* and *down* for one instance; [`record`] is what nodes agree on;
 //! [`policy`] has every number; `schedule.rs` explains when instances are probed.
 
@@ -58,14 +59,17 @@ mod formats;
 pub mod group;
 pub mod instance;
 pub mod journal;
+mod knowledge;
 mod limits;
 pub mod mutation;
 mod named;
 pub mod node;
 pub mod notice;
 mod owners;
+mod plan;
 mod policies;
 pub mod policy;
+mod procedures;
 pub mod record;
 #[cfg(test)]
 mod sample;

@@ -1,8 +1,17 @@
 //! Small examples for unit tests of this crate.
 
+use std::collections::BTreeSet;
+
 use crate::addr::Addr;
 use crate::event::{Health, Probed};
 use crate::instance::{Facts, Flavor, Link, ReplicationId, Role};
+use crate::knowledge::context::Context;
+use crate::knowledge::watches::Watches;
+use crate::knowledge::{Knowledge, See};
+use crate::node::{GroupName, Leadership, NodeId};
+use crate::owners::Owners;
+use crate::policy::Policy;
+use crate::record::GroupEntry;
 use crate::time::Time;
 
 pub(crate) fn addr(port: u16) -> Addr {
@@ -53,4 +62,30 @@ pub(crate) fn replica(asked_at: Time, of: &Addr, link: Link) -> Facts {
 
 pub(crate) fn reply(facts: Facts) -> Probed {
     Probed::Replied { health: Health::Fine, facts: Some(Box::new(facts)), socket: None }
+}
+
+/// Looks at a group as a single node that knows only this.
+pub(crate) fn with_see<T>(
+    now: Time,
+    entry: &GroupEntry,
+    watches: &Watches,
+    policy: &Policy,
+    look: impl FnOnce(&See<'_>) -> T,
+) -> T {
+    let name = GroupName::from(&entry.master);
+    let mut knowledge = Knowledge::new(at(0), name, policy.clone().into(), entry.clone().into(), 1);
+    knowledge.watches = watches.clone();
+    let ctx = Context {
+        now,
+        me: &NodeId::new("a"),
+        leadership: &Leadership::None,
+        led: true,
+        voters: &[],
+        absent: &[],
+        owners: &Owners::default(),
+        crowd: 0,
+        rushes: false,
+        merging: &BTreeSet::new(),
+    };
+    look(&knowledge.see(&ctx))
 }

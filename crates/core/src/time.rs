@@ -143,6 +143,18 @@ pub fn millis(duration: Duration) -> f64 {
     (f64::from(secs) * 1_000_000.0 + f64::from(duration.subsec_micros())) / 1000.0
 }
 
+/// How long ago something was, for sentences.
+pub(crate) fn ago(now: Time, then: Time) -> String {
+    describe_age(now.since(then))
+}
+
+pub(crate) fn describe_age(age: Duration) -> String {
+    match age.as_secs() {
+        0..10 => format!("{:.0} ms", millis(age)),
+        secs => format!("{secs} s"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -106,13 +106,13 @@ fn the_state_of_a_group_has_owners() {
     let sources: Vec<String> =
         files().filter(|file| file.starts_with(&folder)).map(|file| read(&file)).collect();
     let body_of = |name: &str| {
-        let start = format!(" struct {name} {{\n");
+        let start = format!("struct {name} {{\n");
         sources.iter().find_map(|text| Some(text.split_once(&start)?.1.split_once("\n}")?.0))
     };
-    // The fields that others can reach, by their types. Other files of the group reach all of its own.
+    // The fields that others can reach, by their types. The files of `group/` reach all of those that `group.rs` declares.
     let open_fields = |name: &str, body: &str| -> Vec<String> {
         let lines = body.lines().map(str::trim).filter(|line| !line.starts_with("//"));
-        let open = lines.filter(|line| line.starts_with("pub") || name == "Group");
+        let open = lines.filter(|line| line.starts_with("pub") || matches!(name, "Group" | "Lead"));
         let types = open.filter_map(|line| line.trim_end_matches(',').split_once(": "));
         types.map(|(_, kind)| kind.to_owned()).collect()
     };
@@ -123,7 +123,7 @@ fn the_state_of_a_group_has_owners() {
         if let Some(body) = body_of(&owner) {
             owners.extend(open_fields(&owner, body));
         } else {
-            let closed = format!(" struct {owner}(");
+            let closed = format!("struct {owner}(");
             let is_closed = |text: &String| {
                 text.split_once(&closed).is_some_and(|(_, field)| !field.starts_with("pub"))
             };
@@ -133,29 +133,40 @@ fn the_state_of_a_group_has_owners() {
     assert!(judged > 15, "only {judged} types");
 }
 
-/// What two procedures need belongs in a file below them, and only `group.rs` decides which one runs.
+/// `knowledge` only reads, `plan` is the only way to act, and only `group.rs` decides which procedure runs. What two
+/// procedures need belongs below them.
 #[test]
-fn no_procedure_calls_another() {
-    let folder = Path::new(ROOT).join("crates/core/src/group");
-    let names = ["failover", "fencing", "pause", "repair", "repoint", "switchover"];
-    let procedures = names.map(|name| {
-        let own = files().filter(|file| file.with_extension("").starts_with(folder.join(name)));
-        (name, own.map(|file| read(&file)).collect::<String>())
-    });
-    for (name, text) in &procedures {
-        let blocks = text.split("\nimpl Group {").skip(1).filter_map(|rest| rest.split_once("\n}"));
-        let functions = blocks.flat_map(|(block, _)| block.split(" fn ").skip(1));
-        let mut uses: Vec<String> = functions
-            .filter_map(|rest| Some(format!("self.{}(", rest.split_once('(')?.0)))
-            .collect();
-        assert!(!uses.is_empty(), "{name} has no functions");
-        uses.push(format!("::{name}::"));
-        for (other, text) in procedures.iter().filter(|(other, _)| other != name) {
-            let code: String = text.split_whitespace().collect();
-            let found = uses.iter().find(|used| code.contains(*used));
-            assert_eq!(found, None, "{other} uses this of {name}");
+fn each_layer_of_a_group_uses_only_those_below() {
+    let layers = ["knowledge", "plan", "procedures", "group", "fleet"];
+    for (at, layer) in layers.iter().enumerate() {
+        let code = code_of(layer);
+        for above in &layers[at + 1..] {
+            assert!(!code.contains(&format!("crate::{above}")), "{layer} uses {above}");
         }
+        let acts = code.contains("Action::Command") || code.contains("Action::Propose");
+        assert_eq!(
+            acts,
+            matches!(*layer, "plan" | "fleet"),
+            "whether {layer} commands or proposes"
+        );
     }
+    assert!(!code_of("procedures").contains("crate::procedures"), "a procedure uses another");
+    for file in
+        files().filter(|file| file.starts_with(Path::new(ROOT).join("crates/core/src/procedures")))
+    {
+        let is_top = file.parent().is_some_and(|folder| folder.ends_with("procedures"));
+        let way_out = if is_top { "super::" } else { "super::super::" };
+        assert!(!read(&file).contains(way_out), "{} uses another procedure", file.display());
+    }
+}
+
+/// A module of the core with all its files, without comments.
+fn code_of(module: &str) -> String {
+    let folder = Path::new(ROOT).join("crates/core/src").join(module);
+    let own = files().filter(|file| file.with_extension("").starts_with(&folder));
+    let text: String = own.map(|file| read(&file)).collect();
+    assert!(!text.is_empty(), "there is no {module}");
+    text.lines().filter(|line| !line.trim_start().starts_with("//")).collect()
 }
 
 /// Every text that we write by hand.

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use super::{Fleet, Purpose};
 use crate::addr::Addr;
 use crate::event::{Answer, GroupSpec, Refusal, RefusalCode, Request, RequestId, Tunable};
-use crate::group::{ChangeKind, Group, RequestedChange, Uncommitted};
+use crate::group::{Group, Uncommitted};
 use crate::limits::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
 use crate::node::GroupName;
+use crate::procedures::request::{ChangeKind, RequestedChange};
 use crate::record::{Change, GivenRule, GroupEntry, Known, Status};
 use crate::time::Time;
 

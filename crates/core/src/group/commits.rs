@@ -2,16 +2,15 @@
 
 use std::sync::Arc;
 
-use super::work::Work;
-use super::{Context, Group};
+use super::{Context, Group, notices};
 use crate::action::Action;
+use crate::knowledge::term::Term;
 use crate::node::NodeId;
 use crate::record::{GroupEntry, HistoryEntry, Revision, Status};
 use crate::time::Time;
-use crate::watch::Watch;
 
 /// How sure it is that a proposal was not committed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Uncommitted {
     /// It will never be committed.
     Certainly,
@@ -29,7 +28,7 @@ impl Group {
         entry: &GroupEntry,
         history: &[Arc<HistoryEntry>],
     ) {
-        self.brakes.recall(now, me, entry, history);
+        self.knowledge.failovers.recall(now, me, entry, history);
     }
 
     /// A change of this group was committed.
@@ -41,40 +40,33 @@ impl Group {
         revision: Revision,
         history: Option<&HistoryEntry>,
     ) {
-        let before = self.record.commit(ctx, entry, revision);
-        if self.lead.work().is_proposing() {
-            // The pending proposal was either this commit, or has an outdated revision and will never be committed.
-            self.turn_to(Work::Idle);
+        let before = self.knowledge.record.commit(ctx, Arc::clone(&entry), revision);
+        self.knowledge.failovers.note_commit(ctx.now, &before, &entry);
+        self.knowledge.note_entry(ctx.now, &before);
+        // During a rush the regular probe is soon enough, because the leader read the role at the promotion.
+        if entry.master != before.master && !ctx.rushes {
+            self.knowledge.watches.ask(&entry.master, ctx.now, ctx.now);
         }
-        self.brakes.note_commit(ctx.now, &before, &self.record);
-        if self.record.status == Status::Active && before.status != Status::Active {
-            self.brakes.release();
+        // The pending proposal was either this commit, or has an outdated revision and will never be committed.
+        self.orders.proposal.end();
+        if entry.status == Status::Active && before.status != Status::Active {
+            self.lead.failover.release();
         }
-        self.copies.committed(&before, &self.record);
-        if self.record.saga.is_none() {
-            self.end_switchover();
+        if entry.saga.is_none() {
+            self.lead.switchover.end(&mut self.orders);
         }
-        if self.record.master != before.master {
-            self.members.forget_settled();
-            self.reign.succeed(ctx.now);
-            // During a rush the regular probe is soon enough, because the leader read the role at the promotion.
-            if !ctx.rushes
-                && let Some(watch) = self.watches.get_mut(&self.record.master)
-            {
-                watch.ask(ctx.now, ctx.now);
-            }
+        if entry.epoch != before.epoch {
+            self.lead.failover.decided(entry.epoch, mine.is_some());
+            self.lead.switchover.decided(entry.epoch, mine.is_some());
         }
-        if self.record.epoch != before.epoch {
-            self.lead.candidate.decided(self.record.epoch, mine.is_some());
-        }
-        self.follow_entry(ctx);
+        self.follow_record(ctx);
         // Hook events are handed out first, so that a program that stops after the other notices can rely on them.
         self.tell_hooks(ctx);
-        self.announce_commit(ctx.now, &before, history);
-        self.answer_request(history);
-        self.request_overtaken();
-        self.record.forget_beginning();
-        self.output.note_news(true);
+        let see = self.knowledge.see(ctx);
+        self.orders.steps.committed(&see, &before);
+        self.orders.announce(&see, notices::of_commit(&see, &before, history));
+        self.lead.request.committed(&see, &mut self.orders, history);
+        self.orders.note_news(true);
         self.react(ctx);
     }
 
@@ -95,74 +87,68 @@ impl Group {
         lost: Uncommitted,
         why: &str,
     ) {
-        if matches!(self.lead.work(), Work::Proposing(waiting) if *waiting == id) {
-            self.turn_to(Work::Idle);
-            self.request_lost(lost, why);
-            let why = match lost {
-                Uncommitted::Certainly => format!("a decision was not committed: {why}"),
-                Uncommitted::Possibly => {
-                    format!("it is not known whether a decision was committed: {why}")
-                }
-            };
-            self.lead.block(ctx.now + self.pause_after_loss(), why);
-            self.react(ctx);
+        if self.orders.proposal.id() != Some(id) {
+            return;
         }
+        self.orders.proposal.end();
+        let see = self.knowledge.see(ctx);
+        self.lead.request.proposal_lost(&see, &mut self.orders, lost == Uncommitted::Possibly, why);
+        let why = match lost {
+            Uncommitted::Certainly => format!("a decision was not committed: {why}"),
+            Uncommitted::Possibly => {
+                format!("it is not known whether a decision was committed: {why}")
+            }
+        };
+        // Clients wait meanwhile when there is a switchover.
+        let pause = match self.lead.switchover.timeout() {
+            Some(_) => see.policy.corroboration_timeout / 4,
+            None => see.policy.check_interval,
+        };
+        self.orders.block(ctx.now + pause, why);
+        self.react(ctx);
     }
 
     /// Takes the current entry, after changes that this node did not receive individually.
     pub fn restored(&mut self, ctx: &Context<'_>, entry: Arc<GroupEntry>, revision: Revision) {
-        let before = self.record.restore(ctx, entry, revision);
-        self.reign.restore(ctx.now);
-        if self.record.epoch != before.epoch {
+        let before = self.knowledge.record.replace(ctx, Arc::clone(&entry), revision);
+        self.orders.steps.clear();
+        self.knowledge.reign.restore(ctx.now);
+        self.knowledge.note_entry(ctx.now, &before);
+        if entry.epoch != before.epoch {
             // The same master may have been replaced and promoted again, so its earlier replicas may have missed a failover.
-            self.members.forget_settled();
+            self.knowledge.members.forget_followers();
         }
-        self.copies.committed(&before, &self.record);
-        if self.record.master != before.master {
-            self.members.forget_settled();
-            self.reign.succeed(ctx.now);
-            self.announce_master(ctx.now, &before);
-        }
+        let see = self.knowledge.see(ctx);
+        self.orders.announce(&see, notices::of_master(&see, &before, None));
         self.leadership_changed(ctx);
     }
 
     /// Another node leads, or this one under another token.
     pub fn leadership_changed(&mut self, ctx: &Context<'_>) {
-        // A client that waits for a change is told that another leader has it now.
-        self.request_deposed();
-        self.begin_term(ctx.now);
+        self.lead.request.leadership_changed(&mut self.orders);
+        self.lead = std::mem::take(&mut self.lead).next_term();
+        self.orders.begin_term();
+        self.knowledge.term = Term::begin(ctx.now);
+        (self.suspicion, self.deliveries) = Default::default();
         self.tell_hooks(ctx);
-        self.follow_entry(ctx);
-        let open = self.record.target().cloned();
-        if let Some(target) = open.filter(|_| ctx.leads()) {
-            self.record.note_step(ctx, "resumed_by", Some(&target), None);
-        }
+        self.follow_record(ctx);
+        self.run(ctx, |_, plan| {
+            plan.see.record.target().map(|target| plan.step("resumed_by", target, None))
+        });
         self.standing_changed(ctx);
     }
 
     /// The membership changed. Operations in progress continue.
     pub fn standing_changed(&mut self, ctx: &Context<'_>) {
-        self.forget_former_voters(ctx);
-        self.output.note_news(true);
+        self.knowledge.term.keep_only(ctx.voters);
+        self.orders.voters.keep_only(ctx.voters);
+        self.orders.note_news(true);
         self.react(ctx);
     }
 
-    /// Watches exactly the instances that the entry names.
-    fn follow_entry(&mut self, ctx: &Context<'_>) {
-        self.policy.follow(&self.record);
-        for addr in self.record.instances.keys() {
-            if !self.watches.contains_key(addr) {
-                self.watches.insert(addr.clone(), Watch::new(ctx.now, addr, &self.policy));
-            }
+    fn follow_record(&mut self, ctx: &Context<'_>) {
+        for addr in self.knowledge.follow_record(ctx.now) {
+            self.orders.push(Action::Forget { addr });
         }
-        let (entry, output) = (&self.record, &mut self.output);
-        self.watches.retain(|addr| {
-            let kept = entry.instances.contains_key(addr);
-            if !kept {
-                output.push(Action::Forget { addr: addr.clone() });
-            }
-            kept
-        });
-        self.members.retain(|addr| entry.instances.contains_key(addr));
     }
 }

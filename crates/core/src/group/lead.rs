@@ -1,87 +1,138 @@
-//! The state of this node as leader that is not in the record. It is replaced whole when another node leads, or this one
-//! under another token: the next leader finds in the record where to continue, and simply does the rest again.
+//! What all procedures need besides their turn: the results of their commands, their timeouts, and their end.
 
-use super::Group;
-use super::candidate::Candidate;
-use super::drift::Drifts;
-use super::failover::Vetting;
-use super::fencing::{Fences, Removal};
-use super::pause::Unpausing;
-use super::repair::{Snapshot, Stops};
-use super::request::OpenRequest;
-use super::switchover::Switchover;
-use super::work::Work;
-use crate::record::outbox::Deliveries;
-use crate::time::Time;
+use std::collections::VecDeque;
+use std::time::Duration;
 
-/// What the leader is doing. Each field is changed only by the file that defines its type.
-#[derive(Debug, Default)]
-pub(super) struct Lead {
-    /// The single operation in progress.
-    work: Work,
-    /// Until when nothing at all is proposed or commanded, and why: a proposal was not committed, or a command not sent.
-    blocked: Option<(Time, String)>,
-    /// What is certain of the candidate that the record names.
-    pub(super) candidate: Candidate,
-    /// A switchover that this node drives. It lasts longer than any single work.
-    pub(super) switchover: Switchover,
-    /// A change of master that a client waits for.
-    pub(super) request: OpenRequest,
-    /// The fencing in progress, which keeps old masters from accepting writes.
-    pub(super) fences: Fences,
-    /// The restoring of settings before the group is removed.
-    pub(super) removal: Removal,
-    /// Second masters that are made read-only.
-    pub(super) stops: Stops,
-    /// The copy that the recorded master gives to replicas.
-    pub(super) snapshot: Snapshot,
-    /// Roles that were changed by hand.
-    pub(super) drifts: Drifts,
-    /// A pause that ends.
-    pub(super) unpausing: Unpausing,
-    /// The delivery state of hook events.
-    pub(super) deliveries: Deliveries,
-}
+use super::{Context, Group, Lead};
+use crate::action::Action;
+use crate::event::{CommandId, CommandResult};
+use crate::knowledge::{Knowledge, See};
+use crate::plan::commands::{Owner, Sent};
+use crate::plan::{Orders, Plan};
+use crate::procedures::fencing::Fencing;
+use crate::time::{Time, first};
 
 impl Lead {
-    pub(super) fn work(&self) -> &Work {
-        &self.work
-    }
-
-    /// Takes the pending question to hooks if it matches. No operation is in progress afterwards.
-    pub(super) fn take_vetting(&mut self, is_it: impl Fn(&Vetting) -> bool) -> Option<Vetting> {
-        if !matches!(&self.work, Work::Vetting(vetting) if is_it(vetting)) {
-            return None;
+    /// Gives the result of a command to the procedure that sent it.
+    fn command_ended(&mut self, plan: &mut Plan<'_>, sent: &Sent, result: CommandResult) {
+        let (see, addr) = (plan.see, &sent.to);
+        match sent.owner {
+            Owner::Failover => self.failover.promotion_ended(plan, result),
+            Owner::Relink => self.failover.relink_ended(plan, addr, &result),
+            Owner::Repoint => self.repoint.command_ended(plan, addr, result),
+            Owner::Repair => self.repair.command_ended(plan, addr, result),
+            Owner::Stop => self.repair.stop_ended(see, addr, &result),
+            Owner::Snapshot => self.repair.snapshot_ended(see, result),
+            Owner::Switchover(_) => self.switchover.command_ended(plan, sent, &result),
+            Owner::Fence(set) => {
+                let is_idle = self.is_idle(plan) && see.record.saga.is_none();
+                self.fencing.command_ended(plan, addr, set, result, is_idle);
+            }
         }
-        let Work::Vetting(vetting) = std::mem::take(&mut self.work) else { return None };
-        Some(vetting)
     }
 
-    /// For updating the current work, not for starting other work.
-    pub(super) fn work_mut(&mut self) -> &mut Work {
-        &mut self.work
+    /// Stops the two procedures that must not run beside this one.
+    pub(super) fn turn_to(&mut self, orders: &mut Orders, next: Owner) {
+        if next != Owner::Failover {
+            self.failover.stop(orders);
+        }
+        if next != Owner::Repoint {
+            self.repoint.stop(orders);
+        }
+        if next != Owner::Repair {
+            self.repair.stop(orders);
+        }
     }
 
-    /// Blocks proposals and commands until `until`.
-    pub(super) fn block(&mut self, until: Time, why: String) {
-        self.blocked = Some((until, why));
+    pub(super) fn stop_all(&mut self, orders: &mut Orders) {
+        self.turn_to(orders, Owner::Failover);
+        self.failover.stop(orders);
     }
 
-    /// Ends a block whose time is over.
-    pub(super) fn unblock(&mut self, now: Time) {
-        self.blocked.take_if(|(until, _)| *until <= now);
+    /// Whether no proposal is awaited, and none of the procedures that run one at a time has begun.
+    pub(super) fn is_idle(&self, orders: &Orders) -> bool {
+        !orders.is_proposing()
+            && self.failover.is_idle()
+            && self.repoint.is_idle()
+            && self.repair.is_idle()
     }
 
-    /// Until when nothing is proposed or commanded, and why.
-    pub(super) fn blocked(&self) -> Option<&(Time, String)> {
-        self.blocked.as_ref()
+    /// Forgets what no longer applies, on every node.
+    pub(super) fn expire(&mut self, see: &See<'_>, orders: &mut Orders) {
+        self.failover.expire(see);
+        self.repair.expire(see);
+        self.fencing.expire(see);
+        self.replicas.expire(see);
+        self.request.expire(see, orders);
+    }
+
+    /// What outlives a change of leader. The record says where to continue the rest.
+    pub(super) fn next_term(self) -> Self {
+        let Self { failover, repair, learning, replicas, .. } = self;
+        Self {
+            failover: failover.next_term(),
+            repair: repair.next_term(),
+            learning,
+            replicas,
+            ..Self::default()
+        }
     }
 }
 
 impl Group {
-    /// Begins other work. The results of earlier commands are not awaited any more.
-    pub(super) fn turn_to(&mut self, work: Work) {
-        self.lead.work = work;
-        self.commands.forget_work();
+    /// A command ended.
+    pub fn commanded(&mut self, ctx: &Context<'_>, id: CommandId, result: CommandResult) {
+        if let Some(sent) = self.orders.commands.take(id).filter(|_| ctx.leads()) {
+            // A replica that reconnects has no link for that reason alone, and a copy may have taken an hour.
+            if !matches!(sent.owner, Owner::Relink | Owner::Snapshot) {
+                self.knowledge.watches.note_result(ctx.now, &sent.to, &result);
+            }
+            self.run(ctx, |lead, plan| lead.command_ended(plan, &sent, result));
+        }
+        self.react(ctx);
+    }
+
+    /// This node was paused. Silence during that time proves nothing.
+    pub fn discard(&mut self, now: Time, stalled: Duration) {
+        for (_, watch) in self.knowledge.watches.iter_mut() {
+            watch.discard(stalled, now, &self.knowledge.policy);
+        }
+        self.lead.failover.exclude_pause(now, stalled);
+        self.lead.repoint.exclude_pause(now, stalled);
+        self.lead.repair.exclude_pause(stalled);
+    }
+
+    /// When `handle_timeout` wants to be called next.
+    pub fn poll_timeout(&self) -> Option<Time> {
+        first([self.probe_timeout(), self.work_timeout()])
+    }
+
+    /// The next timeout of the group, apart from those of its instances.
+    pub(super) fn work_timeout(&self) -> Option<Time> {
+        let Self { knowledge: Knowledge { policy, reign, .. }, lead, orders, .. } = self;
+        if let Some((until, _)) = orders.blocked() {
+            // Nothing else is done before, whatever is due.
+            return first([reign.timeout(), Some(*until)]);
+        }
+        first([
+            reign.timeout(),
+            orders.alarm(),
+            lead.failover.timeout(policy, orders),
+            lead.repoint.timeout(policy),
+            lead.repair.timeout(),
+            lead.switchover.timeout().filter(|_| lead.is_idle(orders)),
+            lead.request.timeout(),
+            Fencing::timeout(policy, orders),
+        ])
+    }
+
+    /// Whether no operation is in progress, on this node or in the record.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.lead.is_idle(&self.orders) && self.entry().saga.is_none()
+    }
+
+    /// See [`Orders::exchange_actions`].
+    pub(crate) fn exchange_actions(&mut self, actions: &mut VecDeque<Action>) {
+        self.orders.exchange_actions(actions);
     }
 }

@@ -1,267 +1,200 @@
 //! The notices for observations and commits. Every node publishes commits, so that subscribers on any node receive them.
 
-use super::Group;
-use super::diagnose::detail;
 use crate::addr::Addr;
+use crate::knowledge::See;
 use crate::notice::What;
-use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Phase, Saga, Status};
+use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Phase, Saga, Status};
 use crate::time::{Time, millis};
 use crate::view::{How, State};
 
-impl Group {
-    /// Announces that an instance went down or came (back) up.
-    pub(super) fn announce_state(&mut self, now: Time, addr: &Addr, before: (State, Time)) {
-        let Some(watch) = self.watches.get(addr) else { return };
-        let (was, since) = before;
-        let role = if *addr == self.record.master { "master" } else { "instance" };
-        match (was, watch.shown_state()) {
-            (State::Up | State::Unknown, State::Down) => {
-                let how = match watch.how() {
-                    How::Refusing => "connection refused",
-                    How::Unresolved => "its host name cannot be resolved",
-                    How::Garbage => "it does not speak the Redis protocol",
-                    How::Replied
-                    | How::Silent
-                    | How::Loading
-                    | How::Auth
-                    | How::Misconf
-                    | How::Busy => "it sends no valid reply",
-                };
-                let first = millis(now.since(watch.since()));
-                let sentence = format!(
-                    "the {role} {addr} is down: {how}{}; first sign {first:.1} ms ago",
-                    detail(watch)
-                );
-                self.publish(now, What::InstanceDown { addr: addr.clone() }, sentence);
-            }
-            (State::Down | State::Unknown, State::Up) => {
-                let says = match watch.facts() {
-                    Some(facts) => match facts.follows() {
-                        None => format!("it is a master at offset {}", facts.offset),
-                        Some(of) => format!("it is a replica of {of} at offset {}", facts.offset),
-                    },
-                    None => "its role is not known yet".to_owned(),
-                };
-                let away = match was {
-                    State::Down => format!(" after {:.0} ms", millis(now.since(since))),
-                    State::Up | State::Unknown => String::new(),
-                };
-                let sentence = format!("the {role} {addr} answers{away}: {says}");
-                self.publish(now, What::InstanceUp { addr: addr.clone() }, sentence);
-            }
-            (State::Up | State::Down | State::Unknown, _) => {}
-        }
-    }
+/// What happened, and the sentence for it.
+type Worded = (What, String);
 
-    /// Publishes the notices for a committed change.
-    pub(super) fn announce_commit(
-        &mut self,
-        now: Time,
-        before: &GroupEntry,
-        history: Option<&HistoryEntry>,
-    ) {
-        self.announce_instances(now, before);
-        self.announce_saga(now, before);
-        if self.record.master != before.master {
-            match history.is_some_and(|history| history.kind == Kind::Adoption) {
-                true => self.announce_adoption(now, before),
-                false => self.announce_master(now, before),
-            }
-        }
-        if let Some(history) = history {
-            self.announce_end(now, history);
-        }
-        if before.status == self.record.status {
-            return;
-        }
-        match &self.record.status {
-            Status::Halted { .. } if matches!(before.status, Status::Halted { .. }) => {}
-            Status::Halted { reason, .. } => {
-                let sentence = format!(
-                    "the group is halted, and nothing is done to it until you resume it (POST /v1/groups/{}/resume): {reason}",
-                    self.name
-                );
-                self.publish(now, What::Halted, sentence);
-            }
-            Status::Active => {
-                self.publish(now, What::Resumed, "the group was resumed".to_owned());
-            }
-            Status::Paused { .. } => {
-                let sentence = format!(
-                    "{}; it is monitored, but not changed",
-                    self.record.describe_pause().unwrap_or_default()
-                );
-                self.publish(now, What::Paused, sentence);
-            }
-            Status::Resuming => {}
-        }
-    }
-
-    fn announce_instances(&mut self, now: Time, before: &GroupEntry) {
-        let found: Vec<Addr> = self
-            .record
-            .instances
-            .keys()
-            .filter(|addr| !before.instances.contains_key(addr))
-            .cloned()
-            .collect();
-        for addr in found {
-            let sentence = format!("{addr} belongs to the group and is monitored from now on");
-            self.publish(now, What::InstanceFound { addr }, sentence);
-        }
-    }
-
-    fn announce_saga(&mut self, now: Time, before: &GroupEntry) {
-        let Some(saga) = self.record.saga.clone() else { return };
-        match saga.history.kind {
-            Kind::Failover | Kind::ManualFailover => {}
-            Kind::Switchover => return self.announce_switchover(now, before, &saga),
-            Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent => return,
-        }
-        if saga.phase != Phase::Decided {
-            return;
-        }
-        if let Some(attempt) = saga.attempts.last()
-            && before
-                .saga
-                .as_ref()
-                .is_some_and(|before| before.attempts.len() < saga.attempts.len())
-        {
-            let what =
-                What::CandidateAbandoned { addr: attempt.addr.clone(), epoch: attempt.epoch };
-            let sentence = format!(
-                "the promotion of {} under epoch {} was abandoned: {}",
-                attempt.addr, attempt.epoch, attempt.reason
-            );
-            self.publish(now, what, sentence);
-        }
-        if before.epoch != self.record.epoch {
-            let what = What::FailoverDecided {
-                old_master: saga.history.old_master.clone(),
-                candidate: saga.target.clone(),
-                epoch: self.record.epoch,
+/// An instance went down or came (back) up. It was in another state since the given time.
+pub(super) fn of_state(see: &See<'_>, addr: &Addr, (was, since): (State, Time)) -> Option<Worded> {
+    let watch = see.watches.get(addr)?;
+    let role = if *addr == see.record.master { "master" } else { "instance" };
+    match (was, watch.shown_state()) {
+        (State::Up | State::Unknown, State::Down) => {
+            let how = match watch.how() {
+                How::Refusing => "connection refused",
+                How::Unresolved => "its host name cannot be resolved",
+                How::Garbage => "it does not speak the Redis protocol",
+                How::Replied
+                | How::Silent
+                | How::Loading
+                | How::Auth
+                | How::Misconf
+                | How::Busy => "it sends no valid reply",
             };
-            let place = saga.history.ranking.iter().find(|place| place.addr == saga.target);
+            let (error, first) = (watch.describe_error(), millis(see.now.since(watch.since())));
+            let sentence =
+                format!("the {role} {addr} is down: {how}{error}; first sign {first:.1} ms ago");
+            Some((What::InstanceDown { addr: addr.clone() }, sentence))
+        }
+        (State::Down | State::Unknown, State::Up) => {
+            let says = match watch.facts().map(|facts| (facts.follows(), facts.offset)) {
+                Some((None, offset)) => format!("it is a master at offset {offset}"),
+                Some((Some(of), offset)) => format!("it is a replica of {of} at offset {offset}"),
+                None => "its role is not known yet".to_owned(),
+            };
+            let away = (was == State::Down)
+                .then(|| format!(" after {:.0} ms", millis(see.now.since(since))));
+            let sentence = format!("the {role} {addr} answers{}: {says}", away.unwrap_or_default());
+            Some((What::InstanceUp { addr: addr.clone() }, sentence))
+        }
+        (State::Up | State::Down | State::Unknown, _) => None,
+    }
+}
+
+/// The notices for a committed change.
+pub(super) fn of_commit(
+    see: &See<'_>,
+    before: &GroupEntry,
+    history: Option<&HistoryEntry>,
+) -> Vec<Worded> {
+    let mut notices = Vec::new();
+    for addr in see.record.instances.keys().filter(|addr| !before.instances.contains_key(addr)) {
+        let sentence = format!("{addr} belongs to the group and is monitored from now on");
+        notices.push((What::InstanceFound { addr: addr.clone() }, sentence));
+    }
+    if let Some(saga) = &see.record.saga {
+        notices.extend(of_abandoned(before, saga));
+        notices.extend(
+            of_decision(see.record.epoch, saga).filter(|_| before.epoch != see.record.epoch),
+        );
+    }
+    notices.extend(of_master(see, before, history));
+    notices.extend(history.and_then(|history| of_end(see, history)));
+    notices.extend(of_status(see, &before.status));
+    notices
+}
+
+fn of_abandoned(before: &GroupEntry, saga: &Saga) -> Option<Worded> {
+    let is_new = before.saga.as_ref()?.attempts.len() < saga.attempts.len();
+    let Attempt { addr, epoch, reason, .. } = saga.attempts.last().filter(|_| is_new)?;
+    let sentence = format!("the promotion of {addr} under epoch {epoch} was abandoned: {reason}");
+    Some((What::CandidateAbandoned { addr: addr.clone(), epoch: *epoch }, sentence))
+}
+
+fn of_decision(epoch: u64, saga: &Saga) -> Option<Worded> {
+    let (old_master, candidate) = (saga.history.old_master.clone(), saga.target.clone());
+    match saga.history.kind {
+        Kind::Failover | Kind::ManualFailover => {
+            let place = saga.history.ranking.iter().find(|place| place.addr == candidate);
             let offset = place.and_then(|place| place.offset).unwrap_or_default();
             let priority = place.and_then(|place| place.priority).unwrap_or_default();
             let sentence = format!(
-                "failover decided under epoch {}: {} (offset {offset}, priority {priority}) replaces {}, because {}",
-                self.record.epoch, saga.target, saga.history.old_master, saga.history.reason
+                "failover decided under epoch {epoch}: {candidate} (offset {offset}, priority {priority}) replaces {old_master}, \
+                 because {}",
+                saga.history.reason
             );
-            self.publish(now, what, sentence);
+            Some((What::FailoverDecided { old_master, candidate, epoch }, sentence))
         }
-    }
-
-    fn announce_switchover(&mut self, now: Time, before: &GroupEntry, saga: &Saga) {
-        if before.epoch == self.record.epoch {
-            return;
+        Kind::Switchover => {
+            let sentence = format!(
+                "switchover decided under epoch {epoch}: {candidate} replaces {old_master}"
+            );
+            Some((What::SwitchoverDecided { old_master, candidate, epoch }, sentence))
         }
-        let what = What::SwitchoverDecided {
-            old_master: saga.history.old_master.clone(),
-            candidate: saga.target.clone(),
-            epoch: self.record.epoch,
-        };
-        let sentence = format!(
-            "switchover decided under epoch {}: {} replaces {}",
-            self.record.epoch, saga.target, saga.history.old_master
-        );
-        self.publish(now, what, sentence);
+        Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent => None,
     }
+}
 
-    pub(super) fn announce_master(&mut self, now: Time, before: &GroupEntry) {
-        let master = self.record.master.clone();
-        let promoted = |saga: &Saga| saga.phase == Phase::Promoted;
-        let fresh = self.record.saga.as_ref().is_some_and(promoted);
-        if !fresh && self.record.epoch == before.epoch {
-            let sentence = format!("{} leads to the master {master}", before.master);
-            self.publish(now, What::MasterFound { master }, sentence);
-            return;
+/// The record names another master than `before`.
+pub(super) fn of_master(
+    see: &See<'_>,
+    before: &GroupEntry,
+    history: Option<&HistoryEntry>,
+) -> Option<Worded> {
+    let (old, new, epoch) = (&before.master, &see.record.master, see.record.epoch);
+    let sentence = if new == old {
+        return None;
+    } else if history.is_some_and(|history| history.kind == Kind::Adoption) {
+        format!(
+            "{new} was made the master by hand in place of {old}, and is the recorded one since epoch {epoch}"
+        )
+    } else if see.record.saga.as_ref().is_some_and(|saga| saga.phase == Phase::Promoted) {
+        let gap = millis(see.record.saga_age(see.now));
+        format!(
+            "{new} is the master since epoch {epoch}, verified and recorded {gap:.1} ms after the first sign; before it was {old}"
+        )
+    } else if epoch != before.epoch {
+        // This node was too far behind to hear of it when it happened.
+        format!("{new} is the master since epoch {epoch}; before it was {old}")
+    } else {
+        return Some((
+            What::MasterFound { master: new.clone() },
+            format!("{old} leads to the master {new}"),
+        ));
+    };
+    Some((
+        What::MasterChanged { old_master: old.clone(), new_master: new.clone(), epoch },
+        sentence,
+    ))
+}
+
+fn of_end(see: &See<'_>, history: &HistoryEntry) -> Option<Worded> {
+    use Kind::{Adoption, Demotion, Failover, ManualFailover, Repair, ReplicaEvent, Switchover};
+    use Outcome::{Done, Failed, Running, Undone, Vetoed};
+    let (took, reason) = (millis(see.record.saga_age(see.now)), &history.reason);
+    let addr = history.old_master.clone();
+    let target = history.new_master.as_ref().unwrap_or(&history.old_master);
+    Some(match (history.kind, history.outcome) {
+        (ReplicaEvent, _) => (What::ReplicaEvent { addr }, reason.clone()),
+        // Already announced as a change of master.
+        (Adoption, _) => return None,
+        (Failover | ManualFailover, Done | Running) => (
+            What::FailoverDone { new_master: target.clone() },
+            format!("the failover to {target} finished after {took:.1} ms"),
+        ),
+        (Failover | ManualFailover, Failed) => {
+            (What::FailoverFailed, format!("the failover failed: {reason}"))
         }
-        let verified = if fresh {
-            let gap = millis(self.record.saga_age(now));
-            format!(", verified and recorded {gap:.1} ms after the first sign")
-        } else {
-            // This node was too far behind to hear of it when it happened.
-            String::new()
-        };
-        let sentence = format!(
-            "{master} is the master since epoch {}{verified}; before it was {}",
-            self.record.epoch, before.master
-        );
-        let what = What::MasterChanged {
-            old_master: before.master.clone(),
-            new_master: master,
-            epoch: self.record.epoch,
-        };
-        self.publish(now, what, sentence);
-    }
+        (Failover | ManualFailover, Vetoed) => {
+            (What::FailoverVetoed, format!("the failover was vetoed: {reason}"))
+        }
+        (Failover | ManualFailover, Undone) => (
+            What::FailoverUndone,
+            format!("the failover is no longer needed, and nothing was changed: {reason}"),
+        ),
+        (Switchover, Done | Running) => (
+            What::SwitchoverDone { new_master: target.clone() },
+            format!("the switchover to {target} finished after {took:.1} ms"),
+        ),
+        (Switchover, Undone | Vetoed) => (
+            What::SwitchoverUndone,
+            format!("the switchover was undone, and {target} remains the master: {reason}"),
+        ),
+        (Switchover, Failed) => {
+            (What::SwitchoverFailed, format!("the switchover failed: {reason}"))
+        }
+        // A change of a master's fence, which is complete as soon as it is decided.
+        (Repair, Done) if history.steps.is_empty() => (What::Repaired { addr }, reason.clone()),
+        (Demotion | Repair, Done | Running) => {
+            (What::Repaired { addr }, format!("{reason}: done after {took:.1} ms"))
+        }
+        (Demotion | Repair, Failed | Vetoed | Undone) => {
+            (What::RepairFailed { addr }, format!("repair failed: {reason}"))
+        }
+    })
+}
 
-    fn announce_adoption(&mut self, now: Time, before: &GroupEntry) {
-        let (old_master, new_master) = (before.master.clone(), self.record.master.clone());
-        let epoch = self.record.epoch;
-        let sentence = format!(
-            "{new_master} was made the master by hand in place of {old_master}, and is the recorded one since epoch {epoch}"
-        );
-        self.publish(now, What::MasterChanged { old_master, new_master, epoch }, sentence);
-    }
-
-    fn announce_end(&mut self, now: Time, history: &HistoryEntry) {
-        let took = millis(self.record.saga_age(now));
-        let target = history.new_master.clone().unwrap_or_else(|| history.old_master.clone());
-        let (what, sentence) = match (history.kind, history.outcome) {
-            // Each node announces up and down from its own observations.
-            (Kind::ReplicaEvent, _) => {
-                (What::ReplicaEvent { addr: history.old_master.clone() }, history.reason.clone())
-            }
-            // Already announced as a change of master.
-            (Kind::Adoption, _) => return,
-            (Kind::Failover | Kind::ManualFailover, Outcome::Done | Outcome::Running) => (
-                What::FailoverDone { new_master: target.clone() },
-                format!("the failover to {target} finished after {took:.1} ms"),
-            ),
-            (Kind::Failover | Kind::ManualFailover, Outcome::Failed) => {
-                (What::FailoverFailed, format!("the failover failed: {}", history.reason))
-            }
-            (Kind::Failover | Kind::ManualFailover, Outcome::Vetoed) => {
-                (What::FailoverVetoed, format!("the failover was vetoed: {}", history.reason))
-            }
-            (Kind::Failover | Kind::ManualFailover, Outcome::Undone) => (
-                What::FailoverUndone,
-                format!(
-                    "the failover is no longer needed, and nothing was changed: {}",
-                    history.reason
-                ),
-            ),
-            (Kind::Switchover, Outcome::Done | Outcome::Running) => (
-                What::SwitchoverDone { new_master: target.clone() },
-                format!("the switchover to {target} finished after {took:.1} ms"),
-            ),
-            (Kind::Switchover, Outcome::Undone | Outcome::Vetoed) => (
-                What::SwitchoverUndone,
-                format!(
-                    "the switchover was undone, and {target} remains the master: {}",
-                    history.reason
-                ),
-            ),
-            (Kind::Switchover, Outcome::Failed) => {
-                (What::SwitchoverFailed, format!("the switchover failed: {}", history.reason))
-            }
-            // A change of a master's fence, which is complete as soon as it is decided.
-            (Kind::Repair, Outcome::Done) if history.steps.is_empty() => {
-                (What::Repaired { addr: history.old_master.clone() }, history.reason.clone())
-            }
-            (Kind::Demotion | Kind::Repair, Outcome::Done | Outcome::Running) => (
-                What::Repaired { addr: history.old_master.clone() },
-                format!("{}: done after {took:.1} ms", history.reason),
-            ),
-            (
-                Kind::Demotion | Kind::Repair,
-                Outcome::Failed | Outcome::Vetoed | Outcome::Undone,
-            ) => (
-                What::RepairFailed { addr: history.old_master.clone() },
-                format!("repair failed: {}", history.reason),
-            ),
-        };
-        self.publish(now, what, sentence);
+fn of_status(see: &See<'_>, before: &Status) -> Option<Worded> {
+    match (before, &see.record.status) {
+        (before, now) if before == now => None,
+        (Status::Halted { .. }, Status::Halted { .. }) | (_, Status::Resuming) => None,
+        (_, Status::Halted { reason, .. }) => {
+            let sentence = format!(
+                "the group is halted, and nothing is done to it until you resume it (POST /v1/groups/{}/resume): {reason}",
+                see.name
+            );
+            Some((What::Halted, sentence))
+        }
+        (_, Status::Active) => Some((What::Resumed, "the group was resumed".to_owned())),
+        (_, Status::Paused { .. }) => Some((
+            What::Paused,
+            format!("{}; it is monitored, but not changed", see.record.describe_pause()?),
+        )),
     }
 }

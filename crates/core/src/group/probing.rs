@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-use super::{Context, Diagnosis, Group};
+use super::{Context, Diagnosis, Group, notices};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{ProbeSeq, Probed};
-use crate::record::Known;
+use crate::instance::Facts;
+use crate::knowledge::Knowledge;
+use crate::procedures::learn::learn_socket;
 use crate::time::Time;
+use crate::view::State;
 use crate::watch::Watch;
 
 /// For this long after an event, even an unchanged answer causes a new decision. After that, unchanged answers cause one
@@ -47,26 +50,54 @@ impl Group {
 
     /// Whether each instance answered at least once, or is known not to answer.
     pub(crate) fn is_known(&self) -> bool {
-        let known = |watch: &Watch| watch.last_reply().or(watch.trouble_since()).is_some();
-        self.watches.values().all(known)
+        !self.knowledge.watches.values().any(Watch::is_unheard)
+    }
+
+    /// How many instances are failing as seen from this node, or are loading their data after a restart.
+    pub(crate) fn in_trouble(&self) -> usize {
+        self.knowledge.watches.values().filter(|watch| watch.lost_since().is_some()).count()
+    }
+
+    /// Time passed. Spurious calls are harmless.
+    pub fn handle_timeout(&mut self, ctx: &Context<'_>) {
+        let Knowledge { watches, policy, .. } = &mut self.knowledge;
+        let (mut changed, mut turned) = (false, Vec::new());
+        for (addr, watch) in
+            watches.iter_mut().filter(|(_, watch)| watch.timeout(policy) <= ctx.now)
+        {
+            let before = (watch.shown_state(), watch.since());
+            watch.share_looks(ctx.crowd, policy);
+            changed |= watch.update(ctx.now, policy);
+            if watch.shown_state() != before.0 {
+                turned.push((addr.clone(), before));
+            }
+        }
+        for (addr, before) in turned {
+            self.announce_state(ctx, &addr, before);
+        }
+        self.orders.note_news(changed);
+        if changed {
+            self.react(ctx);
+        } else if self.work_timeout().is_some_and(|at| at <= ctx.now) {
+            self.step(ctx);
+        }
+        self.send_due_probes(ctx);
     }
 
     /// When the next probe is due, or the next deadline for a silent instance expires.
     pub(super) fn probe_timeout(&self) -> Option<Time> {
-        let watches = self.watches.values().filter(|_| self.probing.is_asking);
-        watches.map(|watch| watch.timeout(&self.policy)).min()
+        let watches = self.knowledge.watches.values().filter(|_| self.probing.is_asking);
+        watches.map(|watch| watch.timeout(&self.knowledge.policy)).min()
     }
 
     pub(super) fn send_due_probes(&mut self, ctx: &Context<'_>) {
-        if !self.probing.is_asking {
-            return;
-        }
-        let pause = ctx.rush_pause(&self.policy);
-        for (addr, watch) in &mut self.watches {
+        let Knowledge { name, watches, policy, .. } = &mut self.knowledge;
+        let pause = ctx.rush_pause(policy);
+        for (addr, watch) in watches.iter_mut().filter(|_| self.probing.is_asking) {
             watch.put_off(pause);
-            if let Some((seq, fresh)) = watch.due(ctx.now, &self.policy) {
-                self.output.push(Action::Probe {
-                    group: self.name.clone(),
+            if let Some((seq, fresh)) = watch.due(ctx.now, policy) {
+                self.orders.push(Action::Probe {
+                    group: name.clone(),
                     addr: addr.clone(),
                     seq,
                     fresh,
@@ -75,48 +106,41 @@ impl Group {
         }
     }
 
-    /// Whether every replica has a working link to a known server. Otherwise the diagnosis can change with time alone.
-    fn links_up(&self) -> bool {
-        let known = |of: &Addr| *of == self.record.master || self.record.called(of).is_some();
-        self.watches.values().filter_map(Watch::facts).all(|facts| match facts.follows() {
-            Some(of) => facts.link_up() && known(of),
-            None => true,
-        })
-    }
-
     /// A probe ended.
     pub fn probed(&mut self, ctx: &Context<'_>, addr: &Addr, seq: ProbeSeq, outcome: Probed) {
+        let Knowledge { watches, policy, record, .. } = &mut self.knowledge;
+        let Some(watch) = watches.get_mut(addr) else { return };
         let socket =
             if let Probed::Replied { socket, .. } = &outcome { socket.clone() } else { None };
-        let Some(watch) = self.watches.get_mut(addr) else { return };
         let before = (watch.shown_state(), watch.since());
-        watch.share_looks(ctx.crowd, &self.policy);
+        watch.share_looks(ctx.crowd, policy);
         let refused = matches!(outcome, Probed::Refused);
-        let mut changed = watch.probed(ctx.now, seq, outcome, &self.policy);
-        changed |= watch.update(ctx.now, &self.policy);
-        if *addr != self.record.master {
-            watch.hurry_loading(ctx.now, &self.policy);
+        let mut changed = watch.probed(ctx.now, seq, outcome, policy);
+        changed |= watch.update(ctx.now, policy);
+        if *addr != record.master {
+            watch.hurry_loading(ctx.now, policy);
         }
         if refused {
             // The leader has to see soon when an old master returns.
-            let leads = ctx.leads();
-            let rush = if leads { Duration::ZERO } else { ctx.rush_pause(&self.policy) };
-            watch.make_room(ctx.now, ctx.crowd, rush, &self.policy);
+            let rush = if ctx.leads() { Duration::ZERO } else { ctx.rush_pause(policy) };
+            watch.make_room(ctx.now, ctx.crowd, rush, policy);
         }
-        let awaited = watch.take_awaited();
-
-        if (watch.shown_state(), watch.since()) != before {
-            self.announce_state(ctx.now, addr, before);
+        let (awaited, has_turned) = (watch.take_awaited(), watch.shown_state() != before.0);
+        if policy.max_lag_bytes > 0 {
+            watches.note_lag(&record.master, addr);
         }
-        if self.policy.max_lag_bytes > 0 {
-            self.watches.note_lag(&self.record.master, addr);
+        if has_turned {
+            self.announce_state(ctx, addr, before);
         }
-        self.note_stray(addr);
-        if let Some(socket) = socket.filter(|socket| **socket != *addr) {
-            changed |= self.learn_socket(ctx, addr, &socket);
+        // On every node, because there may be no leader to repair it.
+        if self.knowledge.see(ctx).diverges(addr) {
+            self.knowledge.members.note_diverged(addr);
+        }
+        if let Some(socket) = socket.filter(|socket| **socket != *addr && self.is_idle()) {
+            changed |= self.run(ctx, |_, plan| learn_socket(plan, addr, &socket)) == Some(true);
         }
         if changed || awaited {
-            self.output.note_news(changed);
+            self.orders.note_news(changed);
             self.react(ctx);
         } else if !self.is_quiet(addr) && !self.is_old_news(ctx.now, refused) {
             self.step(ctx);
@@ -125,57 +149,68 @@ impl Group {
 
     /// A fresh connection to an instance was accepted.
     pub fn accepted(&mut self, ctx: &Context<'_>, addr: &Addr) {
-        let Some(watch) = self.watches.get_mut(addr) else { return };
-        let mut changed = watch.accepted(ctx.now, &self.policy);
+        let Knowledge { watches, policy, .. } = &mut self.knowledge;
+        let Some(watch) = watches.get_mut(addr) else { return };
+        let mut changed = watch.accepted(ctx.now, policy);
         // An instance that was down because it refused connections is no longer down.
         let before = (watch.shown_state(), watch.since());
-        changed |= watch.update(ctx.now, &self.policy);
-        self.announce_state(ctx.now, addr, before);
+        changed |= watch.update(ctx.now, policy);
+        self.announce_state(ctx, addr, before);
         if changed {
-            self.output.note_news(true);
+            self.orders.note_news(true);
             self.react(ctx);
         }
     }
 
     /// The connection to an instance ended.
     pub fn ended(&mut self, ctx: &Context<'_>, addr: &Addr) {
-        let Some(watch) = self.watches.get_mut(addr) else { return };
+        let Knowledge { watches, record, .. } = &mut self.knowledge;
+        let Some(watch) = watches.get_mut(addr) else { return };
         watch.ended(ctx.now);
-        let may_wait = ctx.rushes && !ctx.leads();
-        if *addr == self.record.master && !may_wait {
+        if *addr == record.master && (ctx.leads() || !ctx.rushes) {
             // Whatever the cause, the next decision will need fresh facts from the replicas.
-            self.ask_replicas(ctx.now, ctx.now);
+            for (_, replica) in watches.iter_mut().filter(|(other, _)| *other != addr) {
+                replica.ask(ctx.now, ctx.now);
+            }
         }
         self.handle_timeout(ctx);
+    }
+
+    fn announce_state(&mut self, ctx: &Context<'_>, addr: &Addr, before: (State, Time)) {
+        let see = self.knowledge.see(ctx);
+        self.orders.announce(&see, notices::of_state(&see, addr, before));
     }
 
     /// Whether an unchanged answer needs no decision, because one was made recently. Shortly after an event, a decision may
     /// be waiting for the same facts with a newer timestamp. It never waits for another refusal.
     fn is_old_news(&self, now: Time, refused: bool) -> bool {
-        let work = self.lead.work();
-        if !work.is_idle() && work.doubt().is_none() {
-            return false;
-        }
+        let is_idle = self.lead.is_idle(&self.orders);
         // Only the time for which the link has been up shows that a copy has ended.
-        let stands = work.is_idle()
+        let stands = is_idle
             && now.since(self.probing.news_at) >= OLD_NEWS_PERIOD
-            && self.record.instances.values().all(|known| known.copy.is_none());
-        (refused || stands) && now.since(self.probing.decided_at) < OLD_NEWS_PERIOD
+            && self.entry().instances.values().all(|known| known.copy.is_none());
+        let is_refusal = refused && (is_idle || self.lead.failover.is_doubting());
+        (is_refusal || stands) && now.since(self.probing.decided_at) < OLD_NEWS_PERIOD
     }
 
     /// Whether an unchanged answer from this instance cannot affect any decision.
     fn is_quiet(&self, addr: &Addr) -> bool {
-        let abandoned = |known: &Known| known.abandoned.is_some();
-        self.is_calm() && !self.record.instances.get(addr).is_some_and(abandoned)
-    }
-
-    fn is_calm(&self) -> bool {
-        self.conclusion.diagnosis() == Diagnosis::Healthy
+        let Knowledge { record, watches, reign, conclusion, .. } = &self.knowledge;
+        // Without a working link to a known server the diagnosis can change with time alone.
+        let is_linked = |facts: &Facts| {
+            facts.link_up()
+                && (facts.follows() == Some(&record.master) || record.followed_by(facts).is_some())
+        };
+        conclusion.diagnosis() == Diagnosis::Healthy
             && self.is_idle()
-            && !self.reign.names_stranger()
-            && self.reign.restarted().is_none()
+            && !self.lead.learning.is_waiting()
             && !self.lead.request.is_open()
-            && self.manners().finds_common
-            && self.links_up()
+            && reign.restarted().is_none()
+            && self.knowledge.manners().finds_common
+            && watches
+                .values()
+                .filter_map(Watch::facts)
+                .all(|facts| facts.is_master() || is_linked(facts))
+            && record.instances.get(addr).is_none_or(|known| known.abandoned.is_none())
     }
 }

@@ -79,6 +79,14 @@ impl Watch {
         self.role_since == self.answers_since || seen_at == Some(self.role_since)
     }
 
+    /// Whether a master merely has its old role, and was not promoted by hand: servers of its kind do not persist roles, and
+    /// it returned with no more data than the recorded master has.
+    pub(crate) fn has_old_role(&self, recorded: &Facts) -> bool {
+        let forgot =
+            |facts: &Facts| !facts.flavor.manners().keeps_role && facts.offset <= recorded.offset;
+        self.returned && self.facts().is_some_and(forgot)
+    }
+
     /// Whether the instance has fewer writes than this address had before, and no run id that could explain it.
     pub fn lost_writes(&self) -> bool {
         self.past.lost_writes.is_some()
@@ -146,7 +154,7 @@ impl Watch {
 impl Facts {
     /// When a replica last provably received data from its master. The proof is an offset that grew since the previous
     /// reading, or the reported age of the last I/O in whole seconds.
-    pub(super) fn news_of_master(&self, before: Option<&Self>) -> Option<Time> {
+    pub(crate) fn news_of_master(&self, before: Option<&Self>) -> Option<Time> {
         if !self.link_up() {
             return None;
         }

@@ -27,6 +27,11 @@ impl Watch {
         self.detail.as_deref()
     }
 
+    /// That message in parentheses, to be appended to a sentence; empty if there is none.
+    pub(crate) fn describe_error(&self) -> String {
+        self.detail().map(|detail| format!(" ({detail})")).unwrap_or_default()
+    }
+
     /// The state as of the last call that passed in the time. All decisions use this state.
     pub fn state(&self) -> State {
         if self.is_asked_anew() { State::Unknown } else { self.state }

@@ -1,0 +1,113 @@
+//! What the nodes tell each other about a master in trouble. `plan/votes.rs` counts it.
+
+use super::{Context, Group};
+use crate::action::Action;
+use crate::addr::Addr;
+use crate::event::{Sight, Testimony};
+use crate::node::{Leadership, NodeId, Token};
+use crate::time::{Time, micros, whole_millis};
+use crate::view::State;
+use crate::watch::Watch;
+
+/// What this node has said under the present leadership. Each trouble of the master is known by its beginning.
+#[derive(Debug, Default)]
+pub(super) struct Suspicion {
+    /// The trouble that it has announced: as leader to all nodes, so that they probe; as follower with a hint.
+    announced: Option<Time>,
+    /// Whether the master was down already at that announcement.
+    announced_down: bool,
+    /// The trouble for which it told the leader that the master is down.
+    testified: Option<Time>,
+}
+
+impl Group {
+    /// Tells the others of a master in trouble. The leader asks everyone once per trouble, so that their silence is counted
+    /// from about the same moment as its own. A follower hints the leader, once when it begins to suspect and once when it
+    /// sees the master down: the leader, whose own silence may have ended earlier, then asks for its vote at once and not at
+    /// the next turn.
+    pub(super) fn share_suspicion(&mut self, ctx: &Context<'_>) {
+        let Some(watch) = self.knowledge.master().filter(|watch| watch.away()) else { return };
+        let Some(since) = watch.trouble_since() else { return };
+        let is_new = self.suspicion.announced.replace(since) != Some(since);
+        let was_down = !is_new && self.suspicion.announced_down;
+        self.suspicion.announced_down = was_down || watch.state() == State::Down;
+        if let Leadership::Follower { leader } = ctx.leadership {
+            if is_new || self.suspicion.announced_down != was_down {
+                self.orders.push(Action::Hint {
+                    leader: leader.clone(),
+                    group: self.knowledge.name.clone(),
+                });
+            }
+        } else if is_new {
+            self.run(ctx, |_, plan| plan.ask_voters(since));
+        }
+    }
+
+    /// A follower suspects the master. Asks the master, and again every voter that did not see it down.
+    pub fn hinted(&mut self, ctx: &Context<'_>) {
+        let knowledge = &mut self.knowledge;
+        // During a rush, skip probes whose result is already known.
+        let is_known = knowledge.master().and_then(Watch::trouble_since).is_some()
+            && knowledge.term.all_see_dead();
+        if !ctx.leads() || ctx.rushes && is_known {
+            return;
+        }
+        knowledge.watches.ask(&knowledge.record.master, ctx.now, ctx.now);
+        // A question in flight may have been answered before the follower saw it; during a rush, wait for that answer.
+        if !ctx.rushes {
+            self.orders.voters.keep_only(&[]);
+        }
+        knowledge.term.distrust_denials();
+        self.react(ctx);
+    }
+
+    /// What this node sees of the group, for the leader that asks. It probes again at once, so that the next question finds
+    /// something newer.
+    pub fn testify(&mut self, ctx: &Context<'_>) -> Testimony {
+        let see = self.knowledge.see(ctx);
+        let sight = |(addr, watch): (&Addr, &Watch)| Sight {
+            addr: addr.clone(),
+            state: watch.state(),
+            how: watch.how(),
+            age_ms: whole_millis(ctx.now.since(watch.last_reply().unwrap_or(watch.since()))),
+            facts: watch
+                .current()
+                .map(|facts| (Box::new(facts.clone()), micros(ctx.now.since(facts.asked_at)))),
+        };
+        let (master, sights) = (see.record.master.clone(), see.watches.iter().map(sight).collect());
+        let dead = see.sees_dead().map(|seen| seen.death);
+        // If the state will be known shortly, the leader should then get a hint.
+        self.suspicion.announced_down &= !see.master_is_asked_again();
+        // During a rush only the master is probed, for this node's vote. If the leader has that vote and asks again, it
+        // cannot reach a replica.
+        let trouble = see.master().and_then(Watch::trouble_since);
+        let testified = trouble.filter(|_| dead.is_some());
+        let asks_again = testified.is_some() && self.suspicion.testified == testified;
+        self.suspicion.testified = testified;
+        for (addr, watch) in self.knowledge.watches.iter_mut() {
+            if !ctx.rushes || trouble.is_none() || asks_again || *addr == master {
+                watch.ask(ctx.now, ctx.now);
+            }
+        }
+        self.send_due_probes(ctx);
+        Testimony { master, dead, sights }
+    }
+
+    /// Another node answered this leader.
+    pub fn testified(
+        &mut self,
+        ctx: &Context<'_>,
+        node: NodeId,
+        token: Token,
+        asked_at: Time,
+        testimony: Testimony,
+    ) {
+        let is_newer =
+            self.knowledge.term.report(&node).is_none_or(|report| report.asked_at <= asked_at);
+        if ctx.leadership.token() == Some(token) && ctx.voters.contains(&node) && is_newer {
+            self.orders.voters.answered(&node, asked_at);
+            self.orders.note_news(self.knowledge.term.hear(ctx.now, node, asked_at, testimony));
+            self.react(ctx);
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! What this node knows of one group, and what follows from it.
+//!
+//! Events change [`Knowledge`]. Procedures and reports read it through [`See`], and cannot change it. Nothing here proposes,
+//! commands or waits.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use crate::addr::Addr;
+use crate::flavor::Manners;
+use crate::instance::{Facts, Flavor};
+use crate::node::{GroupName, NodeId};
+use crate::policy::Policy;
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Revision};
+use crate::time::Time;
+use crate::watch::Watch;
+
+// What is remembered: each file owns one type.
+pub(crate) mod conclusion;
+pub(crate) mod context;
+mod failovers;
+mod members;
+mod record;
+pub(crate) mod reign;
+pub(crate) mod second_master;
+mod settings;
+pub(crate) mod term;
+pub(crate) mod watches;
+
+// What follows from it: functions that only read.
+mod adoption;
+pub(crate) mod amounts;
+pub(crate) mod contest;
+pub(crate) mod copies;
+pub(crate) mod death;
+mod diagnose;
+pub(crate) mod diagnosis;
+pub(crate) mod elect;
+mod fences;
+pub(crate) mod identity;
+pub(crate) mod lineage;
+mod names;
+mod restart;
+pub(crate) mod rules;
+mod strangers;
+
+use conclusion::Conclusion;
+use context::Context;
+use failovers::Failovers;
+use members::Members;
+use record::RecordedGroup;
+use reign::Reign;
+use settings::GroupPolicy;
+use term::Term;
+use watches::Watches;
+
+/// What this node knows of one group.
+#[derive(Debug)]
+pub(crate) struct Knowledge {
+    pub(crate) name: GroupName,
+    /// The configuration, with the settings that were changed on request.
+    pub(crate) policy: GroupPolicy,
+    /// What the nodes agree on.
+    pub(crate) record: RecordedGroup,
+    /// What this node sees of each instance.
+    pub(crate) watches: Watches,
+    /// What each instance was seen to do in this group.
+    pub(crate) members: Members,
+    /// What is known of the recorded master since it became the master.
+    pub(crate) reign: Reign,
+    /// The present leadership, and what the other nodes have reported under it.
+    pub(crate) term: Term,
+    /// The last failovers, which delay the next one.
+    pub(crate) failovers: Failovers,
+    /// The current diagnosis.
+    pub(crate) conclusion: Conclusion,
+}
+
+/// The only changes of [`Knowledge`] that a procedure can ask for.
+pub(crate) enum Note {
+    /// See [`Watch::ask`].
+    Probe { addr: Addr, at: Time, since: Time },
+    /// See [`Watch::ask_keys`].
+    CountKeys { addr: Addr, since: Time },
+    /// An instance is no longer a second master.
+    Demoted(Addr),
+}
+
+impl Knowledge {
+    pub(crate) fn new(
+        now: Time,
+        name: GroupName,
+        policy: Arc<Policy>,
+        entry: Arc<GroupEntry>,
+        revision: Revision,
+    ) -> Self {
+        let watch = |addr: &Addr| (addr.clone(), Watch::new(now, addr, &policy));
+        Self {
+            name,
+            watches: entry.instances.keys().map(watch).collect(),
+            members: Members::of(&entry),
+            policy: GroupPolicy::new(policy, &entry),
+            record: RecordedGroup::new(now, entry, revision),
+            reign: Reign::begin(now),
+            term: Term::begin(now),
+            failovers: Failovers::default(),
+            conclusion: Conclusion::new(now),
+        }
+    }
+
+    /// Lends it for reading.
+    pub(crate) fn see<'a>(&'a self, ctx: &'a Context<'a>) -> See<'a> {
+        See { now: ctx.now, ctx, knowledge: self }
+    }
+
+    /// Draws the conclusions from the latest answers of the servers. Returns whether the view has changed.
+    pub(crate) fn update(&mut self, ctx: &Context<'_>) -> bool {
+        if !self.manners().finds_common {
+            self.watches.note_standstills(&self.record.master);
+        }
+        self.members.update(&self.record, &self.watches, self.reign.since());
+        // Every node judges a restart, because the voters have to agree on it.
+        let mut uncounted = Vec::new();
+        let restarted = self.see(ctx).judge_restart(&mut uncounted);
+        let since = ctx.now - self.policy.corroboration_timeout;
+        for addr in uncounted {
+            self.note(ctx.now, Note::CountKeys { addr, since });
+        }
+        let master = self.watches.facts(&self.record.master);
+        self.reign.judge(restarted, master.and_then(|facts| facts.run_id.as_ref()))
+    }
+
+    pub(crate) fn note(&mut self, now: Time, note: Note) {
+        match note {
+            Note::Probe { addr, at, since } => self.watches.ask(&addr, at, since),
+            Note::CountKeys { addr, since } => self.watches.ask_keys(&addr, now, since),
+            Note::Demoted(addr) => self.members.end_second_master(&addr),
+        }
+    }
+
+    /// Forgets what applied only to the entry before the present one.
+    pub(crate) fn note_entry(&mut self, now: Time, before: &GroupEntry) {
+        self.members.note_entry(before, &self.record);
+        if self.record.master != before.master {
+            self.reign.succeed(now);
+        }
+    }
+
+    /// Uses the settings of the record, and watches exactly the instances that it names. Returns those that were dropped.
+    pub(crate) fn follow_record(&mut self, now: Time) -> Vec<Addr> {
+        self.policy.follow(&self.record);
+        self.watches.follow(now, &self.record, &self.policy)
+    }
+
+    /// What this node sees of the recorded master.
+    pub(crate) fn master(&self) -> Option<&Watch> {
+        self.watches.get(&self.record.master)
+    }
+
+    /// What the recorded master reported last.
+    pub(crate) fn master_facts(&self) -> Option<&Facts> {
+        self.watches.facts(&self.record.master)
+    }
+
+    /// What this node sees of all instances except the recorded master.
+    pub(crate) fn others(&self) -> impl DoubleEndedIterator<Item = (&Addr, &Watch)> {
+        self.watches.except(&self.record.master)
+    }
+
+    /// How the servers of this group behave. The record knows it once a master answered; before that any instance that
+    /// answered tells, and before that they count as Redis.
+    pub(crate) fn manners(&self) -> Manners {
+        let reported = || self.watches.values().find_map(Watch::facts).map(|facts| facts.flavor);
+        self.record.flavor.or_else(reported).unwrap_or(Flavor::Redis).manners()
+    }
+
+    /// A history entry that starts now, with the recorded master and its diagnosis.
+    pub(crate) fn history(
+        &self,
+        now: Time,
+        me: &NodeId,
+        kind: Kind,
+        reason: String,
+    ) -> HistoryEntry {
+        HistoryEntry {
+            id: format!("{}-{}", self.name, self.record.history_next),
+            kind,
+            epoch: self.record.epoch,
+            old_master: self.record.master.clone(),
+            new_master: None,
+            cause: self.conclusion.diagnosis().name().to_owned(),
+            reason,
+            outcome: Outcome::Running,
+            started_at: now,
+            finished_at: None,
+            leader: me.clone(),
+            write_gap_ms: None,
+            bytes_possibly_lost: None,
+            steps: Vec::new(),
+            ranking: Vec::new(),
+        }
+    }
+}
+
+/// Everything that a decision may read: the knowledge of one group, the rest of the node, and the time.
+pub(crate) struct See<'a> {
+    pub(crate) now: Time,
+    pub(crate) ctx: &'a Context<'a>,
+    knowledge: &'a Knowledge,
+}
+
+impl Deref for See<'_> {
+    type Target = Knowledge;
+
+    fn deref(&self) -> &Knowledge {
+        self.knowledge
+    }
+}
+
+impl See<'_> {
+    /// A history entry that this node starts now.
+    pub(crate) fn new_history(&self, kind: Kind, reason: String) -> HistoryEntry {
+        self.history(self.now, self.ctx.me, kind, reason)
+    }
+
+    /// The newest facts of an instance, from this node or from one that reaches it.
+    pub(crate) fn facts_of(&self, addr: &Addr) -> Option<&Facts> {
+        self.borrowed(addr).map(|(_, facts)| facts).or_else(|| self.watches.facts(addr))
+    }
+
+    /// The node that reaches an instance which this node does not reach, or which refuses its login; `None` when this node
+    /// reaches it itself, or no node does.
+    pub(crate) fn reached_by(&self, addr: &Addr) -> Option<&NodeId> {
+        self.borrowed(addr).map(|(node, _)| node)
+    }
+
+    /// What another node read of an instance that is out of this node's reach, and which node.
+    pub(crate) fn borrowed(&self, addr: &Addr) -> Option<(&NodeId, &Facts)> {
+        self.watches.get(addr).filter(|watch| watch.is_out_of_reach())?;
+        self.term.facts(self.now, &self.policy, addr)
+    }
+
+    /// Whether an instance answers this node, or one that reaches it.
+    pub(crate) fn serves(&self, addr: &Addr) -> bool {
+        self.watches.serving(addr).is_some() || self.reached_by(addr).is_some()
+    }
+
+    /// The process at an address, as it was last read here or by the node that reaches it.
+    pub(crate) fn run_id_of(&self, addr: &Addr) -> Option<Arc<str>> {
+        self.facts_of(addr)?.run_id.clone()
+    }
+
+    /// The process that this node itself read at an address. Another node may reach a different one there.
+    pub(crate) fn run_id_here(&self, addr: &Addr) -> Option<Arc<str>> {
+        self.watches.facts(addr)?.run_id.clone()
+    }
+
+    /// Whether an instance was read since `since` and follows the recorded master.
+    pub(crate) fn follows(&self, addr: &Addr, since: Time) -> bool {
+        let facts = self.watches.facts(addr);
+        facts.is_some_and(|facts| facts.asked_at >= since && self.record.follows_master(facts))
+    }
+
+    /// See [`identity::follows_recorded`].
+    pub(crate) fn follows_recorded(&self, addr: &Addr, facts: &Facts) -> bool {
+        identity::follows_recorded(&self.record, &self.watches, addr, facts)
+    }
+
+    /// Whether it receives the writes of the recorded master, directly or indirectly.
+    pub(crate) fn is_fed(&self, facts: &Facts) -> bool {
+        facts.link_up()
+            && facts.replication_id.is_some()
+            && facts.replication_id.as_ref() == self.record.lineage.first()
+    }
+
+    /// Whether an address belongs to another group.
+    pub(crate) fn is_foreign(&self, addr: &Addr) -> bool {
+        self.ctx.owners.of(addr).is_some_and(|owner| *owner != self.name)
+    }
+}

@@ -1,0 +1,94 @@
+//! Masters that were made by hand: whether one has the data of the group, and the entry that makes it the recorded master.
+
+use super::See;
+use super::contest::Contest;
+use super::diagnosis::Diagnosis;
+use super::elect::judge_heir;
+use super::identity::same_process;
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Step};
+use crate::time::Time;
+use crate::view::State;
+
+impl See<'_> {
+    /// The master that was made by hand, when there is no doubt: it is the only one, the recorded master follows it or is
+    /// down, and it has the history of the group.
+    pub(crate) fn made_by_hand(&self, since: Time) -> Option<&Addr> {
+        if !self.record.confirmed {
+            return None;
+        }
+        let read = |addr| self.watches.current(addr).filter(|facts| facts.asked_at >= since);
+        let mut masters: Vec<(&Addr, &Facts)> = Vec::new();
+        for addr in self.watches.keys() {
+            let Some(facts) = read(addr).filter(|facts| facts.takes_writes()) else { continue };
+            if !masters.iter().any(|(_, known)| same_process(known, facts)) {
+                masters.push((addr, facts));
+            }
+        }
+        let [(addr, heir)] = masters.as_slice() else { return None };
+        if **addr == self.record.master {
+            return None;
+        }
+        let recorded = self.master()?;
+        let recorded_facts = read(&self.record.master);
+        // The recorded master cannot lose data that it has already replicated, directly or through another server.
+        let taken_over = recorded_facts.is_some_and(|facts| {
+            facts.link_up()
+                && facts.replication_id.is_some()
+                && facts.replication_id == heir.replication_id
+        });
+        let followed = match recorded_facts {
+            Some(facts) => taken_over || self.record.followed_by(facts) == Some(*addr),
+            None => recorded.state() == State::Down,
+        };
+        let has_old_role = self
+            .watches
+            .get(addr)
+            .zip(recorded_facts)
+            .is_some_and(|(watch, of)| watch.has_old_role(of));
+        let fits = taken_over || !has_old_role && self.is_heir(heir);
+        (followed && fits).then_some(*addr)
+    }
+
+    /// Whether a master that was made by hand has the data of the group's masters.
+    pub(crate) fn is_heir(&self, facts: &Facts) -> bool {
+        judge_heir(&Contest { emptied: false, ..self.contest_if_dead_now() }, facts).is_ok()
+    }
+
+    /// Whether the recorded master restarted, and follows another server only because its configuration file is older than
+    /// its promotion. It has copied nothing yet.
+    pub(crate) fn follows_by_old_file(&self) -> bool {
+        self.master_facts().is_some_and(|facts| {
+            facts.run_id.is_some()
+                && facts.run_id != self.record.master_run_id
+                && !facts.link_up()
+                && self.record.followed_by(facts).is_some()
+        })
+    }
+
+    /// The entry in which a master that was made by hand is the recorded one, and the history entry for the adoption.
+    pub(crate) fn adopt(&self, master: &Addr, cause: Diagnosis) -> (GroupEntry, HistoryEntry) {
+        let mut entry = self.record.draft();
+        entry.make_master(master);
+        entry.epoch += 1;
+        entry.history_next += 1;
+        self.owe_copies_of(master, &mut entry);
+        let facts = self.watches.facts(master);
+        entry.master_run_id = facts.and_then(|facts| facts.run_id.clone());
+        if let Some(id) = facts.and_then(|facts| facts.replication_id.as_ref()) {
+            entry.begin_history(id);
+        }
+        let old = &self.record.master;
+        let reason =
+            format!("{master} was made the master by hand, and {old} follows it or is down");
+        let history = HistoryEntry {
+            epoch: entry.epoch,
+            new_master: Some(master.clone()),
+            cause: cause.name().to_owned(),
+            steps: vec![Step::first("recorded", master, self.ctx.me)],
+            ..self.new_history(Kind::Adoption, reason)
+        };
+        (entry, history.ended(self.now, Outcome::Done))
+    }
+}

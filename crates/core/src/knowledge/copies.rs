@@ -1,0 +1,203 @@
+//! Full copies, for servers that do not detect that they need one (LedisDB).
+//!
+//! Such a replica continues from its own offset, whatever data it has. An instance that may have data which the recorded
+//! master never had therefore owes a full copy from the promotion on, and gets it when it is told to follow.
+
+use super::See;
+use super::contest::Contest;
+use super::reign::Restarted;
+use crate::action::Keep;
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::record::{FullCopy, GroupEntry, Phase};
+use crate::time::Time;
+use crate::watch::Watch;
+
+impl See<'_> {
+    /// What an instance keeps of its data when it is told to follow the recorded master now.
+    pub(crate) fn keeps(&self, addr: &Addr) -> Keep {
+        if self.manners().finds_common {
+            return Keep::Common;
+        }
+        let saga = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted);
+        match (self.copy_of(addr), saga.and_then(|saga| saga.promoted_at)) {
+            (Some(FullCopy::Parted), _) => {
+                Keep::UpTo(self.master_facts().map_or(0, |facts| facts.offset))
+            }
+            (None, Some(at)) => Keep::UpTo(at),
+            (Some(FullCopy::Owed | FullCopy::Told), _) | (None, None) => Keep::Nothing,
+        }
+    }
+
+    pub(crate) fn copy_of(&self, addr: &Addr) -> Option<FullCopy> {
+        self.record.instances.get(addr).and_then(|known| known.copy)
+    }
+
+    /// Records, at the promotion of a new master with these facts, which instances need a full copy: all except those whose
+    /// data is certainly a prefix of the master's.
+    pub(crate) fn note_owed_copies(&self, entry: &mut GroupEntry, facts: &Facts) {
+        if facts.flavor.manners().finds_common {
+            return;
+        }
+        let promoted_at = facts.second_offset.filter(|_| !facts.log_is_empty);
+        // An instance that is behind the beginning of the master's log would copy everything by itself, and get an old
+        // copy.
+        let from = facts.backlog_from.unwrap_or(0);
+        for (addr, known) in &mut entry.instances {
+            let has_prefix = promoted_at.is_some_and(|at| self.has_prefix(addr, from, at));
+            let fits = *addr == entry.master || has_prefix;
+            known.copy = (!fits).then_some(FullCopy::Owed);
+        }
+    }
+
+    /// Notes that every other instance owes a copy of what this master has. It was not promoted by the program, so it is
+    /// unknown where their data differ.
+    pub(crate) fn owe_copies_of(&self, master: &Addr, entry: &mut GroupEntry) {
+        if self.manners().finds_common {
+            return;
+        }
+        for (addr, known) in &mut entry.instances {
+            known.copy = (addr != master).then_some(FullCopy::Owed);
+        }
+    }
+
+    /// Instances that missed the order to follow a new master need a full copy. Only that order checks that they are not ahead
+    /// of it, and after a restart their flags may make them follow without one.
+    pub(crate) fn owe_copies_of_missed(
+        &self,
+        entry: &mut GroupEntry,
+        missed: impl Fn(&Addr) -> bool,
+    ) {
+        if self.manners().finds_common {
+            return;
+        }
+        for (addr, known) in &mut entry.instances {
+            if missed(addr) && *addr != entry.master && !self.follows(addr, Time::ZERO) {
+                known.copy.get_or_insert(FullCopy::Owed);
+            }
+        }
+    }
+
+    /// A master that lost its data is replaced: replicas that copied what it wrote after the loss have other data than the
+    /// new master.
+    pub(crate) fn owe_copies_of_new_data(&self, entry: &mut GroupEntry, candidate: &Addr) {
+        let elected = self.watches.facts(candidate).filter(|_| !self.manners().finds_common);
+        let Some((master, elected)) = self.master().zip(elected) else { return };
+        let others = entry.instances.iter_mut().filter(|(addr, _)| *addr != candidate);
+        for (addr, known) in others.filter(|(addr, _)| **addr != self.record.master) {
+            // The master keeps accepting writes. A replica with as much data as the elected one has received none of them.
+            let is_fed = self.watches.facts(addr).is_some_and(|theirs| {
+                let follows = self.record.follows_master(theirs);
+                let since = theirs.asked_at > master.process_since();
+                follows && since && theirs.link_up() && theirs.offset < elected.offset
+            });
+            if is_fed {
+                known.copy.get_or_insert(FullCopy::Owed);
+            }
+        }
+    }
+
+    /// Whether an instance accepts writes as a second master without owing a copy for it. After a restart it may be a replica
+    /// again, and continue from its own data.
+    pub(crate) fn diverges(&self, addr: &Addr) -> bool {
+        let takes = |facts: &Facts| facts.takes_writes() && facts.asked_at >= self.reign.since();
+        !self.manners().finds_common
+            && *addr != self.record.master
+            && self.watches.facts(addr).is_some_and(takes)
+            && !is_to_copy(self.copy_of(addr))
+    }
+
+    /// Whether an instance has the data of the previous master, up to an offset between `from` and `at`.
+    fn has_prefix(&self, addr: &Addr, from: u64, at: u64) -> bool {
+        let watch = self.watches.serving(addr);
+        let fits = |facts: &&Facts| (from..=at).contains(&facts.offset);
+        let Some(facts) = watch.and_then(Watch::facts).filter(fits) else { return false };
+        if self.copy_of(addr).is_some() {
+            return is_parted(&self.record, addr, facts);
+        }
+        let of = self.record.followed_by(facts);
+        let is_fenced = *addr == self.record.master && facts.is_master() && facts.read_only;
+        let has_its = is_fenced || of == Some(&self.record.master) && !facts.is_syncing();
+        has_its && self.is_as_old(addr, at)
+    }
+
+    /// Whether an instance and the new master, promoted at this offset, both have data from before the old master's data
+    /// loss, or both from after it. True if there was no loss.
+    fn is_as_old(&self, addr: &Addr, at: u64) -> bool {
+        let master = self.master().filter(|watch| watch.lost_writes());
+        let Some(master) = master.and_then(Watch::facts) else { return true };
+        self.survivors().any(|other| other == addr) == (at > master.offset)
+    }
+
+    /// Whether a replica said that it had more than its master has, before that one was asked.
+    pub(crate) fn is_beyond(&self, watch: &Watch, facts: &Facts) -> bool {
+        let master = self.master_facts();
+        let said_at = watch.last_reply().filter(|at| *at >= facts.asked_at);
+        let before = master.zip(said_at).is_some_and(|(master, at)| {
+            // An instance that gets no writes, from clients or from a master, still has what it reported.
+            let stands = !master.is_master() && !master.link_up();
+            stands || at <= master.asked_at
+        });
+        before && self.has_more(facts)
+    }
+
+    /// Whether a replica has more than its master had when they were read last. It may have got that meanwhile.
+    pub(crate) fn has_more(&self, facts: &Facts) -> bool {
+        let master = self.master_facts();
+        let more = |master: &Facts| facts.offset > master.offset;
+        !facts.flavor.manners().finds_common && !facts.is_syncing() && master.is_some_and(more)
+    }
+
+    /// Replicas that have more data than their master after it lost data. Once found, a replica still counts even if it was
+    /// read after the master.
+    pub(crate) fn survivors(&self) -> impl Iterator<Item = &Addr> {
+        let found = matches!(self.reign.restarted(), Some(Restarted::Emptied | Restarted::Held(_)));
+        self.watches.iter().filter_map(move |(addr, watch)| {
+            let facts = watch.current()?;
+            let attached = self.record.is_attached(addr);
+            let whole = attached && self.copy_of(addr).is_none();
+            let follows = self.follows_recorded(addr, facts);
+            let more = self.is_beyond(watch, facts) || found && self.has_more(facts);
+            (whole && follows && more).then_some(addr)
+        })
+    }
+}
+
+/// Whether everything that an instance holds now will be gone.
+pub(crate) fn is_to_copy(copy: Option<FullCopy>) -> bool {
+    match copy {
+        Some(FullCopy::Owed | FullCopy::Told) => true,
+        Some(FullCopy::Parted) | None => false,
+    }
+}
+
+/// Whether an instance is briefly detached from its master: it has a complete copy and the later writes.
+pub(crate) fn is_parted(entry: &GroupEntry, addr: &Addr, facts: &Facts) -> bool {
+    let copy = entry.instances.get(addr).and_then(|known| known.copy);
+    copy == Some(FullCopy::Parted) && facts.is_master() && facts.read_only
+}
+
+/// Whether an instance is a master because it was elected, and the record does not say so yet. It follows no master any
+/// more, and has no history by which it could be recognised.
+pub(crate) fn is_being_promoted(entry: &GroupEntry, addr: &Addr, facts: &Facts) -> bool {
+    let saga = entry.saga.as_ref().filter(|saga| saga.target == *addr);
+    let elected = saga.is_some_and(|saga| saga.history.kind.promotes());
+    elected && facts.is_master() && !facts.flavor.manners().finds_common
+}
+
+/// Whether the data and the port of an instance allow it to be a master.
+pub(crate) fn judge_copy(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
+    if let Some(why) = facts.flavor.unfit_port(addr.port()) {
+        return Err(why);
+    }
+    match contest.entry.instances.get(addr).and_then(|known| known.copy) {
+        Some(FullCopy::Owed) => {
+            Err("may have data that the group's master never had, and needs a full copy first"
+                .to_owned())
+        }
+        Some(FullCopy::Told) => {
+            Err("is loading a full copy: its data is old or partial".to_owned())
+        }
+        Some(FullCopy::Parted) | None => Ok(()),
+    }
+}

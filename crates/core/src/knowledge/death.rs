@@ -1,0 +1,86 @@
+//! Whether the master is dead. Everything that depends on it asks in this order:
+//!
+//! 1. What does this node see itself? [`See::sees_dead`] is all that it tells other nodes when they ask.
+//! 2. Do enough voters see the same? `Plan::count_votes` counts them, and asks those that did not say so yet.
+//! 3. Do the replicas know better? `corroborate` judges what they say of their links.
+//!
+//! A failover is decided after all three (`failover/doubt.rs`). Right before the promotion is sent the first two are asked
+//! again (`failover/due.rs`), as they are when a master falls silent in the middle of a switchover.
+
+use super::See;
+use super::amounts::describe_keys;
+use crate::time::{Time, ago};
+use crate::watch::{Death, Watch};
+
+/// How the master has failed, as this node sees it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SeenDeath {
+    pub(crate) death: Death,
+    /// The first sign of it.
+    pub(crate) sign: Time,
+    /// Since when it counts as down.
+    pub(crate) down: Time,
+}
+
+impl See<'_> {
+    /// Whether the recorded master is dead for this node.
+    pub(crate) fn sees_dead(&self) -> Option<SeenDeath> {
+        let watch = self.master()?;
+        let (now, policy) = (self.now, &self.policy);
+        if let Some(death) = watch.death() {
+            let sign = watch.trouble_since().unwrap_or(watch.since());
+            let down = match death {
+                Death::Refusing => sign + policy.crash_down_time,
+                Death::Hung | Death::Unreachable | Death::Loading => sign + policy.max_down_time,
+                Death::Emptied => sign,
+            };
+            return Some(SeenDeath { death, sign, down: down.min(now) });
+        }
+        if let Some(sign) = watch.loading_since() {
+            let down = sign + policy.max_loading_time;
+            return (now >= down).then_some(SeenDeath { death: Death::Loading, sign, down });
+        }
+        let sign = watch.process_since();
+        let emptied = SeenDeath { death: Death::Emptied, sign, down: sign };
+        self.reign.is_emptied().then_some(emptied)
+    }
+
+    /// Whether the state of the master is unknown until its next answer, because this node was paused.
+    pub(crate) fn master_is_asked_again(&self) -> bool {
+        self.master().is_some_and(Watch::is_asked_anew)
+    }
+
+    /// How the master failed, in one sentence.
+    pub(crate) fn describe_death(&self, death: Death) -> String {
+        let master = &self.record.master;
+        let Some(watch) = self.master() else { return format!("the master {master} is down") };
+        let since = ago(self.now, watch.lost_since().unwrap_or(self.now));
+        let detail = watch.describe_error();
+        match death {
+            Death::Refusing => {
+                format!(
+                    "the master {master} crashed or was shut down: connection refused for {since}"
+                )
+            }
+            Death::Hung if watch.last_reply().is_none() => format!(
+                "the master {master} accepts connections, but has never sent this node a valid reply: it hangs, only one side \
+                 uses TLS, or another program uses the port{detail}"
+            ),
+            Death::Hung => format!(
+                "the master {master} hangs: it accepts connections, but has not sent a valid reply for {since}{detail}"
+            ),
+            Death::Unreachable => {
+                format!("the master {master} has been unreachable for {since}{detail}")
+            }
+            Death::Loading => {
+                format!("the master {master} restarted and has been loading its data for {since}")
+            }
+            Death::Emptied => format!(
+                "the master {master} restarted {} ago without its data or with older data: it has {}, and other instances \
+                 have more",
+                ago(self.now, watch.process_since()),
+                describe_keys(watch)
+            ),
+        }
+    }
+}

@@ -1,0 +1,353 @@
+//! The named conclusion about a group, with a one-sentence reason.
+
+use std::time::Duration;
+
+use super::See;
+use super::conclusion::Dissent;
+use super::context::Context;
+use super::diagnosis::Diagnosis;
+use super::elect::{Drawback, IN_CLUSTER_MODE, drawbacks, judge, size};
+use super::identity::same_process;
+use super::reign::Restarted;
+use crate::addr::Addr;
+use crate::instance::{Link, Role};
+use crate::record::Phase;
+use crate::time::ago;
+use crate::view::{How, State};
+use crate::watch::{Death, Watch};
+
+/// How long a replica may wait for its first copy: a master begins it 5 s after the first request, for all replicas that
+/// have asked by then (`repl-diskless-sync-delay`), and the link is down meanwhile.
+const FIRST_COPY_WITHIN: Duration = Duration::from_secs(10);
+
+/// A diagnosis, and a function that words its reason: mostly only the diagnosis is needed.
+type Finding<'a> = (Diagnosis, Box<dyn FnOnce() -> String + 'a>);
+
+fn found<'a>(diagnosis: Diagnosis, words: impl FnOnce() -> String + 'a) -> Finding<'a> {
+    (diagnosis, Box::new(words))
+}
+
+impl See<'_> {
+    /// The reason of the current diagnosis, with current figures if the diagnosis still holds.
+    pub(crate) fn reason(&self, dissent: Option<&Dissent>) -> String {
+        let (diagnosis, words) = self.diagnose(dissent);
+        let holds = diagnosis == self.conclusion.diagnosis();
+        let reason = if holds { words() } else { self.conclusion.reason().to_owned() };
+        match self.describe_fencing() {
+            Some(fencing) => format!("{reason}; {fencing}"),
+            None => reason,
+        }
+    }
+
+    /// Diagnoses the group. `dissent` is what speaks against the death of its master.
+    pub(crate) fn diagnose<'a>(&'a self, dissent: Option<&'a Dissent>) -> Finding<'a> {
+        let master = &self.record.master;
+        let Some(watch) = self.master() else {
+            return found(Diagnosis::NotYetSeen, move || format!("{master} is not monitored yet"));
+        };
+        if !self.ctx.led {
+            let why =
+                "no leader is known, so no node acts on any group; this node continues to monitor";
+            return found(Diagnosis::QuorumLost, || why.to_owned());
+        }
+        if let Some(death) = watch.death() {
+            return self.dead(watch, death, dissent);
+        }
+        if let Some(finding) = self.too_few_voters() {
+            return finding;
+        }
+        let error = || watch.describe_error();
+        match watch.how() {
+            How::Auth => found(Diagnosis::AuthenticationFailed, move || {
+                format!(
+                    "the master {master} refuses the login{}; check redis_user, redis_password and the permissions of the user",
+                    error()
+                )
+            }),
+            _ if watch.state() == State::Unknown => found(Diagnosis::NotYetSeen, move || {
+                format!("{master} has not answered yet{}", error())
+            }),
+            How::Busy => found(Diagnosis::MasterBusy, move || {
+                format!("the master {master} answers, but serves no clients{}", error())
+            }),
+            How::Misconf => found(Diagnosis::MasterMisconfigured, move || {
+                format!("the master {master} refuses writes{}", error())
+            }),
+            How::Loading => found(Diagnosis::MasterLoading, move || {
+                let since = ago(self.now, watch.since());
+                format!("the master {master} has been loading its data for {since}")
+            }),
+            How::Replied | How::Refusing | How::Silent | How::Garbage | How::Unresolved => self
+                .wrong_with_master(watch, dissent)
+                .or_else(|| self.wrong_role())
+                .or_else(|| self.wrong_with_replicas())
+                .unwrap_or_else(|| self.healthy(watch)),
+        }
+    }
+
+    /// Too few voters to agree that the master is dead, while it is not.
+    fn too_few_voters(&self) -> Option<Finding<'_>> {
+        let Context { voters, absent, .. } = *self.ctx;
+        if absent.is_empty() {
+            return None;
+        }
+        let quorum = self.policy.quorum_of(voters.len()).ok()?;
+        let there = voters.iter().filter(|node| !absent.contains(node)).count();
+        let words = move || {
+            let names: Vec<String> = absent.iter().map(ToString::to_string).collect();
+            format!(
+                "too few nodes are running ({there} of {}): {quorum} must agree that a master is dead; start {}, or remove \
+                 nodes that are gone for good with DELETE /v1/cluster/members/ADDRESS",
+                voters.len(),
+                names.join(" and ")
+            )
+        };
+        (there < quorum).then(|| found(Diagnosis::QuorumLost, words))
+    }
+
+    fn dead<'a>(
+        &'a self,
+        watch: &Watch,
+        death: Death,
+        dissent: Option<&'a Dissent>,
+    ) -> Finding<'a> {
+        let words = move || self.describe_death(death);
+        let answering = self.others().any(|(addr, watch)| {
+            watch.state() == State::Up || self.term.facts(self.now, &self.policy, addr).is_some()
+        });
+        let but = move |why| move || format!("{}, but {why}", words());
+        match dissent {
+            // The others may see the group, and this node is the one that is cut off.
+            Some(Dissent::Contradicted(why)) => {
+                return found(Diagnosis::MasterUnreachableFromHere, but(why));
+            }
+            Some(Dissent::QuorumLost(why)) if answering => {
+                return found(Diagnosis::QuorumLost, but(why));
+            }
+            Some(Dissent::QuorumLost(_)) | None => {}
+        }
+        if !answering {
+            return found(Diagnosis::WholeGroupUnreachable, move || match self.others().count() {
+                0 => format!("{}; no other instance of the group is known", words()),
+                n => format!(
+                    "{}; none of the other {n} instances of the group answers either",
+                    words()
+                ),
+            });
+        }
+        if !self.has_candidate() {
+            return found(Diagnosis::NoEligibleReplica, move || {
+                format!("{}, and no replica can take over: {}", words(), self.describe_ineligible())
+            });
+        }
+        let sign = watch.trouble_since().unwrap_or(watch.since());
+        match self.failovers.flapping_until(self.now, &self.policy) {
+            Some(until) if self.now < sign + self.policy.max_down_time => {
+                found(Diagnosis::Flapping, move || {
+                    format!(
+                        "{}; the master was replaced too often, so until {until} a dead master is only replaced after max_down_time",
+                        words()
+                    )
+                })
+            }
+            Some(_) | None => found(Diagnosis::of_death(death), words),
+        }
+    }
+
+    /// What is to be said of a master that answers, before its replicas are looked at.
+    fn wrong_with_master<'a>(
+        &'a self,
+        watch: &'a Watch,
+        dissent: Option<&'a Dissent>,
+    ) -> Option<Finding<'a>> {
+        let master = &self.record.master;
+        match self.reign.restarted() {
+            Some(Restarted::Emptied) => {
+                return Some(found(Diagnosis::MasterRestartedEmpty, move || {
+                    let but = dissent.map(|dissent| format!(", but {}", dissent.why()));
+                    self.describe_death(Death::Emptied) + &but.unwrap_or_default()
+                }));
+            }
+            Some(Restarted::Waiting { why, .. } | Restarted::Held(why)) => {
+                return Some(found(Diagnosis::MasterRestartedEmpty, || why.clone()));
+            }
+            Some(Restarted::Asking { .. } | Restarted::Kept) | None => {}
+        }
+        if let Some(of) = watch.facts_since(self.reign.since()).and_then(|facts| facts.follows()) {
+            return Some(found(Diagnosis::MasterBecameReplica, move || {
+                format!("the recorded master {master} reports to be a replica of {of}")
+            }));
+        }
+        if let Some(saga) = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted) {
+            return Some(found(Diagnosis::Healthy, move || {
+                let epoch = saga.history.epoch;
+                format!(
+                    "{master} is the master since epoch {epoch}, and the change is being completed"
+                )
+            }));
+        }
+        if !watch.facts()?.is_master() {
+            let words = move || format!("{master} was promoted, and has not answered since");
+            return Some(found(Diagnosis::NotYetSeen, words));
+        }
+        let why = self.misconfigured()?;
+        Some(found(Diagnosis::MasterMisconfigured, move || format!("the master {master} {why}")))
+    }
+
+    /// Why its own configuration makes the master unusable for a group, as the rest of a sentence about it.
+    fn misconfigured(&self) -> Option<String> {
+        let facts = self.master_facts()?;
+        if facts.read_only && self.record.switched_from().is_none() {
+            return Some(
+                "refuses all writes: it was made read-only, by hand or by its start options"
+                    .to_owned(),
+            );
+        }
+        if facts.is_clustered {
+            return Some(format!(
+                "{IN_CLUSTER_MODE}: it cannot be replaced from here; leave failovers to the cluster itself, or start the \
+                 servers with cluster-enabled no"
+            ));
+        }
+        if let Some(memory) = facts.memory.filter(|_| facts.is_full()) {
+            let (used, max) = (size(memory.used), size(memory.max));
+            return Some(format!(
+                "refuses writes: it uses {used} of memory and may use {max} (maxmemory)"
+            ));
+        }
+        facts.flavor.unfit_port(self.record.master.port())
+    }
+
+    /// An instance that is a second master, or follows another server than the recorded master.
+    fn wrong_role(&self) -> Option<Finding<'_>> {
+        let master = &self.record.master;
+        let others = || self.others().filter_map(|(addr, watch)| Some((addr, watch.current()?)));
+        let is_itself =
+            |facts| self.master_facts().is_some_and(|master| same_process(master, facts));
+        if let Some((addr, _)) =
+            others().find(|(_, facts)| facts.takes_writes() && !is_itself(facts))
+        {
+            return Some(found(Diagnosis::TwoMasters, move || {
+                format!(
+                    "{addr} reports to be a master, in addition to the recorded master {master}"
+                )
+            }));
+        }
+        others().find_map(|(addr, facts)| {
+            let of = facts.follows().filter(|_| !self.follows_recorded(addr, facts))?;
+            let words =
+                move || format!("{addr} follows {of} instead of the recorded master {master}");
+            Some(found(Diagnosis::ReplicaOfWrongMaster, words))
+        })
+    }
+
+    /// Why the replicas could not replace the master, or one of them falls behind.
+    fn wrong_with_replicas(&self) -> Option<Finding<'_>> {
+        let master = &self.record.master;
+        let is_new = |watch: &Watch| {
+            watch.state() == State::Unknown
+                && watch.last_reply().is_none()
+                && self.now.since(watch.since()) < self.policy.max_down_time
+        };
+        let waiting = move |who| {
+            format!("the master {master} answers; waiting for the first answer of {who}")
+        };
+        if let Some((addr, _)) = self.others().find(|(_, watch)| is_new(watch)) {
+            return Some(found(Diagnosis::NotYetSeen, move || waiting(addr.to_string())));
+        }
+        if self.others().next().is_none() {
+            return Some(match self.master_facts().map(|facts| &facts.role) {
+                Some(Role::Master { replicas }) if !replicas.is_empty() => {
+                    found(Diagnosis::NotYetSeen, move || waiting("its replicas".to_owned()))
+                }
+                Some(_) | None => found(Diagnosis::NoReplicas, move || {
+                    format!("the master {master} answers, but has no replica that could replace it")
+                }),
+            });
+        }
+        if let Some((addr, since_secs)) = self.broken_link() {
+            return Some(found(Diagnosis::ReplicationBroken, move || match since_secs {
+                Some(secs) => {
+                    format!("the link of {addr} to its master has been down for {secs} s")
+                }
+                None => format!(
+                    "{addr} has not completed a synchronisation with its master since its start"
+                ),
+            }));
+        }
+        let words = move || {
+            let reasons = self.describe_ineligible();
+            format!("the master {master} answers, but no replica could replace it: {reasons}")
+        };
+        (!self.has_candidate()).then(|| found(Diagnosis::NoEligibleReplica, words))
+    }
+
+    /// A replica whose link has been down for a while, and the duration in seconds that it reports.
+    fn broken_link(&self) -> Option<(&Addr, Option<u64>)> {
+        self.others().rev().find_map(|(addr, watch)| {
+            let Role::Replica { link: Link::Down { since_secs }, .. } = watch.current()?.role
+            else {
+                return None;
+            };
+            // A link that was lost a moment ago normally recovers by itself.
+            let first = if since_secs.is_none() { FIRST_COPY_WITHIN } else { Duration::ZERO };
+            let patience = self.policy.max_down_time.max(first);
+            (self.now.since(watch.standing_since()) >= patience).then_some((addr, since_secs))
+        })
+    }
+
+    /// The finding for a group that can be failed over.
+    fn healthy<'a>(&'a self, watch: &'a Watch) -> Finding<'a> {
+        let words = move || self.describe_healthy(watch);
+        if let Some(until) = self.failovers.flapping_until(self.now, &self.policy) {
+            return found(Diagnosis::Flapping, move || {
+                format!(
+                    "{}, but the masters before it died shortly after each other; this is watched until {until}",
+                    words()
+                )
+            });
+        }
+        match self.describe_fences_not_durable() {
+            Some(why) => {
+                found(Diagnosis::FencingNotDurable, move || format!("{}, but {why}", words()))
+            }
+            None => found(Diagnosis::Healthy, words),
+        }
+    }
+
+    fn describe_healthy(&self, watch: &Watch) -> String {
+        let master = &self.record.master;
+        if let Some(since) = watch.trouble_since() {
+            return format!("the master {master} has been in doubt for {}", ago(self.now, since));
+        }
+        let up =
+            self.others().filter_map(|(_, watch)| watch.current()).filter(|facts| facts.link_up());
+        let mut reason =
+            format!("the master {master} answers and {} of its replicas follow it", up.count());
+        let contest = self.contest_since_trouble();
+        for (addr, _) in self.others() {
+            let Ok(facts) = judge(&contest, addr) else { continue };
+            let against: Vec<String> =
+                drawbacks(&contest, addr, facts).iter().map(Drawback::describe).collect();
+            if !against.is_empty() {
+                reason = format!("{reason}; {addr} {}", against.join(", and "));
+            }
+        }
+        let down = self.others().filter(|(_, watch)| watch.state() == State::Down);
+        let down: Vec<String> = down
+            .map(|(addr, watch)| format!("{addr} has been down since {}", watch.since()))
+            .collect();
+        if down.is_empty() { reason } else { format!("{reason}; {}", down.join(", ")) }
+    }
+
+    /// Whether any instance could be promoted.
+    fn has_candidate(&self) -> bool {
+        self.others().any(|(addr, _)| self.eligible(addr).is_ok())
+    }
+
+    /// Why each instance but the master could not be promoted, as one list.
+    fn describe_ineligible(&self) -> String {
+        let why = |addr: &Addr| Some(format!("{addr} {}", self.eligible(addr).err()?));
+        self.others().filter_map(|(addr, _)| why(addr)).collect::<Vec<_>>().join("; ")
+    }
+}

@@ -1,0 +1,98 @@
+//! Drawbacks of an eligible successor. They exclude no candidate when the master is dead, because a poor master is better
+//! than none. A planned change can wait until they are fixed.
+
+use crate::addr::Addr;
+use crate::formats::refuses_copy;
+use crate::instance::{Facts, Memory};
+use crate::knowledge::contest::Contest;
+use crate::mutation::Mutation;
+
+/// Why an instance would be a poor master.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Drawback {
+    /// Its memory limit is below the size of the data.
+    TooSmall { needed: u64, memory: Memory },
+    /// These instances run a version that cannot read a full copy of its data.
+    Unreadable { by: Vec<Addr>, version: String },
+}
+
+impl Drawback {
+    /// As the rest of a sentence about the instance.
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Self::TooSmall { needed, memory } => format!(
+                "may use {} of memory (maxmemory), but the data needs {}, so it would {} as soon as it is the master",
+                size(memory.max),
+                size(*needed),
+                if memory.evicts { "delete keys" } else { "refuse writes" }
+            ),
+            Self::Unreadable { by, version } => {
+                let by: Vec<String> = by.iter().map(Addr::to_string).collect();
+                format!("runs {version}, and {} cannot read a full copy of its data", by.join(", "))
+            }
+        }
+    }
+}
+
+/// The penalty of an instance among equally advanced candidates; 0 is none. An instance that drops data ranks after one that
+/// others cannot copy from.
+pub(crate) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (bool, bool, usize) {
+    // The master may be too small itself. An instance of its size is no worse then, but one that fits the data is better.
+    let used = contest.watches.facts(&contest.entry.master).and_then(|master| master.memory);
+    let is_full =
+        facts.memory.zip(used).is_some_and(|(own, of)| !own.evicts && own.is_exceeded_by(of.used))
+            && !contest.policy.has(Mutation::MemoryIgnored);
+    (too_small(contest, facts).is_some(), is_full, cannot_read(contest, addr, facts).count())
+}
+
+/// All drawbacks of an instance.
+pub(crate) fn drawbacks(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Vec<Drawback> {
+    let by: Vec<Addr> = cannot_read(contest, addr, facts).cloned().collect();
+    let version = format!("{} {}", facts.flavor.title(), facts.version);
+    let unreadable = (!by.is_empty()).then_some(Drawback::Unreadable { by, version });
+    too_small(contest, facts).into_iter().chain(unreadable).collect()
+}
+
+/// Whether an instance has a lower memory limit than the master, and how much the master uses: `None` where either is not
+/// known.
+pub(crate) fn less_memory(contest: &Contest<'_>, facts: &Facts) -> Option<(Memory, u64)> {
+    let master = contest.watches.facts(&contest.entry.master)?.memory?;
+    let memory = facts.memory?;
+    let less = memory.max > 0 && (master.max == 0 || memory.max < master.max);
+    // The used memory of a replica does not include keys that it evicted itself.
+    less.then(|| (memory, master.used.max(memory.used)))
+}
+
+fn too_small(contest: &Contest<'_>, facts: &Facts) -> Option<Drawback> {
+    if contest.policy.has(Mutation::MemoryIgnored) {
+        return None;
+    }
+    let (memory, needed) = less_memory(contest, facts)?;
+    memory.is_exceeded_by(needed).then_some(Drawback::TooSmall { needed, memory })
+}
+
+/// The other instances of the group that could not load a full copy from this instance.
+fn cannot_read<'a>(
+    contest: &Contest<'a>,
+    addr: &Addr,
+    facts: &Facts,
+) -> impl Iterator<Item = &'a Addr> {
+    let Contest { entry, watches, .. } = *contest;
+    watches.iter().filter_map(move |(other, watch)| {
+        let attached = entry.is_attached(other);
+        let refuses = || watch.facts().is_some_and(|theirs| refuses_copy(theirs, facts));
+        (other != addr && attached && refuses()).then_some(other)
+    })
+}
+
+/// A number of bytes in human-readable form.
+pub(crate) fn size(bytes: u64) -> String {
+    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
+    let mut size = bytes as f64 / 1024.0;
+    let mut unit = 0;
+    while size >= 1024.0 && unit + 1 < UNITS.len() {
+        size /= 1024.0;
+        unit += 1;
+    }
+    format!("{size:.1} {}", UNITS[unit])
+}

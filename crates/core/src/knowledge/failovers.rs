@@ -1,0 +1,115 @@
+//! Recent failovers delay the next one: a poison query must not crash one replica after the other in milliseconds, and a
+//! flapping network must not move the master each time.
+//!
+//! Two nodes' clocks cannot be compared, so what counts is when this node learned of a failover. After a restart it treats
+//! the failovers of other nodes as having just happened, and trusts the timestamps of its own.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::node::NodeId;
+use crate::policy::Policy;
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Phase};
+use crate::time::Time;
+use crate::watch::Death;
+
+/// This many failovers within `flapping_window` count as flapping.
+const FLAPPING_FAILOVERS: usize = 3;
+
+/// When this node learned of the last failovers, by epoch.
+#[derive(Debug, Default)]
+pub(crate) struct Failovers(BTreeMap<u64, Time>);
+
+impl Failovers {
+    /// Loads the failovers from before this node received the group's changes individually. Those that `me` led have
+    /// timestamps from this node's own clock.
+    pub(crate) fn recall(
+        &mut self,
+        now: Time,
+        me: &NodeId,
+        entry: &GroupEntry,
+        history: &[Arc<HistoryEntry>],
+    ) {
+        for done in history.iter().filter(|entry| entry.kind == Kind::Failover) {
+            if done.outcome == Outcome::Done && done.new_master.is_some() {
+                let own = done.finished_at.filter(|_| done.leader == *me);
+                self.note_failover(done.epoch, own.map_or(now, |at| at.min(now)));
+            }
+        }
+        let open = entry.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted);
+        if let Some(saga) = open.filter(|saga| saga.history.kind == Kind::Failover) {
+            self.note_failover(saga.history.epoch, now);
+        }
+    }
+
+    /// Records a commit if it is a failover.
+    pub(crate) fn note_commit(&mut self, now: Time, before: &GroupEntry, entry: &GroupEntry) {
+        let kind = entry.saga.as_ref().map(|saga| saga.history.kind);
+        if entry.master != before.master && kind == Some(Kind::Failover) {
+            self.note_failover(entry.epoch, now);
+        }
+    }
+
+    fn note_failover(&mut self, epoch: u64, at: Time) {
+        self.0.entry(epoch).or_insert(at);
+        while self.0.len() > FLAPPING_FAILOVERS {
+            self.0.pop_first();
+        }
+    }
+
+    /// Until when the group counts as flapping, if it does.
+    pub(crate) fn flapping_until(&self, now: Time, policy: &Policy) -> Option<Time> {
+        if self.0.len() < FLAPPING_FAILOVERS {
+            return None;
+        }
+        let first = self.0.values().min()?;
+        let until = *first + policy.flapping_window;
+        (now < until).then_some(until)
+    }
+
+    /// Why a group that is flapping is treated with care, in one sentence.
+    pub(crate) fn describe_flapping(&self, now: Time, policy: &Policy) -> Option<String> {
+        let until = self.flapping_until(now, policy)?;
+        Some(format!(
+            "until {until} a dead master is only replaced after {} s (max_down_time), because there were \
+             {FLAPPING_FAILOVERS} failovers within {} s",
+            policy.max_down_time.as_secs_f64(),
+            policy.flapping_window.as_secs_f64()
+        ))
+    }
+
+    /// Until when, and why, a master that is dead since `sign` is not replaced yet because of the failovers before.
+    pub(crate) fn delay(
+        &self,
+        now: Time,
+        policy: &Policy,
+        death: Death,
+        sign: Time,
+    ) -> Option<(Time, String)> {
+        if death == Death::Emptied {
+            // Its replicas are wiped within a second: there is nothing left to wait for.
+            return None;
+        }
+        let patient = sign + policy.max_down_time;
+        if now < patient
+            && let Some(why) = self.describe_flapping(now, policy)
+        {
+            return Some((patient, why));
+        }
+        match death {
+            Death::Refusing | Death::Loading | Death::Emptied => None,
+            Death::Hung | Death::Unreachable => {
+                let last = self.0.values().max()?;
+                let until = *last + policy.cooldown;
+                (now < until).then(|| {
+                    let why = format!(
+                        "the last failover was less than {} s ago (cooldown): a silent master is not replaced before \
+                         {until}, but one that refuses connections is",
+                        policy.cooldown.as_secs_f64()
+                    );
+                    (until, why)
+                })
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! What is known of the fences of the instances (`min-replicas-to-write`). `procedures/fencing.rs` explains and sets them.
+
+use super::See;
+use crate::addr::Addr;
+use crate::instance::{Fence, MinReplicas};
+use crate::record::{Fenced, GroupEntry, Kept, Phase};
+
+impl MinReplicas {
+    /// The same setting, lowered so that it stops no master.
+    pub(crate) const fn opened(self) -> Self {
+        Self { to_write: 0, ..self }
+    }
+}
+
+impl GroupEntry {
+    /// The setting that was decided for an instance.
+    pub(crate) fn fence_for(&self, addr: &Addr) -> Option<MinReplicas> {
+        Some(self.instances.get(addr)?.fenced.as_ref()?.set)
+    }
+}
+
+impl See<'_> {
+    /// The fence as an instance reports it, unless the server belongs to another group.
+    pub(crate) fn fence_of(&self, addr: &Addr) -> Option<Fence> {
+        let facts = self.watches.current(addr)?;
+        // An instance that seems to hold more data than this group ever had is asked and judged first.
+        let is_doubted = || {
+            let is_second = facts.is_master() && *addr != self.record.master;
+            is_second && self.holds_more_than_ever(addr).is_some()
+        };
+        facts.fence.filter(|_| !is_doubted() && self.is_ours(addr))
+    }
+
+    /// Lifts the fence of the next master in the decision that elects it, because its replicas attach only after the
+    /// promotion.
+    pub(crate) fn open_candidate(&self, entry: &mut GroupEntry) {
+        let Some(saga) = &entry.saga else { return };
+        let before = self.record.saga.as_ref().map(|saga| saga.phase);
+        let is_undone = saga.phase == Phase::Undoing && before != Some(Phase::Undoing);
+        // The recorded master, which became a replica by hand.
+        let is_brought_back = before.is_none() && saga.target == entry.master;
+        let addr = if entry.epoch != self.record.epoch {
+            saga.target.clone()
+        } else if is_undone || is_brought_back {
+            entry.master.clone()
+        } else {
+            return;
+        };
+        let open = self.policy.fence().map(MinReplicas::opened);
+        entry.edit(&addr, |known| match &mut known.fenced {
+            Some(fenced) => {
+                (fenced.set, fenced.kept) = (open.unwrap_or(fenced.former), Kept::Unknown);
+            }
+            None => {
+                let actual = self.watches.facts(&addr).and_then(|facts| facts.fence);
+                let former = actual.map(|fence| fence.set).filter(|set| set.is_on());
+                known.fenced = former.zip(open).map(|(former, set)| Fenced {
+                    former,
+                    set,
+                    kept: Kept::Unknown,
+                });
+            }
+        });
+    }
+
+    /// The instances that answer and do not have the setting, or do not show it, each with the reason.
+    pub(crate) fn unable_to_fence(&self) -> impl Iterator<Item = (&Addr, String)> {
+        let watches = self.watches.iter().filter(|_| self.policy.fence().is_some());
+        watches.filter_map(|(addr, watch)| {
+            let facts = watch.current().filter(|facts| facts.fence.is_none())?;
+            let why = format!(
+                "{} {} has no min-replicas-to-write, or does not allow redis-failover to read it with CONFIG GET",
+                facts.flavor.name(),
+                facts.version
+            );
+            Some((addr, why))
+        })
+    }
+
+    /// The fencing problems of the group, to be appended to the reason of its diagnosis.
+    pub(super) fn describe_fencing(&self) -> Option<String> {
+        self.policy.fence()?;
+        if let Some((addr, why)) = self.unable_to_fence().next() {
+            return Some(format!("{addr} is not fenced: {why}"));
+        }
+        let master = &self.record.master;
+        let fence = self.master_facts().filter(|facts| facts.is_master())?.fence?;
+        match (fence.set.is_on(), fence.online) {
+            (false, _) => Some(format!(
+                "{master} is not fenced (min-replicas-to-write is 0) until a replica acknowledges its writes"
+            )),
+            (true, 0) => Some(format!(
+                "{master} refuses writes (min-replicas-to-write is {}) until a replica acknowledges them, or until all \
+                 replicas have been down or without data for {} s",
+                fence.set.to_write, fence.set.max_lag_secs
+            )),
+            (true, _) => None,
+        }
+    }
+
+    /// The instances whose setting is gone after their restart, in one sentence.
+    pub(super) fn describe_fences_not_durable(&self) -> Option<String> {
+        let lost = self.record.instances.iter().filter_map(|(addr, known)| {
+            match &known.fenced.as_ref()?.kept {
+                Kept::Lost { why } => Some(format!("{addr} ({why})")),
+                Kept::Written | Kept::Unknown => None,
+            }
+        });
+        let lost = lost.reduce(|list, next| format!("{list}, {next}"))?;
+        Some(format!(
+            "fencing does not outlast a restart of {lost}: start it with a configuration file that it may write"
+        ))
+    }
+}

@@ -1,0 +1,258 @@
+//! Identifies servers, first by what they report and then by address, since names, NAT and announced addresses differ.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::addr::Addr;
+use crate::instance::{Facts, Role};
+use crate::knowledge::watches::Watches;
+use crate::record::GroupEntry;
+use crate::watch::Watch;
+
+/// A master lists a replica as soon as that acknowledged something, which it does each second.
+const LISTED_WITHIN: Duration = Duration::from_secs(5);
+
+/// Maximum number of replicas' names for one master that are kept.
+const NAMES_MAX: usize = 8;
+
+impl GroupEntry {
+    /// Whether an instance was seen to belong to the group.
+    pub(crate) fn is_attached(&self, addr: &Addr) -> bool {
+        self.instances.get(addr).is_some_and(|known| known.attached)
+    }
+
+    /// The instance that a replica's configured master address refers to.
+    pub(crate) fn called(&self, of: &Addr) -> Option<&Addr> {
+        let named = || self.instances.iter().find(|(_, known)| known.names.contains(of));
+        self.instance_of(of).or_else(|| named().map(|(addr, _)| addr))
+    }
+
+    /// The instance that another one follows.
+    pub(crate) fn followed_by(&self, facts: &Facts) -> Option<&Addr> {
+        self.called(facts.follows()?)
+    }
+
+    /// Whether a replica follows the recorded master, under a name that the record knows.
+    pub(crate) fn follows_master(&self, facts: &Facts) -> bool {
+        self.followed_by(facts) == Some(&self.master)
+    }
+
+    /// Whether an instance is, or was, on a history of the group's masters.
+    pub(crate) fn shares_history(&self, facts: &Facts) -> bool {
+        let ids = [&facts.replication_id, &facts.second_replication_id];
+        ids.into_iter().flatten().any(|id| self.lineage.contains(id))
+    }
+
+    /// Whether a master lists this instance among its replicas.
+    pub(crate) fn is_listed_by(&self, master: &Facts, addr: &Addr) -> bool {
+        let Role::Master { replicas } = &master.role else { return false };
+        replicas.iter().any(|replica| self.instance_of(replica) == Some(addr))
+    }
+
+    /// Whether a master lists a replica at `to`, another port of its host, and not at `from`. A replica announces the port
+    /// that fits the way it replicates, with or without TLS, so that is where the others can follow it.
+    pub(crate) fn has_moved(&self, master: &Facts, from: &Addr, to: &Addr) -> bool {
+        let Role::Master { replicas } = &master.role else { return false };
+        let aliases = self.instances.get(from).into_iter().flat_map(|known| &known.aliases);
+        let mut before = aliases.filter(|alias| alias.port() == from.port()).chain([from]);
+        from.port() != to.port()
+            && *from != self.master
+            && replicas.contains(to)
+            && before.clone().all(|addr| !replicas.contains(addr))
+            && before.any(|addr| addr.host() == to.host())
+    }
+
+    /// Records that an instance belongs to the group.
+    pub(crate) fn attach(&mut self, addr: &Addr) {
+        self.edit(addr, |known| known.attached = true);
+    }
+
+    /// The address by which one instance can be told of another. A loopback address leads to the host that uses it, so it
+    /// is never told to an instance on another host; `None` when no other address is known.
+    pub(crate) fn address_for(&self, told: &Addr, of: &Addr) -> Option<Addr> {
+        if !of.is_loopback() || told.is_loopback() {
+            return Some(of.clone());
+        }
+        let known = self.instances.get(of)?;
+        known.aliases.iter().chain(&known.names).find(|name| !name.is_loopback()).cloned()
+    }
+
+    /// Records a name that a replica uses for the recorded master, replacing any earlier meaning of the name.
+    pub(crate) fn call_master(&mut self, name: &Addr) {
+        if self.called(name) == Some(&self.master) {
+            return;
+        }
+        self.forget_name(name);
+        if let Some(known) = self.instances.get_mut(&self.master)
+            && known.names.len() < NAMES_MAX
+        {
+            known.names.insert(name.clone());
+        }
+    }
+
+    /// Forgets a name, because it is unknown which server replicas mean by it.
+    pub(crate) fn forget_name(&mut self, name: &Addr) {
+        for known in self.instances.values_mut() {
+            known.names.remove(name);
+        }
+    }
+}
+
+/// Whether an instance follows the recorded master, by whatever name it calls it.
+///
+/// A known address is decisive. An unknown address may be another name of the master. The master's list of replicas or a
+/// shared history confirms that, unless the master identifies all its replicas and this instance is not among them. Without
+/// histories to compare, the address must at least have the master's port and deliver the master's data.
+pub(crate) fn follows_recorded(
+    entry: &GroupEntry,
+    watches: &Watches,
+    addr: &Addr,
+    facts: &Facts,
+) -> bool {
+    let Some(of) = facts.follows() else { return false };
+    if let Some(of) = entry.called(of) {
+        return *of == entry.master;
+    }
+    let master = watches.facts(&entry.master);
+    let listed = master.is_some_and(|master| entry.is_listed_by(master, addr));
+    let attached = entry.is_attached(addr);
+    // A master keeps listing the address of a replica that was cut off, even when another server has it.
+    let fits = facts.replication_id.as_ref().is_none_or(|id| {
+        !facts.link_up()
+            || entry.lineage.contains(id)
+            || master.is_some_and(|master| master.replication_id.as_ref() == Some(id))
+    });
+    listed && fits
+        || attached
+            && match &facts.replication_id {
+                Some(id) => entry.lineage.first() == Some(id) && !is_left_out(entry, watches, addr),
+                None => is_port_of(entry, of.port()) && !watches.is_unfed(addr),
+            }
+}
+
+/// Whether the recorded master lists only other replicas, each by an address at which a replica of it answers. Any other
+/// instance with a link follows one of these.
+pub(crate) fn is_left_out(entry: &GroupEntry, watches: &Watches, addr: &Addr) -> bool {
+    let Some(watch) = watches.get(addr).filter(|watch| watch.facts().is_some_and(Facts::link_up))
+    else {
+        return false;
+    };
+    let master = watches.get(&entry.master).filter(|master| master.serves());
+    let Some(facts) = master.and_then(Watch::facts) else { return false };
+    let Role::Master { replicas } = &facts.role else { return false };
+    let answers = |replica: &Addr| {
+        let other = entry.instance_of(replica).and_then(|addr| watches.get(addr));
+        other.is_some_and(|other| other.serves() && !other.is_master())
+    };
+    facts.asked_at >= watch.standing_since() + LISTED_WITHIN && replicas.iter().all(answers)
+}
+
+/// Whether the recorded master is known by an address with this port.
+fn is_port_of(entry: &GroupEntry, port: u16) -> bool {
+    let aliases = entry.instances.get(&entry.master).map(|known| &known.aliases);
+    let mut names = aliases.into_iter().flatten().chain([&entry.master]);
+    names.any(|name| name.port() == port)
+}
+
+/// Whether two instances are one process under two addresses: it has the same run id.
+pub(crate) fn same_process(a: &Facts, b: &Facts) -> bool {
+    a.run_id.is_some() && a.run_id == b.run_id
+}
+
+/// Two instances of a group that are one process: the one that stays, and the one that is another name of it.
+pub(crate) fn twins(entry: &GroupEntry, watches: &Watches) -> Option<(Addr, Addr)> {
+    let mut seen: BTreeMap<&str, &Addr> = BTreeMap::new();
+    for (addr, watch) in watches.iter().filter(|(addr, _)| entry.instances.contains_key(*addr)) {
+        let Some(facts) = watch.current() else { continue };
+        let Some(run_id) = facts.run_id.as_deref() else { continue };
+        if let Some(other) = seen.insert(run_id, addr) {
+            let master = watches.facts(&entry.master);
+            let has_moved = master.is_some_and(|master| entry.has_moved(master, other, addr));
+            // Keep the master's address, because clients are given it.
+            let (stays, goes) =
+                if *addr == entry.master || has_moved { (addr, other) } else { (other, addr) };
+            return Some((stays.clone(), goes.clone()));
+        }
+    }
+    None
+}
+
+/// Merges two instances: `goes` becomes another name of `stays`, and of no other instance.
+pub(crate) fn unite(entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
+    let twin = entry.instances.remove(goes).unwrap_or_default();
+    for known in entry.instances.values_mut() {
+        known.aliases.remove(goes);
+    }
+    if let Some(known) = entry.instances.get_mut(stays) {
+        known.attached |= twin.attached;
+        known.listed |= twin.listed;
+        known.was_master |= twin.was_master;
+        known.rule = known.rule.take().or(twin.rule);
+        known.abandoned = known.abandoned.max(twin.abandoned);
+        known.fenced = known.fenced.take().or(twin.fenced);
+        known.aliases.extend(twin.aliases);
+        known.names.extend(twin.names);
+        known.aliases.insert(goes.clone());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::instance::Link;
+    use crate::policy::Policy;
+    use crate::record::Known;
+    use crate::sample::{addr, at, id, master, replica, reply};
+
+    fn watch(port: u16, facts: Facts) -> (Addr, Watch) {
+        let policy = Policy::default();
+        let mut watch = Watch::new(at(0), &addr(port), &policy);
+        let (seq, _) = watch.due(at(0), &policy).expect("asked");
+        watch.probed(at(1), seq, reply(facts), &policy);
+        watch.update(at(1), &policy);
+        (addr(port), watch)
+    }
+
+    #[test]
+    fn an_unknown_name_of_the_master_is_known_by_its_history_or_its_list() {
+        let mut entry = GroupEntry::new(addr(1));
+        entry.lineage = vec![id("h"), id("before")];
+        entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
+        let watches = Watches::from_iter([watch(1, master(at(0)))]);
+        let up = Link::Up { last_io_secs: 0 };
+        let facts = replica(at(0), &addr(99), up.clone());
+        assert!(follows_recorded(&entry, &watches, &addr(2), &facts));
+        let straggler = Facts { replication_id: Some(id("before")), ..facts.clone() };
+        assert!(!follows_recorded(&entry, &watches, &addr(2), &straggler));
+        let listing = Facts { role: Role::Master { replicas: vec![addr(2)] }, ..master(at(0)) };
+        let watches = Watches::from_iter([watch(1, listing)]);
+        assert!(follows_recorded(&entry, &watches, &addr(2), &straggler));
+        entry.instances.insert(addr(3), Known::default());
+        let sibling = replica(at(0), &addr(3), up);
+        assert!(!follows_recorded(&entry, &watches, &addr(2), &sibling), "a known other one");
+    }
+
+    #[test]
+    fn nobody_on_another_host_is_told_a_loopback_address() {
+        let elsewhere = Addr::new("10.0.0.3", 1).expect("an address");
+        let mut entry = GroupEntry::new(addr(1));
+        assert_eq!(entry.address_for(&addr(2), &addr(1)), Some(addr(1)), "it is on the same host");
+        assert_eq!(entry.address_for(&elsewhere, &addr(1)), None);
+        let name = Addr::new("10.0.0.1", 1).expect("an address");
+        entry.call_master(&name);
+        assert_eq!(entry.address_for(&elsewhere, &addr(1)), Some(name));
+    }
+
+    #[test]
+    fn one_process_under_two_addresses_is_one_instance() {
+        let mut entry = GroupEntry::new(addr(5));
+        entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
+        let watches = Watches::from_iter([watch(2, master(at(0))), watch(5, master(at(0)))]);
+        let (stays, goes) = twins(&entry, &watches).expect("they have the same run id");
+        assert_eq!((stays.port(), goes.port()), (5, 2));
+        unite(&mut entry, &stays, &goes);
+        assert_eq!(entry.instance_of(&addr(2)), Some(&addr(5)));
+        assert!(entry.instances[&addr(5)].attached);
+        assert_eq!(twins(&entry, &watches), None);
+    }
+}

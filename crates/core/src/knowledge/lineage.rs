@@ -1,0 +1,162 @@
+//! Orders the replication histories of the group's masters, based on what the servers report.
+
+use std::time::Duration;
+
+use super::amounts::{EMPTY_SHARE, is_less};
+use super::contest::Contest;
+use super::watches::Watches;
+use crate::instance::{Facts, Link, ReplicationId, Role};
+use crate::record::GroupEntry;
+use crate::time::Time;
+use crate::view::Death;
+use crate::watch::Watch;
+
+/// No server can restart and sync a replica within this time.
+const NOT_BACK_WITHIN: Duration = Duration::from_millis(50);
+
+/// The histories of the group's masters, newest first. The last report of the recorded master counts even before it is in
+/// the record: a restarted master is on a new history, and so is every replica that has followed it since.
+pub(crate) fn lineage<'a>(contest: &Contest<'a>) -> Vec<&'a ReplicationId> {
+    let own = contest
+        .watches
+        .facts(&contest.entry.master)
+        .filter(|facts| facts.is_master())
+        .and_then(|facts| facts.replication_id.as_ref())
+        // If the record lists the id as an older one, the reading predates the last update of the record.
+        .filter(|id| !contest.emptied && !contest.entry.lineage.contains(id));
+    let recorded = contest.entry.lineage.iter();
+    match is_unsettled(contest) {
+        // The master may have lost everything, and so may its replicas, unless one of them shows otherwise.
+        true => whole_copy(contest).into_iter().chain(recorded).chain(own).collect(),
+        false => copied(contest)
+            .or_else(|| whole_copy(contest))
+            .into_iter()
+            .chain(own)
+            .chain(recorded)
+            .collect(),
+    }
+}
+
+/// The history that the recorded master began for its first replica, when it died before it was read again: a replica that
+/// completed a copy has its id. This node must have seen the master go down, and must have seen the copy arrive or found it
+/// complete at that time. Another process of the master, which was never read, might have been empty.
+fn copied<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
+    let master = &contest.entry.master;
+    let watch = contest.watches.get(master)?;
+    // A history that it received as a replica of another master, and passed on, does not belong to the group.
+    let read_at = watch.facts().filter(|facts| facts.is_master())?.asked_at;
+    let seen_to_go = watch.death() == Some(Death::Refusing);
+    if contest.emptied || !seen_to_go {
+        return None;
+    }
+    let newest = contest
+        .watches
+        .values()
+        .filter_map(Watch::copied)
+        .filter(|copied| contest.entry.called(&copied.of) == Some(master))
+        .filter(|copied| {
+            let in_time = copied.at <= contest.dead_since + NOT_BACK_WITHIN;
+            read_at < copied.at && (copied.was_seen || in_time)
+        })
+        .max_by_key(|copied| copied.at)?;
+    let fits = !contest.entry.lineage.contains(&newest.id)
+        && !is_foreign_history(contest.entry, contest.watches, &newest.id);
+    fits.then_some(&newest.id)
+}
+
+/// The history that the recorded master began after it restarted, when it died or fell silent before it reported its data:
+/// its replicas have a copy of that. A copy with as many keys as the others have, and had until the master was read last, is
+/// not a copy of an empty master.
+fn whole_copy<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
+    let Contest { entry, watches, emptied, .. } = *contest;
+    // As a replica it passes on what another master began.
+    let master = watches.facts(&entry.master);
+    let read_at = master.filter(|facts| facts.is_master())?.asked_at;
+    let counted = |watch: &Watch| watch.keys_since(Time::ZERO).max(watch.keys_before(read_at));
+    let most = watches.values().filter_map(counted).max()?;
+    let of_copy = |watch: &'a Watch| {
+        let facts = watch.facts().filter(|facts| !facts.is_master())?;
+        let follows = entry.follows_master(facts);
+        let id = facts.replication_id.as_ref().filter(|id| !entry.lineage.contains(id))?;
+        let went_on = facts.second_replication_id.as_ref();
+        let is_other = !went_on.is_some_and(|id| entry.lineage.contains(id));
+        let is_whole = !is_less(watch.keys_now()?, most, EMPTY_SHARE);
+        let fits = follows && facts.was_linked() && is_other && is_whole;
+        let is_its = was_fed(watch, facts) && !is_foreign_history(entry, watches, id);
+        // The record drops old histories, and an instance that was down during several failovers comes back with such a
+        // history.
+        let is_newer =
+            || newest_since(entry, watches).is_none_or(|since| watch.history_since() >= since);
+        (fits && is_its && is_newer()).then_some((facts.asked_at, id))
+    };
+    let copies = watches.values().filter_map(of_copy).filter(|_| !emptied);
+    copies.max_by_key(|(asked_at, _)| *asked_at).map(|(_, id)| id)
+}
+
+/// When any instance was first read on the newest history that the record knows.
+pub(crate) fn newest_since(entry: &GroupEntry, watches: &Watches) -> Option<Time> {
+    let newest = entry.lineage.first()?;
+    let has_it = |watch: &&Watch| {
+        watch.facts().is_some_and(|facts| facts.replication_id.as_ref() == Some(newest))
+    };
+    watches.values().filter(has_it).map(Watch::history_since).min()
+}
+
+/// Whether an instance other than the recorded master called a history its own. A replica of the recorded master that has
+/// it got it through that master, which is a replica by now and does not say so.
+pub(crate) fn is_foreign_history(
+    entry: &GroupEntry,
+    watches: &Watches,
+    id: &ReplicationId,
+) -> bool {
+    watches.except(&entry.master).any(|(_, watch)| {
+        let facts = watch.facts().filter(|facts| facts.is_master());
+        facts.is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
+    })
+}
+
+/// Whether a replica received its data from the master that it follows. A replica that was just repointed also reports a
+/// link down time, but that refers to its previous master.
+fn was_fed(watch: &Watch, facts: &Facts) -> bool {
+    let copied =
+        watch.copied().is_some_and(|copied| Some(&copied.id) == facts.replication_id.as_ref());
+    copied
+        || match &facts.role {
+            Role::Replica { link: Link::Up { .. }, .. } => true,
+            Role::Replica { link: Link::Down { since_secs: Some(secs) }, .. } => {
+                // It counts whole seconds.
+                let secs = Duration::from_secs(secs.saturating_add(1));
+                facts.asked_at - secs >= watch.follows_since()
+            }
+            Role::Replica { link: Link::Down { since_secs: None } | Link::Syncing, .. }
+            | Role::Master { .. } => false,
+        }
+}
+
+/// Whether the recorded master was another process when it was read last, and it is not known yet what that one had.
+pub(crate) fn is_unsettled(contest: &Contest<'_>) -> bool {
+    let facts = contest.watches.facts(&contest.entry.master);
+    let run_id = facts.and_then(|facts| facts.run_id.as_ref());
+    let recorded = contest.entry.master_run_id.as_ref();
+    recorded.is_some() && run_id.is_some() && run_id != recorded
+}
+
+/// How many masters ago its history was the group's: 0 is the newest.
+pub(crate) fn history_age(lineage: &[&ReplicationId], facts: &Facts) -> usize {
+    let age = |id| lineage.iter().position(|known| *known == id);
+    match &facts.replication_id {
+        None => 0,
+        Some(own) => age(own)
+            .or_else(|| facts.second_replication_id.as_ref().and_then(age))
+            .unwrap_or(lineage.len()),
+    }
+}
+
+/// How far an instance is in the group's history. If it was promoted outside this program, its own later writes do not
+/// count, because the group's master did not acknowledge them.
+pub(crate) fn extent_in(lineage: &[&ReplicationId], facts: &Facts) -> u64 {
+    let ours = |id: &ReplicationId| lineage.contains(&id);
+    let left = facts.replication_id.as_ref().is_some_and(|own| !ours(own))
+        && facts.second_replication_id.as_ref().is_some_and(ours);
+    facts.second_offset.filter(|_| left).map_or(facts.offset, |at| at.min(facts.offset))
+}

@@ -1,0 +1,142 @@
+//! What each instance was seen to do in this group. A `Watch` knows one server; this compares it with the record.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::copies::is_to_copy;
+use super::identity::follows_recorded;
+use super::second_master::SecondMaster;
+use super::watches::Watches;
+use crate::addr::Addr;
+use crate::record::GroupEntry;
+use crate::time::Time;
+use crate::watch::Watch;
+
+/// One member for each instance of the record.
+#[derive(Debug, Default)]
+pub(crate) struct Members(BTreeMap<Addr, Member>);
+
+#[derive(Debug, Default)]
+struct Member {
+    /// Set if this process was seen to follow the recorded master. If it later has another role, that was changed by hand,
+    /// even if this node had no contact with it then. Any other process missed a failover, or is a different server.
+    followed: Option<Followed>,
+    /// The writes that it accepts as a second master. Rarely set.
+    second_master: Option<Box<SecondMaster>>,
+    /// It accepted writes as a second master and has not loaded a full copy since, and servers of its kind do not detect that.
+    has_diverged: bool,
+    /// The key count of the last process at this address that belonged to the group and has ended. Other processes do not
+    /// count, or a foreign server would vouch for itself by restarting.
+    keys_left: u64,
+}
+
+/// How a process followed the recorded master.
+#[derive(Debug)]
+struct Followed {
+    /// The address that it used for the master.
+    of: Addr,
+    run_id: Option<Arc<str>>,
+    /// Since when it had answered.
+    since: Time,
+}
+
+impl Members {
+    pub(super) fn of(entry: &GroupEntry) -> Self {
+        Self(entry.instances.keys().map(|addr| (addr.clone(), Member::default())).collect())
+    }
+
+    /// Follows a change of the record.
+    pub(super) fn note_entry(&mut self, before: &GroupEntry, entry: &GroupEntry) {
+        self.0.retain(|addr, _| entry.instances.contains_key(addr));
+        for (addr, known) in &entry.instances {
+            let member = self.0.entry(addr.clone()).or_default();
+            member.has_diverged &= !is_to_copy(known.copy);
+            if entry.master != before.master {
+                (member.followed, member.has_diverged) = (None, false);
+            }
+        }
+    }
+
+    /// No instance counts as having followed the recorded master.
+    pub(crate) fn forget_followers(&mut self) {
+        self.0.values_mut().for_each(|member| member.followed = None);
+    }
+
+    /// Takes in the latest answers. This node has known the recorded master since `master_since`.
+    pub(super) fn update(&mut self, entry: &GroupEntry, watches: &Watches, master_since: Time) {
+        let is_master_down = watches.is_down(&entry.master);
+        for (addr, watch) in watches.iter() {
+            let Some(member) = self.0.get_mut(addr) else { continue };
+            member.followed.take_if(|followed| followed.has_restarted(watch));
+            // What it said before the recorded master was promoted was about another master.
+            let since = watch.answers_since().max(master_since);
+            if let Some(facts) = watch.current().filter(|facts| facts.asked_at >= since)
+                && (facts.link_up() || member.followed.is_none())
+                && follows_recorded(entry, watches, addr, facts)
+            {
+                let of = facts.follows().unwrap_or(&entry.master).clone();
+                let (run_id, since) = (facts.run_id.clone(), watch.answers_since());
+                member.followed = Some(Followed { of, run_id, since });
+            }
+            if let Some((last, keys)) = watch.previous_position().zip(watch.keys_before(Time::ZERO))
+                && last.history.as_ref().is_none_or(|id| entry.lineage.contains(id))
+            {
+                member.keys_left = keys;
+            }
+            if *addr != entry.master {
+                SecondMaster::update(
+                    &mut member.second_master,
+                    watch,
+                    master_since,
+                    entry.saga.is_some(),
+                );
+            } else if watch.current().is_some() {
+                member.second_master = None;
+            }
+            if let Some(second) = member.second_master.as_mut().filter(|_| is_master_down) {
+                second.note_alone();
+            }
+        }
+    }
+
+    /// The address by which the present process of an instance followed the recorded master, if it ever did.
+    pub(crate) fn followed(&self, addr: &Addr) -> Option<&Addr> {
+        Some(&self.0.get(addr)?.followed.as_ref()?.of)
+    }
+
+    /// The writes that an instance accepts as a second master.
+    pub(crate) fn second_master(&self, addr: &Addr) -> Option<&SecondMaster> {
+        self.0.get(addr)?.second_master.as_deref()
+    }
+
+    pub(super) fn end_second_master(&mut self, addr: &Addr) {
+        if let Some(member) = self.0.get_mut(addr) {
+            member.second_master = None;
+        }
+    }
+
+    pub(crate) fn has_diverged(&self, addr: &Addr) -> bool {
+        self.0.get(addr).is_some_and(|member| member.has_diverged)
+    }
+
+    pub(crate) fn note_diverged(&mut self, addr: &Addr) {
+        if let Some(member) = self.0.get_mut(addr) {
+            member.has_diverged = true;
+        }
+    }
+
+    /// How many keys the group is known to have left at an address.
+    pub(super) fn keys_left(&self, addr: &Addr) -> u64 {
+        self.0.get(addr).map_or(0, |member| member.keys_left)
+    }
+}
+
+impl Followed {
+    fn has_restarted(&self, watch: &Watch) -> bool {
+        watch.facts().is_some_and(|facts| {
+            // A server without a run id may have restarted whenever its connection ended.
+            let may_have = facts.run_id.is_none() && watch.answers_since() > self.since;
+            facts.run_id != self.run_id || may_have
+        })
+    }
+}

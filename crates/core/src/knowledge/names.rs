@@ -1,0 +1,120 @@
+//! Host names: where they lead, and what follows when that changes.
+//!
+//! A name may mean one server, and stays with it when its address changes. Or it means the current master, and people or
+//! scripts move it to the next one: then the server that it led to before is still there, under its old address.
+
+use super::identity::{same_process, unite};
+use super::{Knowledge, See};
+use crate::addr::Addr;
+use crate::event::{Refusal, RefusalCode};
+use crate::record::GroupEntry;
+use crate::watch::Watch;
+
+impl See<'_> {
+    /// The entry that says that an instance known by a name was reached at this address; `None` if that is nothing new.
+    pub(crate) fn entry_with_socket(&self, name: &Addr, socket: &Addr) -> Option<GroupEntry> {
+        if self.record.instances.get(name)?.aliases.contains(socket) || self.is_foreign(socket) {
+            return None;
+        }
+        let mut entry = self.record.draft();
+        match self.record.instance_of(socket).filter(|other| self.is_at(other, socket)) {
+            // Keep the master's address, because clients are given it.
+            Some(other) if *other == entry.master => self.join(&mut entry, other, name),
+            Some(other) => self.join(&mut entry, name, other),
+            None => {
+                let left = self.watches.get(name).and_then(Watch::left);
+                entry.move_name(name, left.map(|left| &left.addr), socket);
+            }
+        }
+        Some(entry)
+    }
+
+    /// Two instances are one server: `goes` becomes another name of `stays`. If one of them is a name that led to another server
+    /// before, that one stays an instance.
+    pub(crate) fn join(&self, entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
+        for (name, other) in [(goes, stays), (stays, goes)] {
+            if let Some(server) = self.left_behind(entry, name, other) {
+                entry.part(name, &server);
+                return;
+            }
+        }
+        unite(entry, stays, goes);
+    }
+
+    /// The address of the server that a name meant before it led to `other`. The master is taken for another one only if both
+    /// were seen at the same time: it may have restarted at the address of the other.
+    fn left_behind(&self, entry: &GroupEntry, name: &Addr, other: &Addr) -> Option<Addr> {
+        if name.socket().is_some() {
+            return None;
+        }
+        let (watch, there) = (self.watches.get(name)?, self.watches.get(other)?);
+        let left = watch.left();
+        let since = there.process_since().max(there.answers_since());
+        if *name == entry.master && left.is_none_or(|left| left.at < since) {
+            return None;
+        }
+        // What this node has not seen itself is in the record.
+        let known = entry.instances.get(name)?.aliases.iter();
+        let mut known = known.filter(|addr| addr.socket().is_some());
+        let before = left
+            .map(|left| &left.addr)
+            .or_else(|| known.find(|addr| watch.socket() != Some(*addr)))?;
+        (entry.instance_of(before) != Some(other)).then(|| before.clone())
+    }
+
+    /// Whether an instance is at this address now. An instance that is known by a name may have been there once.
+    fn is_at(&self, addr: &Addr, socket: &Addr) -> bool {
+        addr == socket || self.watches.get(addr).is_some_and(|watch| watch.socket() == Some(socket))
+    }
+
+    /// Whether the server at an address of the group is the recorded master under another address.
+    pub(crate) fn is_the_master_itself(&self, addr: &Addr) -> bool {
+        let master = &self.record.master;
+        let (Some(watch), Some(recorded)) = (self.watches.get(addr), self.watches.get(master))
+        else {
+            return false;
+        };
+        let same = watch.facts().zip(recorded.facts()).is_some_and(|(a, b)| same_process(a, b));
+        same || watch.socket().is_some_and(|socket| self.is_at(master, socket))
+    }
+}
+
+impl Knowledge {
+    /// The instance that a client means by an address.
+    pub(crate) fn instance_named(&self, addr: &Addr) -> Result<&Addr, Refusal> {
+        self.record.instance_of(addr).ok_or_else(|| {
+            let why = format!("{addr} is not an instance of the group {}", self.name);
+            (RefusalCode::UnknownInstance, why)
+        })
+    }
+}
+
+impl GroupEntry {
+    /// A server is at another address than before, or is reached there too.
+    fn move_name(&mut self, name: &Addr, left: Option<&Addr>, socket: &Addr) {
+        for known in self.instances.values_mut() {
+            known.aliases.remove(socket);
+        }
+        self.edit(name, |known| {
+            known.aliases.retain(|alias| Some(alias) != left);
+            known.aliases.insert(socket.clone());
+        });
+    }
+
+    /// A name leads to another instance now; the server that it meant is known by its address from here on.
+    fn part(&mut self, name: &Addr, server: &Addr) {
+        let Some(mut known) = self.instances.remove(name) else { return };
+        known.aliases.remove(server);
+        if self.instances.contains_key(server) {
+            self.instances.insert(name.clone(), known);
+            unite(self, server, name);
+            self.edit(server, |known| known.aliases.retain(|alias| alias != name));
+        } else {
+            self.instances.insert(server.clone(), known);
+        }
+        if self.master == *name {
+            self.master = server.clone();
+        }
+        self.role_names.insert(name.clone());
+    }
+}

@@ -1,0 +1,197 @@
+//! The committed entry of the group, and the drafts from which proposals are made.
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::context::Context;
+use crate::addr::Addr;
+use crate::record::{
+    GroupEntry, HistoryEntry, Kind, Known, Outcome, Phase, Revision, Saga, Status,
+};
+use crate::time::Time;
+
+/// The committed entry of the group. Only a commit replaces it.
+#[derive(Debug)]
+pub(crate) struct RecordedGroup {
+    entry: Arc<GroupEntry>,
+    revision: Revision,
+    /// When the last change began, by this node's clock. The record has the clock of the leader that began it.
+    began: Option<Time>,
+    /// When this node heard last that a promotion was given up.
+    gave_up_at: Time,
+}
+
+impl Deref for RecordedGroup {
+    type Target = GroupEntry;
+
+    fn deref(&self) -> &GroupEntry {
+        &self.entry
+    }
+}
+
+impl RecordedGroup {
+    pub(crate) fn new(now: Time, entry: Arc<GroupEntry>, revision: Revision) -> Self {
+        Self { entry, revision, began: None, gave_up_at: now }
+    }
+
+    /// The revision of the committed entry.
+    pub(crate) fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// A copy of the committed entry, to be changed and proposed.
+    pub(crate) fn draft(&self) -> GroupEntry {
+        GroupEntry::clone(&self.entry)
+    }
+
+    /// The candidate of the open change, or the instance that it repairs.
+    pub(crate) fn target(&self) -> Option<&Addr> {
+        Some(&self.saga.as_ref()?.target)
+    }
+
+    /// The run id of the target at the time of the decision.
+    pub(crate) fn target_process(&self) -> Option<&Arc<str>> {
+        self.saga.as_ref()?.target_run_id.as_ref()
+    }
+
+    /// The entry in which a change begins: of this instance, and with this history.
+    pub(crate) fn open_saga(
+        &self,
+        target: Addr,
+        target_run_id: Option<Arc<str>>,
+        history: HistoryEntry,
+    ) -> GroupEntry {
+        GroupEntry {
+            epoch: history.epoch,
+            history_next: self.history_next + 1,
+            saga: Some(Saga {
+                phase: Phase::Decided,
+                target,
+                target_run_id,
+                deadline: None,
+                forced: false,
+                promoted_at: None,
+                attempts: Vec::new(),
+                history,
+            }),
+            ..self.draft()
+        }
+    }
+
+    /// When this node heard last that a promotion was given up.
+    pub(crate) fn gave_up_at(&self) -> Time {
+        self.gave_up_at
+    }
+
+    /// Applies a committed change. Returns the entry before it.
+    pub(crate) fn commit(
+        &mut self,
+        ctx: &Context<'_>,
+        entry: Arc<GroupEntry>,
+        revision: Revision,
+    ) -> Arc<GroupEntry> {
+        let gave_up = entry.instances.iter().any(|(addr, known)| {
+            let before = self.instances.get(addr).and_then(|known| known.abandoned);
+            known.abandoned.is_some() && known.abandoned != before
+        });
+        if gave_up {
+            self.gave_up_at = ctx.now;
+        }
+        self.replace(ctx, entry, revision)
+    }
+
+    /// Replaces the entry, and returns the previous one. Two nodes' clocks cannot be compared, so the age of a change that
+    /// another leader began is taken from its last step.
+    pub(crate) fn replace(
+        &mut self,
+        ctx: &Context<'_>,
+        entry: Arc<GroupEntry>,
+        revision: Revision,
+    ) -> Arc<GroupEntry> {
+        let before = std::mem::replace(&mut self.entry, entry);
+        self.revision = revision;
+        let Some(history) = self.entry.saga.as_ref().map(|saga| &saga.history) else {
+            return before;
+        };
+        let known = before.saga.as_ref().is_some_and(|saga| saga.history.id == history.id);
+        let began = self.began.filter(|_| known);
+        self.began = Some(if history.leader == *ctx.me {
+            began.unwrap_or(history.started_at)
+        } else {
+            let ms = history.steps.iter().map(|step| step.at_ms).fold(0.0, f64::max);
+            let at_least = Duration::try_from_secs_f64(ms / 1000.0).unwrap_or_default();
+            began.unwrap_or(ctx.now).min(ctx.now - at_least)
+        });
+        before
+    }
+
+    /// How long ago the last change began.
+    pub(crate) fn saga_age(&self, now: Time) -> Duration {
+        self.began.map_or(Duration::ZERO, |began| now.since(began))
+    }
+
+    /// The offset of a candidate when it was elected.
+    pub(crate) fn offset_elected(&self, target: &Addr) -> Option<u64> {
+        let ranking = &self.saga.as_ref()?.history.ranking;
+        ranking.iter().find(|ranked| ranked.addr == *target)?.offset
+    }
+
+    /// The master that is, or was, replaced by a switchover.
+    pub(crate) fn switched_from(&self) -> Option<&Addr> {
+        let saga = self.saga.as_ref();
+        saga.filter(|saga| saga.history.kind == Kind::Switchover)
+            .map(|saga| &saga.history.old_master)
+    }
+
+    /// Whether the two servers are exchanging roles, so that a diagnosis would only describe the transition.
+    pub(crate) fn roles_are_changing(&self) -> bool {
+        self.saga.as_ref().is_some_and(|saga| match saga.phase {
+            Phase::Demoting | Phase::Undoing => true,
+            Phase::Decided | Phase::Promoted => false,
+        })
+    }
+
+    /// Why it is halted, in one sentence.
+    pub(crate) fn describe_halt(&self) -> Option<String> {
+        let Status::Halted { reason, .. } = &self.status else { return None };
+        Some(format!("the group is halted until it is resumed: {reason}"))
+    }
+
+    /// Why, since when and until when it is paused, in one sentence.
+    pub(crate) fn describe_pause(&self) -> Option<String> {
+        let Status::Paused { reason, until, at, .. } = &self.status else { return None };
+        let until = match until {
+            Some(until) => format!("until {until}"),
+            None => "until it is resumed".to_owned(),
+        };
+        let reason = reason.as_deref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        Some(format!("the group was paused on request at {at} {until}{reason}"))
+    }
+}
+
+impl GroupEntry {
+    /// Changes what is known of an instance, if the group has it.
+    pub(crate) fn edit(&mut self, addr: &Addr, change: impl FnOnce(&mut Known)) {
+        if let Some(known) = self.instances.get_mut(addr) {
+            change(known);
+        }
+    }
+
+    /// Makes an instance the master, and a member of the group without reservation.
+    pub(crate) fn make_master(&mut self, addr: &Addr) {
+        self.succeed(addr);
+        self.edit(addr, |known| (known.attached, known.abandoned) = (true, None));
+    }
+}
+
+impl HistoryEntry {
+    /// Appends a sentence to the reason.
+    pub(crate) fn add_reason(&mut self, more: &str) {
+        self.reason = format!("{}; {more}", self.reason);
+    }
+
+    pub(crate) fn ended(self, now: Time, outcome: Outcome) -> Self {
+        Self { outcome, finished_at: Some(now), ..self }
+    }
+}

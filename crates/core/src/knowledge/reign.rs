@@ -1,0 +1,123 @@
+//! What this node knows of the recorded master, since it heard that this is the master.
+
+use std::sync::Arc;
+
+use crate::addr::Addr;
+use crate::time::Time;
+
+/// What is known of a recorded master that runs as another process than the recorded one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Restarted {
+    /// The master and the other instances are being asked how much data they have.
+    Asking {
+        /// Instances that have not answered by then are ignored.
+        until: Time,
+    },
+    /// The master came back empty, and the instances that may have its data do not answer.
+    Waiting {
+        /// The end of the wait.
+        until: Time,
+        /// What is known, a sentence.
+        why: String,
+    },
+    /// An instance has more data, and cannot be promoted: a sentence.
+    Held(String),
+    /// An instance that can be promoted has more data.
+    Emptied,
+    /// It has the same data as the others, or no instance has more: it stays the master.
+    Kept,
+}
+
+impl Restarted {
+    /// Why no instance is pointed at it for now; `None` when it stays the master.
+    pub(crate) fn describe(&self, master: &Addr) -> Option<String> {
+        match self {
+            Self::Asking { .. } => {
+                Some(format!("{master} restarted; checking whether it still has its data"))
+            }
+            Self::Waiting { why, .. } | Self::Held(why) => Some(why.clone()),
+            Self::Emptied => Some(format!("{master} restarted without its data")),
+            Self::Kept => None,
+        }
+    }
+}
+
+/// The state that is kept while one instance is the recorded master.
+#[derive(Debug)]
+pub(crate) struct Reign {
+    /// When this node learned who the recorded master is. What that server said before is from before its promotion.
+    since: Time,
+    /// Set if the master's run id differs from the recorded one.
+    restarted: Option<Restarted>,
+    /// The run id of the master process that was found to have its data, or at least as much as any other instance.
+    whole_process: Option<Arc<str>>,
+    /// Set if the master came back empty. Until then instances that may have its data are awaited, even while the master is
+    /// silent itself for a while.
+    patient_until: Option<Time>,
+}
+
+impl Reign {
+    pub(crate) fn begin(now: Time) -> Self {
+        Self { since: now, restarted: None, whole_process: None, patient_until: None }
+    }
+
+    /// Another instance is the recorded master.
+    pub(crate) fn succeed(&mut self, now: Time) {
+        self.since = now;
+        self.patient_until = None;
+    }
+
+    /// The whole record was restored, so earlier readings may be about a different master.
+    pub(crate) fn restore(&mut self, now: Time) {
+        self.since = now;
+    }
+
+    /// When this node learned who the recorded master is.
+    pub(crate) fn since(&self) -> Time {
+        self.since
+    }
+
+    /// What is known of its restart, when it runs as another process than the recorded one.
+    pub(crate) fn restarted(&self) -> Option<&Restarted> {
+        self.restarted.as_ref()
+    }
+
+    /// Whether it restarted without its data, and an instance that can be promoted has them.
+    pub(crate) fn is_emptied(&self) -> bool {
+        self.restarted == Some(Restarted::Emptied)
+    }
+
+    /// Whether this process of the master was found to have its data, or no instance has more.
+    pub(crate) fn is_whole(&self, process: &Option<Arc<str>>) -> bool {
+        self.whole_process == *process
+    }
+
+    /// Until when instances that may have its data are awaited.
+    pub(crate) fn patient_until(&self) -> Option<Time> {
+        self.patient_until
+    }
+
+    /// Stores the verdict on the master's restart and the process it applies to. Returns whether it changed.
+    pub(crate) fn judge(
+        &mut self,
+        restarted: Option<Restarted>,
+        process: Option<&Arc<str>>,
+    ) -> bool {
+        match restarted {
+            Some(Restarted::Kept) => self.whole_process = process.cloned(),
+            Some(Restarted::Waiting { until, .. }) => self.patient_until = Some(until),
+            Some(Restarted::Asking { .. } | Restarted::Held(_) | Restarted::Emptied) | None => {}
+        }
+        let is_news = restarted != self.restarted;
+        self.restarted = restarted;
+        is_news
+    }
+
+    /// When the verdict on a restart changes without a new event.
+    pub(crate) fn timeout(&self) -> Option<Time> {
+        match self.restarted {
+            Some(Restarted::Asking { until } | Restarted::Waiting { until, .. }) => Some(until),
+            Some(Restarted::Held(_) | Restarted::Emptied | Restarted::Kept) | None => None,
+        }
+    }
+}

@@ -1,0 +1,244 @@
+//! A recorded master that restarted within its down time: does it still have its data? This is found out before any
+//! instance follows it.
+//!
+//! Replicas reconnect to their master by themselves and copy what it has: within a second of its start, or six, they are as
+//! empty as it is. An instance that still has the data is promoted before that. Offsets alone prove nothing here: a master
+//! that loaded an append-only file has all its data, a new history, and counts from zero.
+
+use std::time::Duration;
+
+use super::See;
+use super::amounts::{EMPTY_SHARE, describe_keys, is_copy, is_less, is_negligible};
+use super::elect::judge;
+use super::identity::same_process;
+use super::reign::Restarted;
+use crate::addr::Addr;
+use crate::instance::{Facts, Link, Role};
+use crate::mutation::Mutation;
+use crate::time::Time;
+use crate::view::State;
+use crate::watch::Watch;
+
+mod at_risk;
+mod dump;
+mod loss;
+
+/// How old the number of a master's keys may be when the master is replaced for having too few.
+const COUNT_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// The new process of the recorded master.
+struct NewProcess<'a> {
+    watch: &'a Watch,
+    facts: &'a Facts,
+    /// How many keys of this group it has, if it has said so.
+    keys: Option<u64>,
+    /// Whether the first answers of the other instances are still awaited.
+    is_asking: bool,
+}
+
+/// What another instance has, compared with a master that restarted.
+enum Compared {
+    /// Nothing that the master lacks.
+    NoMore,
+    /// It has only just been asked for its key count.
+    Asked,
+    /// Its answer or key count is still pending, and it may have all the lost data.
+    Uncounted,
+    /// It does not answer. The data that it last had may be on its disk.
+    Absent,
+    /// It has more. `is_much`: so much that the master must not be followed, even if this instance cannot take over.
+    More { is_much: bool },
+}
+
+impl See<'_> {
+    /// Why no instance is pointed at the recorded master although it answers as a master.
+    pub(crate) fn restart_in_doubt(&self) -> Option<String> {
+        self.reign.restarted()?.describe(&self.record.master)
+    }
+
+    /// The verdict, if the master has restarted. Adds the instances whose key count has to be read to `ask`.
+    pub(super) fn judge_restart(&self, ask: &mut Vec<Addr>) -> Option<Restarted> {
+        if self.policy.has(Mutation::EmptyIsFollowed) {
+            return None;
+        }
+        let watch = self.watches.serving(&self.record.master)?;
+        let facts = watch.facts()?;
+        if watch.lost_writes()
+            || facts.run_id.is_none() && !facts.is_master() && watch.came_back_so()
+        {
+            return Some(self.judge_lost_writes());
+        }
+        let is_new = facts.run_id.as_ref()? != self.record.master_run_id.as_ref()?;
+        // A master that restarted as a replica, because of an old configuration file, is judged the same way while there is
+        // no other master.
+        (is_new && (facts.is_master() || !self.has_another_master()))
+            .then(|| self.judge_new_process(watch, facts, ask))
+    }
+
+    fn judge_new_process(&self, watch: &Watch, facts: &Facts, ask: &mut Vec<Addr>) -> Restarted {
+        let (now, master, since) = (self.now, &self.record.master, watch.process_since());
+        // Another group's server behind the address has none of this group's data, however much it holds.
+        let foreign = self.stranger_of(facts);
+        let keys = if foreign.is_some() { Some(0) } else { watch.keys_since(since) };
+        // It may have become the recorded master long after it restarted, and was not asked before that.
+        let until = since.max(self.reign.since()) + self.policy.corroboration_timeout;
+        let new = NewProcess { watch, facts, keys, is_asking: now < until };
+        let is_count_old = watch.keys_since(now - COUNT_AGE_MAX).is_none();
+        if keys.is_none() && new.is_asking {
+            ask.push(master.clone());
+        }
+        // Clients may have written a little by now.
+        let misses =
+            |count| keys.zip(count).is_some_and(|(keys, count)| is_negligible(keys, count));
+        let mut lost_all = keys == Some(0) || misses(watch.keys_before(Time::ZERO));
+        let mut absent = Vec::new();
+        let mut held = None;
+        for (addr, other) in self.others().filter(|(addr, _)| self.data_counts(addr)) {
+            match self.compare(&new, other) {
+                Compared::NoMore => {}
+                Compared::Asked => ask.push(addr.clone()),
+                compared @ (Compared::Uncounted | Compared::Absent) => {
+                    ask.extend(matches!(compared, Compared::Uncounted).then(|| addr.clone()));
+                    lost_all |= misses(other.keys_since(Time::ZERO));
+                    absent.push(addr.to_string());
+                }
+                Compared::More { is_much } => match judge(&self.contest_if_emptied(), addr) {
+                    Ok(_) => {
+                        let recount = foreign.is_none() && keys.is_some() && is_count_old;
+                        *ask = recount.then(|| master.clone()).into_iter().collect();
+                        return self.without_data(recount);
+                    }
+                    Err(why) if is_much && held.is_none() => {
+                        held = Some(format!(
+                            "{master} restarted with less data than {addr} has, which is not promoted because it {why}; a \
+                             forced failover promotes it anyway, and forgetting it keeps {master} as the master"
+                        ));
+                    }
+                    Err(_) => {}
+                },
+            }
+        }
+        // After a power cut the master may be seen a moment before its replicas are.
+        if new.is_asking && !(ask.is_empty() && absent.is_empty()) {
+            return Restarted::Asking { until };
+        }
+        if let Some(why) = held {
+            return Restarted::Held(why);
+        }
+        // Writes that the master accepted since it came back empty do not end the wait, and neither does another restart.
+        let waited_for = self.reign.patient_until().filter(|until| now < *until);
+        let until = waited_for.unwrap_or(since + self.policy.empty_wait);
+        if (lost_all || waited_for.is_some()) && !absent.is_empty() && now < until {
+            // Clients fill it meanwhile. An instance that comes back is compared with what it has by then.
+            if watch.keys_now().is_some() && is_count_old {
+                ask.push(master.clone());
+            }
+            let why = format!(
+                "{master} restarted with {}, and {} may have its data but does not answer; no replica is pointed at \
+                 {master} before {until}",
+                describe_keys(watch),
+                absent.join(", ")
+            );
+            return Restarted::Waiting { until, why };
+        }
+        foreign.map_or(Restarted::Kept, |group| {
+            Restarted::Held(format!(
+                "{master} has the data of the group {group}: its address was given to another server, which is left alone; \
+                 no other instance can take over"
+            ))
+        })
+    }
+
+    fn compare(&self, new: &NewProcess<'_>, other: &Watch) -> Compared {
+        let since = new.watch.process_since();
+        // For an instance that has only just become suspect, its report from after the restart still counts, unless it was
+        // loading then.
+        let doubted = other.state() == State::Up && other.trouble_since().is_some();
+        let doubted = doubted && other.loading_since().is_none();
+        let says = |theirs: &&Facts| other.serves() || doubted && theirs.asked_at >= since;
+        let Some(theirs) = other.facts().filter(says) else { return Compared::Absent };
+        if same_process(new.facts, theirs) || is_copy(new.facts, theirs) {
+            return Compared::NoMore;
+        }
+        let count = other.keys_since(since).filter(|_| theirs.asked_at >= since);
+        if count.is_none() && new.is_asking {
+            return Compared::Asked;
+        }
+        // An instance that never reported a key count may have been loading until now, and was asked only recently.
+        let silent =
+            other.keys_asked().is_some_and(|at| self.now >= at + self.policy.corroboration_timeout);
+        let tells = other.keys_since(Time::ZERO).is_some() || !silent;
+        if theirs.asked_at < since || tells && count.is_none() {
+            return Compared::Uncounted;
+        }
+        // An instance without a key count is judged by its offset alone.
+        let is_nothing =
+            |keys: Option<u64>| keys.zip(count).is_some_and(|(keys, of)| is_negligible(keys, of));
+        let less = new.keys.zip(count).is_some_and(|(keys, of)| is_less(keys, of, EMPTY_SHARE));
+        let nothing = is_nothing(new.keys);
+        // The data of an instance that was left behind long ago is no evidence against a master that has some data.
+        let known_older = self.is_one_history(new.facts, theirs) || !nothing;
+        let less = less && !(known_older && self.was_cut_off(since, theirs));
+        if !self.is_ahead(new.watch, other) && !less {
+            return Compared::NoMore;
+        }
+        // Clients may have written a little since, but that matters less than data that only this instance has.
+        Compared::More { is_much: nothing || less && is_nothing(new.watch.keys_first()) }
+    }
+
+    /// A master without a run id has less data than it had: an instance that still has more is promoted, if that is
+    /// possible.
+    fn judge_lost_writes(&self) -> Restarted {
+        let master = &self.record.master;
+        let mut held = None;
+        for addr in self.survivors() {
+            let Err(why) = judge(&self.contest_if_emptied(), addr) else {
+                return Restarted::Emptied;
+            };
+            held.get_or_insert(format!(
+                "{master} has less data than before, and less than {addr}, which is not promoted because it {why}; a forced \
+                 failover promotes it anyway, and forgetting it keeps {master} as the master"
+            ));
+        }
+        held.map_or(Restarted::Kept, Restarted::Held)
+    }
+
+    /// What is concluded of a master that lacks data which another instance has. Clients may have filled it since it was
+    /// counted, and it is only replaced for what it lacks now. So it is asked once more, and the answer is awaited for a
+    /// moment.
+    fn without_data(&self, asked_again: bool) -> Restarted {
+        let (now, pause) = (self.now, self.policy.corroboration_timeout);
+        let said_at = self.master().and_then(Watch::last_reply);
+        let until = match self.reign.restarted() {
+            Some(Restarted::Emptied) => None,
+            Some(Restarted::Asking { until }) if now < *until => Some(*until),
+            // A master that does not answer will soon count as failing. That is a separate failure with its own timeout.
+            Some(Restarted::Asking { until }) => {
+                Some(now + pause).filter(|_| said_at < Some(*until - pause))
+            }
+            Some(Restarted::Waiting { .. } | Restarted::Held(_) | Restarted::Kept) | None => {
+                Some(now + pause)
+            }
+        };
+        until
+            .filter(|_| asked_again)
+            .map_or(Restarted::Emptied, |until| Restarted::Asking { until })
+    }
+
+    /// Whether another instance of the group answers as a master, and not only because it restarted with an old role,
+    /// together with the recorded one.
+    fn has_another_master(&self) -> bool {
+        let by_old_file = self.follows_by_old_file();
+        let mut masters = self.others().filter_map(|(addr, _)| self.watches.current_master(addr));
+        masters.any(|facts| !by_old_file || self.is_heir(facts))
+    }
+
+    /// Whether a replica had no link long before its master restarted, or does not say since when.
+    fn was_cut_off(&self, restarted_at: Time, facts: &Facts) -> bool {
+        let Role::Replica { link: Link::Down { since_secs }, .. } = &facts.role else {
+            return false;
+        };
+        let long = self.now.since(restarted_at) + self.policy.max_link_down;
+        since_secs.is_none_or(|secs| secs > long.as_secs())
+    }
+}

@@ -1,0 +1,181 @@
+//! What an instance accepts while it is a master beside the recorded one: for how long, and how many bytes. That is lost
+//! when the instance follows, so the history reports it.
+
+use std::sync::Arc;
+
+use crate::flavor::Manners;
+use crate::instance::{Facts, ReplicationId};
+use crate::time::{Time, millis};
+use crate::watch::Watch;
+
+/// The period, so far, during which an instance is a second master.
+#[derive(Clone, Debug)]
+pub(crate) struct SecondMaster {
+    run_id: Option<Arc<str>>,
+    /// The history that it writes. If it reports another history, it has begun to replicate from its new master.
+    history: Option<ReplicationId>,
+    seen_at: Time,
+    /// The latest moment before that at which it certainly served no client, or was last heard.
+    earliest: Option<Time>,
+    /// The offset from which its writes are counted.
+    offset: u64,
+    manners: Manners,
+    /// Whether it counts the bytes that it accepts. A master that never had a replica counts its writes, or nothing.
+    counts: bool,
+    begin: Onset,
+    /// Since when it refuses writes, and is a master still.
+    until: Option<Time>,
+    alone: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Onset {
+    /// It restarted. Without a replica it counts nothing.
+    Started,
+    /// The same process was silent for this node, and perhaps not for others.
+    Silent,
+    /// It became a master while this node was watching.
+    Standing,
+    /// It was already a master at this node's first probe, and may have accepted writes before.
+    Found,
+}
+
+impl SecondMaster {
+    /// Begins, continues or ends the period after a reading of an instance other than the recorded master. An open change
+    /// keeps the period until its history has reported it.
+    pub(super) fn update(
+        period: &mut Option<Box<Self>>,
+        watch: &Watch,
+        master_since: Time,
+        is_changing: bool,
+    ) {
+        let Some(facts) = watch.current() else { return };
+        if facts.takes_writes() {
+            if period.as_ref().is_none_or(|second| second.run_id != facts.run_id) {
+                *period = Some(Box::new(Self::open(watch, facts, master_since)));
+            }
+        } else if let Some(second) = period.as_mut().filter(|_| facts.is_master()) {
+            second.until.get_or_insert(facts.asked_at);
+        } else if !is_changing {
+            *period = None;
+        }
+    }
+
+    fn open(watch: &Watch, facts: &Facts, master_since: Time) -> Self {
+        let comeback = watch.comeback().filter(|_| watch.returned());
+        let (begin, seen_at, earliest, offset) = match comeback {
+            Some(comeback) if comeback.seen_at >= master_since => {
+                let begin = match (comeback.offset, comeback.earliest) {
+                    (Some(_), _) => Onset::Silent,
+                    (None, Some(_)) => Onset::Started,
+                    (None, None) => Onset::Found,
+                };
+                (begin, comeback.seen_at, comeback.earliest, comeback.offset)
+            }
+            Some(_) | None => {
+                (Onset::Standing, watch.standing_since().max(master_since), None, None)
+            }
+        };
+        Self {
+            run_id: facts.run_id.clone(),
+            history: facts.replication_id.clone(),
+            seen_at,
+            earliest,
+            offset: offset.unwrap_or(facts.offset).min(facts.offset),
+            manners: facts.flavor.manners(),
+            counts: facts.flavor.manners().counts_alone || facts.backlog_from.is_some(),
+            begin,
+            until: None,
+            alone: false,
+        }
+    }
+
+    /// The recorded master is down, so clients may keep using this one.
+    pub(super) fn note_alone(&mut self) {
+        self.alone = true;
+    }
+
+    /// Whether the recorded master was down at some time in this period.
+    pub(super) fn was_alone(&self) -> bool {
+        self.alone
+    }
+
+    /// When it was first seen to serve beside the recorded master.
+    pub(crate) fn seen_at(&self) -> Time {
+        self.seen_at
+    }
+
+    /// What is known of its beginning.
+    pub(crate) fn beginning(&self) -> String {
+        let before = |at: Time| millis(self.seen_at.since(at));
+        match (self.begin, self.earliest) {
+            (Onset::Started, Some(at)) => {
+                format!("it was restarted, and was not serving {:.1} ms before", before(at))
+            }
+            (Onset::Silent, Some(at)) => format!(
+                "the same process was silent here for {:.0} ms, and may have served others meanwhile",
+                before(at)
+            ),
+            (Onset::Started | Onset::Silent | Onset::Standing | Onset::Found, _) => {
+                "it may have served before".to_owned()
+            }
+        }
+    }
+
+    /// How many bytes it accepted up to this offset; `None` if it may have accepted writes that it did not count.
+    fn bytes(&self, offset: u64) -> Option<u64> {
+        let taken = offset.checked_sub(self.offset).filter(|_| self.counts)?;
+        match self.begin {
+            Onset::Found => None,
+            // Writes from before the first probe are already included in the starting offset.
+            Onset::Started if taken == 0 => None,
+            Onset::Standing if taken == 0 && !self.manners.counts_alone => None,
+            Onset::Started | Onset::Standing | Onset::Silent => Some(taken),
+        }
+    }
+
+    /// How the period went, and how many bytes were written. `after` is what the instance reported with its demotion, before
+    /// it replicated anything; a later offset belongs to another server.
+    pub(crate) fn end(&self, now: Time, after: Option<&Facts>) -> (String, Option<u64>) {
+        let same =
+            |facts: &&Facts| facts.run_id == self.run_id && facts.replication_id == self.history;
+        let left_at = |facts: &Facts| match self.manners.finds_common {
+            true => Some(facts.offset),
+            // By now it has dropped everything.
+            false => facts.second_offset,
+        };
+        let bytes = after.filter(same).and_then(left_at).and_then(|at| self.bytes(at));
+        (self.describe(now, bytes), bytes)
+    }
+
+    /// For how long it took writes, and how many, in one sentence.
+    fn describe(&self, now: Time, bytes: Option<u64>) -> String {
+        let until = self.until.unwrap_or(now);
+        let ms = |since: Time| millis(until.since(since));
+        let seen = ms(self.seen_at);
+        let span = match (self.begin, self.earliest) {
+            (Onset::Started, Some(at)) => {
+                format!("it accepted writes for {seen:.1} ms, and for {:.1} ms at most", ms(at))
+            }
+            (Onset::Silent, Some(at)) => format!(
+                "it accepted writes for {seen:.1} ms, and perhaps in the {:.0} ms in which this node did not hear it",
+                ms(at)
+            ),
+            (Onset::Started | Onset::Silent | Onset::Standing | Onset::Found, _) => {
+                format!("it accepted writes for at least {seen:.1} ms")
+            }
+        };
+        match bytes {
+            Some(0) => format!("{span}; nothing was written to it"),
+            Some(bytes) => {
+                format!("{span}; {bytes} {} were written to it, and are lost", self.manners.unit)
+            }
+            None if self.counts => {
+                format!("{span}; the number of writes that are lost is unknown")
+            }
+            None => format!(
+                "{span}; the number of writes that are lost is unknown, because a master without a replica does not count them"
+            ),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Checks whether the server at an address of the group belongs to the group. An address outlives its server: it may be
+//! given to another one, whose data would be gone a moment after it was told to follow this group's master.
+//!
+//! The data of a server is better evidence than its address. A server belongs to the group if it has the group's history,
+//! follows one of its instances, or comes back in the role it had at its last command. Any other server that holds data is
+//! left to the operator.
+
+use super::See;
+use super::amounts::{EMPTY_SHARE, is_less};
+use super::second_master::SecondMaster;
+use crate::addr::Addr;
+use crate::instance::{Facts, ReplicationId, Role};
+use crate::mutation::Mutation;
+use crate::node::GroupName;
+use crate::record::Known;
+use crate::watch::Watch;
+
+/// An old master with fewer keys than this is not doubted because of them: they may all have been written in a moment.
+const DOUBTED_KEYS_MIN: u64 = 100;
+
+impl Known {
+    /// Whether the next process at this address may come back as a master although it is a replica by now: it was the
+    /// recorded master, and could not persist its demotion.
+    fn may_return_as_master(&self) -> bool {
+        self.abandoned.is_some() || self.was_master && !self.role_written
+    }
+}
+
+impl See<'_> {
+    /// Whether the server at an address is the group's, or holds nothing that could be lost.
+    pub(crate) fn is_ours(&self, addr: &Addr) -> bool {
+        self.not_ours_because(addr).is_none()
+    }
+
+    /// Why the server at an address of a replica must not be changed, as a sentence; `None` when it is ours.
+    pub(crate) fn not_ours_because(&self, addr: &Addr) -> Option<String> {
+        let watch = self.watches.get(addr).filter(|_| *addr != self.record.master)?;
+        let (known, facts) = (self.record.instances.get(addr)?, watch.facts()?);
+        // This process followed the recorded master before. Its current role was therefore set by hand.
+        if self.members.followed(addr).is_some() || self.is_the_master_itself(addr) {
+            return None;
+        }
+        if let Some(group) = self.stranger_of(facts) {
+            return Some(format!(
+                "{addr} has the data of the group {group}: its address was given to another server, which is left alone; \
+                 forget it in this group"
+            ));
+        }
+        // Without replication ids the server cannot be identified.
+        let has_name = facts.replication_id.is_some();
+        if !has_name || !known.attached || watch.keys_now() == Some(0) {
+            return None;
+        }
+        if self.policy.has(Mutation::AddressIsServer) {
+            return None;
+        }
+        let master = &self.record.master;
+        match &facts.role {
+            Role::Replica { master: of, .. } => {
+                let ours = self.record.shares_history(facts) || self.record.called(of).is_some();
+                (!ours).then(|| {
+                    format!(
+                        "{addr} follows {of}, which does not belong to this group, and may be a different server now: \
+                         forget it, or point it at {master}"
+                    )
+                })
+            }
+            Role::Master { .. } if self.leads_strangers(facts) => Some(format!(
+                "{addr} is a master of replicas that do not belong to this group: its address may have been given to \
+                 another server, which is left alone; forget it in this group"
+            )),
+            Role::Master { .. } if self.adds_nothing(facts) => None,
+            Role::Master { .. } if known.may_return_as_master() => {
+                let (keys, most) =
+                    self.holds_more_than_ever(addr).filter(|_| !self.is_counted_before(addr))?;
+                Some(format!(
+                    "{addr} was a master of this group and has {keys} {holds} now, but there were never more than {most}: \
+                     following {master} would delete its data. Forget it if it is a different server now. If not, keep its \
+                     data with a forced failover, or point it at {master} to drop them",
+                    holds = self.manners().holds
+                ))
+            }
+            Role::Master { .. } if self.record.shares_history(facts) => Some(format!(
+                "{addr} was a replica, became a master, and has accepted writes that no other instance has: keep them with \
+                 a forced failover, or point it at {master} to drop them; if it is a different server now, which began with \
+                 a copy of this group's data, forget it"
+            )),
+            Role::Master { .. } => {
+                let keys = watch.keys_now().map(|keys| format!(" {keys}")).unwrap_or_default();
+                Some(format!(
+                    "{addr} was a replica and is a master now, with{keys} {} that this group may not have: it may be a \
+                     different server, and following {master} would delete its data. Forget it if it is, or point it at \
+                     {master} if its data can go",
+                    self.manners().holds
+                ))
+            }
+        }
+    }
+
+    /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that
+    /// loaded an append-only file cannot be identified in any other way.
+    pub(crate) fn holds_more_than_ever(&self, addr: &Addr) -> Option<(u64, u64)> {
+        let (watch, master) = (self.watches.get(addr)?, self.master()?);
+        let most = master.keys_most().max(self.members.keys_left(addr));
+        let keys = watch.keys_now().filter(|keys| *keys >= DOUBTED_KEYS_MIN)?;
+        is_less(most, keys, EMPTY_SHARE).then_some((keys, most))
+    }
+
+    /// Whether the recorded master was counted before an instance was.
+    pub(crate) fn is_counted_before(&self, addr: &Addr) -> bool {
+        let counted = |addr: &Addr| self.watches.get(addr).and_then(Watch::keys_counted_at);
+        counted(&self.record.master) < counted(addr)
+    }
+
+    /// Whether an instance that followed the recorded master was made a master by hand, and was one while that one was down.
+    pub(crate) fn stood_in(&self, addr: &Addr) -> bool {
+        let by_hand =
+            self.record.instances.get(addr).is_some_and(|known| known.abandoned.is_none());
+        let was_alone = self.members.second_master(addr).is_some_and(SecondMaster::was_alone);
+        by_hand && was_alone && self.members.followed(addr).is_some()
+    }
+
+    /// Whether the replica that this node finds at the address of the recorded master is another server than the recorded one,
+    /// as 127.0.0.1 is on each host: it follows that one, or is fed by it right now.
+    pub(crate) fn is_another_server(&self, facts: &Facts, of: &Addr) -> bool {
+        let is_other = facts.run_id.is_some()
+            && self.record.master_run_id.is_some()
+            && facts.run_id != self.record.master_run_id;
+        is_other
+            && match self.record.called(of) {
+                Some(of) => *of == self.record.master,
+                None => self.is_fed(facts),
+            }
+    }
+
+    /// Whether what an instance holds counts for the group. An old master that cannot be told from another server may be the
+    /// only one that has its data.
+    pub(crate) fn data_counts(&self, addr: &Addr) -> bool {
+        let is_master = self.watches.get(addr).is_some_and(Watch::is_master);
+        self.record.instances.get(addr).is_some_and(|known| {
+            known.attached && (is_master && known.may_return_as_master() || self.is_ours(addr))
+        })
+    }
+
+    /// Whether a master has the group's history, and has accepted no write since it left that history.
+    fn adds_nothing(&self, facts: &Facts) -> bool {
+        let ours = |id: &Option<ReplicationId>| {
+            id.as_ref().is_some_and(|id| self.record.lineage.contains(id))
+        };
+        let stands = facts.second_offset.is_none_or(|left_at| facts.offset <= left_at);
+        ours(&facts.replication_id) || ours(&facts.second_replication_id) && stands
+    }
+
+    /// The other group that a server belongs to by the history it is on: it was given an address of this group.
+    pub(crate) fn stranger_of(&self, facts: &Facts) -> Option<&GroupName> {
+        let id = facts.replication_id.as_ref().filter(|id| !self.record.lineage.contains(id))?;
+        self.ctx.owners.of_history(id).filter(|owner| **owner != self.name)
+    }
+
+    /// Whether a master probably belongs to another group: it has replicas, and none of them is known here.
+    fn leads_strangers(&self, facts: &Facts) -> bool {
+        // Only this group has this history: the replicas were attached while the master was away from here.
+        let Role::Master { replicas } = &facts.role else { return false };
+        let known = |addr: &Addr| self.record.instance_of(addr).is_some();
+        !self.record.shares_history(facts) && !replicas.is_empty() && !replicas.iter().any(known)
+    }
+}

@@ -1,0 +1,159 @@
+//! One leadership, and what the other nodes have reported to this node under it. It is replaced whole by the next.
+//!
+//! A report counts for a short time only: a node that was stopped must not testify with what it saw before.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::addr::Addr;
+use crate::event::{Sight, Testimony};
+use crate::instance::Facts;
+use crate::mutation::Mutation;
+use crate::node::NodeId;
+use crate::policy::Policy;
+use crate::time::{Time, whole_millis};
+use crate::view::{NodeView, State};
+
+/// The present leadership.
+#[derive(Debug)]
+pub(crate) struct Term {
+    since: Time,
+    reports: BTreeMap<NodeId, Report>,
+}
+
+/// The last answer of one node.
+#[derive(Debug)]
+pub(crate) struct Report {
+    pub(crate) asked_at: Time,
+    pub(crate) answered_at: Time,
+    /// The master that it had in its record.
+    master: Addr,
+    sees_dead: bool,
+    sights: BTreeMap<Addr, Sight>,
+}
+
+impl Term {
+    pub(crate) fn begin(now: Time) -> Self {
+        Self { since: now, reports: BTreeMap::new() }
+    }
+
+    /// When the leadership began. Earlier readings must not be used to continue the work of another leader.
+    pub(crate) fn since(&self) -> Time {
+        self.since
+    }
+
+    /// Marks all readings so far as outdated.
+    pub(crate) fn distrust(&mut self, now: Time) {
+        self.since = now;
+    }
+
+    /// Stores the answer of a node. Returns whether the view has changed in more than its ages.
+    pub(crate) fn hear(
+        &mut self,
+        now: Time,
+        node: NodeId,
+        asked_at: Time,
+        said: Testimony,
+    ) -> bool {
+        let sights = said.sights.into_iter().map(|mut sight| {
+            if let Some((facts, age)) = &mut sight.facts {
+                // It is at least as new as this, by this node's clock.
+                facts.asked_at = asked_at - Duration::from_micros(*age);
+            }
+            (sight.addr.clone(), sight)
+        });
+        let (master, sees_dead, sights) = (said.master, said.dead.is_some(), sights.collect());
+        let report = Report { asked_at, answered_at: now, master, sees_dead, sights };
+        let is_news = self.report(&node).is_none_or(|before| !before.shows_the_same(&report));
+        self.reports.insert(node, report);
+        is_news
+    }
+
+    /// Whether every node that has answered sees the master dead.
+    pub(crate) fn all_see_dead(&self) -> bool {
+        self.reports.values().all(|report| report.sees_dead)
+    }
+
+    /// Marks the reports that see the master alive as outdated, so that these nodes are asked again.
+    pub(crate) fn distrust_denials(&mut self) {
+        for report in self.reports.values_mut().filter(|report| !report.sees_dead) {
+            report.asked_at = Time::ZERO;
+        }
+    }
+
+    /// Forgets the reports of all other nodes.
+    pub(crate) fn keep_only(&mut self, voters: &[NodeId]) {
+        self.reports.retain(|node, _| voters.contains(node));
+    }
+
+    pub(crate) fn report(&self, node: &NodeId) -> Option<&Report> {
+        self.reports.get(node)
+    }
+
+    /// The newest facts of an instance that another node reaches, and which node.
+    pub(crate) fn facts(
+        &self,
+        now: Time,
+        policy: &Policy,
+        addr: &Addr,
+    ) -> Option<(&NodeId, &Facts)> {
+        let fresh = self.reports.iter().filter(|(_, report)| report.is_fresh(now, policy));
+        let read = fresh.filter_map(|(node, report)| {
+            let sight = report.sights.get(addr).filter(|sight| sight.state == State::Up)?;
+            sight.facts.as_ref().map(|(facts, _)| (node, &**facts))
+        });
+        read.max_by_key(|(_, facts)| facts.asked_at)
+    }
+
+    /// What the other nodes said of an instance when they were asked last, for people.
+    pub(crate) fn views(&self, now: Time, addr: &Addr) -> impl Iterator<Item = NodeView> {
+        self.reports.iter().filter_map(move |(node, report)| {
+            let Sight { state, how, age_ms, .. } = *report.sights.get(addr)?;
+            let age_ms = age_ms.saturating_add(whole_millis(now.since(report.asked_at)));
+            Some(NodeView { node: node.clone(), state, how, age_ms })
+        })
+    }
+}
+
+impl Report {
+    fn shows_the_same(&self, other: &Self) -> bool {
+        let shown = |sight: &Sight| (sight.addr.clone(), sight.state, sight.how);
+        self.sights.values().map(shown).eq(other.sights.values().map(shown))
+    }
+
+    pub(crate) fn is_fresh(&self, now: Time, policy: &Policy) -> bool {
+        now.since(self.asked_at) <= policy.testimony_age_max || policy.has(Mutation::StaleVotes)
+    }
+
+    /// When to ask again, so that the next answer arrives before this one expires.
+    pub(crate) fn renew_at(&self, policy: &Policy) -> Time {
+        self.asked_at + policy.testimony_age_max / 2
+    }
+
+    /// Whether it says since `sign` that this master is dead. A report about the previous master does not count, as from a
+    /// node whose record is behind.
+    pub(crate) fn says_dead(&self, master: &Addr, sign: Time, policy: &Policy) -> bool {
+        self.sees_dead
+            && (self.master == *master || policy.has(Mutation::VotesForAnother))
+            && (self.asked_at >= sign || policy.has(Mutation::StaleVotes))
+    }
+
+    /// Whether it sees each of these instances down or without data; `None` when it does not know one of them. Seeing another
+    /// of them up takes precedence.
+    pub(crate) fn sees_lost(&self, instances: &[Addr]) -> Option<bool> {
+        let is_lost = |addr: &Addr| {
+            let sight = self.sights.get(addr)?;
+            match sight.state {
+                State::Down => Some(true),
+                State::Up => {
+                    Some(sight.facts.as_ref().is_some_and(|(facts, _)| facts.has_no_data()))
+                }
+                State::Unknown => None,
+            }
+        };
+        if instances.iter().any(|addr| is_lost(addr) == Some(false)) {
+            return Some(false);
+        }
+        instances.iter().all(|addr| is_lost(addr) == Some(true)).then_some(true)
+    }
+}

@@ -1,0 +1,183 @@
+//! The one place where a server is commanded, and the commands whose results are awaited.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Plan;
+use crate::action::{Action, Command};
+use crate::addr::Addr;
+use crate::event::CommandId;
+use crate::instance::{Facts, MinReplicas};
+use crate::knowledge::{Note, See};
+use crate::mutation::Mutation;
+use crate::time::Time;
+
+/// How long a master may take to write a snapshot of all its data.
+pub(crate) const SNAPSHOT_WITHIN: Duration = Duration::from_secs(60 * 60);
+
+/// The procedure that waits for the result of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Owner {
+    /// A failover, which promotes a candidate.
+    Failover,
+    /// A change of master, which points a replica at the new one.
+    Repoint,
+    /// A repair.
+    Repair,
+    /// A switchover.
+    Switchover(SwitchStep),
+    /// The fence: an instance is to have this setting.
+    Fence(MinReplicas),
+    /// The stop of a second master, which has to refuse writes.
+    Stop,
+    /// The check of a silent master: a replica reconnects to it.
+    Relink,
+    /// A full copy that a replica needs: the master writes a new one.
+    Snapshot,
+}
+
+/// What a command of a switchover is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SwitchStep {
+    /// The old master takes no more writes for a while.
+    Pause,
+    /// It follows the candidate.
+    Demote,
+    /// The candidate becomes the master.
+    Promote,
+    /// The old master is the master again.
+    Restore,
+    /// It takes writes again.
+    Unpause,
+}
+
+/// A command in flight.
+#[derive(Debug)]
+pub(crate) struct Sent {
+    pub(crate) to: Addr,
+    pub(crate) owner: Owner,
+    pub(crate) at: Time,
+}
+
+/// All commands of the group whose result is awaited.
+#[derive(Debug, Default)]
+pub(crate) struct Commands(BTreeMap<CommandId, Sent>);
+
+impl Commands {
+    /// When the pending command of a matching owner was sent.
+    pub(crate) fn sent_at(&self, waits: impl Fn(Owner) -> bool) -> Option<Time> {
+        self.0.values().find(|sent| waits(sent.owner)).map(|sent| sent.at)
+    }
+
+    /// Removes and returns a command whose result has come.
+    pub(crate) fn take(&mut self, id: CommandId) -> Option<Sent> {
+        self.0.remove(&id)
+    }
+
+    /// Forgets the pending commands of the matching owners.
+    pub(crate) fn forget(&mut self, waits: impl Fn(Owner) -> bool) {
+        self.0.retain(|_, sent| !waits(sent.owner));
+    }
+
+    /// Another node leads, or this one under another token. A replica reconnects in either case.
+    pub(super) fn begin_term(&mut self) {
+        self.forget(|owner| owner != Owner::Relink);
+    }
+}
+
+impl Plan<'_> {
+    /// Sends a command. The owner receives the result; of two commands to one instance, only that of the newer.
+    pub(crate) fn command(&mut self, addr: &Addr, command: Command, owner: Owner) {
+        let (id, at) = (self.command_untracked(addr, command), self.see.now);
+        self.commands.0.retain(|_, older| older.owner != owner || older.to != *addr);
+        self.commands.0.insert(id, Sent { to: addr.clone(), owner, at });
+    }
+
+    /// Sends a command whose result is not awaited.
+    pub(crate) fn command_untracked(&mut self, addr: &Addr, command: Command) -> CommandId {
+        let (see, id, token) = (self.see, self.take_id(), self.token);
+        let is_snapshot = matches!(command, Command::Snapshot);
+        let within = if is_snapshot { SNAPSHOT_WITHIN } else { see.policy.command_timeout };
+        let decided = || see.record.target_process().filter(|_| see.record.target() == Some(addr));
+        let run_id = see.run_id_here(addr).or_else(|| decided().cloned());
+        self.push(Action::Command {
+            group: see.name.clone(),
+            id,
+            via: see.reached_by(addr).cloned(),
+            addr: addr.clone(),
+            // A promotion already carries the run id of the elected process.
+            run_id: run_id.filter(|_| !matches!(command, Command::Promote { .. })),
+            command: Box::new(command),
+            token,
+            deadline: see.now + within,
+        });
+        id
+    }
+
+    /// Removes and returns a command of a matching owner whose result should have come by now.
+    pub(crate) fn take_overdue(&mut self, waits: impl Fn(Owner) -> bool) -> Option<Sent> {
+        let (now, patience) = (self.see.now, self.see.policy.command_timeout * 2);
+        let is_overdue = |sent: &Sent| waits(sent.owner) && now >= sent.at + patience;
+        let id = *self.commands.0.iter().find(|(_, sent)| is_overdue(sent))?.0;
+        self.commands.take(id)
+    }
+
+    /// This node did not send a command, and either will not lead any more in a moment or can send it again.
+    pub(crate) fn block_after_unsent(&mut self, why: &str) {
+        let until = self.see.now + self.see.policy.corroboration_timeout;
+        self.block(until, format!("a command was not sent: {why}"));
+    }
+
+    /// Publishes the warnings of a command.
+    pub(crate) fn pass_on(&mut self, addr: &Addr, warnings: &[String]) {
+        for warning in warnings {
+            self.warn(addr, format!("{addr}: {warning}"));
+        }
+    }
+
+    /// An instance follows. If it was a second master, returns how that went, and how many bytes were written to it.
+    pub(crate) fn end_second_master(
+        &mut self,
+        addr: &Addr,
+        after: Option<&Facts>,
+    ) -> Option<(String, Option<u64>)> {
+        let second = self.see.members.second_master(addr)?;
+        self.notes.push(Note::Demoted(addr.clone()));
+        Some(second.end(self.see.now, after))
+    }
+}
+
+impl See<'_> {
+    /// The command that makes an instance the master, and gives it its fence in the same write. It is meant for the process
+    /// with this run id. A server without one is identified by having at least this offset.
+    pub(crate) fn promote(
+        &self,
+        addr: &Addr,
+        run_id: Option<Arc<str>>,
+        offset: Option<u64>,
+    ) -> Command {
+        let counts = self.manners().counts_alone && !self.policy.has(Mutation::AnyProcess);
+        let at_least = offset.filter(|_| run_id.is_none() && counts);
+        Command::Promote { run_id, at_least, fence: self.record.fence_for(addr) }
+    }
+
+    /// The command that tells an instance to follow the recorded master.
+    pub(crate) fn follow(&self, addr: &Addr) -> Command {
+        let master = &self.record.master;
+        let master_run_id = self.run_id_here(master);
+        let master = self.record.address_for(addr, master).unwrap_or_else(|| master.clone());
+        Command::Follow { master, master_run_id, keep: self.keeps(addr) }
+    }
+}
+
+/// Whether a server that was told to follow has that in its configuration file, judging by the warnings of the command.
+pub(crate) fn wrote_role(warnings: &[String]) -> bool {
+    !warnings.iter().any(|warning| warning.starts_with("CONFIG REWRITE"))
+}
+
+/// Whether a server that was told to follow disconnected its clients, so that they look up the master again.
+pub(crate) fn cut_clients(facts: &Facts, warnings: &[String]) -> bool {
+    facts.flavor.manners().cuts_clients
+        && !warnings.iter().any(|warning| warning.starts_with("CLIENT KILL"))
+}

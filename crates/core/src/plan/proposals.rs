@@ -1,0 +1,122 @@
+//! The one place where a group proposes a change of its record.
+
+use std::sync::Arc;
+
+use super::Plan;
+use crate::action::Action;
+use crate::addr::Addr;
+use crate::event::ProposalId;
+use crate::instance::Facts;
+use crate::mutation::Mutation;
+use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Phase, Saga};
+use crate::time::millis;
+
+/// The proposal whose outcome is awaited, if there is one.
+#[derive(Debug, Default)]
+pub(crate) struct Proposal(Option<u64>);
+
+impl Proposal {
+    pub(crate) fn id(&self) -> Option<u64> {
+        self.0
+    }
+
+    /// It was committed, or it is not awaited any longer.
+    pub(crate) fn end(&mut self) {
+        self.0 = None;
+    }
+}
+
+impl Plan<'_> {
+    /// Proposes a new entry, and with it a finished entry of the history. `what` is a sentence for the log.
+    pub(crate) fn propose(
+        &mut self,
+        what: String,
+        mut entry: GroupEntry,
+        history: Option<HistoryEntry>,
+    ) {
+        self.see.open_candidate(&mut entry);
+        self.propose_change(what, Some(entry), history);
+    }
+
+    /// Proposes that the group leaves the record.
+    pub(crate) fn propose_end(&mut self, what: String) {
+        self.propose_change(what, None, None);
+    }
+
+    fn propose_change(
+        &mut self,
+        what: String,
+        entry: Option<GroupEntry>,
+        history: Option<HistoryEntry>,
+    ) {
+        let (id, token) = (self.take_id(), self.token);
+        self.proposal.0 = Some(id);
+        let (group, expect) = (self.see.name.clone(), self.see.record.revision());
+        let id = ProposalId::Group(group.clone(), id);
+        let (entry, history) = (entry.map(Arc::new), history.map(Arc::new));
+        let changes = vec![Change { group, expect, what, entry, history }];
+        self.push(Action::Propose { id, token, changes });
+    }
+
+    /// Proposes the candidate as the recorded master, after it reported with these facts that it is a master.
+    ///
+    /// # Errors
+    /// A sentence, if it no longer has the data for which it was elected.
+    pub(crate) fn propose_new_master(
+        &mut self,
+        target: &Addr,
+        facts: &Facts,
+    ) -> Result<(), String> {
+        let see = self.see;
+        let has_restarted =
+            see.record.target_process().is_some_and(|id| Some(id) != facts.run_id.as_ref());
+        if has_restarted && !see.policy.has(Mutation::AnyProcess) {
+            return Err("it restarted after it was elected, and may have lost its data".to_owned());
+        }
+        if let Some(elected_at) =
+            see.record.offset_elected(target).filter(|at| goes_back(facts, *at))
+        {
+            return Err(format!(
+                "it is at offset {}, but was at {elected_at} when it was elected: it copied another history before its \
+                 promotion",
+                facts.offset
+            ));
+        }
+        self.step("promoted", target, Some(format!("at offset {}", facts.offset)));
+        let Some(mut saga) = self.saga() else { return Ok(()) };
+        saga.phase = Phase::Promoted;
+        saga.history.new_master = Some(target.clone());
+        saga.history.write_gap_ms =
+            Some(millis(see.record.saga_age(see.now)) - writable_until_ms(&saga));
+        saga.promoted_at = facts.second_offset;
+        let mut entry = GroupEntry { saga: Some(saga), ..see.record.draft() };
+        entry.make_master(target);
+        // A master that was already dead at the first probe never reported its flavor.
+        entry.flavor = Some(facts.flavor);
+        see.note_owed_copies(&mut entry, facts);
+        for id in [&facts.second_replication_id, &facts.replication_id].into_iter().flatten() {
+            entry.begin_history(id);
+        }
+        entry.master_run_id.clone_from(&facts.run_id);
+        let what = format!("{target} was promoted in {} under epoch {}", see.name, entry.epoch);
+        self.propose(what, entry, None);
+        Ok(())
+    }
+}
+
+/// Whether a promoted replica has less than it had. A replica of a master that came back empty copies that as soon as it
+/// connects, and a process without a run id may have restarted. Redis without replication ids begins to count again as a
+/// master.
+fn goes_back(promoted: &Facts, elected_at: u64) -> bool {
+    let counts_on =
+        promoted.second_replication_id.is_some() || promoted.flavor.manners().counts_alone;
+    counts_on && promoted.offset < elected_at
+}
+
+/// For how long after its beginning the group could still be written to, in ms: a switchover's gap begins with the
+/// pause, any other change of master with the first sign.
+fn writable_until_ms(saga: &Saga) -> f64 {
+    let ends = |name: &str| matches!(name, "write_paused" | "demoted");
+    let paused = saga.history.steps.iter().find(|step| ends(&step.name));
+    paused.filter(|_| saga.history.kind == Kind::Switchover).map_or(0.0, |step| step.at_ms)
+}

@@ -1,0 +1,141 @@
+//! How a procedure asks the servers for newer reports. The answer comes as an event, after which it looks again.
+
+use super::Plan;
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::knowledge::Note;
+use crate::time::Time;
+use crate::view::State;
+use crate::watch::Watch;
+
+impl<'a> Plan<'a> {
+    /// Probes an instance now, unless a probe that was sent at `since` or later is on its way.
+    pub(crate) fn ask(&mut self, addr: &Addr, since: Time) {
+        self.ask_at(addr, self.see.now, since);
+    }
+
+    /// The same, at a later time.
+    pub(crate) fn ask_at(&mut self, addr: &Addr, at: Time, since: Time) {
+        self.notes.push(Note::Probe { addr: addr.clone(), at, since });
+    }
+
+    /// Probes all instances except the master at `at`, unless they were probed since now.
+    pub(crate) fn ask_replicas(&mut self, at: Time) {
+        for (addr, _) in self.see.others() {
+            self.ask_at(addr, at, self.see.now);
+        }
+    }
+
+    /// What an instance told this node at `since` or later. Asks it if there is no such answer yet.
+    pub(crate) fn read(&mut self, addr: &Addr, since: Time) -> Option<&'a Facts> {
+        let facts = self.see.watches.get(addr)?.facts_since(since);
+        if facts.is_none() {
+            self.ask(addr, since);
+        }
+        facts
+    }
+
+    /// The same, but through the other nodes if this one does not reach the instance.
+    pub(crate) fn read_anywhere(&mut self, addr: &Addr, since: Time) -> Option<&'a Facts> {
+        let facts = self.see.facts_of(addr).filter(|facts| facts.asked_at >= since);
+        if facts.is_none() {
+            self.ask(addr, since);
+            if self.see.watches.get(addr).is_some_and(Watch::away) {
+                self.ask_voters(since);
+            }
+        }
+        facts
+    }
+
+    /// Probes all instances that were not read since `since`. Returns whether all have answered or timed out.
+    pub(crate) fn read_all(&mut self, since: Time) -> bool {
+        let see = self.see;
+        let deadline = since + see.policy.corroboration_timeout;
+        let mut is_complete = true;
+        for (addr, watch) in see.watches.iter() {
+            if watch.facts_since(since).is_none()
+                && watch.state() != State::Down
+                && see.now < deadline
+            {
+                self.ask(addr, since);
+                self.wake_at(deadline);
+                is_complete = false;
+            }
+        }
+        is_complete
+    }
+
+    /// Whether an instance may be told to follow the recorded master now: their keys are counted, and no data would be lost.
+    pub(crate) fn may_follow(&mut self, addr: &Addr) -> bool {
+        !self.awaits_key_counts(addr) && self.see.data_at_risk(addr).is_none()
+    }
+
+    /// Whether to wait for the key count of an instance that is about to be changed, or of the master that it would follow.
+    pub(crate) fn awaits_key_counts(&mut self, addr: &Addr) -> bool {
+        self.ask_missing_count(addr) || self.recount_master_after(addr)
+    }
+
+    /// Servers report their key count on a new connection. An instance that has not reported it, or only before it was away,
+    /// is asked and awaited for a moment. So is a master that seems to be almost empty and was counted before the instance:
+    /// clients may have filled it since.
+    fn ask_missing_count(&mut self, addr: &Addr) -> bool {
+        let see = self.see;
+        let master = &see.record.master;
+        let counted = |addr| see.watches.get(addr).filter(|watch| watch.keys_now().is_some());
+        // It may have been filled between that count and its silence.
+        let was_away_since = |watch: &Watch| {
+            watch.keys_counted_at() < watch.comeback().and_then(|comeback| comeback.earliest)
+        };
+        match (counted(master), counted(addr)) {
+            (Some(_), None) => self.ask_key_count(addr),
+            (None, Some(_)) => self.ask_key_count(master),
+            (Some(_), Some(watch)) if was_away_since(watch) => self.ask_key_count(addr),
+            (Some(_), Some(_)) => {
+                see.keys_at_risk(addr).is_some()
+                    && see.is_counted_before(addr)
+                    && self.ask_key_count(master)
+            }
+            // The servers may not support a key count.
+            (None, None) => false,
+        }
+    }
+
+    /// What seems to be more than this group ever had may only be what was written since the master was counted.
+    fn recount_master_after(&mut self, addr: &Addr) -> bool {
+        let see = self.see;
+        let is_doubted = see.holds_more_than_ever(addr).is_some() && see.is_counted_before(addr);
+        // The server may never report a key count.
+        let master = see.master().filter(|master| is_doubted && master.keys_counted_at().is_some());
+        let Some(master) = master else { return false };
+        // Do not probe in a tight loop if the instance answers without a key count.
+        let pause = see.policy.corroboration_timeout / 10;
+        let again_at = master.last_reply().map_or(see.now, |at| at + pause);
+        if master.serves() && again_at <= see.now {
+            let since = see.watches.get(addr).and_then(Watch::keys_counted_at).unwrap_or(see.now);
+            self.notes.push(Note::CountKeys { addr: see.record.master.clone(), since });
+        }
+        self.wake_at(again_at.max(see.now + pause));
+        true
+    }
+
+    /// Asks an instance how much it holds. Returns false when it was asked for long enough.
+    pub(crate) fn ask_key_count(&mut self, addr: &Addr) -> bool {
+        let (now, timeout) = (self.see.now, self.see.policy.corroboration_timeout);
+        let Some(watch) = self.see.watches.get(addr) else { return false };
+        let until = watch.keys_asked().unwrap_or(now) + timeout;
+        if now >= until {
+            return false;
+        }
+        let since = watch.standing_since().max(watch.process_since());
+        // Do not probe in a tight loop if the instance answers without a key count.
+        let asked_at = watch.facts().map_or(Time::ZERO, |facts| facts.asked_at);
+        let again_at = asked_at + timeout / 10;
+        if now < again_at && asked_at >= since {
+            self.wake_at(again_at);
+        } else {
+            self.notes.push(Note::CountKeys { addr: addr.clone(), since });
+        }
+        self.wake_at(until);
+        true
+    }
+}

@@ -1,0 +1,196 @@
+//! Asks the other voters what they see, and counts their answers against the quorum.
+//!
+//! An answer counts when it belongs to a question of this leadership that was asked after this node's own suspicion.
+
+use std::collections::BTreeMap;
+
+use super::Plan;
+use crate::action::Action;
+use crate::addr::Addr;
+use crate::knowledge::See;
+use crate::knowledge::term::Report;
+use crate::mutation::Mutation;
+use crate::node::NodeId;
+use crate::time::{Time, first};
+use crate::watch::Death;
+
+/// The voters that have not answered yet.
+#[derive(Debug, Default)]
+pub(crate) struct OpenQuestions(BTreeMap<NodeId, Asked>);
+
+#[derive(Clone, Copy, Debug)]
+struct Asked {
+    first: Time,
+    last: Time,
+}
+
+impl OpenQuestions {
+    /// A node answered the question of this moment.
+    pub(crate) fn answered(&mut self, node: &NodeId, asked_at: Time) {
+        self.0.retain(|asked, when| asked != node || when.last > asked_at);
+    }
+
+    /// Forgets the questions to all other nodes.
+    pub(crate) fn keep_only(&mut self, voters: &[NodeId]) {
+        self.0.retain(|node, _| voters.contains(node));
+    }
+}
+
+/// Whether enough voters see the master down.
+#[derive(Debug)]
+pub(crate) struct Votes {
+    /// Why not, a sentence; `None` when they do.
+    pub(crate) missing: Option<String>,
+    /// Too few answered at all.
+    pub(crate) silent: bool,
+    /// When a voter is to be asked again.
+    pub(crate) again_at: Option<Time>,
+}
+
+impl See<'_> {
+    fn other_voters(&self) -> impl Iterator<Item = &NodeId> {
+        self.ctx.voters.iter().filter(|node| *node != self.ctx.me)
+    }
+
+    /// This node's own vote: 1, or 0 if it is no voter.
+    fn own_vote(&self) -> usize {
+        usize::from(self.ctx.voters.contains(self.ctx.me))
+    }
+
+    /// The report of a node, if it was asked at `since` or later and is still fresh.
+    fn report_since(&self, node: &NodeId, since: Time) -> Option<&Report> {
+        let report = self.term.report(node)?;
+        (report.asked_at >= since && report.is_fresh(self.now, &self.policy)).then_some(report)
+    }
+
+    /// The report of a node, if it is a vote against the master since `sign`.
+    fn vote_of(&self, node: &NodeId, sign: Time) -> Option<&Report> {
+        let report = self.report_since(node, Time::ZERO)?;
+        report.says_dead(&self.record.master, sign, &self.policy).then_some(report)
+    }
+}
+
+impl Plan<'_> {
+    /// Counts the voters that see the master down since `sign`, and asks those that do not, or not any more.
+    pub(crate) fn count_votes(&mut self, sign: Time) -> Votes {
+        let see = self.see;
+        let quorum = match see.policy.quorum_of(see.ctx.voters.len()) {
+            Ok(quorum) => quorum,
+            Err(why) => return Votes { missing: Some(why), silent: true, again_at: None },
+        };
+        self.ask_voters(sign);
+        let (mut votes, mut denials) = (see.own_vote(), 0);
+        let mut others = Vec::new();
+        let mut again_at = None;
+        for node in see.other_voters() {
+            let mut due = self.next_question_at(node, sign);
+            if let Some(vote) = see.vote_of(node, sign) {
+                votes += 1;
+                due = due.max(vote.renew_at(&see.policy));
+            } else if see.report_since(node, sign).is_some() {
+                denials += 1;
+                others.push(format!("{node} does not"));
+            } else {
+                others.push(format!("{node} has not answered"));
+            }
+            again_at = first([again_at, Some(due)]);
+        }
+        let missing = (votes < quorum).then(|| {
+            let (all, others) = (see.ctx.voters.len(), others.join(", "));
+            format!("only {votes} of {all} voters see it down and {quorum} are needed: {others}")
+        });
+        Votes { missing, silent: votes + denials < quorum, again_at }
+    }
+
+    /// When votes against the master are too old to replace it: the voters are asked once more, and the answer is when to
+    /// look again. `None`: enough votes are young.
+    ///
+    /// Votes that only explain why nothing is done may be older: a group that waits for a candidate for hours need not ask
+    /// all voters all the time. Where this node's own connections are refused at this moment, the time that an answer took
+    /// is not counted: on busy machines no vote would ever be young enough.
+    pub(crate) fn renew_old_votes(&mut self, death: Death, sign: Time) -> Option<Time> {
+        let (see, policy) = (self.see, &self.see.policy);
+        let quorum = policy.quorum_of(see.ctx.voters.len()).ok()?;
+        let is_old = |vote: &Report| {
+            let since = if death == Death::Refusing { vote.answered_at } else { vote.asked_at };
+            see.now.since(since) > policy.vote_age_max && !policy.has(Mutation::StaleVotes)
+        };
+        let votes = || see.other_voters().filter_map(|node| Some((node, see.vote_of(node, sign)?)));
+        if see.own_vote() + votes().filter(|(_, vote)| !is_old(vote)).count() >= quorum {
+            return None;
+        }
+        for (node, _) in votes().filter(|(_, vote)| is_old(vote)) {
+            if self
+                .voters
+                .0
+                .get(node)
+                .is_none_or(|asked| asked.last + policy.testimony_timeout <= see.now)
+            {
+                self.ask_voter(node);
+            }
+        }
+        Some(see.now + policy.testimony_timeout)
+    }
+
+    /// Whether a quorum of the voters, asked since `since`, sees these replicas lost, and no voter sees one that could be
+    /// promoted.
+    pub(crate) fn voters_see_lost(&mut self, since: Time, lost: &[Addr]) -> bool {
+        let see = self.see;
+        let Ok(quorum) = see.policy.quorum_of(see.ctx.voters.len()) else { return false };
+        let (since, timeout) = (since.max(see.term.since()), see.policy.testimony_timeout);
+        self.ask_voters(since);
+        let (mut votes, mut may_disagree) = (see.own_vote(), false);
+        for node in see.other_voters() {
+            match see.report_since(node, since).and_then(|report| report.sees_lost(lost)) {
+                Some(true) => votes += 1,
+                Some(false) => may_disagree = true,
+                // It gets time to answer.
+                None => {
+                    may_disagree |= self
+                        .voters
+                        .0
+                        .get(node)
+                        .is_some_and(|asked| see.now < asked.first + timeout);
+                }
+            }
+        }
+        let agree = votes >= quorum && !may_disagree;
+        if !agree {
+            self.wake_at(see.now + timeout / 4);
+        }
+        agree
+    }
+
+    /// Asks the voters that did not say since `sign` that the master is down, each when its turn has come. All of them,
+    /// when an instance can be reached only through one of them.
+    pub(crate) fn ask_voters(&mut self, sign: Time) {
+        let see = self.see;
+        let is_blind = see.others().any(|(_, watch)| watch.is_out_of_reach());
+        for node in see.other_voters() {
+            let agrees =
+                see.vote_of(node, sign).is_some_and(|vote| vote.renew_at(&see.policy) > see.now);
+            if (is_blind || !agrees) && self.next_question_at(node, sign) <= see.now {
+                self.ask_voter(node);
+            }
+        }
+    }
+
+    /// When a node is to be asked next: at once, when it was not asked since the sign; after a pause, when it answered.
+    fn next_question_at(&self, node: &NodeId, sign: Time) -> Time {
+        let (now, policy) = (self.see.now, &self.see.policy);
+        if let Some(asked) = self.voters.0.get(node) {
+            return asked.last + policy.testimony_timeout;
+        }
+        let report = self.see.term.report(node).filter(|report| report.asked_at >= sign);
+        let pause = || {
+            (now.since(sign) / 10).clamp(policy.testimony_interval, policy.testimony_age_max / 2)
+        };
+        report.map_or(now, |report| report.answered_at + pause())
+    }
+
+    fn ask_voter(&mut self, node: &NodeId) {
+        let (now, group, token) = (self.see.now, self.see.name.clone(), self.token);
+        self.voters.0.entry(node.clone()).or_insert(Asked { first: now, last: now }).last = now;
+        self.push(Action::AskPeer { node: node.clone(), group, token });
+    }
+}

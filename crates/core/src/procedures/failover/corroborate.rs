@@ -1,0 +1,175 @@
+//! What the replicas must say before a master that this node sees down counts as dead.
+
+use std::time::Duration;
+
+use super::relink::Relinks;
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::knowledge::See;
+use crate::mutation::Mutation;
+use crate::time::Time;
+use crate::view::State;
+use crate::watch::{Death, Watch};
+
+/// An idle master's ping may be late by this much, and servers count whole seconds.
+const PING_MARGIN: Duration = Duration::from_secs(2);
+
+/// What the replicas' answers amount to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Corroboration {
+    /// No replica contradicts that the master is dead.
+    Dead,
+    /// These replicas have to be asked (again).
+    Ask(Vec<WantedProbe>),
+    /// A replica has news of the master; ask again at this moment.
+    Contradicted {
+        /// A sentence that follows "the master cannot be reached, but".
+        why: String,
+        /// When to look again.
+        again_at: Time,
+        /// Replicas that have a link and no news: they would know more if they reconnected.
+        silent: Vec<Addr>,
+    },
+}
+
+/// One replica that has to be asked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct WantedProbe {
+    pub(super) addr: Addr,
+    /// When.
+    pub(super) at: Time,
+    /// A question that was sent at or after this and has no answer yet will do.
+    pub(super) since: Time,
+}
+
+/// What a verdict is made from.
+pub(super) struct Evidence<'a> {
+    pub(super) see: &'a See<'a>,
+    /// Which replicas were told to reconnect to the master.
+    pub(super) relinks: &'a Relinks,
+    pub(super) death: Death,
+    /// When the master's trouble began.
+    pub(super) sign: Time,
+    /// When it was seen down: what was asked before does not count.
+    pub(super) down: Time,
+    /// Replicas that have not answered by then are ignored.
+    pub(super) patient_until: Time,
+}
+
+/// Evaluates the reports of the replicas.
+///
+/// - *Refusing*: every reachable replica must report that its link is down.
+/// - *Hung*, *loading*: replicas are only asked for their offsets, because a link to a silent master stays up for a minute. But
+///   if a hung master also becomes unreachable, a replica that has heard from it since then prevents the failover.
+/// - *Emptied*: no confirmation is needed, because the master reported it itself.
+/// - *Unreachable*, or a refusal that a replica contradicts for a long time: a replica with its link up prevents the failover
+///   while it hears from the master, and an idle master may be silent for one ping period.
+pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
+    let Evidence { see, death, sign, down, patient_until, .. } = *evidence;
+    let (now, policy) = (see.now, &see.policy);
+    let was_heard =
+        see.record.master_run_id.is_some() || see.master().and_then(Watch::last_reply).is_some();
+    if death == Death::Hung && !was_heard {
+        // The master may be serving other clients: it may require TLS, or this is the port of another program.
+        return corroborate(&Evidence { death: Death::Unreachable, ..*evidence });
+    }
+    if policy.has(Mutation::ReplicasUnheard) {
+        return Corroboration::Dead;
+    }
+    let links_count = match death {
+        Death::Loading | Death::Emptied => false,
+        Death::Hung => see.master().is_some_and(Watch::unreached),
+        Death::Refusing | Death::Unreachable => true,
+    };
+    let (mut ask, mut dissent, mut silent) = (Vec::new(), None, Vec::new());
+    for (addr, watch) in see.others() {
+        let mut ask = |at, since| ask.push(WantedProbe { addr: addr.clone(), at, since });
+        // The other nodes may reach a replica that this one does not, and that replica's report counts too.
+        let (node, facts) = match see.borrowed(addr) {
+            Some((node, facts)) => (Some(node), Some(facts)),
+            None => (
+                None,
+                watch
+                    .current()
+                    .filter(|facts| watch.state() == State::Up && facts.asked_at >= down),
+            ),
+        };
+        // An old reading cannot be used to elect, so without a newer one another replica would be promoted. A replica that
+        // does not answer in time is ignored.
+        let is_awaited =
+            facts.map_or_else(|| may_answer(watch, down), |facts| facts.asked_at < down);
+        if is_awaited && now < patient_until {
+            ask(now, down);
+        }
+        let Some(facts) = facts else { continue };
+        let relinked_at = evidence.relinks.counts_at(addr, sign).filter(|_| node.is_none());
+        if let Some(at) = relinked_at.filter(|at| facts.asked_at < *at) {
+            ask(at, at);
+        } else if !links_count || !facts.link_up() || !see.follows_recorded(addr, facts) {
+            // It does not speak for the master.
+        } else if death == Death::Refusing && now < sign + policy.max_down_time {
+            // Retry quickly at first. A replica that contradicts for longer will probably keep doing so.
+            let is_long = now >= sign + policy.corroboration_timeout;
+            let pause =
+                if is_long { policy.reconnect_interval_max } else { policy.corroboration_interval };
+            match node {
+                Some(_) => ask(now, down),
+                None => ask(facts.asked_at + pause, facts.asked_at + Duration::from_micros(1)),
+            }
+        } else if let Some(node) = node {
+            let replica = format!("{addr}, which {node} reaches,");
+            dissent = dissent.or(news(evidence, facts, &replica, facts.news_of_master(None)));
+        } else if let Some(news) = news(evidence, facts, &addr.to_string(), watch.heard_master()) {
+            dissent.get_or_insert(news);
+            if watch.heard_master() <= Some(sign) {
+                silent.push(addr.clone());
+            }
+        }
+    }
+    match dissent {
+        Some((why, again_at)) => Corroboration::Contradicted { why, again_at, silent },
+        None if ask.is_empty() => Corroboration::Dead,
+        None => Corroboration::Ask(ask),
+    }
+}
+
+/// Whether a report can be expected from a replica that has given none since `down`.
+fn may_answer(watch: &Watch, down: Time) -> bool {
+    match watch.state() {
+        // One that answers without facts is loading, busy, or rejects our login.
+        State::Up => !(watch.says_nothing() && watch.last_reply() > Some(down)),
+        // A node that has just started knows nothing of instances that have not answered yet.
+        State::Down | State::Unknown => watch.is_unheard(),
+    }
+}
+
+/// The evidence that the master is alive, from a replica whose link is up, and when to check again.
+fn news(
+    evidence: &Evidence<'_>,
+    facts: &Facts,
+    replica: &str,
+    heard: Option<Time>,
+) -> Option<(String, Time)> {
+    let Evidence { see, death, sign, .. } = *evidence;
+    let told = see.master_facts().and_then(|master| master.ping_period_secs);
+    let silence =
+        told.map_or(see.policy.ping_period, |secs| Duration::from_secs(secs.into())) + PING_MARGIN;
+    let again_at = see.now + see.policy.check_interval;
+    // Evidence expires: a master that was heard after this node lost contact may have died since.
+    if let Some(heard) = heard.filter(|at| *at > sign && see.now < *at + silence) {
+        return Some((format!("its replica {replica} received data from it at {heard}"), again_at));
+    }
+    // A master that hung before it became unreachable can be silent without being idle. A link that does not report its last
+    // I/O stays up for ever, so a longer wait gives no more information.
+    let until = sign + silence;
+    if death == Death::Hung || !facts.flavor.manners().tells_last_io || see.now >= until {
+        return None;
+    }
+    let why = format!(
+        "the link of its replica {replica} is up, and an idle master may be silent until {until}"
+    );
+    Some((why, until.min(again_at)))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,146 @@
+//! The check before a failover: this node sees the master down, and asks the other voters and the replicas to confirm it.
+
+use std::time::Duration;
+
+use super::corroborate::{Corroboration, Evidence, corroborate};
+use super::{Failover, Stage};
+use crate::knowledge::See;
+use crate::knowledge::conclusion::Dissent;
+use crate::knowledge::death::SeenDeath;
+use crate::plan::Plan;
+use crate::time::Time;
+use crate::watch::{Death, Watch};
+
+/// What is known of a master that is down for this node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Doubt {
+    /// When this was noticed.
+    noticed_at: Time,
+    /// When the replicas were asked; what they said before does not count.
+    asked_at: Time,
+    /// When to check again if no event arrives.
+    again_at: Time,
+}
+
+impl Doubt {
+    pub(super) fn again_at(self) -> Time {
+        self.again_at
+    }
+}
+
+impl Failover {
+    /// The master is down for this node: takes the next step towards its replacement.
+    pub(crate) fn consider(&mut self, plan: &mut Plan<'_>, seen: SeenDeath) -> Option<String> {
+        let (see, SeenDeath { death, sign, down }) = (plan.see, seen);
+        let (now, policy) = (see.now, &see.policy);
+        let votes = plan.count_votes(sign);
+        plan.note_news(!self.is_doubting());
+        let noticed_at = self.noticed_at(now);
+        let asked_at =
+            reports_count_since(see, death, self.doubt().map_or(down, |doubt| doubt.asked_at));
+        // Replicas that were not asked again yet, when the master's host was first heard to refuse, get the time to answer.
+        // While something else delayed the group none was asked, however long ago the host refused.
+        let refused = see.master().and_then(Watch::refused_since).unwrap_or(Time::ZERO);
+        let patient_until = asked_at.max(refused).max(noticed_at) + policy.corroboration_timeout;
+        let mut again_at =
+            if now < patient_until { patient_until } else { now + policy.check_interval };
+        let evidence =
+            Evidence { see, relinks: &self.relinks, death, sign, down: asked_at, patient_until };
+        let because = match (corroborate(&evidence), votes.missing) {
+            (Corroboration::Ask(questions), _) => {
+                for question in questions {
+                    plan.ask_at(&question.addr, question.at.max(now), question.since);
+                }
+                "asking the replicas".to_owned()
+            }
+            (Corroboration::Contradicted { why, again_at: at, silent }, missing) => {
+                again_at = at;
+                if missing.is_none() && now >= sign + policy.max_down_time {
+                    self.relinks.order(plan, sign, silent);
+                }
+                plan.ask_replicas(at);
+                self.contradict(Dissent::Contradicted(why.clone()));
+                format!("the master may be alive: {why}")
+            }
+            (Corroboration::Dead, Some(missing)) => {
+                if now >= noticed_at + policy.corroboration_timeout {
+                    self.contradict(Dissent::of_voters(votes.silent, missing.clone()));
+                }
+                missing
+            }
+            (Corroboration::Dead, None) => {
+                self.end_dissent();
+                if let Some((until, why)) = see.failovers.delay(now, policy, death, sign) {
+                    again_at = again_at.min(until);
+                    why
+                } else if death == Death::Emptied && recount_master(plan) {
+                    "counting the keys of the master again".to_owned()
+                } else {
+                    let again_at = now + policy.check_interval;
+                    self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at, again_at }));
+                    return self.elect_and_vet(plan, seen, asked_at).err();
+                }
+            }
+        };
+        let again_at = votes.again_at.map_or(again_at, |at| at.min(again_at));
+        self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at, again_at }));
+        Some(because)
+    }
+
+    /// When this leader noticed that the master is down.
+    pub(super) fn noticed_at(&self, now: Time) -> Time {
+        self.doubt().map_or(now, |doubt| doubt.noticed_at)
+    }
+
+    /// Waits for votes until `again_at`, although the failover is decided.
+    pub(super) fn keep_doubting(&mut self, plan: &mut Plan<'_>, again_at: Time) {
+        let (noticed_at, asked_at) = (self.noticed_at(plan.see.now), plan.see.now);
+        self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at, again_at }));
+    }
+
+    /// Sets the next check of a master that is down for this node.
+    pub(crate) fn doubt_until(&mut self, at: Time) {
+        if let Stage::Doubting(doubt) = &mut self.stage {
+            doubt.again_at = at;
+        }
+    }
+
+    /// The same, unless the next check is later already.
+    pub(crate) fn doubt_at_least_until(&mut self, at: Time) {
+        self.doubt_until(self.doubt().map_or(at, |doubt| at.max(doubt.again_at)));
+    }
+}
+
+/// Whether a master that restarted without its data is asked once more how much it holds, before it is replaced. It was
+/// counted a while ago, something else held its replacement up, and clients may have filled it meanwhile. A master that never
+/// reported a key count is judged by other evidence.
+fn recount_master(plan: &mut Plan<'_>) -> bool {
+    let see = plan.see;
+    let counted = see.master().and_then(Watch::keys_counted_at);
+    counted.is_some_and(|at| see.now > at + see.policy.corroboration_timeout)
+        && plan.ask_key_count(&see.record.master)
+}
+
+/// The time from which the replicas' reports about the master count, given when they were asked. Reports expire: after a wait
+/// for a veto, a candidate or a commit, all replicas are asked again.
+fn reports_count_since(see: &See<'_>, death: Death, asked_at: Time) -> Time {
+    let timeout = see.policy.corroboration_timeout;
+    let age_max = match death {
+        // Replicas that still had the data may be wiped by now. The transit time of an answer does not count towards its age.
+        Death::Emptied => (timeout / 4 + slowest_answer(see)).min(timeout * 2),
+        Death::Refusing | Death::Hung | Death::Unreachable | Death::Loading => timeout * 2,
+    };
+    // A network path that has recovered may have been down for the replicas too, and they may have caught up since.
+    let missed = see.master().and_then(Watch::reached_at).is_some_and(|reached| reached > asked_at);
+    let asked_at = if missed || see.now > asked_at + age_max { see.now } else { asked_at };
+    // Reports from when the master was only silent do not confirm its crash. When a connection ends the replicas are asked at
+    // once, a moment before the host refuses the next connection.
+    let refused = see.master().and_then(Watch::refused_since);
+    refused.map_or(asked_at, |refused| asked_at.max(refused - timeout))
+}
+
+/// The longest response time among the last probes of all instances except the master.
+fn slowest_answer(see: &See<'_>) -> Duration {
+    let took = |watch: &Watch| Some(watch.last_reply()?.since(watch.current()?.asked_at));
+    see.others().filter_map(|(_, watch)| took(watch)).max().unwrap_or_default()
+}

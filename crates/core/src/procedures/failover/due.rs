@@ -1,0 +1,110 @@
+//! Whether a promotion that was decided is still due when it is about to be sent, and taking the decision back.
+
+use super::Failover;
+use super::promote::note_attempt;
+use super::vet::elect_successor;
+use crate::knowledge::conclusion::Dissent;
+use crate::knowledge::death::SeenDeath;
+use crate::knowledge::reign::Restarted;
+use crate::mutation::Mutation;
+use crate::plan::Plan;
+use crate::record::{Kind, Outcome, Saga};
+use crate::watch::Death;
+
+impl Failover {
+    /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
+    /// was slow, another leader made it, or this node was paused. So the master must still be dead now.
+    pub(super) fn confirm_death(&mut self, plan: &mut Plan<'_>, saga: &Saga) -> bool {
+        let see = plan.see;
+        let (now, policy) = (see.now, &see.policy);
+        if saga.forced || policy.has(Mutation::DecisionsKeep) {
+            return true;
+        }
+        let Some(SeenDeath { death, sign, .. }) = see.sees_dead() else {
+            // First wait for the master's next answer, or for its timeout.
+            self.doubt_until(now + policy.check_interval);
+            self.undo_when_master_answers(plan);
+            return false;
+        };
+        if saga.history.kind == Kind::ManualFailover {
+            // The operator's request replaces the votes of the other nodes.
+            return true;
+        }
+        let votes = plan.count_votes(sign);
+        // A voter that sees it down only by its silence needs this long.
+        let until = self.noticed_at(now) + policy.max_down_time + policy.corroboration_timeout;
+        let Some(missing) = votes.missing else {
+            self.end_dissent();
+            let best = || elect_successor(see, sign, None, &saga.attempts).chosen;
+            if now >= until && best().as_ref() != Some(&saga.target) {
+                self.undo(
+                    plan,
+                    "the other nodes agreed late, and another replica is more advanced now",
+                );
+                return false;
+            }
+            let Some(again_at) = plan.renew_old_votes(death, sign) else { return true };
+            self.keep_doubting(plan, again_at);
+            return false;
+        };
+        // Voters that do not answer are busy: this node would not lead if they were gone. A new decision would cost them
+        // more work than this one.
+        let are_busy = votes.silent && death == Death::Refusing;
+        let may_wait = are_busy && see.record.saga_age(now) < policy.failover_timeout;
+        if now >= until && !may_wait {
+            // If the other nodes see the master alive, it accepts writes, and the most advanced replica may change.
+            self.undo(plan, &missing);
+            return false;
+        }
+        let later = if may_wait { now + policy.check_interval } else { until };
+        self.keep_doubting(plan, votes.again_at.map_or(later, |at| at.min(later)));
+        self.contradict(Dissent::of_voters(votes.silent, missing));
+        false
+    }
+
+    /// Undoes the decision if the master answers. If its state is unclear, the next probe decides.
+    fn undo_when_master_answers(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        let master = &see.record.master;
+        let Some((facts, mut saga)) = see.watches.current(master).zip(plan.saga()) else { return };
+        let Some(of) = facts.follows() else {
+            // If it came back without its data, the failover goes on: to decide it again would take longer than its replicas
+            // need to copy what is left.
+            if !matches!(see.reign.restarted(), Some(Restarted::Asking { .. })) {
+                self.undo(plan, &format!("{master} answers as master again"));
+            }
+            return;
+        };
+        // Commands to the elected process have no effect on another one.
+        let has_restarted = see.facts_of(&saga.target).is_some_and(|facts| {
+            let ids = facts.run_id.as_ref().zip(saga.target_run_id.as_ref());
+            !facts.is_master() && ids.is_some_and(|(found, elected)| found != elected)
+        });
+        let mut entry = see.record.draft();
+        if self.candidate.may_be_promoted(entry.epoch) && !has_restarted {
+            let why =
+                "it may have received the promotion, but was still a replica when it was asked";
+            note_attempt(&mut entry, &mut saga, true, why.to_owned());
+        }
+        let why = format!("{master} answers again, as a replica of {of}");
+        // No instance is a master then, or a candidate was promoted and not seen as one.
+        match saga.attempts.iter().any(|attempt| attempt.changed) {
+            true => self.fail(plan, entry, saga, &why),
+            false => self.undo(plan, &why),
+        }
+    }
+
+    /// The reason for a promotion is gone before it was sent.
+    fn undo(&self, plan: &mut Plan<'_>, why: &str) {
+        let (record, name) = (&plan.see.record, &plan.see.name);
+        let Some((mut entry, mut history)) = plan.close_saga(Outcome::Undone) else { return };
+        // An earlier leader may have sent a promotion that is still to happen.
+        if let Some(target) =
+            record.target().filter(|_| self.candidate.may_be_promoted(record.epoch))
+        {
+            entry.edit(target, |known| known.abandoned = Some(record.epoch));
+        }
+        history.add_reason(&format!("but {why}"));
+        plan.propose(format!("the failover of {name} is undone"), entry, Some(history));
+    }
+}

@@ -1,0 +1,65 @@
+//! A failover that failed, or was vetoed, is not tried again at once.
+
+use std::time::Duration;
+
+use crate::knowledge::See;
+use crate::policy::Policy;
+use crate::record::Attempt;
+use crate::time::Time;
+use crate::watch::Watch;
+
+/// The wait before the next attempt.
+#[derive(Debug, Default)]
+pub(super) struct Hold {
+    until: Option<Time>,
+    why: String,
+    /// After a failed failover, its candidates: any other candidate is tried at once. Empty after a veto.
+    tried: Vec<Attempt>,
+    /// How many failovers in a row failed and changed nothing, since the master was last healthy.
+    failures: u32,
+}
+
+impl Hold {
+    pub(super) fn begin(&mut self, until: Time, why: String, tried: Vec<Attempt>) {
+        *self = Self { until: Some(until), why, tried, ..*self };
+    }
+
+    pub(super) fn end(&mut self) {
+        *self = Self { failures: self.failures, ..Self::default() };
+    }
+
+    /// Ends the hold when its time is over, or when all its candidates went away: they may be eligible when they come back.
+    pub(super) fn expire(&mut self, see: &See<'_>) {
+        let had_candidates = !self.tried.is_empty();
+        self.tried.retain(|attempt| !see.watches.get(&attempt.addr).is_some_and(Watch::away));
+        if self.until.is_some_and(|until| until <= see.now)
+            || had_candidates && self.tried.is_empty()
+        {
+            self.end();
+        }
+    }
+
+    pub(super) fn until(&self) -> Option<Time> {
+        self.until
+    }
+
+    /// The candidates of the failover that failed last.
+    pub(super) fn tried(&self) -> &[Attempt] {
+        &self.tried
+    }
+
+    /// Why a failover is blocked, if it is. `has_candidate`: there is a candidate that was not tried yet.
+    pub(super) fn forbids(&self, has_candidate: bool) -> Option<&str> {
+        (self.until.is_some() && (!has_candidate || self.tried.is_empty())).then_some(&self.why)
+    }
+
+    /// How long a failover that failed is not tried again. Where nothing was changed, the candidate may only have been slow
+    /// for a moment, and the group is without a master: the first waits are short.
+    pub(super) fn wait_after_failure(&mut self, changed: bool, policy: &Policy) -> Duration {
+        if changed {
+            return policy.failover_timeout;
+        }
+        self.failures += 1;
+        policy.pause_after(self.failures).min(policy.failover_timeout)
+    }
+}

@@ -1,0 +1,295 @@
+//! Promoting the elected candidate, and giving it up: a time-out is *unknown*, never *failed*.
+
+use std::time::Duration;
+
+use super::vet::elect_successor;
+use super::{Failover, Stage};
+use crate::addr::Addr;
+use crate::event::CommandResult;
+use crate::instance::Facts;
+use crate::knowledge::See;
+use crate::mutation::Mutation;
+use crate::plan::commands::Owner;
+use crate::plan::{Orders, Plan};
+use crate::policy::{OnFailedFailover, Policy};
+use crate::record::{Attempt, GroupEntry, Outcome, Saga, Status};
+use crate::time::Time;
+use crate::view::State;
+
+/// How far the promotion of a candidate is.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Promotion {
+    /// The promotion was found half done, and the role of the candidate is being read.
+    Found { since: Time },
+    /// The candidate was told to become the master; since `unknown_at` it may be one.
+    Told { since: Time, unknown_at: Option<Time> },
+}
+
+impl Promotion {
+    /// The deadline for a candidate. A command in flight completes or times out shortly, and may still succeed until then.
+    pub(super) fn deadline(self, policy: &Policy, orders: &Orders) -> Time {
+        let (Self::Found { since } | Self::Told { since, .. }) = self;
+        let grace = if is_in_flight(orders) { policy.command_timeout * 2 } else { Duration::ZERO };
+        since + policy.promote_timeout + grace
+    }
+
+    pub(super) fn exclude_pause(&mut self, now: Time, stalled: Duration) {
+        let (Self::Found { since } | Self::Told { since, .. }) = self;
+        *since = (*since + stalled).min(now);
+    }
+}
+
+impl Failover {
+    /// The failover is committed: sends the promotion, reads its outcome, and sends it again while that is safe.
+    pub(crate) fn promote(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
+        let (see, target) = (plan.see, &saga.target);
+        let Stage::Promoting(told @ Promotion::Told { since, unknown_at }) = self.stage else {
+            if self.is_replica(plan, target) && self.confirm_death(plan, saga) {
+                plan.step("promote_sent", target, None);
+                self.send_promotion(
+                    plan,
+                    target,
+                    Promotion::Told { since: see.now, unknown_at: None },
+                );
+            }
+            return;
+        };
+        let may_repeat = !is_in_flight(plan) && see.now < since + see.policy.promote_timeout;
+        match unknown_at.and_then(|at| plan.read_anywhere(target, at)) {
+            Some(facts) if facts.takes_writes() => self.promoted(plan, target, facts),
+            // The candidate was still a replica after the command, so resending is safe and necessary.
+            Some(_) if may_repeat => {
+                self.send_promotion(
+                    plan,
+                    target,
+                    Promotion::Told { since, unknown_at: Some(see.now) },
+                );
+            }
+            _ if see.now < told.deadline(&see.policy, plan) => {}
+            // Only the wait begins again, and the command in flight is still awaited.
+            _ if is_only_candidate(see, target) => self.change_told(|since, _| *since = see.now),
+            _ => {
+                let ms = see.policy.promote_timeout.as_millis();
+                self.abandon(
+                    plan,
+                    true,
+                    format!("it did not confirm within {ms} ms that it is the master"),
+                );
+            }
+        }
+    }
+
+    /// Whether the candidate is certainly still a replica. A promotion that this leadership did not begin may have happened
+    /// already, or may be about to, so the role of the candidate is read before anything is sent.
+    fn is_replica(&mut self, plan: &mut Plan<'_>, target: &Addr) -> bool {
+        let see = plan.see;
+        if self.candidate.is_known_replica(see.record.epoch) {
+            return true;
+        }
+        let since = self.found_at().unwrap_or_else(|| {
+            self.read_candidate_again(plan);
+            plan.ask_replicas(see.now);
+            see.now
+        });
+        match plan.read_anywhere(target, since) {
+            Some(facts) if facts.takes_writes() || see.policy.has(Mutation::ResumedBlindly) => {
+                self.promoted(plan, target, facts);
+            }
+            Some(_) => {
+                self.candidate.note_reread(Some(see.record.epoch));
+                self.stop(plan);
+                return true;
+            }
+            None if see.now < since + see.policy.promote_timeout => {}
+            None if is_only_candidate(see, target) => self.read_candidate_again(plan),
+            None => {
+                let ms = see.policy.promote_timeout.as_millis();
+                let why = format!(
+                    "another leader may have promoted it, and it did not answer within {ms} ms"
+                );
+                self.abandon(plan, true, why);
+            }
+        }
+        false
+    }
+
+    /// Since when the role of the candidate is being read.
+    fn found_at(&self) -> Option<Time> {
+        if let Stage::Promoting(Promotion::Found { since }) = self.stage {
+            Some(since)
+        } else {
+            None
+        }
+    }
+
+    fn read_candidate_again(&mut self, plan: &mut Plan<'_>) {
+        let since = plan.see.now;
+        self.enter(plan, Stage::Promoting(Promotion::Found { since }));
+    }
+
+    fn send_promotion(&mut self, plan: &mut Plan<'_>, target: &Addr, told: Promotion) {
+        let see = plan.see;
+        self.enter(plan, Stage::Promoting(told));
+        let run_id = see.record.target_process().filter(|_| !see.policy.has(Mutation::AnyProcess));
+        let promote = see.promote(target, run_id.cloned(), see.record.offset_elected(target));
+        plan.command(target, promote, Owner::Failover);
+    }
+
+    fn change_told(&mut self, change: impl FnOnce(&mut Time, &mut Option<Time>)) {
+        if let Stage::Promoting(Promotion::Told { since, unknown_at }) = &mut self.stage {
+            change(since, unknown_at);
+        }
+    }
+
+    /// The command of a promotion ended.
+    pub(crate) fn promotion_ended(&mut self, plan: &mut Plan<'_>, result: CommandResult) {
+        let see = plan.see;
+        let Some(target) = see.record.target() else { return };
+        match result {
+            CommandResult::Done { facts, warnings } => {
+                self.may_be_promoted(see.now);
+                plan.pass_on(target, &warnings);
+                // Facts from before this node was paused are outdated, so the candidate is read again.
+                if facts.takes_writes()
+                    && see.now.since(facts.asked_at) <= see.policy.testimony_age_max
+                {
+                    self.promoted(plan, target, &facts);
+                }
+            }
+            CommandResult::Unknown(why) if see.policy.has(Mutation::UnknownIsRefused) => {
+                self.abandon(plan, false, why);
+            }
+            CommandResult::Unknown(_) if see.policy.has(Mutation::UnknownIsDone) => {
+                if let Some(facts) = see.facts_of(target) {
+                    self.promoted(plan, target, facts);
+                }
+            }
+            CommandResult::Unknown(_) => self.may_be_promoted(see.now),
+            CommandResult::NotSent(why) => {
+                // The candidate is not at fault, so keep it: another candidate may have less data.
+                self.candidate.note_reread(None);
+                plan.block_after_unsent(&why);
+                self.stop(plan);
+            }
+            // This command changed nothing, but an earlier command of the same promotion may have happened: unknown, or done
+            // and not recorded, or sent by another leader.
+            CommandResult::Refused(why) => {
+                self.abandon(plan, self.candidate.may_be_promoted(see.record.epoch), why);
+            }
+        }
+    }
+
+    /// The candidate may be the master from now on: its role has to be read.
+    fn may_be_promoted(&mut self, now: Time) {
+        self.candidate.note_told();
+        self.change_told(|_, unknown_at| *unknown_at = Some(now));
+    }
+
+    /// The candidate was seen to be master: records it, or gives it up.
+    fn promoted(&mut self, plan: &mut Plan<'_>, target: &Addr, facts: &Facts) {
+        if let Err(why) = plan.propose_new_master(target, facts) {
+            self.abandon(plan, true, why);
+        }
+    }
+
+    /// Gives the candidate up, and decides for the next one under a new epoch, or ends the failover. `changed`: it may have
+    /// become a master.
+    fn abandon(&mut self, plan: &mut Plan<'_>, changed: bool, why: String) {
+        let see = plan.see;
+        let Some(open) = &see.record.saga else { return };
+        let (target, mut saga, mut entry) = (&open.target, open.clone(), see.record.draft());
+        note_attempt(&mut entry, &mut saga, changed, why.clone());
+        // By this node's own clock, because the record's times may be another leader's. If the master is not dead but has
+        // become a replica, the time of the last probe is the earliest reference.
+        let sign = see.sees_dead().map(|seen| seen.sign).or(self.found_at()).unwrap_or(see.now);
+        let election = elect_successor(see, sign, Some(sign), &saga.attempts);
+        let goes_on = !master_serves(see);
+        let has_unasked = || elect_successor(see, sign, None, &saga.attempts).chosen.is_some();
+        if goes_on && election.chosen.is_none() && has_unasked() {
+            // Another replica may be able to take over, and was not asked since the master died, as far as this node knows:
+            // this node has just become the leader, or was paused. The candidate is asked once more meanwhile.
+            self.candidate.forget();
+            self.read_candidate_again(plan);
+            plan.ask_replicas(see.now);
+            // A candidate that refuses does so at once, and would keep refusing until the others have answered.
+            return plan.block_briefly(format!(
+                "{target} was not promoted ({why}); asking the other replicas"
+            ));
+        }
+        plan.step("failed", target, Some(why.clone()));
+        saga.history = plan.saga().map_or(saga.history, |saga| saga.history);
+        let Some(next) = election.chosen.filter(|_| goes_on) else {
+            return self.fail(plan, entry, saga, &format!("{target}: {why}"));
+        };
+        entry.epoch += u64::from(!see.policy.has(Mutation::EpochKept));
+        let what =
+            format!("{next} instead of {target} in {} under epoch {}", see.name, entry.epoch);
+        saga.history.epoch = entry.epoch;
+        saga.history.ranking = election.ranking;
+        saga.history.bytes_possibly_lost = election.behind_bytes;
+        (saga.target_run_id, saga.target) = (see.run_id_of(&next), next);
+        plan.propose(what, GroupEntry { saga: Some(saga), ..entry }, None);
+    }
+
+    /// Every candidate was tried: the group is halted when anything may have been changed.
+    pub(super) fn fail(
+        &mut self,
+        plan: &mut Plan<'_>,
+        mut entry: GroupEntry,
+        saga: Saga,
+        why: &str,
+    ) {
+        let see = plan.see;
+        let changed = saga.attempts.iter().any(|attempt| attempt.changed);
+        let mut history = saga.history.ended(see.now, Outcome::Failed);
+        history.add_reason(&format!("no candidate could be verified as the new master: {why}"));
+        entry.saga = None;
+        if changed && see.policy.on_failed_failover == OnFailedFailover::Halt && !master_serves(see)
+        {
+            let reason = format!(
+                "the failover of {} failed, and may have changed a server ({why}); check which instance is the master, then \
+                 resume the group",
+                entry.master
+            );
+            entry.status = Status::Halted { reason, at: see.now };
+        } else {
+            let wait = self.hold.wait_after_failure(changed, &see.policy);
+            let next = format!("next attempt in {} s", wait.as_secs_f64());
+            if !master_serves(see) {
+                history.add_reason(&next);
+            }
+            let why = format!(
+                "the last failover failed ({why}); {next}, or when another replica can be promoted"
+            );
+            self.hold.begin(see.now + wait, why, saga.attempts);
+        }
+        plan.propose(format!("the failover of {} failed", see.name), entry, Some(history));
+    }
+}
+
+/// Records that the candidate was abandoned. If it may have become a master, it is demoted as soon as it is seen.
+pub(super) fn note_attempt(entry: &mut GroupEntry, saga: &mut Saga, changed: bool, reason: String) {
+    let (addr, epoch) = (saga.target.clone(), entry.epoch);
+    if changed {
+        entry.edit(&addr, |known| known.abandoned = Some(epoch));
+    }
+    saga.attempts.push(Attempt { addr, epoch, changed, reason });
+}
+
+fn is_in_flight(orders: &Orders) -> bool {
+    orders.commands.sent_at(|owner| owner == Owner::Failover).is_some()
+}
+
+/// Whether it would be useless to give up a slow candidate: it is up, and there is no other one. A failover that ends without
+/// a master needs a person, and costs more than the wait.
+fn is_only_candidate(see: &See<'_>, target: &Addr) -> bool {
+    let up = see.others().filter(|(_, watch)| watch.state() == State::Up);
+    up.map(|(addr, _)| addr).eq([target])
+        && see.record.saga_age(see.now) < see.policy.failover_timeout
+}
+
+/// Whether the recorded master came back with its data while its candidates failed. Then no other instance is promoted, and
+/// any that was already promoted is demoted.
+fn master_serves(see: &See<'_>) -> bool {
+    !see.reign.is_emptied() && see.watches.current_master(&see.record.master).is_some()
+}

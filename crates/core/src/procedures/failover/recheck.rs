@@ -1,0 +1,77 @@
+//! Which answers are awaited, or asked for once more, before a master is replaced.
+
+use std::time::Duration;
+
+use crate::knowledge::death::SeenDeath;
+use crate::knowledge::elect::Election;
+use crate::plan::Plan;
+use crate::time::Time;
+use crate::watch::{Death, Watch};
+
+/// The offset that distinguishes a later probe from one sent at the moment the master was found dead.
+const LATER: Duration = Duration::from_micros(1);
+
+/// Which answers are still missing when there is a candidate: when to look again, and what is being asked.
+pub(super) fn recheck(
+    plan: &mut Plan<'_>,
+    seen: SeenDeath,
+    election: &Election,
+) -> Option<(Time, &'static str)> {
+    if seen.death == Death::Loading && recheck_loading(plan) {
+        let again_at = plan.see.now + plan.see.policy.corroboration_timeout;
+        return Some((again_at, "asking the master whether it is still loading its data"));
+    }
+    if seen.death != Death::Emptied
+        && let Some(again_at) = recheck_copies(plan, election)
+    {
+        return Some((again_at, "asking the replicas of the master how much data they have"));
+    }
+    let again_at = plan.renew_old_votes(seen.death, seen.sign)?;
+    Some((again_at, "asking the other nodes whether the master is still down"))
+}
+
+/// Whether a master that last answered LOADING is probed again first, because it may have finished. If it does not answer,
+/// that is a separate failure with its own timeout.
+fn recheck_loading(plan: &mut Plan<'_>) -> bool {
+    let see = plan.see;
+    let since = see.now - see.policy.corroboration_timeout;
+    let is_old = see
+        .master()
+        .is_some_and(|watch| watch.trouble_since().is_none() && watch.last_reply() < Some(since));
+    if is_old {
+        plan.ask(&see.record.master, since);
+    }
+    is_old
+}
+
+/// Whether an instance was copying its master's data when it was read, and may have finished. Until when its next answer is
+/// awaited.
+///
+/// This matters for an instance with more data than the candidate that was not asked since the master was found dead: a copy
+/// ends with its master, and leaves the data from before. It also matters for one that was read before the quorum agreed,
+/// because data that a hung master had sent still arrives.
+fn recheck_copies(plan: &mut Plan<'_>, election: &Election) -> Option<Time> {
+    let see = plan.see;
+    let chosen =
+        election.ranking.iter().find(|place| Some(&place.addr) == election.chosen.as_ref())?;
+    let refused = see.master().and_then(Watch::refused_since);
+    let found_dead = refused.or(see.watches.facts(&chosen.addr).map(|facts| facts.asked_at))?;
+    let timeout = see.policy.corroboration_timeout;
+    let mut waits = None;
+    for (addr, watch) in see.watches.iter() {
+        let Some(facts) = watch.current().filter(|facts| facts.is_syncing()) else { continue };
+        let asked_at = facts.asked_at;
+        let (since, until) = if Some(facts.offset) > chosen.offset && asked_at <= found_dead {
+            (found_dead + LATER, found_dead + timeout)
+        } else if see.now >= asked_at + timeout / 4 {
+            (asked_at + timeout / 4, asked_at + timeout * 2)
+        } else {
+            continue;
+        };
+        if see.now < until {
+            plan.ask_at(addr, see.now.max(since), since);
+            waits = waits.max(Some(until));
+        }
+    }
+    waits
+}

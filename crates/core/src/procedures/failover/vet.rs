@@ -1,0 +1,205 @@
+//! Deciding for a candidate: the election, the hooks that may veto it, and the proposal.
+
+use std::time::Duration;
+
+use super::recheck::recheck;
+use super::{Failover, Stage};
+use crate::action::Action;
+use crate::addr::Addr;
+use crate::event::CommandId;
+use crate::knowledge::See;
+use crate::knowledge::contest::Contest;
+use crate::knowledge::death::SeenDeath;
+use crate::knowledge::diagnosis::Diagnosis;
+use crate::knowledge::elect::{Election, elect};
+use crate::plan::Plan;
+use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Revision, Step};
+use crate::time::{Time, millis};
+use crate::watch::Death;
+
+/// A failover that hooks are asked about.
+#[derive(Debug)]
+pub(super) struct Vetting {
+    id: CommandId,
+    /// The entry that decides it.
+    decision: Box<GroupEntry>,
+    /// The revision that the decision was made from.
+    made_from: Revision,
+    deadline: Time,
+}
+
+impl Vetting {
+    pub(super) fn deadline(&self) -> Time {
+        self.deadline
+    }
+
+    pub(super) fn exclude_pause(&mut self, stalled: Duration) {
+        self.deadline = self.deadline + stalled;
+    }
+}
+
+impl Failover {
+    /// The master is dead: chooses a candidate from the answers since `asked_at`, and asks the hooks.
+    ///
+    /// # Errors
+    /// A sentence that says why that is not done yet.
+    pub(super) fn elect_and_vet(
+        &mut self,
+        plan: &mut Plan<'_>,
+        seen: SeenDeath,
+        asked_at: Time,
+    ) -> Result<(), String> {
+        let see = plan.see;
+        let election = elect_successor(see, seen.sign, Some(asked_at), self.hold.tried());
+        if let Some(why) = self.hold.forbids(election.chosen.is_some()) {
+            return Err(why.to_owned());
+        }
+        let candidate =
+            election.chosen.clone().ok_or_else(|| describe_no_candidate(see, &election))?;
+        if let Some((again_at, why)) = recheck(plan, seen, &election) {
+            self.doubt_until(again_at);
+            return Err(why.to_owned());
+        }
+        self.hold.end();
+        let history = begin_history(see, seen, self.noticed_at(see.now), election);
+        let reason = history.reason.as_str().into();
+        let mut decision =
+            see.record.open_saga(candidate.clone(), see.run_id_of(&candidate), history);
+        if seen.death == Death::Emptied {
+            see.owe_copies_of_new_data(&mut decision, &candidate);
+        }
+        let (id, deadline) = (plan.take_id(), see.now + see.policy.before_failover_timeout);
+        let (group, old_master) = (see.name.clone(), see.record.master.clone());
+        plan.push(Action::Vet { group, id, old_master, candidate, reason, deadline });
+        // The shell enforces the deadline. If it does not, the failover must not wait for ever.
+        let deadline = deadline + see.policy.command_timeout;
+        let (decision, made_from) = (Box::new(decision), see.record.revision());
+        self.enter(plan, Stage::Vetting(Vetting { id, decision, made_from, deadline }));
+        Ok(())
+    }
+
+    /// Whether the hooks have to answer before anything else is done. Hooks that time out are ignored.
+    pub(crate) fn awaits_hooks(&mut self, plan: &mut Plan<'_>) -> bool {
+        let Stage::Vetting(Vetting { id, deadline, .. }) = self.stage else { return false };
+        if plan.see.now >= deadline {
+            self.vetted(plan, id, None);
+        }
+        true
+    }
+
+    /// The hooks answered: proposes the failover, or records their veto.
+    pub(crate) fn vetted(&mut self, plan: &mut Plan<'_>, id: CommandId, veto: Option<String>) {
+        let see = plan.see;
+        let Stage::Vetting(vetting) = &self.stage else { return };
+        if vetting.id != id {
+            return;
+        }
+        let is_current = vetting.made_from == see.record.revision() && see.sees_dead().is_some();
+        let mut decision = GroupEntry::clone(&vetting.decision);
+        self.stop(plan);
+        let fits = |target, run_id: &_| {
+            see.run_id_of(target) == *run_id && see.serves(target) && see.eligible(target).is_ok()
+        };
+        let saga = decision
+            .saga
+            .as_ref()
+            .filter(|saga| is_current && fits(&saga.target, &saga.target_run_id));
+        let Some(mut saga) = saga.cloned() else {
+            // The master came back, the group changed, or the candidate did. Another election finds the next one.
+            return plan.block_briefly(
+                "asking the hooks again, because the group changed meanwhile".to_owned(),
+            );
+        };
+        let at_ms = millis(see.now.since(saga.history.started_at));
+        let (name, node, note) = ("vetted".to_owned(), see.ctx.me.clone(), veto.clone());
+        saga.history.steps.push(Step { name, addr: None, at_ms, node, note });
+        let Some(reason) = veto else {
+            let (name, old, epoch) = (&see.name, &see.record.master, decision.epoch);
+            let what =
+                format!("failover of {name} from {old} to {} under epoch {epoch}", saga.target);
+            decision.saga = Some(saga);
+            return plan.propose(what, decision, None);
+        };
+        let mut history = saga.history.ended(see.now, Outcome::Vetoed);
+        history.epoch = see.record.epoch;
+        history.reason = format!("a before-failover hook refused: {reason}");
+        let wait = see.policy.failover_timeout;
+        let why = format!(
+            "a before-failover hook vetoed the failover: {reason}; it is asked again after {} s",
+            wait.as_secs_f64()
+        );
+        self.hold.begin(see.now + wait, why, Vec::new());
+        let entry = GroupEntry { history_next: decision.history_next, ..see.record.draft() };
+        plan.propose(format!("veto in {}", see.name), entry, Some(history));
+    }
+}
+
+/// The election for a master that is dead since `sign`, among the answers since `read_after`.
+pub(super) fn elect_successor(
+    see: &See<'_>,
+    sign: Time,
+    read_after: Option<Time>,
+    tried: &[Attempt],
+) -> Election {
+    let all = Contest { tried, dead_since: sign, read_after, ..see.contest_if_dead_now() };
+    if see.record.instances.keys().all(|addr| see.is_ours(addr)) {
+        return elect(&all);
+    }
+    // A server that left the group with a copy of its data has the same history. It is elected only when there is no other
+    // candidate.
+    let mut entry = see.record.draft();
+    entry.instances.retain(|addr, _| see.is_ours(addr));
+    let election = elect(&Contest { entry: &entry, ..all });
+    if election.chosen.is_some() { election } else { elect(&all) }
+}
+
+/// Why no replica can be promoted, and what a person can do about it.
+fn describe_no_candidate(see: &See<'_>, election: &Election) -> String {
+    let Some(reasons) = election.describe_refusals(|_| None) else {
+        return "no other instance of the group is known, so none can be promoted".to_owned();
+    };
+    let advice = |addr: &Addr| {
+        format!(
+            "; if you know that this loses nothing, or that it does not matter, promote {addr} with POST \
+             /v1/groups/{}/failover {{\"to\":\"{addr}\",\"force\":true}}",
+            see.name
+        )
+    };
+    let serving =
+        election.ranking.iter().map(|place| &place.addr).find(|addr| see.could_serve(addr));
+    let advice = serving.map(advice).unwrap_or_default();
+    format!(
+        "no replica can be promoted: {reasons}; the failover starts as soon as that changes{advice}"
+    )
+}
+
+/// The history of a failover up to its decision.
+fn begin_history(
+    see: &See<'_>,
+    seen: SeenDeath,
+    noticed_at: Time,
+    election: Election,
+) -> HistoryEntry {
+    let step = |name, at: Time| Step {
+        at_ms: millis(at.since(seen.sign)),
+        ..Step::first(name, &see.record.master, see.ctx.me)
+    };
+    let mut history = HistoryEntry {
+        epoch: see.record.epoch + 1,
+        // The diagnosis that is shown may be from before the death, or be about the replicas.
+        cause: Diagnosis::of_death(seen.death).name().to_owned(),
+        started_at: seen.sign,
+        bytes_possibly_lost: election.behind_bytes,
+        steps: vec![
+            step("first_sign", seen.sign),
+            step("down", noticed_at),
+            step("dead_agreed", see.now),
+        ],
+        ranking: election.ranking,
+        ..see.new_history(Kind::Failover, see.describe_death(seen.death))
+    };
+    if let Some(note) = election.note {
+        history.add_reason(&note);
+    }
+    history
+}

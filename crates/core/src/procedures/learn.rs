@@ -1,0 +1,181 @@
+//! Learns about a group from its servers, and proposes that: its replicas, its history of writes, other names of an instance.
+
+use std::time::Duration;
+
+use crate::addr::Addr;
+use crate::instance::{Facts, Role};
+use crate::knowledge::See;
+use crate::knowledge::identity::{is_left_out, twins};
+use crate::knowledge::lineage::{is_foreign_history, newest_since};
+use crate::limits::{INSTANCES_PER_GROUP_MAX, LINEAGE_MAX};
+use crate::plan::Plan;
+use crate::record::{FullCopy, GroupEntry, Known};
+use crate::watch::Watch;
+
+mod copies;
+mod register;
+
+use copies::CopiedAfterLoss;
+pub(crate) use register::register;
+
+/// What is remembered between two looks. It outlives a change of leader.
+#[derive(Debug, Default)]
+pub(crate) struct Learning {
+    /// The master lists a replica that another group owns, perhaps not for long.
+    lists_stranger: bool,
+    copied_after_loss: CopiedAfterLoss,
+}
+
+impl Learning {
+    /// Proposes what was learned since the last time. Returns whether there was anything.
+    pub(crate) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
+        let see = plan.see;
+        let mut entry = see.record.draft();
+        while let Some((stays, goes)) = twins(&entry, &see.watches) {
+            see.join(&mut entry, &stays, &goes);
+        }
+        self.lists_stranger = learn_from_master(see, &mut entry);
+        learn_names(see, &mut entry);
+        learn_from_replicas(see, &mut entry);
+        copies::learn_of_own_data(plan, &mut entry);
+        self.copied_after_loss.learn(plan, &mut entry);
+        if entry == *see.record {
+            return false;
+        }
+        let history = see.record_of_loss();
+        entry.history_next += u64::from(history.is_some());
+        plan.propose(format!("what was learned about {}", see.name), entry, history);
+        true
+    }
+
+    /// Whether the same answer of the master may teach something later: another group may give up the replica that it lists.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.lists_stranger
+    }
+}
+
+/// An instance that is known by a name was reached at this address. Returns whether that is new, and was proposed.
+pub(crate) fn learn_socket(plan: &mut Plan<'_>, name: &Addr, socket: &Addr) -> bool {
+    let Some(entry) = plan.see.entry_with_socket(name, socket) else { return false };
+    plan.propose(format!("{name} leads to {socket}"), entry, None);
+    true
+}
+
+/// Returns whether the master lists a replica that another group owns.
+fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) -> bool {
+    let master = entry.master.clone();
+    let Some(facts) = see.watches.current(&master) else { return false };
+    let Role::Master { replicas } = &facts.role else { return false };
+    entry.flavor = Some(facts.flavor);
+    // The history of a master that may have lost its data is not recorded until that is settled.
+    if see.restart_in_doubt().is_none() {
+        entry.master_run_id.clone_from(&facts.run_id);
+        if let Some(id) = &facts.replication_id
+            && entry.lineage.first() != Some(id)
+            // A replica's later report of the history that it replicates takes precedence.
+            && (!entry.lineage.contains(id) || newest_since(entry, &see.watches) <= Some(facts.asked_at))
+        {
+            entry.begin_history(id);
+        }
+    }
+    entry.edit(&master, |known| (known.attached, known.trouble) = (true, None));
+    let mut lists_stranger = false;
+    for addr in replicas {
+        if let Some(from) =
+            entry.instance_of(addr).filter(|from| entry.has_moved(facts, from, addr))
+        {
+            // The port is probed as a new instance, and replaces the other one if the same process answers.
+            entry.edit(&from.clone(), |known| known.aliases.retain(|alias| alias != addr));
+        }
+        match entry.instance_of(addr).cloned() {
+            Some(addr) => entry.attach(&addr),
+            None if see.is_foreign(addr) => lists_stranger = true,
+            None if entry.instances.len() < INSTANCES_PER_GROUP_MAX => {
+                entry.instances.insert(addr.clone(), Known { attached: true, ..Known::default() });
+            }
+            None => {}
+        }
+    }
+    lists_stranger
+}
+
+/// A replica that the master lists follows it by some name. That may be a host name from a configuration file, which leads to
+/// the same server long after another one has become the master.
+fn learn_names(see: &See<'_>, entry: &mut GroupEntry) {
+    let Some(master) = see.watches.current_master(&entry.master) else { return };
+    for (addr, watch) in see.watches.iter() {
+        let Some(facts) = watch.current().filter(|facts| facts.link_up()) else { continue };
+        let Some(name) = facts.follows().filter(|of| entry.instance_of(of).is_none()) else {
+            continue;
+        };
+        if entry.is_listed_by(master, addr) {
+            // Its previous master may still list it for a moment.
+            if master.asked_at >= watch.standing_since()
+                && facts.replication_id == master.replication_id
+            {
+                entry.call_master(name);
+            }
+        } else if entry.called(name) == Some(&entry.master)
+            && is_left_out(entry, &see.watches, addr)
+        {
+            // It was listed for a link that had ended, which a master that was cut off does not know.
+            entry.forget_name(name);
+        }
+    }
+}
+
+fn learn_from_replicas(see: &See<'_>, entry: &mut GroupEntry) {
+    let master = entry.master.clone();
+    let master_says = see.watches.current(&master);
+    // A replica of a process that was never checked may have copied an empty data set. A master that came back as a replica
+    // passes on the history of another server.
+    let is_checked = see.restart_in_doubt().is_none()
+        && see.watches.facts(&master).is_none_or(|facts| {
+            facts.is_master()
+                && (facts.run_id == entry.master_run_id || see.reign.is_whole(&facts.run_id))
+        });
+    for (addr, watch) in see.watches.except(&master) {
+        let Some(facts) = watch.current().filter(|facts| entry.follows_master(facts)) else {
+            continue;
+        };
+        // A master that restarted begins another history when its first replica connects, and may die before it is read
+        // again: every replica with a link has the history of its master. But a replica that hung first answers old probes,
+        // and reports a link whose loss it has not detected yet.
+        let is_back = facts.asked_at >= watch.answers_since();
+        if let Some(id) =
+            facts.replication_id.as_ref().filter(|_| is_checked && is_back && facts.link_up())
+            && !entry.lineage.contains(id)
+            && !is_foreign_history(entry, &see.watches, id)
+        {
+            // The newest history is what the master reports, or what a replica that just heard of it reported since then. A
+            // replica that is cut off still reports its link as up.
+            let is_newest = has_heard_lately(see, watch)
+                && master_says.is_none_or(|of| watch.history_since() > of.asked_at);
+            entry
+                .lineage
+                .insert(if is_newest { 0 } else { entry.lineage.len().min(1) }, id.clone());
+            entry.lineage.truncate(LINEAGE_MAX);
+        }
+        // Its role was read: a promotion that was given up did not happen, or was undone.
+        let is_replica = is_back && facts.asked_at >= see.term.since().max(see.record.gave_up_at());
+        entry.edit(addr, |known| {
+            known.attached = true;
+            if is_replica && see.manners().finds_common {
+                known.abandoned = None;
+            } else if is_replica
+                && master_says.is_some()
+                && is_checked
+                && known.abandoned.take().is_some()
+            {
+                // The instance may have been a master for a while and then restarted. While there is no master to copy from,
+                // its data is all that is left.
+                known.copy = Some(FullCopy::Owed);
+            }
+        });
+    }
+}
+
+fn has_heard_lately(see: &See<'_>, replica: &Watch) -> bool {
+    let secs = replica.facts().and_then(Facts::link_last_io_secs);
+    secs.is_some_and(|secs| Duration::from_secs(secs) <= see.policy.ping_period)
+}

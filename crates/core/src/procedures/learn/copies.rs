@@ -1,0 +1,78 @@
+//! Finds instances that need a [full copy](crate::knowledge::copies) because of external events: a server accepted its own
+//! writes, lost its order to copy, or its master's data was replaced.
+
+use std::collections::BTreeMap;
+
+use crate::addr::Addr;
+use crate::knowledge::copies::is_to_copy;
+use crate::knowledge::reign::Restarted;
+use crate::plan::Plan;
+use crate::record::{FullCopy, GroupEntry};
+use crate::time::Time;
+use crate::watch::Watch;
+
+/// An instance that restarted during its copy has lost the order and may hold a partial copy. An instance that accepted its
+/// own writes has data that its master never had.
+pub(super) fn learn_of_own_data(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
+    let see = plan.see;
+    for (addr, known) in &mut entry.instances {
+        let watch = see.watches.serving(addr);
+        // An instance that completed its copy would appear to be still detached when it refuses writes.
+        let shows = known.copy.is_some() || watch.is_some_and(|watch| !watch.is_master());
+        if shows && see.members.has_diverged(addr) && !is_to_copy(known.copy) {
+            known.copy = Some(FullCopy::Owed);
+        }
+        plan.copies.follow(see.now, addr, known.copy);
+        if plan
+            .copies
+            .told_at(addr)
+            .zip(watch)
+            .is_some_and(|(told, watch)| watch.doubted_at() > told)
+        {
+            known.copy = Some(FullCopy::Owed);
+        }
+    }
+}
+
+/// The instances that copy, or copied, the master's data from after its loss, and when that loss was.
+#[derive(Debug, Default)]
+pub(super) struct CopiedAfterLoss(BTreeMap<Addr, Time>);
+
+impl CopiedAfterLoss {
+    /// A master lost its data, or its users emptied it. Its replicas continue from where they were as soon as it has more
+    /// than they do, and have other data from then on. So have replicas that took a full copy before the loss. A replica
+    /// that still has more than a master that lost its data is not counted.
+    pub(super) fn learn(&mut self, plan: &Plan<'_>, entry: &mut GroupEntry) {
+        let see = plan.see;
+        let master = see.watches.get(&entry.master);
+        let flushed_at = master.and_then(Watch::flushed_at).filter(|at| *at >= see.reign.since());
+        let master = master.filter(|watch| watch.lost_writes() || flushed_at.is_some());
+        let Some((master, facts)) = master.zip(master.and_then(Watch::facts)) else {
+            return self.0.clear();
+        };
+        let lost_at = flushed_at.unwrap_or(master.process_since());
+        // A leader that began long after the loss finds the copies complete, and no replica could take over if all had to
+        // copy again now.
+        if lost_at < see.term.since() - see.policy.link_timeout {
+            return;
+        }
+        let goes_on = flushed_at.is_some() || see.reign.restarted() == Some(&Restarted::Kept);
+        for (addr, known) in entry.instances.iter_mut().filter(|(addr, _)| **addr != entry.master) {
+            let is_behind = match known.copy {
+                Some(FullCopy::Owed) => false,
+                Some(FullCopy::Told) => plan.copies.told_at(addr).is_some_and(|at| at < lost_at),
+                Some(FullCopy::Parted) => true,
+                None if flushed_at.is_some() => true,
+                None => see.watches.current(addr).is_some_and(|theirs| {
+                    let follows = see.record.follows_master(theirs) && theirs.link_up();
+                    follows && theirs.asked_at > lost_at && theirs.offset <= facts.offset
+                }),
+            };
+            if is_behind && goes_on && self.0.get(addr) != Some(&lost_at) {
+                known.copy = Some(FullCopy::Owed);
+            } else if known.copy.is_some() && !is_behind {
+                self.0.insert(addr.clone(), lost_at);
+            }
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Finds out what a registered address is: a master, or a replica that leads to one.
+
+use std::collections::BTreeSet;
+
+use crate::plan::Plan;
+use crate::record::Known;
+
+/// Confirms the recorded master of a new group, or records the server that it follows in its place.
+pub(crate) fn register(plan: &mut Plan<'_>) {
+    let see = plan.see;
+    let master = &see.record.master;
+    if see.watches.is_down(master) {
+        return register_dead(plan);
+    }
+    // The server may belong to another group under another name. Its answer reveals that, and only a leader can merge two
+    // groups.
+    let Some(facts) = see.watches.current(master).and_then(|_| plan.read(master, see.term.since()))
+    else {
+        return;
+    };
+    if see.ctx.merging.contains(&see.name) {
+        return;
+    }
+    let mut entry = see.record.draft();
+    let Some(of) = facts.follows() else {
+        (entry.confirmed, entry.flavor) = (true, Some(facts.flavor));
+        entry.attach(master);
+        return plan.propose(format!("{master} is a master"), entry, None);
+    };
+    entry.master = match see.record.called(of) {
+        _ if see.is_foreign(of) => return,
+        // A ring of replicas must not be followed for ever: a known one has to be a master.
+        Some(known) if see.watches.current_master(known).is_none() => return,
+        Some(known) => known.clone(),
+        None => {
+            entry.instances.insert(of.clone(), Known::default());
+            of.clone()
+        }
+    };
+    plan.propose(format!("{master} leads to {}", entry.master), entry, None);
+}
+
+/// A master that was dead before it was ever asked is confirmed by the replicas that the operator listed, when they follow it.
+/// An address that only led to it does not count: it may be the middle of a chain below a living master.
+fn register_dead(plan: &mut Plan<'_>) {
+    let see = plan.see;
+    let mut entry = see.record.draft();
+    let mut histories = BTreeSet::new();
+    for (addr, _) in
+        see.record.instances.iter().filter(|(_, known)| known.listed && !known.attached)
+    {
+        if let Some(facts) =
+            see.watches.current(addr).filter(|facts| see.record.follows_master(facts))
+        {
+            entry.confirmed = true;
+            entry.attach(addr);
+            histories.extend(facts.replication_id.as_ref().filter(|_| facts.was_linked()));
+        }
+    }
+    if !entry.confirmed {
+        return;
+    }
+    // Replicas with another name for the master are recognised by its history.
+    if let (Some(id), 1) = (histories.first(), histories.len()) {
+        entry.begin_history(id);
+    }
+    entry.attach(&see.record.master);
+    plan.propose(
+        format!("{} is the dead master of its listed replicas", see.record.master),
+        entry,
+        None,
+    );
+}

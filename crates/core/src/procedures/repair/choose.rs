@@ -1,0 +1,144 @@
+//! Chooses the instance that is repaired next, and proposes that.
+
+use super::Repair;
+use super::copy::copy_decided;
+use super::defect::{Defect, Need};
+use super::drift::count_undone;
+use super::stop::is_to_be_stopped;
+use crate::addr::Addr;
+use crate::mutation::Mutation;
+use crate::plan::Plan;
+use crate::record::{HistoryEntry, Kind, Step};
+use crate::watch::Watch;
+
+/// Maximum number of skipped instances that one message names.
+const REASONS_MAX: usize = 3;
+
+impl Repair {
+    /// Begins to repair one instance, if one needs it.
+    pub(crate) fn consider(&mut self, plan: &mut Plan<'_>) -> Option<String> {
+        let see = plan.see;
+        if let Some(why) = see.restart_in_doubt() {
+            return Some(why);
+        }
+        self.renewals.look(plan);
+        let master = &see.record.master;
+        let master_read_at = see.facts_of(master).filter(|facts| facts.is_master())?.asked_at;
+        let defects: Vec<(&Addr, Defect)> = see
+            .others()
+            .filter_map(|(addr, _)| Some((addr, self.defect_of(plan, addr)?)))
+            .collect();
+        self.drifts
+            .retain(|addr| defects.iter().any(|(of, defect)| *of == addr && defect.is_by_hand()));
+        let (mut because, mut chosen) = (Vec::new(), None);
+        for (addr, defect) in defects {
+            match self.check(plan, addr, defect) {
+                Err(why) => because.push(why),
+                Ok(need)
+                    if need.kind == Kind::Demotion && see.policy.has(Mutation::NobodyDemoted) => {}
+                Ok(need)
+                    if need.kind == Kind::Repair && see.policy.has(Mutation::NobodyRepointed) => {}
+                // A second master takes writes that will be lost; a replica of the wrong one only lags.
+                Ok(need) if chosen.is_none() || need.kind == Kind::Demotion => {
+                    chosen = Some((addr, need));
+                }
+                Ok(_) => {}
+            }
+        }
+        let Some((addr, need)) = chosen else {
+            because.truncate(REASONS_MAX);
+            return (!because.is_empty()).then(|| because.join("; "));
+        };
+        let why = &need.why;
+        if !see.serves(master) {
+            return Some(format!("{why}; no instance is pointed at {master} before it answers"));
+        }
+        // The master must have answered as one after the instance was seen; an older answer may be from before a switch. And
+        // it must have been asked a moment ago: a delayed answer does not show the current state.
+        let since =
+            see.watches.get(addr)?.standing_since().max(see.now - see.policy.testimony_age_max);
+        let since = since.max(self.drifts.due_at(&see.policy, addr));
+        if master_read_at < since {
+            plan.ask(master, since);
+            return Some(format!("{why}; checking the recorded master first"));
+        }
+        if need.kind == Kind::Demotion && is_to_be_stopped(see, addr) {
+            self.stops.order(plan, addr, false);
+            return Some(format!("{why}; its writes are stopped first"));
+        }
+        self.begin(plan, addr, need);
+        None
+    }
+
+    /// What an instance needs, if that can be done now.
+    ///
+    /// # Errors
+    /// Why the instance is left alone, or has to wait.
+    fn check(&mut self, plan: &mut Plan<'_>, addr: &Addr, defect: Defect) -> Result<Need, String> {
+        let see = plan.see;
+        let master = &see.record.master;
+        let need = match defect {
+            Defect::LeaveAlone(why) => return Err(why),
+            Defect::Repair(need) if need.by_hand => {
+                Need { why: self.drifts.judge(plan, addr, need.why)?, ..need }
+            }
+            Defect::Repair(need) => need,
+        };
+        let why = &need.why;
+        if see.record.address_for(addr, master).is_none() {
+            return Err(format!(
+                "{why}; on the host of {addr}, {master} is a different server: register the group with an address that leads \
+                 to its master from every host"
+            ));
+        }
+        if plan.awaits_key_counts(addr) {
+            return Err(format!("{why}; asking it and the master how much data they have"));
+        }
+        if let Some(risk) = see.data_at_risk(addr) {
+            return Err(risk);
+        }
+        self.failures.check(see.now, addr, &need)?;
+        let wait = self.wait_for_other_copy(plan, addr).filter(|_| need.kind == Kind::Repair);
+        let wait = wait.or_else(|| {
+            if is_to_be_stopped(see, addr) { None } else { self.wait_for_copy(plan, addr) }
+        });
+        wait.map_or(Ok(()), |wait| Err(format!("{why}; {wait}")))?;
+        Ok(need)
+    }
+
+    /// Proposes the repair of an instance.
+    pub(super) fn begin(&self, plan: &mut Plan<'_>, addr: &Addr, need: Need) {
+        let see = plan.see;
+        let (watch, is_master) = (see.watches.get(addr), *addr == see.record.master);
+        let (name, started_at, note) = match (need.kind, see.members.second_master(addr)) {
+            (Kind::Demotion, Some(second)) => {
+                ("returned", second.seen_at(), Some(second.beginning()))
+            }
+            (Kind::Demotion, None) => ("returned", see.now, None),
+            (_, _) => (
+                "first_sign",
+                watch.map_or(see.now, Watch::since).max(see.conclusion.since()),
+                None,
+            ),
+        };
+        let what = format!("repair in {}: {}", see.name, need.why);
+        let history = HistoryEntry {
+            // Restoring the role of the recorded master is a promotion like any other.
+            epoch: see.record.epoch + u64::from(is_master),
+            old_master: addr.clone(),
+            new_master: Some(see.record.master.clone()),
+            started_at: started_at.min(see.now),
+            steps: vec![Step { note, ..Step::first(name, addr, see.ctx.me) }],
+            ..see.new_history(need.kind, need.why)
+        };
+        let mut entry = see.record.open_saga(addr.clone(), see.run_id_here(addr), history);
+        if need.by_hand {
+            count_undone(&mut entry, see.now);
+        }
+        entry.edit(addr, |known| known.copy = copy_decided(plan, addr));
+        if is_master && watch.is_some_and(Watch::lost_writes) {
+            see.owe_copies_of(addr, &mut entry);
+        }
+        plan.propose(what, entry, None);
+    }
+}

@@ -1,0 +1,187 @@
+//! The repair of an instance that owes a [full copy](crate::knowledge::copies).
+//!
+//! The order for the copy stays in force and would repeat the copy whenever the link is lost. To end it, the replica is
+//! disconnected from its master for a moment, as a master that refuses writes, and then follows again.
+
+use super::Repair;
+use super::carry_out::Next;
+use super::defect::Defect;
+use crate::action::Command;
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::knowledge::copies::is_parted;
+use crate::plan::Plan;
+use crate::record::FullCopy;
+use crate::time::Time;
+use crate::watch::Watch;
+
+/// The step of a repair after which its instance follows no master.
+const PARTED: &str = "parted";
+
+impl Repair {
+    /// A problem with the data of an instance that is repaired by a full copy, or after one.
+    pub(super) fn copy_defect(
+        &self,
+        plan: &Plan<'_>,
+        addr: &Addr,
+        watch: &Watch,
+        facts: &Facts,
+    ) -> Option<Defect> {
+        let see = plan.see;
+        let master = &see.record.master;
+        let follows = see.follows_recorded(addr, facts);
+        let owing = || {
+            format!(
+                "{addr} may have writes that {master} never had, which servers of its kind do not detect: it gets a full copy"
+            )
+        };
+        let parting = || {
+            format!(
+                "{addr} has its full copy; it is disconnected from {master} for a moment, because otherwise it would copy \
+                 everything again whenever its link is lost"
+            )
+        };
+        let why = match see.copy_of(addr) {
+            Some(FullCopy::Parted) if follows || is_parted(&see.record, addr, facts) => parting(),
+            _ if !follows => return None,
+            // This also applies during a copy that the replica started itself, because that copy is old.
+            Some(FullCopy::Owed) => owing(),
+            Some(FullCopy::Told) if is_copied(plan, addr, watch, facts) => parting(),
+            // It restarted, unseen, before it had the copy, and still has data that its master never had.
+            Some(FullCopy::Told)
+                if is_linked_since(plan, facts, watch.standing_since())
+                    && see.is_beyond(watch, facts) =>
+            {
+                owing()
+            }
+            // Once its master is ahead, the replica continues from its own offset, and their data differs.
+            None if !see.manners().finds_common
+                && (see.is_beyond(watch, facts) || self.drifts.stands(addr)) =>
+            {
+                return Some(Defect::repoint_by_hand(format!(
+                    "{addr} had more data than its master {master}, or followed another master (it is at {} {}): its data \
+                     differs from that of {master}",
+                    facts.offset,
+                    facts.flavor.manners().unit
+                )));
+            }
+            None | Some(FullCopy::Told | FullCopy::Parted) => return None,
+        };
+        Some(Defect::repoint(why))
+    }
+
+    /// Why an instance that is to load a full copy cannot do that now.
+    pub(super) fn wait_for_copy(&mut self, plan: &mut Plan<'_>, addr: &Addr) -> Option<String> {
+        copy_decided(plan, addr).filter(|copy| *copy == FullCopy::Owed)?;
+        self.wait_for_other_copy(plan, addr).or_else(|| self.snapshot.wait(plan))
+    }
+
+    /// Says so if another instance is loading a full copy from the recorded master, which should serve one at a time.
+    pub(super) fn wait_for_other_copy(&self, plan: &Plan<'_>, addr: &Addr) -> Option<String> {
+        let see = plan.see;
+        // Where histories are compared, it may be the instance that was repaired last.
+        let copies_since = |other: &Addr, watch: &Watch| match &self.last_repaired {
+            Some((last, at)) if last == other && see.manners().finds_common => {
+                Some(*at).filter(|_| !watch.facts().is_some_and(Facts::link_up))
+            }
+            Some(_) | None => {
+                (see.copy_of(other) == Some(FullCopy::Told)).then(|| told_at(plan, other))
+            }
+        };
+        let mut others = see.others().filter(|(other, watch)| *other != addr && watch.serves());
+        let is_recent = |since: Time| see.now < since + see.policy.link_timeout;
+        let (other, _) =
+            others.find(|(other, watch)| copies_since(other, watch).is_some_and(is_recent))?;
+        Some(format!("waiting until {other} has its copy"))
+    }
+
+    /// The next step that returns an instance to the recorded master.
+    ///
+    /// # Errors
+    /// A sentence, if the instance has changed since the decision.
+    pub(super) fn next_to_follow(
+        &mut self,
+        plan: &mut Plan<'_>,
+        addr: &Addr,
+    ) -> Result<Next, String> {
+        let see = plan.see;
+        if see.copy_of(addr) != Some(FullCopy::Parted) {
+            // Where another leader decided it, the copy is not there yet.
+            if let Some(why) = self.wait_for_copy(plan, addr) {
+                return if self.snapshot.is_begun() { Ok(Next::Wait) } else { Err(why) };
+            }
+            self.snapshot.forget();
+            return Ok(Next::Command(see.follow(addr)));
+        }
+        let Some(watch) = see.watches.get(addr) else { return Ok(Next::Wait) };
+        let parted_until = watch.standing_since() + see.policy.part_wait;
+        match watch.facts_since(see.term.since()).filter(|_| watch.serves()) {
+            // Others may be in need of a repair, and it is found again when it comes back.
+            None if watch.away() || watch.says_nothing() => {
+                return Err(format!(
+                    "{addr} became unreachable, or stopped reporting its role, before it was pointed at {} again",
+                    see.record.master
+                ));
+            }
+            None => plan.ask(addr, see.term.since()),
+            Some(facts) if facts.takes_writes() => {
+                return Err("it accepts writes as a master".to_owned());
+            }
+            Some(facts) if !facts.is_master() => return Ok(Next::Command(Command::Part)),
+            Some(_) if see.now < parted_until => plan.wake_at(parted_until),
+            Some(_) => return Ok(Next::Command(see.follow(addr))),
+        }
+        Ok(Next::Wait)
+    }
+}
+
+/// The copy state that an instance reaches through a repair that is decided now.
+pub(super) fn copy_decided(plan: &Plan<'_>, addr: &Addr) -> Option<FullCopy> {
+    let see = plan.see;
+    let watch = see
+        .watches
+        .get(addr)
+        .filter(|_| !see.manners().finds_common && *addr != see.record.master)?;
+    let parts = watch.facts().is_some_and(|facts| match see.copy_of(addr) {
+        Some(FullCopy::Told) => {
+            see.follows_recorded(addr, facts) && is_copied(plan, addr, watch, facts)
+        }
+        // While it was detached, another instance became the master, which may have less data.
+        Some(FullCopy::Parted) if is_parted(&see.record, addr, facts) => !see.has_more(facts),
+        Some(FullCopy::Parted) => see.follows_recorded(addr, facts),
+        None | Some(FullCopy::Owed) => false,
+    });
+    Some(if parts { FullCopy::Parted } else { FullCopy::Owed })
+}
+
+/// Whether a command detached an instance from its master as a step of its repair. Records the step if so.
+pub(super) fn note_parted(plan: &mut Plan<'_>, addr: &Addr, facts: &Facts) -> bool {
+    let parted = is_parted(&plan.see.record, addr, facts);
+    if parted {
+        plan.step(PARTED, addr, None);
+    }
+    parted
+}
+
+/// Whether an instance whose repair is open still has to be detached from its master.
+pub(super) fn is_to_be_parted(plan: &Plan<'_>, addr: &Addr) -> bool {
+    let parted =
+        plan.saga().is_some_and(|saga| saga.history.steps.iter().any(|step| step.name == PARTED));
+    plan.see.copy_of(addr) == Some(FullCopy::Parted) && !parted
+}
+
+/// Whether a replica that was told to load a full copy has it.
+fn is_copied(plan: &Plan<'_>, addr: &Addr, watch: &Watch, facts: &Facts) -> bool {
+    let master = plan.see.watches.current_master(&plan.see.record.master);
+    is_linked_since(plan, facts, watch.standing_since().max(told_at(plan, addr)))
+        && master.is_some_and(|master| facts.offset <= master.offset)
+}
+
+/// Whether a link has stayed up for a while. It is also reported as up just before a copy begins.
+fn is_linked_since(plan: &Plan<'_>, facts: &Facts, since: Time) -> bool {
+    facts.link_up() && facts.asked_at >= since + plan.see.policy.copied_after
+}
+
+fn told_at(plan: &Plan<'_>, addr: &Addr) -> Time {
+    plan.copies.told_at(addr).unwrap_or(plan.see.term.since())
+}

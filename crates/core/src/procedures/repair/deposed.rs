@@ -1,0 +1,148 @@
+//! The recorded master answers, but is a replica or refuses writes.
+
+use super::Repair;
+use super::defect::Need;
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::knowledge::See;
+use crate::knowledge::amounts::{EMPTY_SHARE, NOTHING_SHARE};
+use crate::knowledge::diagnosis::Diagnosis;
+use crate::plan::Plan;
+use crate::record::Kind;
+use crate::watch::Watch;
+
+impl Repair {
+    /// Makes the recorded master a master again, or adopts the one that has taken its place.
+    pub(crate) fn consider_master(&mut self, plan: &mut Plan<'_>) -> Option<String> {
+        let see = plan.see;
+        let master = &see.record.master;
+        let watch = see.watches.serving(master)?;
+        let facts = watch.facts_since(see.reign.since())?;
+        let need = match facts.follows() {
+            Some(of) => self.judge_deposed(plan, watch, facts, of),
+            // Not because of our switchover, so this is undone like any change by hand.
+            None if facts.read_only => {
+                let why = self.drifts.judge(
+                    plan,
+                    master,
+                    format!("{master} was made to refuse all writes"),
+                );
+                why.map(|why| Need { kind: Kind::Repair, why, by_hand: true })
+            }
+            None => return None,
+        };
+        let need = need.and_then(|need| self.failures.check(see.now, master, &need).map(|()| need));
+        need.map(|need| self.begin(plan, master, need)).err()
+    }
+
+    /// The recorded master follows `of`. That server is adopted if it is a master; else the recorded master needs a repair.
+    ///
+    /// # Errors
+    /// Why it is not repaired, or not yet.
+    fn judge_deposed(
+        &mut self,
+        plan: &mut Plan<'_>,
+        watch: &Watch,
+        facts: &Facts,
+        of: &Addr,
+    ) -> Result<Need, String> {
+        let see = plan.see;
+        let (master, holds) = (&see.record.master, see.manners().holds);
+        if see.is_another_server(facts, of) {
+            return Err(format!(
+                "at {master} this node reaches another server than the previous leader did: a replica of {of}, which is the \
+                 master. This node does nothing. Register the group with an address that leads to the same server from \
+                 every node"
+            ));
+        }
+        let restarted = match see.manners().keeps_role {
+            true => facts.run_id != see.record.master_run_id,
+            // Without a run id, check whether it was away and came back in this role.
+            false => watch.came_back_so(),
+        };
+        let what = match restarted {
+            true => format!("{master} restarted as a replica of {of}"),
+            false => format!("{master} was made a replica of {of} by hand"),
+        };
+        // What was read before this leadership may be outdated: another leader may have acted on it.
+        let since = watch.standing_since().max(see.term.since());
+        if !plan.read_all(since) {
+            return Err(format!("{what}; asking every instance for its role"));
+        }
+        if let Some(heir) = see.made_by_hand(since) {
+            // After a restart an old configuration file, not an operator, chose the data of that server.
+            if let Some((other, keys)) =
+                see.holder_of_more(heir, if restarted { EMPTY_SHARE } else { NOTHING_SHARE })
+            {
+                return Err(format!(
+                    "{what}, which has much less data than {other} with {keys} {holds}: choose the master with a failover"
+                ));
+            }
+            let (entry, history) = see.adopt(heir, Diagnosis::MasterBecameReplica);
+            plan.propose(
+                format!("{heir} is adopted as the master of {}", see.name),
+                entry,
+                Some(history),
+            );
+            return Err(what);
+        }
+        if let Some(why) = objection(see, facts, restarted, &what) {
+            return Err(why);
+        }
+        if restarted && see.record.called(of).is_some() {
+            // A ring of replicas without a master is never wanted.
+            return Ok(Need {
+                kind: Kind::Repair,
+                why: format!("{what}, and there is no master"),
+                by_hand: false,
+            });
+        }
+        // After a restart its configuration file has a name that is unknown here. Repeated restarts do not count as a conflict
+        // with an operator.
+        let why = if restarted {
+            self.drifts.tolerate(plan, master, what)?
+        } else {
+            self.drifts.judge(plan, master, what)?
+        };
+        if !plan.read_all(self.drifts.due_at(&see.policy, master)) {
+            return Err(format!("{why}; asking every instance for its role"));
+        }
+        Ok(Need { kind: Kind::Repair, why, by_hand: !restarted })
+    }
+}
+
+/// Why the recorded master, which reports these facts as a replica, must not become the master again. `what` happened to it.
+fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Option<String> {
+    let master = &see.record.master;
+    let has_our_history =
+        facts.replication_id.as_ref().is_none_or(|id| see.record.lineage.contains(id));
+    // A process that was just started has another history, but keeps its data until it has a link.
+    if !has_our_history && (!restarted || facts.link_up()) {
+        return Some(format!(
+            "{what}, and has already copied its data, so that this cannot be undone. Promote an instance of the group with a \
+             forced failover, or remove the group and register its new master"
+        ));
+    }
+    if let Some(other) = rival(see) {
+        return Some(format!(
+            "{what}, and the master {other} may lack some of its data: choose the master with a failover, or point {master} back"
+        ));
+    }
+    see.restart_in_doubt().or_else(|| {
+        let ((other, keys), holds) = (see.holder_of_more(master, NOTHING_SHARE)?, see.manners().holds);
+        Some(format!("{what}, and has almost no data, while {other} has {keys} {holds}: choose the master with a failover"))
+    })
+}
+
+/// A master that prevents the recorded master, now a replica, from being promoted again: it has the same data, or the
+/// recorded master follows it. A master that merely returned is made a replica afterwards.
+pub(super) fn rival<'a>(see: &'a See<'_>) -> Option<&'a Addr> {
+    let followed = see.master_facts().and_then(|facts| see.record.followed_by(facts));
+    see.others().find_map(|(addr, watch)| {
+        let facts = watch.current().filter(|facts| facts.takes_writes())?;
+        let is_heir = facts.replication_id.is_none() || see.is_heir(facts);
+        let is_followed = followed == Some(addr) && !see.follows_by_old_file();
+        let has_old_role = see.master_facts().is_some_and(|recorded| watch.has_old_role(recorded));
+        ((is_heir || is_followed) && !has_old_role).then_some(addr)
+    })
+}

@@ -1,0 +1,133 @@
+//! The copy that a master gives to replicas that need a full one. By itself it gives the last one that it made, which may
+//! be days old and of other data, so it is told to make a new one first.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Repair;
+use crate::action::Command;
+use crate::addr::Addr;
+use crate::event::CommandResult;
+use crate::knowledge::See;
+use crate::knowledge::copies::is_to_copy;
+use crate::plan::Plan;
+use crate::plan::backoff::Backoff;
+use crate::plan::commands::{Owner, SNAPSHOT_WITHIN};
+use crate::record::FullCopy;
+use crate::time::Time;
+
+/// The copy that this leader told the recorded master to make.
+#[derive(Debug, Default)]
+pub(super) struct Snapshot {
+    asked_at: Time,
+    state: Making,
+    backoff: Backoff,
+}
+
+#[derive(Debug, Default)]
+enum Making {
+    #[default]
+    NotAsked,
+    /// The master writes it.
+    Begun,
+    /// Replicas that take a full copy get this one.
+    Made,
+    /// It could not be made, for this reason.
+    Failed(String),
+}
+
+impl Snapshot {
+    /// Why no replica can take a full copy of the recorded master's data now; `None` when one can. Requests the snapshot if
+    /// needed.
+    pub(super) fn wait(&mut self, plan: &mut Plan<'_>) -> Option<String> {
+        let see = plan.see;
+        let master = &see.record.master;
+        let Some((watch, facts)) = see.master().zip(see.watches.current(master)) else {
+            return Some(format!("{master} does not answer"));
+        };
+        if facts.log_is_empty {
+            return Some(format!(
+                "{master} has not been written to since it got its own copy, and no replica can follow it before that"
+            ));
+        }
+        // A promotion, a restart or a flush begins another data set.
+        if Some(self.asked_at)
+            < watch.flushed_at().max(Some(watch.process_since().max(see.reign.since())))
+        {
+            self.forget();
+        }
+        let why = match &self.state {
+            Making::Made => return None,
+            Making::NotAsked | Making::Begun => format!("{master} makes a new copy of its data"),
+            Making::Failed(why) => format!("{master} could not make a new copy of its data: {why}"),
+        };
+        if let Some(until) = self.backoff.waits(see.now) {
+            plan.wake_at(until);
+        } else {
+            (self.asked_at, self.state) = (see.now, Making::Begun);
+            self.backoff.hold(see.now + SNAPSHOT_WITHIN);
+            // Another master may still be making one.
+            plan.commands.forget(|owner| owner == Owner::Snapshot);
+            plan.command(master, Command::Snapshot, Owner::Snapshot);
+        }
+        Some(why)
+    }
+
+    /// Whether the recorded master is making the copy.
+    pub(super) fn is_begun(&self) -> bool {
+        matches!(self.state, Making::Begun)
+    }
+
+    /// Forgets the copy, so that the next replica gets a new one.
+    pub(super) fn forget(&mut self) {
+        *self = Self::default();
+    }
+}
+
+impl Repair {
+    /// The command to make a snapshot ended.
+    pub(crate) fn snapshot_ended(&mut self, see: &See<'_>, result: CommandResult) {
+        let snapshot = &mut self.snapshot;
+        match result {
+            _ if !snapshot.is_begun() => {}
+            CommandResult::Done { .. } => snapshot.state = Making::Made,
+            CommandResult::Refused(why)
+            | CommandResult::NotSent(why)
+            | CommandResult::Unknown(why) => {
+                snapshot.backoff.fail(see.now, &see.policy, Duration::MAX);
+                snapshot.state = Making::Failed(why);
+            }
+        }
+    }
+}
+
+/// The replicas that were given a new snapshot because they kept loading an old one, and since when each followed that server.
+#[derive(Debug, Default)]
+pub(super) struct Renewals(BTreeMap<Addr, Time>);
+
+impl Renewals {
+    /// A replica that gets an old copy, from which the log of its master does not continue, copies again and again. While
+    /// it reads a copy it must not get any command, which may be nearly always. So the server that it follows is told to
+    /// make a new copy, once.
+    pub(super) fn look(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        for (addr, watch) in see.watches.iter() {
+            let reads = watch.current().filter(|facts| facts.reads_copy());
+            let Some(of) = reads.and_then(|facts| see.record.followed_by(facts)) else { continue };
+            let since = watch.follows_since();
+            // The master made a new one for a replica that was told to copy. Each copy reads all data of the master.
+            let patience = match *of == see.record.master {
+                true if see.copy_of(addr) == Some(FullCopy::Told) => continue,
+                true => see.policy.link_timeout,
+                false => Duration::ZERO,
+            };
+            let has_data = see.watches.serving(of).is_some() && !is_to_copy(see.copy_of(of));
+            if has_data
+                && see.now >= since + patience
+                && self.0.insert(addr.clone(), since) != Some(since)
+            {
+                plan.command_untracked(of, Command::Snapshot);
+            }
+        }
+    }
+}

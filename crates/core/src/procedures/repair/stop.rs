@@ -1,0 +1,84 @@
+//! Stops the writes on a second master at once, where a server can be made read-only on its own. It becomes a replica by a
+//! full copy, which may have to wait for others, and what it accepts until then would be lost.
+//!
+//! No decision is needed for that: the decision which made another instance the master already means that this one accepts
+//! no writes.
+
+use std::collections::BTreeMap;
+
+use super::Repair;
+use super::defect::{Defect, Need};
+use crate::action::Command;
+use crate::addr::Addr;
+use crate::event::CommandResult;
+use crate::knowledge::See;
+use crate::mutation::Mutation;
+use crate::plan::Plan;
+use crate::plan::backoff::Backoff;
+use crate::plan::commands::Owner;
+use crate::record::{Kind, Phase};
+use crate::watch::Watch;
+
+/// The second masters that were told to refuse writes, and have not confirmed it.
+#[derive(Debug, Default)]
+pub(super) struct Stops(BTreeMap<Addr, Backoff>);
+
+impl Stops {
+    /// Stops writes on a second master, once the recorded master has confirmed its role after the second master was seen.
+    /// Nothing is sent to one that `is_told` to follow right now.
+    pub(super) fn order(&mut self, plan: &mut Plan<'_>, addr: &Addr, is_told: bool) {
+        let see = plan.see;
+        let Some(seen_at) = see.watches.get(addr).map(Watch::standing_since) else { return };
+        let (master, since) =
+            (&see.record.master, seen_at.max(see.now - see.policy.testimony_age_max));
+        if see.watches.current_master(master).is_none() || plan.read(master, since).is_none() {
+            return;
+        }
+        if let Some(until) = self.0.get(addr).and_then(|last| last.waits(see.now)) {
+            plan.wake_at(until);
+        } else if !is_told {
+            plan.command(addr, Command::Part, Owner::Stop);
+            self.0.entry(addr.clone()).or_default().hold(see.now + see.policy.command_timeout * 2);
+        }
+    }
+}
+
+impl Repair {
+    /// Stops writes on every instance that came back as a second master, regardless of other work in progress.
+    pub(crate) fn stop_second_masters(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        let promotion = see.record.saga.as_ref().filter(|saga| saga.history.kind.promotes());
+        let has_master =
+            promotion.map_or(see.record.confirmed, |saga| saga.phase == Phase::Promoted);
+        if see.manners().pause_ends
+            || !has_master
+            || see.restart_in_doubt().is_some()
+            || see.policy.has(Mutation::NobodyDemoted)
+        {
+            return;
+        }
+        for (addr, _) in see.others().filter(|(addr, _)| is_to_be_stopped(see, addr)) {
+            if let Some(Defect::Repair(Need { kind: Kind::Demotion, by_hand: false, .. })) =
+                self.defect_of(plan, addr)
+                && see.record.address_for(addr, &see.record.master).is_some()
+                && plan.may_follow(addr)
+            {
+                self.stops.order(plan, addr, !self.is_idle() && see.record.target() == Some(addr));
+            }
+        }
+    }
+
+    /// The command that stops writes on a second master ended.
+    pub(crate) fn stop_ended(&mut self, see: &See<'_>, addr: &Addr, result: &CommandResult) {
+        if let CommandResult::Done { .. } = result {
+            self.stops.0.remove(addr);
+        } else if let Some(backoff) = self.stops.0.get_mut(addr) {
+            backoff.fail(see.now, &see.policy, see.policy.repair_interval);
+        }
+    }
+}
+
+/// Whether a second master takes writes that can be stopped before it becomes a replica.
+pub(super) fn is_to_be_stopped(see: &See<'_>, addr: &Addr) -> bool {
+    !see.manners().pause_ends && see.watches.get(addr).is_some_and(Watch::takes_writes)
+}

@@ -1,0 +1,96 @@
+//! Records in the history when replicas go down and come back.
+//!
+//! The last reported state of a replica is in the record, so that no leader reports it twice. A flapping replica is reported
+//! at most once a minute in each direction.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::addr::Addr;
+use crate::instance::{Link, Role};
+use crate::knowledge::See;
+use crate::plan::Plan;
+use crate::record::{HistoryEntry, Kind, Outcome, Trouble};
+use crate::time::{Time, ago};
+use crate::view::State;
+use crate::watch::Watch;
+
+/// The shortest pause between two entries of the same kind for one replica.
+const EVENT_PAUSE: Duration = Duration::from_secs(60);
+
+/// When the history last said that an instance is in trouble (`true`), or that it is back.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaReports(BTreeMap<(Addr, bool), Time>);
+
+impl ReplicaReports {
+    /// Puts into the history that a replica went away, lost its link for long, or is back.
+    pub(crate) fn look(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        let master = &see.record.master;
+        if plan.is_proposing() || see.watches.serving(master).is_none() {
+            return;
+        }
+        let mut news = None;
+        for (addr, watch) in see.others() {
+            let recorded = see.record.instances.get(addr).and_then(|known| known.trouble);
+            let Some(trouble) = trouble_of(see, addr, watch).filter(|trouble| *trouble != recorded)
+            else {
+                continue;
+            };
+            let again_at =
+                self.0.get(&(addr.clone(), trouble.is_some())).map(|at| *at + EVENT_PAUSE);
+            match again_at.filter(|at| *at > see.now) {
+                Some(at) => plan.wake_at(at),
+                None => news = news.or(Some((addr, watch, trouble))),
+            }
+        }
+        let Some((addr, watch, trouble)) = news else {
+            // A replica's first answer may predate its return, and its next answer does not count as a change by itself.
+            if see.record.instances.values().any(|known| known.trouble.is_some()) {
+                plan.wake_at(see.now + see.policy.check_interval);
+            }
+            return;
+        };
+        self.0.insert((addr.clone(), trouble.is_some()), see.now);
+        let reason = match trouble {
+            None => format!("the replica {addr} is back and follows {master}"),
+            Some(Trouble::Down) => {
+                format!("the replica {addr} went down {} ago", ago(see.now, watch.since()))
+            }
+            Some(Trouble::Link) => {
+                let since = ago(see.now, watch.standing_since());
+                format!("the replica {addr} answers, but has no link to {master} for {since}")
+            }
+        };
+        let what = format!("a replica of {}: {reason}", see.name);
+        let history = HistoryEntry {
+            old_master: addr.clone(),
+            ..see.new_history(Kind::ReplicaEvent, reason)
+        };
+        let mut entry = see.record.draft();
+        entry.edit(addr, |known| known.trouble = trouble);
+        entry.history_next += 1;
+        plan.propose(what, entry, Some(history.ended(see.now, Outcome::Done)));
+    }
+
+    /// Forgets the instances that have left the group.
+    pub(crate) fn expire(&mut self, see: &See<'_>) {
+        self.0.retain(|(addr, _), _| see.record.instances.contains_key(addr));
+    }
+}
+
+/// What is wrong with a replica of the recorded master; `None` when the instance is not such a replica, or when that is not
+/// clear.
+fn trouble_of(see: &See<'_>, addr: &Addr, watch: &Watch) -> Option<Option<Trouble>> {
+    let facts = watch.facts().filter(|facts| see.follows_recorded(addr, facts))?;
+    match (watch.state(), &facts.role) {
+        (State::Down, _) => Some(Some(Trouble::Down)),
+        (State::Up, _) if !watch.serves() || facts.asked_at < watch.answers_since() => None,
+        (State::Up, Role::Replica { link: Link::Up { .. }, .. }) => Some(None),
+        (State::Up, Role::Replica { link: Link::Down { .. }, .. }) => {
+            (see.now.since(watch.standing_since()) >= see.policy.max_down_time)
+                .then_some(Some(Trouble::Link))
+        }
+        (State::Up | State::Unknown, _) => None,
+    }
+}

@@ -1,0 +1,387 @@
+//! The last part of a failover or a switchover: points the other replicas at the new master, `parallel_syncs` at a time, and
+//! verifies each. What is left over is repaired later.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::addr::Addr;
+use crate::event::CommandResult;
+use crate::instance::Facts;
+use crate::knowledge::See;
+use crate::knowledge::second_master::SecondMaster;
+use crate::notice::What;
+use crate::plan::commands::{Owner, cut_clients, wrote_role};
+use crate::plan::{Orders, Plan};
+use crate::policy::Policy;
+use crate::record::Outcome;
+use crate::time::Time;
+use crate::view::{How, State};
+use crate::watch::Watch;
+
+/// The delay before a completed failover is checked again during a rush (many failures at once).
+const RUSH_REST: Duration = Duration::from_millis(250);
+
+/// The repointing of the replicas, if it has begun.
+#[derive(Debug, Default)]
+pub(crate) struct Repoint(Option<Progress>);
+
+#[derive(Debug, Default)]
+struct Progress {
+    since: Time,
+    /// The last in the list goes first.
+    waiting: Vec<Addr>,
+    active: BTreeMap<Addr, Active>,
+    /// Replicas that could not be repointed, and since when.
+    failed: BTreeMap<Addr, Time>,
+    /// Replicas that accepted the command, and whether they persisted it.
+    told: BTreeMap<Addr, bool>,
+    again_at: Time,
+}
+
+/// One replica that is being repointed.
+#[derive(Debug)]
+struct Active {
+    since: Time,
+    /// The result of its command was received.
+    has_result: bool,
+    /// Why it is not known whether the command was executed.
+    unknown: Option<String>,
+}
+
+impl Repoint {
+    /// The new master is committed: takes the next steps, and closes the change after the last one.
+    pub(crate) fn look(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        if let Some(why) = reason_to_stop(see) {
+            return self.finish(plan, Some(&why));
+        }
+        if self.0.is_none() {
+            self.0 = choose_replicas(plan).map(|waiting| Progress {
+                since: see.now,
+                waiting,
+                ..Progress::default()
+            });
+        }
+        let Some(progress) = &mut self.0 else { return };
+        progress.verify_links(plan);
+        progress.demote_returned(plan);
+        progress.start_next(plan);
+        progress.again_at = see.now + link_pause(&see.policy, see.now.since(progress.since));
+        let is_done = progress.waiting.is_empty() && progress.active.is_empty();
+        if see.now >= progress.since + see.policy.failover_timeout {
+            self.finish(plan, Some("failover_timeout passed before every replica was verified"));
+        } else if is_done && see.ctx.rushes {
+            // The end of the failover is recorded after the other groups have their new masters.
+            progress.again_at = see.now + RUSH_REST;
+        } else if is_done {
+            self.finish(plan, None);
+        }
+    }
+
+    /// The command to a replica ended.
+    pub(crate) fn command_ended(
+        &mut self,
+        plan: &mut Plan<'_>,
+        addr: &Addr,
+        result: CommandResult,
+    ) {
+        let see = plan.see;
+        let Some(progress) = &mut self.0 else { return };
+        let Some(active) = progress.active.remove(addr) else { return };
+        let active = Active { has_result: true, ..active };
+        match result {
+            CommandResult::Done { facts, warnings } => {
+                progress.told.insert(addr.clone(), wrote_role(&warnings));
+                // A full copy is not awaited here: the rest of it is a repair.
+                if see.copy_of(addr).is_none() {
+                    progress.active.insert(addr.clone(), active);
+                }
+                progress.again_at = see.now;
+                report_repointed(plan, addr, &facts, &warnings);
+            }
+            CommandResult::Unknown(why) => {
+                progress
+                    .active
+                    .insert(addr.clone(), Active { since: see.now, unknown: Some(why), ..active });
+                progress.again_at = see.now;
+            }
+            CommandResult::NotSent(why) => {
+                progress.waiting.push(addr.clone());
+                plan.block_after_unsent(&why);
+            }
+            CommandResult::Refused(why) => progress.give_up(plan, addr, &why),
+        }
+    }
+
+    /// Stops, because a proposal was made or another procedure runs.
+    pub(crate) fn stop(&mut self, orders: &mut Orders) {
+        self.0 = None;
+        orders.commands.forget(|owner| owner == Owner::Repoint);
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// When it has to look again without an event.
+    pub(crate) fn timeout(&self, policy: &Policy) -> Option<Time> {
+        let progress = self.0.as_ref()?;
+        let overdue = progress.active.values().map(|active| active.since + policy.link_timeout);
+        overdue.chain([progress.again_at, progress.since + policy.failover_timeout]).min()
+    }
+
+    /// This node was paused: that time does not count.
+    pub(crate) fn exclude_pause(&mut self, now: Time, stalled: Duration) {
+        let Some(progress) = &mut self.0 else { return };
+        let times = progress.active.values_mut().map(|active| &mut active.since);
+        for since in times.chain([&mut progress.since]) {
+            *since = (*since + stalled).min(now);
+        }
+    }
+
+    /// Closes the change. The promotion holds, whatever became of the replicas.
+    fn finish(&self, plan: &mut Plan<'_>, note: Option<&str>) {
+        let see = plan.see;
+        let Some((mut entry, mut history)) = plan.close_saga(Outcome::Done) else { return };
+        if let Some(Progress { told, active, .. }) = &self.0 {
+            for (addr, wrote) in told {
+                entry.edit(addr, |known| known.role_written = *wrote);
+                plan.copies.note_followed(see.now, &mut entry, addr);
+            }
+            see.owe_copies_of_missed(&mut entry, |addr| {
+                !told.contains_key(addr) && !active.contains_key(addr)
+            });
+        }
+        for note in note.into_iter().chain(not_fenced_because(see, &history.old_master).as_deref())
+        {
+            history.add_reason(note);
+        }
+        plan.propose(
+            format!("the change of master of {} is finished", see.name),
+            entry,
+            Some(history),
+        );
+    }
+}
+
+impl Progress {
+    fn verify_links(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        let mut failed = Vec::new();
+        self.active.retain(|addr, active| {
+            let Some(watch) = see.watches.get(addr).filter(|_| active.has_result) else {
+                return true;
+            };
+            let facts = watch.facts_since(active.since);
+            let follows = facts.is_some_and(|facts| see.record.follows_master(facts));
+            let age = see.now.since(active.since);
+            if back_since(watch) > active.since && facts.is_some_and(Facts::takes_writes) {
+                // The instance has restarted: the new process received no command and accepts writes.
+            } else if follows && facts.is_some_and(Facts::link_up) {
+                if active.unknown.is_some() {
+                    plan.step("repointed", addr, active.unknown.take());
+                }
+                plan.step("link_verified", addr, None);
+            } else if watch.state() == State::Down {
+                failed.push((addr.clone(), "it went down".to_owned()));
+            } else if let Some(why) =
+                active.unknown.take_if(|_| !follows && age >= see.policy.promote_timeout)
+            {
+                failed.push((addr.clone(), why));
+            } else if age >= see.policy.link_timeout {
+                let secs = see.policy.link_timeout.as_secs();
+                failed.push((addr.clone(), format!("its link was not up within {secs} s")));
+            } else {
+                plan.ask_at(addr, see.now + link_pause(&see.policy, age), active.since);
+                return true;
+            }
+            false
+        });
+        for (addr, why) in failed {
+            self.give_up(plan, &addr, &why);
+        }
+    }
+
+    /// An instance that comes back as a master while others are repointed is told at once: it accepts writes, and a full
+    /// sync of another one may take long.
+    fn demote_returned(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        // Servers that can be made read-only separately have already been stopped.
+        if !see.manners().pause_ends || !see.master().is_some_and(Watch::takes_writes) {
+            return;
+        }
+        let mut returned = Vec::new();
+        for (addr, watch) in see.others().filter(|(_, watch)| watch.takes_writes()) {
+            let Some(known) = see.record.instances.get(addr).filter(|known| known.attached) else {
+                continue;
+            };
+            let by_hand = !watch.returned()
+                && see.members.followed(addr).is_some()
+                && known.abandoned.is_none();
+            // An earlier failure does not count if the instance has come back since.
+            let has_failed = self.failed.get(addr).is_some_and(|at| back_since(watch) <= *at);
+            if !self.active.contains_key(addr)
+                && !has_failed
+                && !by_hand
+                && see.is_ours(addr)
+                && plan.may_follow(addr)
+            {
+                returned.push(addr);
+            }
+        }
+        // A delayed answer does not prove that there is a master now.
+        if returned.is_empty()
+            || plan.read(&see.record.master, see.now - see.policy.testimony_age_max).is_none()
+        {
+            return;
+        }
+        self.waiting.retain(|addr| !returned.contains(&addr));
+        for addr in returned {
+            plan.step(
+                "returned",
+                addr,
+                see.members.second_master(addr).map(SecondMaster::beginning),
+            );
+            self.tell(plan, addr.clone());
+        }
+    }
+
+    fn start_next(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        let waits_for_all =
+            |addr: &Addr| !see.manners().finds_common && see.record.switched_from() == Some(addr);
+        while self.active.len() < see.policy.parallel_syncs
+            && let Some(addr) =
+                self.waiting.pop_if(|next| self.active.is_empty() || !waits_for_all(next))
+        {
+            self.tell(plan, addr);
+        }
+    }
+
+    fn tell(&mut self, plan: &mut Plan<'_>, addr: Addr) {
+        plan.command(&addr, plan.see.follow(&addr), Owner::Repoint);
+        self.active.insert(addr, Active { since: plan.see.now, has_result: false, unknown: None });
+    }
+
+    fn give_up(&mut self, plan: &mut Plan<'_>, addr: &Addr, why: &str) {
+        self.failed.insert(addr.clone(), plan.see.now);
+        plan.step("failed", addr, Some(format!("could not be repointed: {why}")));
+        let master = &plan.see.record.master;
+        let sentence = format!(
+            "{addr} could not be pointed at the new master {master}: {why}; this is retried as a repair"
+        );
+        plan.publish(What::RepointFailed { addr: addr.clone() }, sentence);
+    }
+}
+
+/// Why no more replicas are pointed at the new master.
+fn reason_to_stop(see: &See<'_>) -> Option<String> {
+    let master = &see.record.master;
+    if see.watches.is_down(master) && see.reached_by(master).is_none() {
+        return Some("the new master died while its replicas were repointed".to_owned());
+    }
+    let since = see.term.since().max(see.reign.since());
+    let is_replica =
+        see.facts_of(master).is_some_and(|facts| !facts.is_master() && facts.asked_at >= since);
+    // A replica that is pointed at a master without its data loses its own.
+    see.restart_in_doubt()
+        .or_else(|| is_replica.then(|| "the new master became a replica".to_owned()))
+}
+
+/// The replicas to repoint, the first one last; `None` while answers are missing.
+fn choose_replicas(plan: &mut Plan<'_>) -> Option<Vec<Addr>> {
+    let see = plan.see;
+    let master = &see.record.master;
+    if !see
+        .facts_of(master)
+        .is_some_and(|facts| facts.is_master() && facts.asked_at >= see.term.since())
+    {
+        // Another leader promoted it, and it may have died together with that leader. No instance is demoted for a dead master.
+        plan.read_anywhere(master, see.term.since().max(see.reign.since()));
+        return None;
+    }
+    let can_follow = |(addr, watch): &(&Addr, &Watch)| {
+        watch.shown_state() != State::Down
+            && watch.last_reply().is_some()
+            && !watch.facts().is_some_and(Facts::reads_copy)
+            // It would refuse the command, and only count as failed. It is pointed at the master when it serves.
+            && !matches!(watch.how(), How::Loading | How::Auth)
+            // A full copy is a repair of its own: one after the other, and longer than a failover.
+            && see.copy_of(addr).is_none()
+            // An instance that was never seen attached may be the master of another group, and so may one that was given the
+            // address of another server.
+            && see.record.is_attached(addr)
+            && see.is_ours(addr)
+            && !see.stood_in(addr)
+            && see.record.address_for(addr, master).is_some()
+    };
+    let mut replicas: Vec<Addr> =
+        see.others().rev().filter(can_follow).map(|(addr, _)| addr.clone()).collect();
+    // The new master may have copied, right before it was promoted, what a master without its data had.
+    if replicas.iter().filter(|addr| plan.awaits_key_counts(addr)).count() > 0 {
+        return None;
+    }
+    replicas.retain(|addr| see.data_at_risk(addr).is_none());
+    // The old master of a switchover goes first, because clients still use it; then the instances that answer, since the
+    // others may delay everything. Where histories are not compared the old master goes last: it passes on new writes, and a
+    // replica that gets them that way has more than the new master began with.
+    replicas.sort_by_key(|addr| {
+        let was_master = Some(addr) == see.record.switched_from();
+        (was_master == see.manners().finds_common, see.watches.serving(addr).is_some())
+    });
+    Some(replicas)
+}
+
+/// Notes the steps of a replica that accepted the command, and publishes them.
+fn report_repointed(plan: &mut Plan<'_>, addr: &Addr, facts: &Facts, warnings: &[String]) {
+    plan.pass_on(addr, warnings);
+    let second = plan.end_second_master(addr, Some(facts));
+    let had_clients = second.is_some() || plan.see.record.switched_from() == Some(addr);
+    if let Some((note, _)) = second {
+        plan.step("demoted", addr, Some(note));
+    }
+    plan.step("repointed", addr, None);
+    if had_clients && cut_clients(facts, warnings) {
+        plan.step("clients_cut", addr, None);
+    }
+    let sentence = format!("{addr} was told to follow the new master {}", plan.see.record.master);
+    plan.publish(What::Repointed { addr: addr.clone() }, sentence);
+}
+
+/// Since when the present process of an instance answers.
+fn back_since(watch: &Watch) -> Time {
+    watch.answers_since().max(watch.process_since())
+}
+
+/// The pause until a replica that was told to follow is asked for its link again: a partial resync takes milliseconds,
+/// and a full one is not hurried by asking.
+fn link_pause(policy: &Policy, age: Duration) -> Duration {
+    let step = policy.corroboration_interval;
+    if age < step * 20 {
+        step
+    } else if age < policy.promote_timeout {
+        step * 20
+    } else {
+        policy.check_interval
+    }
+}
+
+/// Why the old master may still accept writes after a failover has done all it could.
+fn not_fenced_because(see: &See<'_>, old: &Addr) -> Option<String> {
+    if see.policy.fence().is_none() || see.follows(old, see.reign.since()) {
+        return None;
+    }
+    if see.record.fence_for(old).is_some_and(|set| set.to_write == 0) {
+        return Some(format!(
+            "the old master {old} is not fenced, because no replica followed it when it was lost"
+        ));
+    }
+    let may_follow_old = |addr: &&Addr| {
+        *addr != old && see.record.is_attached(addr) && !see.follows(addr, Time::ZERO)
+    };
+    let left: Vec<String> =
+        see.others().map(|(addr, _)| addr).filter(may_follow_old).map(Addr::to_string).collect();
+    (!left.is_empty()).then(|| {
+        format!("the old master {old} is not fenced until {} no longer follow it", left.join(", "))
+    })
+}

@@ -1,0 +1,260 @@
+//! A change of master on request. All instances are asked first; then it is refused or decided, and answered when it has
+//! ended. Once decided it goes on even if the client is gone: only the answer is for the client.
+
+use std::time::Duration;
+
+use crate::action::Action;
+use crate::addr::Addr;
+use crate::event::{Answer, Refusal, RefusalCode, Replacement, RequestId, SWITCHOVER_TIMEOUTS};
+use crate::knowledge::See;
+use crate::plan::{Orders, Plan};
+use crate::record::{HistoryEntry, Kind};
+use crate::time::Time;
+use crate::watch::Watch;
+
+mod draft;
+
+use draft::{Draft, draft_failover, draft_switchover};
+
+/// The requested operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ChangeKind {
+    /// To replace a healthy master, in this time.
+    Switchover { timeout: Duration },
+    /// To replace a dead master or, with `force`, a master that may be alive.
+    Failover { force: bool },
+}
+
+/// A change of master, as a client asked for it.
+#[derive(Debug)]
+pub(crate) struct RequestedChange {
+    pub(crate) kind: ChangeKind,
+    /// The replica to promote; `None`: the best one.
+    pub(crate) to: Option<Addr>,
+    /// The name of the client, for the history.
+    pub(crate) by: Option<String>,
+    pub(crate) dry_run: bool,
+}
+
+/// The request that a client waits for, if there is one.
+#[derive(Debug, Default)]
+pub(crate) struct OpenRequest(Option<Box<Pending>>);
+
+#[derive(Debug)]
+struct Pending {
+    id: RequestId,
+    change: RequestedChange,
+    asked: Time,
+    /// The next timeout: the end of the wait for instances that do not answer, or of the wait for other work.
+    due_at: Time,
+    /// Once it is decided: the answer so far, with the id of the history entry that will complete it.
+    decided: Option<Replacement>,
+}
+
+impl OpenRequest {
+    pub(crate) fn is_open(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// When a request for which nothing was decided yet is checked again.
+    pub(crate) fn timeout(&self) -> Option<Time> {
+        self.0.as_ref().filter(|request| request.decided.is_none()).map(|request| request.due_at)
+    }
+
+    /// Takes a request, or refuses it at once. Returns whether it was taken.
+    pub(crate) fn accept(
+        &mut self,
+        see: &See<'_>,
+        orders: &mut Orders,
+        id: RequestId,
+        change: RequestedChange,
+    ) -> bool {
+        if let Err((code, message)) = self.check(see, change.kind) {
+            orders.push(Action::Answer { id, answer: Answer::Refused { code, message } });
+            return false;
+        }
+        self.0 =
+            Some(Box::new(Pending { id, change, asked: see.now, due_at: see.now, decided: None }));
+        true
+    }
+
+    fn check(&self, see: &See<'_>, kind: ChangeKind) -> Result<(), Refusal> {
+        if let Some(why) = see.record.describe_halt() {
+            return Err((RefusalCode::Halted, why));
+        }
+        if let Some(why) = see.record.describe_pause() {
+            return Err((RefusalCode::Refused, format!("{why}; resume it first")));
+        }
+        if see.record.saga.is_some() || self.is_open() {
+            let why = "another change of the group is in progress; try again when it has finished";
+            return Err((RefusalCode::Busy, why.to_owned()));
+        }
+        if !see.record.confirmed {
+            return Err((
+                RefusalCode::Refused,
+                format!("{} has never reported to be a master", see.record.master),
+            ));
+        }
+        match kind {
+            ChangeKind::Switchover { timeout } if !SWITCHOVER_TIMEOUTS.contains(&timeout) => {
+                let [min, max, ms] =
+                    [SWITCHOVER_TIMEOUTS.start(), SWITCHOVER_TIMEOUTS.end(), &timeout]
+                        .map(Duration::as_millis);
+                Err((
+                    RefusalCode::Refused,
+                    format!("a switchover may take {min} to {max} ms, and not {ms}"),
+                ))
+            }
+            ChangeKind::Switchover { .. } | ChangeKind::Failover { .. } => Ok(()),
+        }
+    }
+
+    /// Refuses a request when another change was begun first, or takes too long.
+    pub(crate) fn expire(&mut self, see: &See<'_>, orders: &mut Orders) {
+        let Some(request) = self.0.as_mut().filter(|request| request.decided.is_none()) else {
+            return;
+        };
+        let [heard, end] =
+            [1, 5].map(|times| request.asked + see.policy.corroboration_timeout * times);
+        request.due_at = if see.now < heard { heard } else { end };
+        if see.record.saga.is_some() || see.now >= end {
+            self.refuse(
+                orders,
+                RefusalCode::Busy,
+                "another change of the group is in progress; nothing was done".to_owned(),
+            );
+        }
+    }
+
+    /// Decides on the request once all instances have had time to answer. Returns whether other work must wait.
+    pub(crate) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
+        let see = plan.see;
+        let Some(request) = self.0.as_mut().filter(|request| request.decided.is_none()) else {
+            return false;
+        };
+        let (change, asked) = (&request.change, request.asked);
+        let is_heard = |watch: &Watch| watch.away() || watch.facts_since(asked).is_some();
+        if see.now < asked + see.policy.corroboration_timeout && !see.watches.values().all(is_heard)
+        {
+            return true;
+        }
+        let draft = match change.kind {
+            ChangeKind::Switchover { timeout } => draft_switchover(see, change, timeout),
+            ChangeKind::Failover { force } => draft_failover(see, change, force, asked),
+        };
+        match draft {
+            Err((code, why)) => self.refuse(plan, code, why),
+            Ok(draft) if change.dry_run => {
+                self.answer(plan, Answer::Replaced(Box::new(draft.answer)));
+            }
+            Ok(draft) => request.decided = Some(propose(plan, change.kind, draft)),
+        }
+        self.is_open()
+    }
+
+    /// A change was committed. Answers the request if that completes it, or has come first.
+    pub(crate) fn committed(
+        &mut self,
+        see: &See<'_>,
+        orders: &mut Orders,
+        history: Option<&HistoryEntry>,
+    ) {
+        let Some(decided) = self.0.as_ref().and_then(|request| request.decided.as_ref()) else {
+            return;
+        };
+        let is_its = |history: &&HistoryEntry| decided.id.as_ref() == Some(&history.id);
+        if let Some(history) = history.filter(is_its) {
+            let answer = Replacement {
+                old_master: history.old_master.clone(),
+                new_master: history.new_master.as_ref().unwrap_or(&see.record.master).clone(),
+                epoch: history.epoch,
+                outcome: Some(history.outcome),
+                reason: history.reason.clone(),
+                write_gap_ms: history.write_gap_ms,
+                bytes_possibly_lost: history.bytes_possibly_lost,
+                ..decided.clone()
+            };
+            self.answer(orders, Answer::Replaced(Box::new(answer)));
+        } else if !see.record.saga.as_ref().is_some_and(|saga| is_its(&&saga.history)) {
+            let why = "another change of the group came first, and nothing was done; try again";
+            self.refuse(orders, RefusalCode::Busy, why.to_owned());
+        }
+    }
+
+    /// A proposal was not committed, or `may_be_committed` yet. Answers the request if that proposal was its decision.
+    pub(crate) fn proposal_lost(
+        &mut self,
+        see: &See<'_>,
+        orders: &mut Orders,
+        may_be_committed: bool,
+        why: &str,
+    ) {
+        if see.record.saga.is_some() || !self.is_decided() {
+            return;
+        }
+        if may_be_committed {
+            return self.refuse_unknown(orders, why);
+        }
+        self.refuse(
+            orders,
+            RefusalCode::NoQuorum,
+            format!("nothing was done, because the change was not committed: {why}"),
+        );
+    }
+
+    /// This node no longer leads: the next leader continues the change, but cannot answer the client.
+    pub(crate) fn leadership_changed(&mut self, orders: &mut Orders) {
+        match self.is_decided() {
+            true => self.refuse_unknown(orders, "another node leads"),
+            false => self.refuse(
+                orders,
+                RefusalCode::NoLeader,
+                "the leader changed; nothing was done".to_owned(),
+            ),
+        }
+    }
+
+    /// Refuses the request, if one is open.
+    pub(crate) fn refuse(&mut self, orders: &mut Orders, code: RefusalCode, message: String) {
+        self.answer(orders, Answer::Refused { code, message });
+    }
+
+    fn refuse_unknown(&mut self, orders: &mut Orders, why: &str) {
+        let why = format!(
+            "the outcome is not known yet ({why}); the change is completed or undone: check the group and its history"
+        );
+        self.refuse(orders, RefusalCode::UnknownOutcome, why);
+    }
+
+    fn answer(&mut self, orders: &mut Orders, answer: Answer) {
+        if let Some(request) = self.0.take() {
+            orders.push(Action::Answer { id: request.id, answer });
+        }
+    }
+
+    fn is_decided(&self) -> bool {
+        self.0.as_ref().is_some_and(|request| request.decided.is_some())
+    }
+}
+
+/// Proposes the change. Returns the answer so far.
+fn propose(plan: &mut Plan<'_>, kind: ChangeKind, Draft { answer, ranking }: Draft) -> Replacement {
+    let see = plan.see;
+    let (kind, deadline, forced) = match kind {
+        ChangeKind::Switchover { timeout } => (Kind::Switchover, Some(see.now + timeout), false),
+        ChangeKind::Failover { force } => (Kind::ManualFailover, None, force),
+    };
+    let history = HistoryEntry {
+        epoch: see.record.epoch + 1,
+        bytes_possibly_lost: answer.bytes_possibly_lost,
+        ranking,
+        ..see.new_history(kind, answer.reason.clone())
+    };
+    let (id, target) = (Some(history.id.clone()), &answer.new_master);
+    let mut entry = see.record.open_saga(target.clone(), see.run_id_of(target), history);
+    if let Some(saga) = &mut entry.saga {
+        (saga.deadline, saga.forced) = (deadline, forced);
+    }
+    plan.propose(format!("a change of master of {} that was asked for", see.name), entry, None);
+    Replacement { id, dry_run: false, ..answer }
+}

@@ -1,0 +1,269 @@
+//! Plans a change of master: the successor, the possible data loss, and any reason to refuse. Nothing is changed here.
+
+use std::time::Duration;
+
+use super::RequestedChange;
+use crate::addr::Addr;
+use crate::event::{Refusal, RefusalCode, Replacement};
+use crate::knowledge::See;
+use crate::knowledge::contest::Contest;
+use crate::knowledge::elect::{Drawback, Election, drawbacks, elect, judge, less_memory, size};
+use crate::record::RankedCandidate;
+use crate::time::Time;
+
+/// What would be done.
+pub(super) struct Draft {
+    /// The answer to a dry run.
+    pub(super) answer: Replacement,
+    pub(super) ranking: Vec<RankedCandidate>,
+}
+
+pub(super) fn draft_switchover(
+    see: &See<'_>,
+    change: &RequestedChange,
+    timeout: Duration,
+) -> Result<Draft, Refusal> {
+    let old = &see.record.master;
+    let Some(master) = see.watches.current_master(old) else {
+        return refused(format!(
+            "{old} does not answer as a master: a switchover needs a healthy master, a failover does not"
+        ));
+    };
+    if let Some(why) = see.restart_in_doubt() {
+        return refused(why);
+    }
+    let election = elect(&see.contest_since_death());
+    let target = choose_linked(see, change, &election)?;
+    let mut warnings = judge_successor(see, target)?;
+    let (ms, manners) = (timeout.as_millis(), master.flavor.manners());
+    let mut plan = Vec::new();
+    match (master.can_pause_writes, manners.pause_ends) {
+        (true, true) => plan.push(format!("writes on {old} are paused, for {ms} ms at most")),
+        (true, false) => plan.push(format!(
+            "{old} refuses writes from now on; if the switchover is undone, after {ms} ms at most, it accepts them again"
+        )),
+        (false, _) => warnings.push(format!(
+            "{old} ({} {}) cannot pause writes: until {target} is master writes are refused, and what {target} has not \
+             received when {old} is demoted can be lost",
+            master.flavor.name(),
+            master.version
+        )),
+    }
+    let lag = behind(see, target).unwrap_or_default();
+    plan.push(format!("{target} ({lag} {} behind now) catches up", manners.unit));
+    plan.push(match manners.pause_ends {
+        true => {
+            format!("{old} becomes a replica of {target}, and then {target} becomes the master")
+        }
+        false => format!("{target} becomes the master, and {old} refuses writes until it follows"),
+    });
+    plan.extend(rest_of_plan(see, target, true));
+    let reason = format!("a switchover to {target} was asked for{}", by(change));
+    let answer = Replacement {
+        bytes_possibly_lost: Some(0),
+        plan,
+        warnings,
+        ..dry_run(see, target, reason)
+    };
+    Ok(Draft { answer, ranking: election.ranking })
+}
+
+/// The successor in a switchover, which must have a link to the master.
+fn choose_linked<'a>(
+    see: &'a See<'_>,
+    change: &RequestedChange,
+    election: &'a Election,
+) -> Result<&'a Addr, Refusal> {
+    let unlinked = |addr: &Addr| match see.watches.current(addr) {
+        None => Some("does not answer".to_owned()),
+        Some(facts) if facts.link_up() && see.record.follows_master(facts) => None,
+        Some(_) => Some(format!("has no established link to {}", see.record.master)),
+    };
+    let Some(to) = &change.to else {
+        // Lag from writes since the last probe does not matter, because the switchover waits for the candidate.
+        let first = election
+            .ranking
+            .iter()
+            .find(|place| place.rank.is_some() && unlinked(&place.addr).is_none());
+        return first.map_or_else(|| no_successor(election, unlinked), |place| Ok(&place.addr));
+    };
+    let target = successor_named(see, to)?;
+    let objection =
+        see.eligible(target).err().map(|why| why.to_string()).or_else(|| unlinked(target));
+    objection.map_or(Ok(target), |why| refused(format!("{target} {why}")))
+}
+
+/// Whether an instance can replace a healthy master without harm, with what is worth a warning; or why that has to wait.
+fn judge_successor(see: &See<'_>, target: &Addr) -> Result<Vec<String>, Refusal> {
+    let (contest, master) = (see.contest_since_death(), &see.record.master);
+    let mut warnings = Vec::new();
+    let Some(facts) = see.facts_of(target) else { return Ok(warnings) };
+    for drawback in drawbacks(&contest, target, facts) {
+        let why = format!("{target} {}", drawback.describe());
+        match &drawback {
+            Drawback::TooSmall { .. } => {
+                return refused(format!("{why}; raise its maxmemory first (CONFIG SET maxmemory)"));
+            }
+            // The last one to be upgraded is the master, which can only be replaced by a newer one. It follows without a full
+            // copy.
+            Drawback::Unreadable { by, .. } if *by == [master.clone()] => {
+                warnings.push(format!("{why}: upgrade it before it loses its link for long"));
+            }
+            Drawback::Unreadable { .. } => {
+                return refused(format!(
+                    "{why}; upgrade the other replicas first, and the master last"
+                ));
+            }
+        }
+    }
+    if let Some((memory, needed)) = less_memory(&contest, facts) {
+        let (max, needed) = (size(memory.max), size(needed));
+        warnings.push(format!(
+            "{target} may use {max} of memory (maxmemory), which is less than {master} may use; the data needs {needed}"
+        ));
+    }
+    Ok(warnings)
+}
+
+/// A failover among the answers since the request was `asked`.
+pub(super) fn draft_failover(
+    see: &See<'_>,
+    change: &RequestedChange,
+    force: bool,
+    asked: Time,
+) -> Result<Draft, Refusal> {
+    let old = &see.record.master;
+    let is_healthy = see.watches.current_master(old).is_some();
+    let mut warnings = Vec::new();
+    let state = match see.sees_dead() {
+        Some(seen) => see.describe_death(seen.death),
+        None if is_healthy => {
+            let why = format!("{old} is healthy: use switchover, which loses nothing");
+            if !force {
+                return refused(why);
+            }
+            warnings.push(format!(
+                "{why}; until it follows, both accept writes, and those to the old master are lost"
+            ));
+            format!("{old} is healthy")
+        }
+        None if !force => {
+            return refused(format!(
+                "{old} is not down for this node ({}); use force to replace it anyway",
+                see.reason(None)
+            ));
+        }
+        None => {
+            warnings.push(format!("{old} may not be down: if it is alive, it accepts writes until it follows, and these are lost"));
+            format!("it is unknown whether {old} is down")
+        }
+    };
+    let contest = Contest { read_after: Some(asked), ..see.contest_since_death() };
+    let election = elect(&contest);
+    let target = match (&change.to, &election.chosen) {
+        (Some(to), _) => successor_named(see, to)?,
+        (None, Some(chosen)) => chosen,
+        (None, None) => return no_successor(&election, |_| None),
+    };
+    match judge(&contest, target) {
+        Ok(_) => {}
+        Err(why) if force && see.could_serve(target) => {
+            warnings.push(format!("{target} would not be promoted automatically: it {why}"));
+        }
+        Err(why) => return refused(format!("{target} {why}")),
+    }
+    if let Some(best) = election.chosen.as_ref().filter(|best| *best != target) {
+        warnings.push(format!(
+            "{best} would be promoted automatically; writes that {target} lacks are lost"
+        ));
+    }
+    let against =
+        see.facts_of(target).into_iter().flat_map(|facts| drawbacks(&contest, target, facts));
+    warnings.extend(against.map(|why| format!("{target} {}", why.describe())));
+    let lost = behind(see, target);
+    let mut plan = vec![match lost {
+        Some(lost) => {
+            format!(
+                "{target} is promoted; it is {lost} bytes behind the last known offset of {old}, which may be lost"
+            )
+        }
+        None => format!(
+            "{target} is promoted; how many of the last writes to {old} it lacks is unknown"
+        ),
+    }];
+    plan.extend(rest_of_plan(see, target, is_healthy));
+    let reason = format!("a failover to {target} was asked for{}; {state}", by(change));
+    let answer =
+        Replacement { bytes_possibly_lost: lost, plan, warnings, ..dry_run(see, target, reason) };
+    Ok(Draft { answer, ranking: election.ranking })
+}
+
+fn dry_run(see: &See<'_>, target: &Addr, reason: String) -> Replacement {
+    Replacement {
+        id: None,
+        group: see.name.clone(),
+        old_master: see.record.master.clone(),
+        new_master: target.clone(),
+        epoch: see.record.epoch,
+        outcome: None,
+        reason,
+        write_gap_ms: None,
+        bytes_possibly_lost: None,
+        dry_run: true,
+        plan: Vec::new(),
+        warnings: Vec::new(),
+    }
+}
+
+/// The successor that the client names.
+fn successor_named<'a>(see: &'a See<'_>, to: &Addr) -> Result<&'a Addr, Refusal> {
+    let target = see.instance_named(to)?;
+    if *target == see.record.master {
+        refused(format!("{target} is already the master"))
+    } else {
+        Ok(target)
+    }
+}
+
+/// How far an instance is behind the last known offset of the master.
+fn behind(see: &See<'_>, addr: &Addr) -> Option<u64> {
+    let (master, replica) = (see.master_facts()?, see.watches.facts(addr)?);
+    (master.replication_id == replica.replication_id)
+        .then(|| master.offset.saturating_sub(replica.offset))
+}
+
+fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterator<Item = String> {
+    let old = &see.record.master;
+    let others: Vec<String> = see
+        .others()
+        .filter(|(addr, _)| *addr != target)
+        .map(|(addr, _)| addr.to_string())
+        .collect();
+    let are = if others.len() == 1 { "is" } else { "are" };
+    let others = (!others.is_empty())
+        .then(|| format!("{} {are} told to follow {target}", others.join(", ")));
+    others.into_iter().chain([match old_follows {
+        true => format!("{old} follows {target}, and its clients are disconnected, so that they look for the new master"),
+        false => format!("{old} is made a replica of {target} when it is back"),
+    }])
+}
+
+/// Who asked, to be appended to a sentence.
+fn by(change: &RequestedChange) -> String {
+    change.by.as_ref().map(|name| format!(" by {name}")).unwrap_or_default()
+}
+
+/// `objection` says what speaks against a replica that the election allows.
+fn no_successor<T>(
+    election: &Election,
+    objection: impl Fn(&Addr) -> Option<String>,
+) -> Result<T, Refusal> {
+    refused(match election.describe_refusals(objection) {
+        Some(reasons) => format!("no replica can take over: {reasons}"),
+        None => "no other instance of the group is known, so none can take over".to_owned(),
+    })
+}
+
+fn refused<T>(why: String) -> Result<T, Refusal> {
+    Err((RefusalCode::Refused, why))
+}

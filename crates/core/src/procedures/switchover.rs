@@ -1,0 +1,322 @@
+//! Replacing a healthy master: pause its writes, wait until the candidate has everything, demote the old master, promote
+//! the candidate.
+//!
+//! The demotion comes first and is the fence: from then on no server accepts writes until the candidate does. The pause
+//! only bridges the time, so that clients wait instead of being refused, and so that the candidate can catch up. Before the
+//! demotion is sent, every doubt undoes the switchover. After it the switchover is completed, and undone only when the
+//! candidate certainly did not become the master. The promotion waits for the reply to the demotion, since two connections
+//! are read in any order.
+//!
+//! What is decided is in the record ([`Phase`]). The next leader finds out the rest again: it repeats the pause, and reads
+//! the roles before it changes one.
+
+use std::time::Duration;
+
+use crate::action::Command;
+use crate::addr::Addr;
+use crate::event::CommandResult;
+use crate::knowledge::See;
+use crate::mutation::Mutation;
+use crate::plan::commands::{Owner, Sent, SwitchStep};
+use crate::plan::{Orders, Plan};
+use crate::record::{GroupEntry, Outcome, Phase, Saga};
+use crate::time::Time;
+
+mod catch_up;
+mod takeover;
+mod undo;
+
+use catch_up::WritePause;
+
+/// How often the pause between two attempts to give the old master its clients back doubles: 50 ms become 1.6 s.
+const UNDO_DOUBLINGS_MAX: u32 = 5;
+
+/// The replacement of a healthy master. Its state lasts through all its proposals.
+#[derive(Debug, Default)]
+pub(crate) struct Switchover {
+    /// The epoch that this leader decided, so that no other node has sent anything in it.
+    decided_here: Option<u64>,
+    open: Option<Box<Switching>>,
+}
+
+impl Switchover {
+    /// The record has a new epoch, which this leader or another one decided.
+    pub(crate) fn decided(&mut self, epoch: u64, here: bool) {
+        self.decided_here = here.then_some(epoch);
+    }
+
+    /// The record has no open change any more.
+    pub(crate) fn end(&mut self, orders: &mut Orders) {
+        self.open = None;
+        orders.commands.forget(is_ours);
+    }
+
+    /// When it has to look again without an event; `None` if no switchover is open.
+    pub(crate) fn timeout(&self) -> Option<Time> {
+        self.open.as_ref().map(|switching| switching.wake)
+    }
+
+    /// Continues an open switchover, including one that another leader began.
+    pub(crate) fn look(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
+        let see = plan.see;
+        let epoch = see.record.epoch;
+        self.open.take_if(|switching| switching.epoch != epoch);
+        let switching = self.open.get_or_insert_with(|| {
+            plan.commands.forget(is_ours);
+            Box::new(Switching::new(see, saga, self.decided_here == Some(epoch)))
+        });
+        if let Some(sent) = plan.take_overdue(is_ours) {
+            switching.command_ended(
+                plan,
+                &sent,
+                &CommandResult::Unknown("the command did not finish".to_owned()),
+            );
+        }
+        match saga.phase {
+            // First wait for the result of the pending command.
+            _ if plan.commands.sent_at(is_ours).is_some() => {}
+            Phase::Decided => switching.pause(plan, &saga.target),
+            Phase::Demoting => switching.demote(plan, &saga.target),
+            Phase::Promoted => switching.release(plan, &saga.history.old_master),
+            Phase::Undoing => switching.undo(plan),
+        }
+        if switching.epoch != epoch {
+            // It is undone under a new epoch. If that proposal is lost, the results of the commands have to be read again.
+            self.decided_here = None;
+        }
+        let heartbeat = see.now + see.policy.promote_timeout / 10;
+        switching.wake = if switching.retry_at > see.now {
+            heartbeat.min(switching.retry_at)
+        } else {
+            heartbeat
+        };
+    }
+
+    /// A command of the switchover ended.
+    pub(crate) fn command_ended(
+        &mut self,
+        plan: &mut Plan<'_>,
+        sent: &Sent,
+        result: &CommandResult,
+    ) {
+        if let Some(switching) = &mut self.open {
+            switching.command_ended(plan, sent, result);
+        }
+    }
+}
+
+/// What the leader that drives a switchover knows of it.
+#[derive(Debug, Default)]
+struct Switching {
+    epoch: u64,
+    /// Decided here, under this leadership, so that no other node sent anything.
+    mine: bool,
+    /// Roles that were read before this time are ignored.
+    since: Time,
+    /// When the pause must be over.
+    deadline: Time,
+    /// Nothing is sent before this moment, after something did not work.
+    retry_at: Time,
+    /// The number of consecutive failed commands to put the old master back into service.
+    failures: u32,
+    /// When to look again without a new event.
+    wake: Time,
+    pause: WritePause,
+    /// Why it is undone.
+    abort_reason: Option<String>,
+    /// Since when the demotion may have happened. Only a role that was read later tells.
+    demotion_unknown: Option<Time>,
+    /// The time and offset at which the old master was demoted.
+    demoted: Option<(Time, u64)>,
+    /// Since when the promotion may have happened.
+    promotion_unknown: Option<Time>,
+    /// A promotion of the candidate may still happen.
+    may_promote: bool,
+    /// The old master was made a master again.
+    restored: bool,
+}
+
+impl Switching {
+    fn new(see: &See<'_>, saga: &Saga, mine: bool) -> Self {
+        // The record's times may be from another leader's clock, so only their difference is used.
+        let span = saga.deadline.map_or(Duration::ZERO, |at| at.since(saga.history.started_at));
+        Self {
+            epoch: see.record.epoch,
+            mine,
+            since: see.now,
+            deadline: see.now + span.saturating_sub(see.record.saga_age(see.now)),
+            may_promote: !mine,
+            ..Self::default()
+        }
+    }
+
+    /// Marks the switchover to be undone. The first reason is kept.
+    fn abort(&mut self, why: String) {
+        self.abort_reason.get_or_insert(why);
+    }
+
+    /// Keeps this state valid when the undoing takes a new epoch.
+    fn continue_under(&mut self, epoch: u64) {
+        self.epoch = epoch;
+    }
+
+    /// Writes are paused and the candidate is waited for; nothing else was changed.
+    fn pause(&mut self, plan: &mut Plan<'_>, target: &Addr) {
+        let see = plan.see;
+        if self.abort_reason.is_none() && see.now < self.retry_at {
+            return;
+        }
+        match self.catch_up(plan, target) {
+            Ok(false) => {}
+            Ok(true) => {
+                let saga = plan.saga().map(|saga| Saga { phase: Phase::Demoting, ..saga });
+                let what = format!("{} is demoted for {target}", see.record.master);
+                plan.propose(what, GroupEntry { saga, ..see.record.draft() }, None);
+            }
+            Err(why) => {
+                self.abort(why);
+                if self.ensure_released(plan) {
+                    self.close(plan, Outcome::Undone);
+                }
+            }
+        }
+    }
+
+    /// Demotes the old master, and when that is known promotes the candidate.
+    fn demote(&mut self, plan: &mut Plan<'_>, target: &Addr) {
+        let see = plan.see;
+        if let Some(why) = self.abort_reason.clone() {
+            return self.begin_undoing(plan, target, why);
+        }
+        if see.now < self.retry_at {
+            return;
+        }
+        // This leader or another one may have promoted it already.
+        if let Some(since) = self.promotion_unknown.or((!self.mine).then_some(self.since)) {
+            match plan.read(target, since) {
+                Some(facts) if facts.takes_writes() => return self.take_over(plan, target, facts),
+                // The candidate was still a replica after the command, so resending is safe and necessary.
+                Some(_) if self.promotion_unknown.take().is_some() => return self.retry_soon(see),
+                Some(_) => {}
+                None if is_gone(see, target) => {
+                    let why =
+                        format!("{target} became unreachable before it reported to be the master");
+                    return self.begin_undoing(plan, target, why);
+                }
+                None => return,
+            }
+        }
+        if self.confirm_demotion(plan) {
+            self.promote(plan, target);
+        } else if self.may_demote(see) {
+            match self.catch_up(plan, target) {
+                Ok(false) => {}
+                Ok(true) => send_demotion(plan, target),
+                Err(why) => self.begin_undoing(plan, target, why),
+            }
+        }
+    }
+
+    /// No demotion is sent while the role of the old master is unknown.
+    fn may_demote(&self, see: &See<'_>) -> bool {
+        self.demotion_unknown.is_none() && see.now >= self.retry_at
+    }
+
+    fn retry_soon(&mut self, see: &See<'_>) {
+        self.retry_at = see.now + see.policy.corroboration_interval * 10;
+    }
+
+    /// Whether the old master has certainly stopped accepting writes. Reads its role after a demotion with an unknown
+    /// outcome, or one that another leader may have sent.
+    fn confirm_demotion(&mut self, plan: &mut Plan<'_>) -> bool {
+        let see = plan.see;
+        if see.policy.has(Mutation::SwitchoverUnfenced) {
+            self.demoted.get_or_insert((see.now, self.pause.offset()));
+        }
+        let since = self.demotion_unknown.or((!self.mine).then_some(self.since));
+        let Some(since) = since.filter(|_| self.demoted.is_none()) else {
+            return self.demoted.is_some();
+        };
+        match plan.read(&see.record.master, since) {
+            Some(facts) if !facts.takes_writes() => self.note_demoted(plan, facts.offset),
+            Some(_) if self.demotion_unknown.take().is_some() => self.retry_soon(see),
+            Some(_) => {}
+            None => {
+                self.demotion_unknown = Some(since);
+                let Some(seen) = see.sees_dead() else { return false };
+                let votes = plan.count_votes(seen.sign);
+                self.retry_at = votes.again_at.unwrap_or(self.retry_at);
+                // The old master is dead, demoted or not. The candidate caught up with it while writes were paused.
+                self.demoted = votes.missing.is_none().then_some((see.now, self.pause.offset()));
+            }
+        }
+        self.demoted.is_some()
+    }
+
+    fn note_demoted(&mut self, plan: &mut Plan<'_>, offset: u64) {
+        plan.step("demoted", &plan.see.record.master, Some(format!("at offset {offset}")));
+        self.demoted = Some((plan.see.now, offset));
+    }
+
+    fn command_ended(&mut self, plan: &mut Plan<'_>, sent: &Sent, result: &CommandResult) {
+        use CommandResult::{Done, NotSent, Refused, Unknown};
+        use SwitchStep::{Demote, Pause, Promote, Restore, Unpause};
+        let Sent { to: addr, owner: Owner::Switchover(step), .. } = sent else { return };
+        let (now, pause) = (plan.see.now, plan.see.policy.corroboration_interval * 50);
+        match (step, result) {
+            (Pause, _) => self.pause_ended(plan, addr, result),
+            (Demote, Done { facts, .. }) if !facts.takes_writes() => {
+                self.note_demoted(plan, facts.offset);
+            }
+            (Demote, Done { .. } | Unknown(_)) => self.demotion_unknown = Some(now),
+            (Demote, Refused(why)) => self.abort(format!("{addr} could not be demoted: {why}")),
+            (Promote, Done { warnings, .. }) => {
+                // Use the role that was read with the command, unless this node was paused since.
+                let since = sent.at.max(now - plan.see.policy.testimony_age_max);
+                (self.promotion_unknown, self.may_promote) = (Some(since), true);
+                plan.pass_on(addr, warnings);
+            }
+            (Promote, Unknown(_)) => (self.promotion_unknown, self.may_promote) = (Some(now), true),
+            (Promote, Refused(why)) => self.abort(format!("{addr} could not be promoted: {why}")),
+            (Demote | Promote, NotSent(_)) => {}
+            (Restore, Done { facts, .. }) if facts.takes_writes() => {
+                (self.restored, self.failures) = (true, 0);
+            }
+            (Unpause, Done { .. }) => {
+                self.pause.note_released();
+                plan.step("write_resumed", addr, None);
+            }
+            (Restore | Unpause, _) => {
+                // Writes wait, so the first attempts follow each other quickly. Later ones need longer pauses.
+                self.retry_at = now + pause * 2_u32.pow(self.failures.min(UNDO_DOUBLINGS_MAX));
+                self.failures += 1;
+            }
+        }
+        if let (Pause | Demote | Promote, NotSent(_)) = (step, result) {
+            self.retry_at = now + pause;
+        }
+    }
+}
+
+fn is_ours(owner: Owner) -> bool {
+    matches!(owner, Owner::Switchover(_))
+}
+
+/// Sends a command to the old master.
+fn order(plan: &mut Plan<'_>, step: SwitchStep, command: Command) {
+    plan.command(&plan.see.record.master, command, Owner::Switchover(step));
+}
+
+fn send_demotion(plan: &mut Plan<'_>, target: &Addr) {
+    let (master, master_run_id) = (target.clone(), plan.see.run_id_of(target));
+    order(plan, SwitchStep::Demote, Command::Demote { master, master_run_id });
+}
+
+fn ask_soon(plan: &mut Plan<'_>, addr: &Addr) {
+    plan.ask_at(addr, plan.see.now + plan.see.policy.corroboration_interval, plan.see.now);
+}
+
+/// Whether an instance is down for this node.
+fn is_gone(see: &See<'_>, addr: &Addr) -> bool {
+    see.watches.get(addr).is_none_or(|watch| watch.death().is_some())
+}

@@ -1,0 +1,54 @@
+//! After the demotion: promotes the candidate, or establishes that it was not promoted.
+
+use super::{Switching, ask_soon, is_gone, send_demotion};
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::mutation::Mutation;
+use crate::plan::Plan;
+use crate::plan::commands::{Owner, SwitchStep};
+
+impl Switching {
+    /// The old master is a replica: the candidate becomes master, once it has the last byte.
+    pub(super) fn promote(&mut self, plan: &mut Plan<'_>, target: &Addr) {
+        let see = plan.see;
+        let Some((since, offset)) = self.demoted else { return };
+        let (elected, timeout) = (see.record.target_process(), see.policy.promote_timeout);
+        let why = match see.watches.facts(target) {
+            None => format!("{target} is not known any more"),
+            Some(facts) if facts.run_id.as_ref() != elected => {
+                format!("{target} restarted, and may have lost its data")
+            }
+            Some(_) if is_gone(see, target) => format!("{target} became unreachable"),
+            Some(facts) if see.now >= since + timeout => format!(
+                "{target} could not be promoted within {} ms (it is at offset {} of {offset})",
+                timeout.as_millis(),
+                facts.offset
+            ),
+            Some(facts) if facts.offset < offset && !see.policy.has(Mutation::SwitchoverRushed) => {
+                return ask_soon(plan, target);
+            }
+            Some(_) => {
+                plan.step("promote_sent", target, None);
+                let promote = see.promote(target, elected.cloned(), Some(offset));
+                return plan.command(target, promote, Owner::Switchover(SwitchStep::Promote));
+            }
+        };
+        self.begin_undoing(plan, target, why);
+    }
+
+    /// Records the candidate as master, as soon as the old master is no longer a master.
+    pub(super) fn take_over(&mut self, plan: &mut Plan<'_>, target: &Addr, facts: &Facts) {
+        let see = plan.see;
+        if facts.run_id.as_ref() != see.record.target_process() {
+            let why = format!("{target} restarted as a master, and may have lost its data");
+            self.begin_undoing(plan, target, why);
+        } else if !self.confirm_demotion(plan) && see.now < self.since + see.policy.promote_timeout
+        {
+            if self.may_demote(see) {
+                send_demotion(plan, target);
+            }
+        } else if let Err(why) = plan.propose_new_master(target, facts) {
+            self.begin_undoing(plan, target, format!("{target} lost data: {why}"));
+        }
+    }
+}
