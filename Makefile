@@ -2,6 +2,7 @@
 
 CARGO ?= cargo
 SEEDS ?= 3000
+LATE_SEEDS ?= 1000
 COVERAGE_SEEDS ?= 400
 # More than there are cores: these tests wait for servers most of the time.
 TEST_THREADS ?= 5
@@ -78,6 +79,7 @@ soak: deps
 # are made on purpose, each of which has to be found.
 sim:
 	$(CARGO) run --release -p failover-sim -- --seeds $(SEEDS) --shrink
+	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(LATE_SEEDS) --late-commits --shrink
 	$(CARGO) test --release -p failover-sim --test mutations
 
 # Which lines of the decisions no modelled run comes to. Slow, and a report only.

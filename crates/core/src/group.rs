@@ -197,6 +197,12 @@ impl Lead {
         if self.failover.awaits_hooks(plan) {
             return None;
         }
+        if see.record.saga.is_some() && plan.proposal.is_unsettled() {
+            // The change may yet be closed, or get another candidate. Only one of the two proposals can be committed.
+            let what = format!("the open change of {} is confirmed", see.name);
+            plan.propose(what, see.record.draft(), None);
+            return None;
+        }
         self.repair.stop_second_masters(plan);
         match &see.record.saga {
             Some(saga) => self.continue_change(plan, saga),

@@ -78,6 +78,8 @@ pub struct Options {
     pub flavor: Option<Flavor>,
     /// Whether rules, priorities and the habits of clients are drawn from the seed.
     pub draw: bool,
+    /// Whether the broker often reports the outcome of a proposal as unknown, and commits it up to 300 ms later.
+    pub late_commits: bool,
     /// A mistake that the driver makes on purpose.
     pub wrong: Option<Wrong>,
     /// A mistake that the core makes on purpose.
@@ -112,6 +114,7 @@ impl Default for Options {
             nodes: None,
             flavor: None,
             draw: true,
+            late_commits: false,
             wrong: None,
             deeds: None,
         }

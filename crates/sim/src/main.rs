@@ -90,8 +90,8 @@ fn options(wish: &SimOptions) -> Options {
         None => (None, None),
     };
     let faults_for = Duration::from_secs(wish.minutes * 60);
-    let (flavor, digest) = (wish.flavor, wish.digests);
-    Options { faults_for, mutation, wrong, flavor, digest, ..Options::default() }
+    let (flavor, digest, late_commits) = (wish.flavor, wish.digests, wish.late_commits);
+    Options { faults_for, mutation, wrong, flavor, digest, late_commits, ..Options::default() }
 }
 
 fn list(say: &mut impl FnMut(&str)) {
@@ -121,8 +121,8 @@ fn replay(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -> Exit
     for line in &outcome.journal {
         say(line);
     }
-    let faults_for = scenario.faults_for;
-    let options = Options { faults_for, mutation: scenario.mutation, ..Options::default() };
+    let Scenario { faults_for, mutation, late_commits, .. } = *scenario;
+    let options = Options { faults_for, mutation, late_commits, ..Options::default() };
     let differs = !scenario.trace.is_empty() && scenario.trace != outcome.trace;
     let code = verdict(&[outcome], &options, shrink, say);
     if differs {

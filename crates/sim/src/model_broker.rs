@@ -17,6 +17,8 @@ use fastrand::Rng;
 const REFUSED_ONE_IN: u32 = 40;
 /// One proposal out of this many takes long.
 const SLOW_ONE_IN: u32 = 30;
+/// With late commits, the node stops waiting for one proposal out of this many.
+const LATE_ONE_IN: u32 = 4;
 /// How long a leader may act after it heard of a majority.
 const LEASE: Duration = Duration::from_millis(262);
 
@@ -29,6 +31,8 @@ pub(crate) struct ModelProposal {
     pub(crate) id: ProposalId,
     pub(crate) token: Token,
     pub(crate) changes: Vec<Change>,
+    /// Its node stopped waiting for it, and does not recognise it when it is committed.
+    pub(crate) is_late: bool,
 }
 
 /// What becomes of a proposal.
@@ -52,10 +56,12 @@ pub(crate) struct ModelBroker {
     last: Time,
     /// If false, proposals can fail.
     reliable: bool,
+    /// Whether proposals can then also be committed after their node was told that their outcome is unknown.
+    late_commits: bool,
 }
 
 impl ModelBroker {
-    pub(crate) fn new(nodes: usize) -> Self {
+    pub(crate) fn new(nodes: usize, late_commits: bool) -> Self {
         Self {
             record: Record::default(),
             log: Vec::new(),
@@ -65,6 +71,7 @@ impl ModelBroker {
             lease_until: Time::ZERO,
             last: Time::ZERO,
             reliable: true,
+            late_commits,
         }
     }
 
@@ -128,9 +135,19 @@ impl ModelBroker {
         self.leader == Some(node) && token == self.token() && (self.alone || now < self.lease_until)
     }
 
+    /// Decides whether the node stops waiting for its next proposal.
+    pub(crate) fn is_next_late(&self, rng: &mut Rng) -> bool {
+        self.late_commits && !self.reliable && rng.u32(..LATE_ONE_IN) == 0
+    }
+
     /// Decides when a proposal ends, and how. Proposals end in their order.
-    pub(crate) fn propose(&mut self, rng: &mut Rng, now: Time) -> (Time, ProposalFate) {
-        let slow = !self.reliable && rng.u32(..SLOW_ONE_IN) == 0;
+    pub(crate) fn propose(
+        &mut self,
+        rng: &mut Rng,
+        now: Time,
+        is_late: bool,
+    ) -> (Time, ProposalFate) {
+        let slow = is_late || !self.reliable && rng.u32(..SLOW_ONE_IN) == 0;
         let micros = if slow { rng.u64(5_000..300_000) } else { rng.u64(10..2_000) };
         let at = (now + Duration::from_micros(micros)).max(self.last + Duration::from_micros(1));
         self.last = at;

@@ -34,6 +34,8 @@ pub struct Scenario {
     pub faults_for: Duration,
     /// The server flavor; Redis by default.
     pub flavor: Flavor,
+    /// See [`Options::late_commits`].
+    pub late_commits: bool,
     /// A mistake that the core makes on purpose.
     pub mutation: Option<Mutation>,
     /// What is done, and when.
@@ -50,6 +52,7 @@ impl Scenario {
             seed: outcome.seed,
             faults_for: options.faults_for,
             flavor: outcome.flavor,
+            late_commits: options.late_commits,
             mutation: options.mutation,
             deeds: outcome.deeds.clone(),
             trace: Vec::new(),
@@ -62,6 +65,7 @@ impl Scenario {
             faults_for: self.faults_for,
             journal,
             flavor: Some(self.flavor),
+            late_commits: self.late_commits,
             mutation: self.mutation,
             deeds: Some(self.deeds.clone()),
             ..Options::default()
@@ -79,6 +83,7 @@ impl Scenario {
             seed: 0,
             faults_for: Duration::ZERO,
             flavor: Flavor::Redis,
+            late_commits: false,
             mutation: None,
             deeds: Vec::new(),
             trace: Vec::new(),
@@ -105,6 +110,7 @@ impl Scenario {
                     scenario.flavor =
                         flavor(rest).ok_or_else(|| wrong("names servers that there are not"))?;
                 }
+                "late-commits" => scenario.late_commits = true,
                 "mutation" => {
                     let named = Mutation::ALL.into_iter().find(|known| known.name() == rest);
                     scenario.mutation =
@@ -134,6 +140,9 @@ impl Scenario {
         let _ = writeln!(text, "seed {}\nseconds {}", self.seed, self.faults_for.as_secs());
         if self.flavor != Flavor::Redis {
             let _ = writeln!(text, "flavor {}", self.flavor.name());
+        }
+        if self.late_commits {
+            text += "late-commits\n";
         }
         if let Some(mutation) = self.mutation {
             let _ = writeln!(text, "mutation {}", mutation.name());
@@ -218,6 +227,7 @@ mod tests {
             seed: 7,
             faults_for: Duration::from_secs(60),
             flavor: Flavor::Ledisdb,
+            late_commits: true,
             mutation: Some(Mutation::Hasty),
             deeds: vec![
                 (Duration::from_micros(6_000_001), Deed::Writes(3)),

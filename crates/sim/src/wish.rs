@@ -5,8 +5,8 @@ use failover_core::mutation::Mutation;
 use failover_sim::{Wrong, cores, scenario};
 
 pub(crate) const USAGE: &str = "\
-usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--mutation NAME] [--shrink]
-       failover-sim --seeds N [--from N] [--minutes M] [--jobs N] [--flavor NAME] [--mutation NAME] [--shrink] [--digests]
+usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--mutation NAME] [--shrink]
+       failover-sim --seeds N [--from N] [--jobs N] [--digests], and the flags of --seed
        failover-sim --scenario FILE [--shrink]
        failover-sim --journal FILE
        failover-sim --list
@@ -19,6 +19,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--mutation NAME] [--
   --minutes M      virtual minutes with faults, per seed (default 10)
   --jobs N         seeds at the same time (default: all cores)
   --flavor NAME    the kind of servers: redis or ledisdb (default: drawn from the seed)
+  --late-commits   the broker often reports an outcome as unknown, and commits the proposal later
   --mutation NAME  make this mistake on purpose
   --digests        print one number for each seed: equal numbers of two builds mean equal decisions
   --shrink         print what fails as a scenario file with as little in it as possible
@@ -33,6 +34,7 @@ pub(crate) struct SimOptions {
     pub(crate) mistake: Option<Mistake>,
     pub(crate) shrink: bool,
     pub(crate) digests: bool,
+    pub(crate) late_commits: bool,
 }
 
 #[derive(Debug)]
@@ -57,6 +59,7 @@ pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions,
     let (mut seed, mut seeds, mut from, mut minutes, mut jobs) = (None, None, None, None, None);
     let (mut scenario, mut journal, mut mistake, mut flavor) = (None, None, None, None);
     let (mut list, mut help, mut shrink, mut digests) = (false, false, false, false);
+    let mut late_commits = false;
     while let Some(arg) = args.next() {
         let (flag, value) = match arg.split_once('=') {
             Some((flag, value)) => (flag.to_owned(), Some(value.to_owned())),
@@ -77,6 +80,10 @@ pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions,
             }
             "--digests" => {
                 digests = true;
+                continue;
+            }
+            "--late-commits" => {
+                late_commits = true;
                 continue;
             }
             "--scenario" | "--journal" | "--mutation" | "--flavor" => {
@@ -131,7 +138,7 @@ pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions,
             );
         }
     };
-    Ok(SimOptions { what, minutes, flavor, mistake, shrink, digests })
+    Ok(SimOptions { what, minutes, flavor, mistake, shrink, digests, late_commits })
 }
 
 fn flavor_of(name: &str) -> Result<Flavor, String> {

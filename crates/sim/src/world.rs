@@ -260,7 +260,7 @@ impl World {
             servers,
             strangers: Strangers::draw(seed, flavor, options.draw),
             role_name: RoleName::draw(seed, options.draw),
-            broker: ModelBroker::new(nodes.len()),
+            broker: ModelBroker::new(nodes.len(), options.late_commits),
             recorded: None,
             nodes,
             stuck: Vec::new(),

@@ -18,6 +18,20 @@ fn three_hundred_seeds_hold() {
     });
 }
 
+/// In seeds 25 and 113 the leader closes a change with an unknown outcome, and must not command a server for it again.
+#[test]
+fn seeds_hold_when_proposals_are_committed_after_their_outcome_was_unknown() {
+    let options = Options { late_commits: true, ..Options::default() };
+    let seeds: Vec<u64> = (0..40).chain([113]).collect();
+    on_all_cores(&seeds, |seed| {
+        assert_eq!(
+            run(*seed, &options).violation,
+            None,
+            "failover-sim --late-commits --seed {seed}"
+        );
+    });
+}
+
 #[test]
 fn a_seed_is_the_whole_run() {
     let options = Options { journal: true, ..short() };

@@ -47,8 +47,7 @@ impl Group {
         if entry.master != before.master && !ctx.rushes {
             self.knowledge.watches.ask(&entry.master, ctx.now, ctx.now);
         }
-        // The pending proposal was either this commit, or has an outdated revision and will never be committed.
-        self.orders.proposal.end();
+        self.orders.proposal.settle();
         if entry.status == Status::Active && before.status != Status::Active {
             self.lead.failover.release();
         }
@@ -90,9 +89,10 @@ impl Group {
         if self.orders.proposal.id() != Some(id) {
             return;
         }
-        self.orders.proposal.end();
+        let may_be_committed = lost == Uncommitted::Possibly;
+        self.orders.proposal.lost(may_be_committed);
         let see = self.knowledge.see(ctx);
-        self.lead.request.proposal_lost(&see, &mut self.orders, lost == Uncommitted::Possibly, why);
+        self.lead.request.proposal_lost(&see, &mut self.orders, may_be_committed, why);
         let why = match lost {
             Uncommitted::Certainly => format!("a decision was not committed: {why}"),
             Uncommitted::Possibly => {

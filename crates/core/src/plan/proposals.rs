@@ -11,18 +11,33 @@ use crate::mutation::Mutation;
 use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Phase, Saga};
 use crate::time::millis;
 
-/// The proposal whose outcome is awaited, if there is one.
+/// The proposals that may still replace the present revision.
 #[derive(Debug, Default)]
-pub(crate) struct Proposal(Option<u64>);
+pub(crate) struct Proposal {
+    /// The one whose outcome is awaited.
+    awaited: Option<u64>,
+    /// The broker gave up an earlier one without knowing its outcome.
+    is_unsettled: bool,
+}
 
 impl Proposal {
     pub(crate) fn id(&self) -> Option<u64> {
-        self.0
+        self.awaited
     }
 
-    /// It was committed, or it is not awaited any longer.
-    pub(crate) fn end(&mut self) {
-        self.0 = None;
+    pub(crate) fn is_unsettled(&self) -> bool {
+        self.is_unsettled
+    }
+
+    /// It is not awaited any longer, although it `may_be_committed` yet.
+    pub(crate) fn lost(&mut self, may_be_committed: bool) {
+        self.awaited = None;
+        self.is_unsettled |= may_be_committed;
+    }
+
+    /// The record has a new revision. Each proposal was either this commit, or is outdated and will never be committed.
+    pub(crate) fn settle(&mut self) {
+        *self = Self::default();
     }
 }
 
@@ -50,7 +65,7 @@ impl Plan<'_> {
         history: Option<HistoryEntry>,
     ) {
         let (id, token) = (self.take_id(), self.token);
-        self.proposal.0 = Some(id);
+        self.proposal.awaited = Some(id);
         let (group, expect) = (self.see.name.clone(), self.see.record.revision());
         let id = ProposalId::Group(group.clone(), id);
         let (entry, history) = (entry.map(Arc::new), history.map(Arc::new));

@@ -131,6 +131,32 @@ fn a_decision_of_unknown_fate_does_no_harm_when_it_is_committed_after_all() {
 }
 
 #[test]
+fn a_candidate_that_may_have_been_replaced_in_the_record_is_not_promoted() {
+    for is_committed_late in [true, false] {
+        let mut desk = Desk::new();
+        desk.decided_elsewhere();
+        let (.., id) = desk.commands.pop().expect("the first candidate is told");
+        desk.slow = true;
+        let result = CommandResult::Refused("not now".to_owned());
+        desk.handle(Event::Commanded { group: group(), id, result });
+        let (id, next_candidate) = desk.proposed.pop().expect("the other replica is proposed");
+        desk.handle(Event::Unsettled { id, why: "no agreement in time".to_owned() });
+        desk.pass(1_500);
+        desk.testify("b", 1, desk.now, Some(Death::Refusing));
+        assert_eq!(desk.promotions(), Vec::<u16>::new(), "the record may name the other one");
+
+        let (id, unchanged) = desk.proposed.pop().expect("a proposal settles it");
+        if is_committed_late {
+            desk.handle(Event::Committed { id: None, changes: next_candidate });
+        }
+        desk.handle(Event::Committed { id: Some(id), changes: unchanged });
+        desk.pass(10);
+        desk.testify("b", 1, desk.now, Some(Death::Refusing));
+        assert_eq!(desk.promotions(), [if is_committed_late { OTHER } else { REPLICA }]);
+    }
+}
+
+#[test]
 fn a_request_of_unknown_fate_is_answered_as_such() {
     let mut desk = Desk::new();
     desk.slow = true;

@@ -124,8 +124,8 @@ impl World {
         if let Some(record) = record {
             self.tell(node, Event::Restored(record));
         }
-        for ModelProposal { node: by, life, id, changes, .. } in missing {
-            let own = by == node && life == self.nodes[node].life;
+        for ModelProposal { node: by, life, id, changes, is_late, .. } in missing {
+            let own = by == node && life == self.nodes[node].life && !is_late;
             self.tell(node, Event::Committed { id: own.then_some(id), changes });
         }
     }
@@ -224,9 +224,20 @@ impl World {
         changes: Vec<failover_core::record::Change>,
     ) {
         self.observe(&Seen::Proposed { changes: &changes });
-        let (at, fate) = self.broker.propose(&mut self.rng, self.now);
+        let is_late = self.broker.is_next_late(&mut self.rng);
+        let (at, fate) = self.broker.propose(&mut self.rng, self.now, is_late);
         let life = self.nodes[node].life;
-        let proposal = ModelProposal { node, life, id, token, changes };
+        if is_late {
+            let event = Event::Unsettled {
+                id: id.clone(),
+                why: "there was no agreement in time".to_owned(),
+            };
+            self.after(
+                Duration::from_millis(1),
+                Happening::At { node, life, what: ForNode::Tell(event) },
+            );
+        }
+        let proposal = ModelProposal { node, life, id, token, changes, is_late };
         self.at(at, Happening::Settle { proposal, fate });
     }
 
