@@ -30,7 +30,7 @@ use crate::plan::commands::Owner;
 use crate::plan::{Orders, Plan};
 use crate::policy::Policy;
 use crate::procedures::failover::Failover;
-use crate::procedures::fencing::Fencing;
+use crate::procedures::fencing::Fences;
 use crate::procedures::learn::{Learning, register};
 use crate::procedures::pause::Pause;
 use crate::procedures::repair::Repair;
@@ -87,7 +87,7 @@ struct Lead {
     // These keep their state through proposals.
     switchover: Switchover,
     request: OpenRequest,
-    fencing: Fencing,
+    fencing: Fences,
     pause: Pause,
     learning: Learning,
     replicas: ReplicaReports,
@@ -245,7 +245,8 @@ impl Lead {
         self.turn_to(plan, Owner::Failover);
         if !see.record.confirmed {
             register(plan);
-            return Some("the master has never reported to be a master, so the members of the group are unknown".to_owned());
+            let why = "the master has never reported to be a master, so the members of the group are unknown";
+            return Some(why.to_owned());
         }
         if self.request.look(plan) {
             match self.request.timeout() {

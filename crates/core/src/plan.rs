@@ -23,7 +23,7 @@ mod votes;
 
 use commands::Commands;
 use copies::CopyOrders;
-use proposals::Proposal;
+use proposals::OpenProposal;
 use steps::Steps;
 use votes::OpenQuestions;
 
@@ -40,7 +40,7 @@ pub(crate) struct Orders {
     /// Until when nothing at all is proposed or commanded, and why: a proposal was not committed, or a command not sent.
     blocked: Option<(Time, String)>,
     /// The proposal that is with the broker.
-    pub(crate) proposal: Proposal,
+    pub(crate) proposal: OpenProposal,
     /// The commands that are with the servers.
     pub(crate) commands: Commands,
     /// The questions that are with the other voters.
@@ -55,7 +55,7 @@ impl Orders {
     /// Stops waiting for what was ordered under the previous leadership.
     pub(crate) fn begin_term(&mut self) {
         self.blocked = None;
-        self.proposal = Proposal::default();
+        self.proposal = OpenProposal::default();
         self.commands.begin_term();
         self.voters = OpenQuestions::default();
         self.copies = CopyOrders::default();

@@ -116,7 +116,7 @@ pub(crate) fn action(action: &Action) -> String {
             Command::Promote { .. } => format!("-> {addr} command {id}: promote"),
             Command::Follow { master, .. } => format!("-> {addr} command {id}: follow {master}"),
             Command::Part => format!("-> {addr} command {id}: follow nobody"),
-            Command::Relink => format!("-> {addr} command {id}: connect to your master anew"),
+            Command::Relink => format!("-> {addr} command {id}: reconnect to your master"),
             Command::Snapshot => format!("-> {addr} command {id}: make a new copy of all data"),
             Command::Demote { master, .. } => format!("-> {addr} command {id}: demote to {master}"),
             Command::Pause { ms } => format!("-> {addr} command {id}: pause writes for {ms} ms"),

@@ -9,7 +9,7 @@ use crate::event::{CommandId, CommandResult};
 use crate::knowledge::{Knowledge, See};
 use crate::plan::commands::{Owner, Sent};
 use crate::plan::{Orders, Plan};
-use crate::procedures::fencing::Fencing;
+use crate::procedures::fencing::Fences;
 use crate::time::{Time, first};
 
 impl Lead {
@@ -122,7 +122,7 @@ impl Group {
             lead.repair.timeout(),
             lead.switchover.timeout().filter(|_| lead.is_idle(orders)),
             lead.request.timeout(),
-            Fencing::timeout(policy, orders),
+            Fences::timeout(policy, orders),
         ])
     }
 

@@ -6,7 +6,7 @@ use super::See;
 use super::conclusion::Dissent;
 use super::context::Context;
 use super::diagnosis::Diagnosis;
-use super::elect::{Drawback, IN_CLUSTER_MODE, drawbacks, judge, size};
+use super::elect::{IN_CLUSTER_MODE, describe_drawbacks, judge, size};
 use super::identity::same_process;
 use super::reign::Restarted;
 use crate::addr::Addr;
@@ -145,7 +145,8 @@ impl See<'_> {
             Some(until) if self.now < sign + self.policy.max_down_time => {
                 found(Diagnosis::Flapping, move || {
                     format!(
-                        "{}; the master was replaced too often, so until {until} a dead master is only replaced after max_down_time",
+                        "{}; the master was replaced too often, so until {until} a dead master is only replaced after \
+                         max_down_time",
                         words()
                     )
                 })
@@ -327,10 +328,8 @@ impl See<'_> {
         let contest = self.contest_since_trouble();
         for (addr, _) in self.others() {
             let Ok(facts) = judge(&contest, addr) else { continue };
-            let against: Vec<String> =
-                drawbacks(&contest, addr, facts).iter().map(Drawback::describe).collect();
-            if !against.is_empty() {
-                reason = format!("{reason}; {addr} {}", against.join(", and "));
+            if let Some(poor) = describe_drawbacks(&contest, addr, facts) {
+                reason = format!("{reason}; {poor}");
             }
         }
         let down = self.others().filter(|(_, watch)| watch.state() == State::Down);

@@ -18,12 +18,12 @@ use crate::view::{NodeView, State};
 #[derive(Debug)]
 pub(crate) struct Term {
     since: Time,
-    reports: BTreeMap<NodeId, Report>,
+    reports: BTreeMap<NodeId, PeerReport>,
 }
 
 /// The last answer of one node.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct PeerReport {
     pub(crate) asked_at: Time,
     pub(crate) answered_at: Time,
     /// The master that it had in its record.
@@ -63,7 +63,7 @@ impl Term {
             (sight.addr.clone(), sight)
         });
         let (master, sees_dead, sights) = (said.master, said.dead.is_some(), sights.collect());
-        let report = Report { asked_at, answered_at: now, master, sees_dead, sights };
+        let report = PeerReport { asked_at, answered_at: now, master, sees_dead, sights };
         let is_news = self.report(&node).is_none_or(|before| !before.shows_the_same(&report));
         self.reports.insert(node, report);
         is_news
@@ -86,7 +86,7 @@ impl Term {
         self.reports.retain(|node, _| voters.contains(node));
     }
 
-    pub(crate) fn report(&self, node: &NodeId) -> Option<&Report> {
+    pub(crate) fn report(&self, node: &NodeId) -> Option<&PeerReport> {
         self.reports.get(node)
     }
 
@@ -115,7 +115,7 @@ impl Term {
     }
 }
 
-impl Report {
+impl PeerReport {
     fn shows_the_same(&self, other: &Self) -> bool {
         let shown = |sight: &Sight| (sight.addr.clone(), sight.state, sight.how);
         self.sights.values().map(shown).eq(other.sights.values().map(shown))

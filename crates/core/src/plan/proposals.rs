@@ -13,14 +13,14 @@ use crate::time::millis;
 
 /// The proposals that may still replace the present revision.
 #[derive(Debug, Default)]
-pub(crate) struct Proposal {
+pub(crate) struct OpenProposal {
     /// The one whose outcome is awaited.
     awaited: Option<u64>,
     /// The broker gave up an earlier one without knowing its outcome.
     is_unsettled: bool,
 }
 
-impl Proposal {
+impl OpenProposal {
     pub(crate) fn id(&self) -> Option<u64> {
         self.awaited
     }

@@ -8,7 +8,7 @@ use super::Plan;
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::knowledge::See;
-use crate::knowledge::term::Report;
+use crate::knowledge::term::PeerReport;
 use crate::mutation::Mutation;
 use crate::node::NodeId;
 use crate::time::{Time, first};
@@ -16,10 +16,10 @@ use crate::watch::Death;
 
 /// The voters that have not answered yet.
 #[derive(Debug, Default)]
-pub(crate) struct OpenQuestions(BTreeMap<NodeId, Asked>);
+pub(crate) struct OpenQuestions(BTreeMap<NodeId, OpenQuestion>);
 
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct OpenQuestion {
     first: Time,
     last: Time,
 }
@@ -58,13 +58,13 @@ impl See<'_> {
     }
 
     /// The report of a node, if it was asked at `since` or later and is still fresh.
-    fn report_since(&self, node: &NodeId, since: Time) -> Option<&Report> {
+    fn report_since(&self, node: &NodeId, since: Time) -> Option<&PeerReport> {
         let report = self.term.report(node)?;
         (report.asked_at >= since && report.is_fresh(self.now, &self.policy)).then_some(report)
     }
 
     /// The report of a node, if it is a vote against the master since `sign`.
-    fn vote_of(&self, node: &NodeId, sign: Time) -> Option<&Report> {
+    fn vote_of(&self, node: &NodeId, sign: Time) -> Option<&PeerReport> {
         let report = self.report_since(node, Time::ZERO)?;
         report.says_dead(&self.record.master, sign, &self.policy).then_some(report)
     }
@@ -111,7 +111,7 @@ impl Plan<'_> {
     pub(crate) fn renew_old_votes(&mut self, death: Death, sign: Time) -> Option<Time> {
         let (see, policy) = (self.see, &self.see.policy);
         let quorum = policy.quorum_of(see.ctx.voters.len()).ok()?;
-        let is_old = |vote: &Report| {
+        let is_old = |vote: &PeerReport| {
             let since = if death == Death::Refusing { vote.answered_at } else { vote.asked_at };
             see.now.since(since) > policy.vote_age_max && !policy.has(Mutation::StaleVotes)
         };
@@ -190,7 +190,8 @@ impl Plan<'_> {
 
     fn ask_voter(&mut self, node: &NodeId) {
         let (now, group, token) = (self.see.now, self.see.name.clone(), self.token);
-        self.voters.0.entry(node.clone()).or_insert(Asked { first: now, last: now }).last = now;
+        self.voters.0.entry(node.clone()).or_insert(OpenQuestion { first: now, last: now }).last =
+            now;
         self.push(Action::AskPeer { node: node.clone(), group, token });
     }
 }

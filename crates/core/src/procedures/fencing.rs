@@ -32,14 +32,14 @@ const NEVER_ENOUGH: u32 = 1_000_000;
 
 /// The fences of one group. They are set beside the other procedures, one command at a time.
 #[derive(Debug, Default)]
-pub(crate) struct Fencing {
+pub(crate) struct Fences {
     /// When each instance may get its setting again.
     retries: Retries,
     /// The restoring of the settings before the group is removed.
     removal: Removal,
 }
 
-impl Fencing {
+impl Fences {
     /// Brings the instances' settings to what they should be.
     pub(crate) fn look(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;

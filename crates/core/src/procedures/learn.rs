@@ -70,10 +70,11 @@ fn learn_from_master(see: &See<'_>, entry: &mut GroupEntry) -> bool {
     // The history of a master that may have lost its data is not recorded until that is settled.
     if see.restart_in_doubt().is_none() {
         entry.master_run_id.clone_from(&facts.run_id);
+        // A replica's later report of the history that it replicates takes precedence.
         if let Some(id) = &facts.replication_id
             && entry.lineage.first() != Some(id)
-            // A replica's later report of the history that it replicates takes precedence.
-            && (!entry.lineage.contains(id) || newest_since(entry, &see.watches) <= Some(facts.asked_at))
+            && (!entry.lineage.contains(id)
+                || newest_since(entry, &see.watches) <= Some(facts.asked_at))
         {
             entry.begin_history(id);
         }

@@ -36,17 +36,16 @@ impl Pause {
     /// Ends the pause when its time is over, and follows what another program does until then. Returns whether it is busy
     /// with either.
     pub(crate) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
-        match plan.see.record.status {
-            Status::Paused { until, others_act, .. }
-                if until.is_none_or(|until| until > plan.see.now) =>
-            {
-                others_act && adopt_meanwhile(plan).is_some()
+        if let Status::Paused { until, others_act, .. } = plan.see.record.status
+            && until.is_none_or(|until| until > plan.see.now)
+        {
+            if others_act {
+                adopt_meanwhile(plan);
             }
-            Status::Paused { .. } | Status::Resuming | Status::Active | Status::Halted { .. } => {
-                self.end(plan);
-                true
-            }
+            return plan.is_proposing();
         }
+        self.end(plan);
+        true
     }
 
     /// Reads the current role of all instances, and then activates the group with its current master.
@@ -67,18 +66,18 @@ impl Pause {
     }
 }
 
-/// Adopts a master that another program made, when it has been one for a while. `None` if there is none yet.
-fn adopt_meanwhile(plan: &mut Plan<'_>) -> Option<()> {
+/// Adopts a master that another program made, when it has been one for a while.
+fn adopt_meanwhile(plan: &mut Plan<'_>) {
     let see = plan.see;
     let masters = see.others().filter(|(_, watch)| watch.takes_writes());
-    let since = masters.map(|(_, watch)| watch.standing_since()).max()?;
+    let Some(since) = masters.map(|(_, watch)| watch.standing_since()).max() else { return };
     let due = since.max(see.term.since()) + see.policy.check_interval;
     if see.now < due {
         plan.wake_at(due);
-        return None;
+    } else if plan.read_all(due)
+        && let Some(master) = see.made_by_hand(due)
+    {
+        let (entry, history) = see.adopt(master, see.conclusion.diagnosis());
+        plan.propose(format!("{master} is the master during the pause"), entry, Some(history));
     }
-    let master = plan.read_all(due).then(|| see.made_by_hand(due))??;
-    let (entry, history) = see.adopt(master, see.conclusion.diagnosis());
-    plan.propose(format!("{master} is the master during the pause"), entry, Some(history));
-    Some(())
 }

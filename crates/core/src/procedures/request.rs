@@ -14,7 +14,7 @@ use crate::watch::Watch;
 
 mod draft;
 
-use draft::{Draft, draft_failover, draft_switchover};
+use draft::{ChangeDraft, draft_failover, draft_switchover};
 
 /// The requested operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,10 +38,10 @@ pub(crate) struct RequestedChange {
 
 /// The request that a client waits for, if there is one.
 #[derive(Debug, Default)]
-pub(crate) struct OpenRequest(Option<Box<Pending>>);
+pub(crate) struct OpenRequest(Option<Box<PendingRequest>>);
 
 #[derive(Debug)]
-struct Pending {
+struct PendingRequest {
     id: RequestId,
     change: RequestedChange,
     asked: Time,
@@ -73,8 +73,13 @@ impl OpenRequest {
             orders.push(Action::Answer { id, answer: Answer::Refused { code, message } });
             return false;
         }
-        self.0 =
-            Some(Box::new(Pending { id, change, asked: see.now, due_at: see.now, decided: None }));
+        self.0 = Some(Box::new(PendingRequest {
+            id,
+            change,
+            asked: see.now,
+            due_at: see.now,
+            decided: None,
+        }));
         true
     }
 
@@ -238,7 +243,11 @@ impl OpenRequest {
 }
 
 /// Proposes the change. Returns the answer so far.
-fn propose(plan: &mut Plan<'_>, kind: ChangeKind, Draft { answer, ranking }: Draft) -> Replacement {
+fn propose(
+    plan: &mut Plan<'_>,
+    kind: ChangeKind,
+    ChangeDraft { answer, ranking }: ChangeDraft,
+) -> Replacement {
     let see = plan.see;
     let (kind, deadline, forced) = match kind {
         ChangeKind::Switchover { timeout } => (Kind::Switchover, Some(see.now + timeout), false),

@@ -20,7 +20,7 @@ pub(super) struct Consent {
 
 /// The steps, and warnings, a sentence each.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Plan {
+pub(super) struct Preview {
     pub(super) title: String,
     pub(super) steps: Vec<String>,
     pub(super) warnings: Vec<String>,
@@ -48,7 +48,7 @@ impl Consent {
     ///
     /// # Errors
     /// If the user does not agree, or there is no terminal to ask.
-    pub(super) fn ask(self, plan: &Plan, output: &Output) -> Result<(), Failure> {
+    pub(super) fn ask(self, plan: &Preview, output: &Output) -> Result<(), Failure> {
         if self.is_given {
             return Ok(());
         }
@@ -86,7 +86,7 @@ fn confirm(plan: &str, question: &str) -> Result<(), Failure> {
     }
 }
 
-impl Plan {
+impl Preview {
     pub(super) fn in_words(&self, output: &Output) -> String {
         let mut lines = wrapped(&Text::new(&self.title, Tone::Title), 0, output);
         for step in &self.steps {

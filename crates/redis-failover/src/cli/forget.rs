@@ -3,7 +3,7 @@
 use clap::{ArgMatches, Command};
 use hyper::Method;
 
-use super::consent::Plan;
+use super::consent::Preview;
 use super::nodes::segment;
 use super::operate::{self, ChangeRequest, Operator};
 use super::output::{Output, clean};
@@ -32,7 +32,7 @@ pub(super) fn read(
         let step =
             format!("{instance} is not watched any more; it comes back when it follows the master");
         let title = format!("forget {instance} of {group}");
-        let plan = Plan { title, steps: vec![step], warnings: Vec::new() };
+        let plan = Preview { title, steps: vec![step], warnings: Vec::new() };
         let answer = operator.change(&change, &plan, output).await?;
         output.answer(&answer, || clean(&format!("{group} has no replica {instance} any more.")));
         Ok(Exit::Done)

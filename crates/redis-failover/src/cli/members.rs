@@ -7,7 +7,7 @@ use hyper::Method;
 use serde_json::{Map, json};
 
 use super::answers::{ShownCluster, ShownMember};
-use super::consent::{Consent, Plan};
+use super::consent::{Consent, Preview};
 use super::node_answer::NodeAnswer;
 use super::nodes::{self, Nodes, segment};
 use super::operate::{self, ChangeRequest, Operator};
@@ -87,7 +87,7 @@ async fn change(
         (change, format!("add {addr}"), step)
     };
     let operator = Operator { nodes, consent: Consent::read(matches) };
-    let plan = Plan { title, steps: vec![step], warnings: Vec::new() };
+    let plan = Preview { title, steps: vec![step], warnings: Vec::new() };
     operator.change(&change, &plan, output).await
 }
 

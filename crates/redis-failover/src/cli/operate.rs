@@ -9,7 +9,7 @@ use jiff::SignedDuration;
 use serde_json::Value;
 
 use super::answers::{OneGroup, ReadMetadata, ShownCluster, ShownGroup, ShownGroups};
-use super::consent::{self, Consent, Plan};
+use super::consent::{self, Consent, Preview};
 use super::node_answer::NodeAnswer;
 use super::nodes::{self, Nodes, segment};
 use super::output::{self, Output};
@@ -111,7 +111,7 @@ impl Operator {
     pub(super) async fn change(
         &self,
         change: &ChangeRequest,
-        plan: &Plan,
+        plan: &Preview,
         output: &Output,
     ) -> Result<NodeAnswer, Failure> {
         self.consent.ask(plan, output)?;

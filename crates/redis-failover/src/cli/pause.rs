@@ -4,7 +4,7 @@ use clap::{Arg, ArgMatches, Command};
 use hyper::Method;
 use serde_json::{Map, json};
 
-use super::consent::Plan;
+use super::consent::Preview;
 use super::nodes::segment;
 use super::operate::{self, ChangeRequest, Expiry, Operator};
 use super::output::{Output, clean, moment_in_words};
@@ -64,7 +64,7 @@ async fn pause(
         .map(|group| format!("{} has a problem now: {}", group.name, group.diagnosis.reason))
         .collect();
     let change = ChangeRequest { method: Method::POST, path, body: Some(body.into()) };
-    let plan = Plan { title: format!("pause {which}"), steps, warnings };
+    let plan = Preview { title: format!("pause {which}"), steps, warnings };
     let answer = operator.change(&change, &plan, output).await?;
     output.answer(&answer, || clean(&format!("Paused {which} {until}.")));
     Ok(Exit::Done)

@@ -7,7 +7,7 @@ use hyper::Method;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::consent::{self, Consent, Plan};
+use super::consent::{self, Consent, Preview};
 use super::history::cost;
 use super::nodes::{self, Nodes, segment};
 use super::output::{self, Output, Tone};
@@ -88,7 +88,7 @@ pub(super) fn read(
             let planned: ReplacementReport = answer.read()?;
             let ReplacementReport { group, old_master, new_master, .. } = &planned;
             let title = format!("{kind} of {group} from {old_master} to {new_master}");
-            let plan = Plan { title, steps: planned.plan, warnings: planned.warnings };
+            let plan = Preview { title, steps: planned.plan, warnings: planned.warnings };
             if is_dry_run {
                 output.answer(&answer, || plan.in_words(output));
                 return Ok(Exit::Done);

@@ -4,7 +4,7 @@ use clap::{ArgMatches, Command};
 use hyper::Method;
 
 use super::answers::{ShownGroup, ShownGroups};
-use super::consent::Plan;
+use super::consent::Preview;
 use super::nodes::segment;
 use super::operate::{self, ChangeRequest, Operator};
 use super::output::{Output, clean};
@@ -51,7 +51,7 @@ async fn resume(
         groups.iter().filter(rests).take(operate::NAMED_MAX).map(why).collect();
     steps.push("a dead master is replaced again, at once if it is dead now".to_owned());
     let change = ChangeRequest { method: Method::POST, path, body: None };
-    let plan = Plan { title: format!("resume {which}"), steps, warnings: Vec::new() };
+    let plan = Preview { title: format!("resume {which}"), steps, warnings: Vec::new() };
     let answer = operator.change(&change, &plan, output).await?;
     let mut left = if named.is_none() { answer.read::<ShownGroups>()?.groups } else { Vec::new() };
     left.retain(|group| group.status == "paused");

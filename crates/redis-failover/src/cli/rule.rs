@@ -5,7 +5,7 @@ use clap::{Arg, ArgMatches, Command};
 use hyper::Method;
 use serde_json::{Map, json};
 
-use super::consent::Plan;
+use super::consent::Preview;
 use super::nodes::segment;
 use super::operate::{self, ChangeRequest, Expiry, Operator};
 use super::output::{Output, clean, moment_in_words};
@@ -58,7 +58,7 @@ pub(super) fn read(
             _ => ChangeRequest { method: Method::PUT, path, body: Some(body.into()) },
         };
         let title = format!("rule for {instance} in {group}");
-        let plan = Plan { title, steps: vec![effect.clone()], warnings: Vec::new() };
+        let plan = Preview { title, steps: vec![effect.clone()], warnings: Vec::new() };
         let answer = operator.change(&change, &plan, output).await?;
         output.answer(&answer, || clean(&format!("{effect}.")));
         Ok(Exit::Done)

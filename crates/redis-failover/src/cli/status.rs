@@ -134,11 +134,11 @@ fn all(mut groups: Vec<ShownGroup>, now: Time) -> Table {
 /// One group: what is wrong, and its instances.
 fn about(group: &ShownGroup, next: Option<&str>, now: Time, output: &Output) -> Vec<String> {
     let health = GroupHealth::of(group);
-    let fares = match overview::since(group, now) {
+    let state = match overview::since(group, now) {
         since if since.is_empty() => health.name().to_owned(),
         since => format!("{} for {since}", health.name()),
     };
-    let title = Text::new(format!("{}: {fares}", group.name), health.tone());
+    let title = Text::new(format!("{}: {state}", group.name), health.tone());
     let mut lines = wrapped(&title, 0, output);
     let mut problems = overview::problems(group);
     if problems.is_empty() {

@@ -26,7 +26,7 @@ const REASON_BYTES_MAX: usize = 1024;
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
-pub(super) struct Pause {
+pub(super) struct PauseBody {
     /// Why, in your words; up to 1,024 bytes.
     reason: Option<String>,
     /// When the pause ends by itself: a moment in the future.
@@ -136,7 +136,7 @@ async fn asked(
     group: Option<GroupName>,
     request: Request,
 ) -> Result<event::Request, Problem> {
-    let Pause { reason, until_at, others_act } =
+    let PauseBody { reason, until_at, others_act } =
         body::optional(request.into_body(), &context.limits).await?;
     let until = body::moment(until_at, "until_at", context.published.now())?;
     check_reason(reason.as_deref())?;

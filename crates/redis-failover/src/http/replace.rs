@@ -32,7 +32,7 @@ pub(super) struct SwitchoverBody {
 #[derive(Debug, Default, serde::Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Failover {
+pub(super) struct FailoverBody {
     /// The new master; without it the best replica.
     to: Option<Addr>,
     /// Replace a master that is not dead, too. Writes may be lost.
@@ -71,7 +71,7 @@ pub(super) async fn failover(
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let (which, by) = (named(which)?, login::name(&request));
-    let Failover { to, force, dry_run } =
+    let FailoverBody { to, force, dry_run } =
         body::optional(request.into_body(), &context.limits).await?;
     let group = find(&context, &which)?.name.clone();
     answer(&context, event::Request::Failover { group, to, force, dry_run, by }).await

@@ -92,7 +92,7 @@ impl NoFalseAlarm {
         let still = truth.sight.stood_still(*node, (truth.now - silent, truth.now), untold);
         if silent.saturating_sub(still) + ON_THE_WAY < silence {
             return Err(format!(
-                "{candidate} was elected, but of the {} ms that {} was silent node {node} stood still for {}",
+                "{candidate} was elected, but of the {} ms that {} was silent node {node} was paused for {}",
                 silent.as_millis(),
                 entry.master,
                 still.as_millis()

@@ -28,7 +28,7 @@ const ASTRAY_RETRY: Duration = Duration::from_millis(20);
 const FLICKER: u64 = 4;
 /// One in this many reconnecting replicas loses its registration when the master notices that the old connection ended.
 const UNLISTED: u64 = 4;
-const NO_RELINK: &str = "LedisDB 0.5 cannot connect to its master anew";
+const NO_RELINK: &str = "LedisDB 0.5 cannot reconnect to its master";
 const NO_FENCE: &str = "ledisdb 0.5 has no setting for how many replicas must acknowledge a write";
 const LESS: &str = "it has less than when it was elected";
 const READS: &str = "it reads a full copy, and would end its process if it was told anything now";

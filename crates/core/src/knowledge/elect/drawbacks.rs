@@ -53,6 +53,16 @@ pub(crate) fn drawbacks(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Ve
     too_small(contest, facts).into_iter().chain(unreadable).collect()
 }
 
+/// All drawbacks of an instance in one sentence, if it has any.
+pub(crate) fn describe_drawbacks(
+    contest: &Contest<'_>,
+    addr: &Addr,
+    facts: &Facts,
+) -> Option<String> {
+    let all: Vec<String> = drawbacks(contest, addr, facts).iter().map(Drawback::describe).collect();
+    (!all.is_empty()).then(|| format!("{addr} {}", all.join(", and ")))
+}
+
 /// Whether an instance has a lower memory limit than the master, and how much the master uses: `None` where either is not
 /// known.
 pub(crate) fn less_memory(contest: &Contest<'_>, facts: &Facts) -> Option<(Memory, u64)> {

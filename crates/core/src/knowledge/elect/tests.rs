@@ -1,11 +1,13 @@
 use super::*;
 use crate::event::Probed;
-use crate::instance::{Flavor, Memory, ReplicationId};
+use crate::instance::{Flavor, Link, Memory, Role};
 use crate::knowledge::term::Term;
 use crate::knowledge::watches::Watches;
-use crate::policy::{AcrossLocations, InstancePolicy};
+use crate::policy::{AcrossLocations, InstancePolicy, Policy};
 use crate::record::{Attempt, GivenRule, GroupEntry, Known, Rule};
 use crate::sample::{addr, at, id, master, replica, reply};
+use crate::time::Time;
+use crate::watch::Watch;
 
 const DOWN: Link = Link::Down { since_secs: Some(1) };
 

@@ -13,7 +13,7 @@ use crate::knowledge::death::SeenDeath;
 use crate::knowledge::diagnosis::Diagnosis;
 use crate::knowledge::elect::{Election, elect};
 use crate::plan::Plan;
-use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Revision, Step};
+use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Revision, Saga, Step};
 use crate::time::{Time, millis};
 use crate::watch::Death;
 
@@ -97,30 +97,29 @@ impl Failover {
         let is_current = vetting.made_from == see.record.revision() && see.sees_dead().is_some();
         let mut decision = GroupEntry::clone(&vetting.decision);
         self.stop(plan);
-        let fits = |target, run_id: &_| {
-            see.run_id_of(target) == *run_id && see.serves(target) && see.eligible(target).is_ok()
+        let is_fit = |saga: &Saga| {
+            let is_same = see.run_id_of(&saga.target) == saga.target_run_id;
+            is_same && see.serves(&saga.target) && see.eligible(&saga.target).is_ok()
         };
-        let saga = decision
-            .saga
-            .as_ref()
-            .filter(|saga| is_current && fits(&saga.target, &saga.target_run_id));
-        let Some(mut saga) = saga.cloned() else {
+        let Some(mut saga) = decision.saga.take().filter(|saga| is_current && is_fit(saga)) else {
             // The master came back, the group changed, or the candidate did. Another election finds the next one.
-            return plan.block_briefly(
-                "asking the hooks again, because the group changed meanwhile".to_owned(),
-            );
+            let why = "asking the hooks again, because the group changed meanwhile";
+            return plan.block_briefly(why.to_owned());
         };
         let at_ms = millis(see.now.since(saga.history.started_at));
         let (name, node, note) = ("vetted".to_owned(), see.ctx.me.clone(), veto.clone());
         saga.history.steps.push(Step { name, addr: None, at_ms, node, note });
-        let Some(reason) = veto else {
-            let (name, old, epoch) = (&see.name, &see.record.master, decision.epoch);
-            let what =
-                format!("failover of {name} from {old} to {} under epoch {epoch}", saga.target);
-            decision.saga = Some(saga);
-            return plan.propose(what, decision, None);
-        };
-        let mut history = saga.history.ended(see.now, Outcome::Vetoed);
+        if let Some(reason) = veto {
+            return self.record_veto(plan, saga.history, &reason);
+        }
+        let (name, old, new) = (&see.name, &see.record.master, &saga.target);
+        let what = format!("failover of {name} from {old} to {new} under epoch {}", decision.epoch);
+        plan.propose(what, GroupEntry { saga: Some(saga), ..decision }, None);
+    }
+
+    fn record_veto(&mut self, plan: &mut Plan<'_>, history: HistoryEntry, reason: &str) {
+        let see = plan.see;
+        let mut history = history.ended(see.now, Outcome::Vetoed);
         history.epoch = see.record.epoch;
         history.reason = format!("a before-failover hook refused: {reason}");
         let wait = see.policy.failover_timeout;
@@ -129,7 +128,7 @@ impl Failover {
             wait.as_secs_f64()
         );
         self.hold.begin(see.now + wait, why, Vec::new());
-        let entry = GroupEntry { history_next: decision.history_next, ..see.record.draft() };
+        let entry = GroupEntry { history_next: see.record.history_next + 1, ..see.record.draft() };
         plan.propose(format!("veto in {}", see.name), entry, Some(history));
     }
 }

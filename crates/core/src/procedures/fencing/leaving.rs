@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Fencing;
+use super::Fences;
 use super::send::send;
 use crate::addr::Addr;
 use crate::knowledge::See;
@@ -25,7 +25,7 @@ impl Removal {
     }
 }
 
-impl Fencing {
+impl Fences {
     /// Forgets a removal that was cancelled.
     pub(crate) fn expire(&mut self, see: &See<'_>) {
         if see.record.leaving.is_none() {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::Fencing;
+use super::Fences;
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
@@ -109,7 +109,7 @@ impl Retries {
     }
 }
 
-impl Fencing {
+impl Fences {
     /// The deadline of the command in flight.
     pub(crate) fn timeout(policy: &Policy, orders: &Orders) -> Option<Time> {
         orders.commands.sent_at(is_ours).map(|at| at + policy.command_timeout * 2)

@@ -98,12 +98,14 @@ impl Repair {
             return Err(risk);
         }
         self.failures.check(see.now, addr, &need)?;
-        let wait = self.wait_for_other_copy(plan, addr).filter(|_| need.kind == Kind::Repair);
-        let wait = wait.or_else(|| {
-            if is_to_be_stopped(see, addr) { None } else { self.wait_for_copy(plan, addr) }
-        });
-        wait.map_or(Ok(()), |wait| Err(format!("{why}; {wait}")))?;
-        Ok(need)
+        let mut wait = self.wait_for_other_copy(plan, addr).filter(|_| need.kind == Kind::Repair);
+        if wait.is_none() && !is_to_be_stopped(see, addr) {
+            wait = self.wait_for_copy(plan, addr);
+        }
+        match wait {
+            Some(wait) => Err(format!("{why}; {wait}")),
+            None => Ok(need),
+        }
     }
 
     /// Proposes the repair of an instance.

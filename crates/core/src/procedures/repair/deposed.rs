@@ -128,10 +128,14 @@ fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Optio
             "{what}, and the master {other} may lack some of its data: choose the master with a failover, or point {master} back"
         ));
     }
-    see.restart_in_doubt().or_else(|| {
-        let ((other, keys), holds) = (see.holder_of_more(master, NOTHING_SHARE)?, see.manners().holds);
-        Some(format!("{what}, and has almost no data, while {other} has {keys} {holds}: choose the master with a failover"))
-    })
+    if let Some(why) = see.restart_in_doubt() {
+        return Some(why);
+    }
+    let (other, keys) = see.holder_of_more(master, NOTHING_SHARE)?;
+    Some(format!(
+        "{what}, and has almost no data, while {other} has {keys} {}: choose the master with a failover",
+        see.manners().holds
+    ))
 }
 
 /// A master that prevents the recorded master, now a replica, from being promoted again: it has the same data, or the

@@ -12,7 +12,7 @@ use crate::record::RankedCandidate;
 use crate::time::Time;
 
 /// What would be done.
-pub(super) struct Draft {
+pub(super) struct ChangeDraft {
     /// The answer to a dry run.
     pub(super) answer: Replacement,
     pub(super) ranking: Vec<RankedCandidate>,
@@ -22,7 +22,7 @@ pub(super) fn draft_switchover(
     see: &See<'_>,
     change: &RequestedChange,
     timeout: Duration,
-) -> Result<Draft, Refusal> {
+) -> Result<ChangeDraft, Refusal> {
     let old = &see.record.master;
     let Some(master) = see.watches.current_master(old) else {
         return refused(format!(
@@ -65,7 +65,7 @@ pub(super) fn draft_switchover(
         warnings,
         ..dry_run(see, target, reason)
     };
-    Ok(Draft { answer, ranking: election.ranking })
+    Ok(ChangeDraft { answer, ranking: election.ranking })
 }
 
 /// The successor in a switchover, which must have a link to the master.
@@ -131,7 +131,7 @@ pub(super) fn draft_failover(
     change: &RequestedChange,
     force: bool,
     asked: Time,
-) -> Result<Draft, Refusal> {
+) -> Result<ChangeDraft, Refusal> {
     let old = &see.record.master;
     let is_healthy = see.watches.current_master(old).is_some();
     let mut warnings = Vec::new();
@@ -154,7 +154,9 @@ pub(super) fn draft_failover(
             ));
         }
         None => {
-            warnings.push(format!("{old} may not be down: if it is alive, it accepts writes until it follows, and these are lost"));
+            warnings.push(format!(
+                "{old} may not be down: if it is alive, it accepts writes until it follows, and these are lost"
+            ));
             format!("it is unknown whether {old} is down")
         }
     };
@@ -195,7 +197,7 @@ pub(super) fn draft_failover(
     let reason = format!("a failover to {target} was asked for{}; {state}", by(change));
     let answer =
         Replacement { bytes_possibly_lost: lost, plan, warnings, ..dry_run(see, target, reason) };
-    Ok(Draft { answer, ranking: election.ranking })
+    Ok(ChangeDraft { answer, ranking: election.ranking })
 }
 
 fn dry_run(see: &See<'_>, target: &Addr, reason: String) -> Replacement {
@@ -243,7 +245,9 @@ fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterato
     let others = (!others.is_empty())
         .then(|| format!("{} {are} told to follow {target}", others.join(", ")));
     others.into_iter().chain([match old_follows {
-        true => format!("{old} follows {target}, and its clients are disconnected, so that they look for the new master"),
+        true => format!(
+            "{old} follows {target}, and its clients are disconnected, so that they look for the new master"
+        ),
         false => format!("{old} is made a replica of {target} when it is back"),
     }])
 }

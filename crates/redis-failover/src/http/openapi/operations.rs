@@ -103,14 +103,14 @@ fn changes(document: &mut Document) {
         .end();
     document
         .on("post", "/v1/groups/{group}/failover", "Replace a dead master")
-        .takes::<replace::Failover>()
+        .takes::<replace::FailoverBody>()
         .gives::<Replacement>()
         .end();
     for (path, summary) in [
         ("/v1/groups/{group}/pause", "Do nothing to a group until it is resumed"),
         ("/v1/pause", "Do nothing to any group until it is resumed"),
     ] {
-        let operation = document.on("post", path, summary).takes::<operate::Pause>();
+        let operation = document.on("post", path, summary).takes::<operate::PauseBody>();
         match path.contains("{group}") {
             true => operation.gives::<Read<'_, groups::GroupAnswer>>().end(),
             false => operation.gives::<Read<'_, groups::GroupsAnswer>>().end(),
