@@ -23,6 +23,8 @@ lint:
 	rustfmt --edition 2024 --check fuzz/targets/*.rs
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	$(CARGO) clippy -p redis-failover --no-default-features -- -D warnings
+	RUSTFLAGS="--cfg redis_failover_no_zookeeper" $(CARGO) clippy -p redis-failover --no-default-features \
+		--target-dir "$(TARGET)/no-zookeeper" -- -D warnings
 
 # The quick gate: format, lints, and the tests of the crate that decides.
 check: lint

@@ -373,6 +373,7 @@ impl Config {
             });
         }
         self.check_tls()?;
+        self.check_build(cfg!(not(redis_failover_no_zookeeper)))?;
         self.check_broker()?;
         self.check_policy(&self.policy)
             .map_err(|message| InvalidSetting::of_policy(None, message))?;

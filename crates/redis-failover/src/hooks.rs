@@ -23,6 +23,7 @@ mod sights;
 mod tell;
 mod views;
 mod webhook;
+#[cfg(not(redis_failover_no_zookeeper))]
 mod xcodis;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,7 +49,6 @@ pub(crate) use sights::Sights;
 pub use views::HookView;
 pub(crate) use views::HookViews;
 use webhook::Webhook;
-use xcodis::Xcodis;
 
 /// Maximum length in characters of the reason for a veto or a failure.
 const REASON_CHARS_MAX: usize = 500;
@@ -222,8 +222,9 @@ impl Hooks {
                 target: Target::Webhook(Webhook::new(webhook)?),
             });
         }
+        #[cfg(not(redis_failover_no_zookeeper))]
         if !config.xcodis.groups.is_none() {
-            self.add_configured_proxy("xcodis", Xcodis::new(&config.xcodis));
+            self.add_configured_proxy("xcodis", xcodis::Xcodis::new(&config.xcodis));
         }
         if let Some(codis) = Codis::new(&config.codis)? {
             self.add_configured_proxy("codis", codis);

@@ -55,8 +55,12 @@
     allow(
         dead_code,
         unused_imports,
-        reason = "what only the program or its HTTP API shows is kept, and used by nobody"
+        reason = "what only the program or its HTTP API uses is kept"
     )
+)]
+#![cfg_attr(
+    redis_failover_no_zookeeper,
+    allow(unused, clippy::unused_async, reason = "what only ZooKeeper and xcodis use is kept")
 )]
 
 mod auth;

@@ -20,7 +20,9 @@ mod session;
 mod standing;
 mod store;
 mod write;
+#[cfg(not(redis_failover_no_zookeeper))]
 mod zk;
+mod zk_place;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -42,7 +44,7 @@ use crate::http_addr::HttpAddr;
 
 pub(crate) use self::etcd::EtcdPlace;
 pub(crate) use self::migrate::Copy;
-pub(crate) use self::zk::ZkPlace;
+pub(crate) use self::zk_place::ZkPlace;
 
 /// Maximum number of events that wait for the driver.
 const EVENTS_MAX: usize = 1024;

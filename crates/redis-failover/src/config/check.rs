@@ -10,6 +10,20 @@ use super::{
 };
 
 impl Config {
+    /// Refuses what needs ZooKeeper, unless this build has its client.
+    pub(super) fn check_build(&self, has_zookeeper: bool) -> Result<(), InvalidSetting> {
+        let key = match self.broker {
+            _ if has_zookeeper => return Ok(()),
+            BrokerKind::Zk => "broker",
+            _ if !self.xcodis.groups.is_none() => "xcodis_groups",
+            BrokerKind::None | BrokerKind::Raft | BrokerKind::Etcd => return Ok(()),
+        };
+        let message = format!(
+            "{key} needs ZooKeeper, but this build has no client for it: build without --cfg redis_failover_no_zookeeper"
+        );
+        Err(InvalidSetting { group: None, keys: vec![key], message })
+    }
+
     pub(super) fn check_broker(&self) -> Result<(), InvalidSetting> {
         match self.broker {
             BrokerKind::None => Ok(()),

@@ -1268,3 +1268,21 @@ fn fronts_have_tables_of_their_own() {
     assert!(wrong("listen = ':6400'\ngroup = 'shop'\nrole = 'slave'").contains("prefer-replica"));
     assert!(wrong("listen = ':11000'\ngroup = 'shop'").contains("another listener"));
 }
+
+#[test]
+fn a_build_without_zookeeper_refuses_the_settings_that_need_it() {
+    let xcodis = ["-xcodis_addr=a:1", "-xcodis_product=p", "-xcodis_groups=*"];
+    for (flags, key) in
+        [(&["-broker=zk", "-zk_addr=a:1"][..], "broker"), (&xcodis, "xcodis_groups")]
+    {
+        let config = parse(flags, &[]).expect("this build has it");
+        let refusal = config.check_build(false).expect_err("that build does not");
+        assert!(
+            refusal.message.starts_with(&format!("{key} needs ZooKeeper")),
+            "{}",
+            refusal.message
+        );
+    }
+    let etcd = parse(&["-broker=etcd", "-etcd_addr=a:1"], &[]).expect("it is valid");
+    assert!(etcd.check_build(false).is_ok());
+}

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use super::etcd::{self, EtcdSession};
 use super::store::{Candidacy, Expect, NotWritten, Op, StoreNews};
+#[cfg(not(redis_failover_no_zookeeper))]
 use super::zk::{self, ZkSession};
 use super::{Where, Who};
 
 /// A session of this node. Values that it announced end with it.
 #[derive(Debug)]
 pub(super) enum StoreSession {
+    #[cfg(not(redis_failover_no_zookeeper))]
     Zk(ZkSession),
     Etcd(EtcdSession),
 }
@@ -17,6 +19,7 @@ pub(super) enum StoreSession {
 /// The source of news.
 #[derive(Debug)]
 pub(super) enum StoreWatch {
+    #[cfg(not(redis_failover_no_zookeeper))]
     Zk(zk::ZkWatch),
     Etcd(etcd::EtcdWatch),
 }
@@ -28,10 +31,13 @@ impl StoreSession {
     /// The reason as a sentence.
     pub(super) async fn open(place: &Where) -> Result<(Self, StoreWatch), String> {
         match place {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Where::Zk(place) => {
                 let (session, watch) = ZkSession::open(place).await?;
                 Ok((Self::Zk(session), StoreWatch::Zk(watch)))
             }
+            #[cfg(redis_failover_no_zookeeper)]
+            Where::Zk(_) => Err("this build has no client for ZooKeeper".to_owned()),
             Where::Etcd(place) => {
                 let (session, watch) = EtcdSession::open(place).await?;
                 Ok((Self::Etcd(session), StoreWatch::Etcd(watch)))
@@ -45,6 +51,7 @@ impl StoreSession {
     /// The reason as a sentence.
     pub(super) async fn prepare(&self) -> Result<(), String> {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.prepare().await,
             Self::Etcd(_) => Ok(()),
         }
@@ -56,6 +63,7 @@ impl StoreSession {
     /// The reason as a sentence.
     pub(super) async fn announce(&self, who: &Who) -> Result<Candidacy, String> {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.announce(who).await,
             Self::Etcd(etcd) => etcd.announce(who).await,
         }
@@ -64,6 +72,7 @@ impl StoreSession {
     /// How long no other node can lead, counted from when an acknowledged renewal was sent.
     pub(super) fn lease(&self) -> Duration {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.lease(),
             Self::Etcd(etcd) => etcd.lease(),
         }
@@ -72,6 +81,7 @@ impl StoreSession {
     /// How often the session is renewed.
     pub(super) fn renewal_interval(&self) -> Duration {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.renewal_interval(),
             Self::Etcd(etcd) => etcd.renewal_interval(),
         }
@@ -83,6 +93,7 @@ impl StoreSession {
     /// If the renewal was not acknowledged.
     pub(super) async fn renew(&self, leads: Option<&Candidacy>) -> Result<(), NotWritten> {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.renew(leads).await,
             Self::Etcd(etcd) => etcd.renew().await,
         }
@@ -98,6 +109,7 @@ impl StoreSession {
         ops: &[Op],
     ) -> Result<u64, NotWritten> {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.write(fence, ops).await,
             Self::Etcd(etcd) => etcd.write(fence, ops).await,
         }
@@ -106,6 +118,7 @@ impl StoreSession {
     /// The new version of a value after the write with this number.
     pub(super) fn version_after(&self, expect: Expect, index: u64) -> u64 {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(_) => match expect {
                 Expect::Version(version) => version + 1,
                 Expect::Nothing | Expect::Anything => 0,
@@ -120,6 +133,7 @@ impl StoreSession {
     /// The reason as a sentence.
     pub(super) async fn leader_now(&self) -> Result<Option<u64>, String> {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.leader_now().await,
             Self::Etcd(etcd) => etcd.leader_now().await,
         }
@@ -128,6 +142,7 @@ impl StoreSession {
     /// Ends the session, so that others do not have to wait until it expires.
     pub(super) async fn close(&self) {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.close().await,
             Self::Etcd(etcd) => etcd.close().await,
         }
@@ -138,6 +153,7 @@ impl StoreWatch {
     /// Waits for the next news.
     pub(super) async fn next(&mut self) -> StoreNews {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.next().await,
             Self::Etcd(etcd) => etcd.next().await,
         }
@@ -149,6 +165,7 @@ impl StoreWatch {
     /// The reason as a sentence.
     pub(super) async fn load(&mut self) -> Result<StoreNews, String> {
         match self {
+            #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.load().await,
             Self::Etcd(etcd) => etcd.load().await,
         }

@@ -11,19 +11,16 @@ mod watch;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use secrecy::{ExposeSecret as _, SecretString};
+use secrecy::ExposeSecret as _;
 use zookeeper_client::{
     Acl, Acls, AuthId, Client, CreateMode, Error, MultiWriteError, MultiWriteResult, Permission,
 };
 
 use self::relay::TlsRelay;
 pub(super) use self::watch::ZkWatch;
-use super::Who;
 use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Candidacy, Expect, NotWritten, Op};
-use crate::config::ZkConfig;
-use crate::tls::Outgoing;
-use crate::watched_files::FileFault;
+use super::{Who, ZkPlace};
 
 /// How often this node tries to replace an entry with its own name.
 const PLACE_ATTEMPTS_MAX: usize = 5;
@@ -31,34 +28,6 @@ const PLACE_ATTEMPTS_MAX: usize = 5;
 const DESC: &str = "RunTask";
 /// The beginning of the names of candidates, as in the original.
 const LOCK: &str = "candidates/lock-";
-
-/// A ZooKeeper ensemble and a base path in it.
-#[derive(Clone, Debug)]
-pub(crate) struct ZkPlace {
-    /// `host:port`, each.
-    pub(crate) servers: Vec<String>,
-    /// How connections to them are encrypted; `None`: not at all.
-    pub(crate) tls: Option<Outgoing>,
-    /// The node below which everything is stored.
-    pub(crate) base: String,
-    /// The requested time-out; the servers may grant another one.
-    pub(crate) session_timeout: Duration,
-    /// User and password (`digest`).
-    pub(crate) login: Option<(String, SecretString)>,
-}
-
-impl ZkPlace {
-    /// The place that a configuration names.
-    pub(crate) fn of(config: &ZkConfig) -> Result<Self, FileFault> {
-        Ok(Self {
-            servers: config.servers(),
-            tls: config.outgoing()?,
-            base: config.base(),
-            session_timeout: config.session_timeout,
-            login: config.user.clone().zip(config.password.clone()),
-        })
-    }
-}
 
 /// A session.
 #[derive(Debug)]
