@@ -104,9 +104,14 @@ impl<'a> Plan<'a> {
     fn recount_master_after(&mut self, addr: &Addr) -> bool {
         let see = self.see;
         let is_doubted = see.holds_more_than_ever(addr).is_some() && see.is_counted_before(addr);
-        // The server may never report a key count.
-        let master = see.master().filter(|master| is_doubted && master.keys_counted_at().is_some());
-        let Some(master) = master else { return false };
+        let Some(master) = see.master().filter(|_| is_doubted) else { return false };
+        // A master that answers may never report a key count. One that only other nodes reach has not been asked, and is
+        // awaited unless the history of the instance shows that it is the group's.
+        let has_our_history =
+            see.watches.facts(addr).is_some_and(|facts| see.record.shares_history(facts));
+        if master.keys_counted_at().is_none() && (master.serves() || has_our_history) {
+            return false;
+        }
         // Do not probe in a tight loop if the instance answers without a key count.
         let pause = see.policy.corroboration_timeout / 10;
         let again_at = master.last_reply().map_or(see.now, |at| at + pause);
