@@ -51,16 +51,12 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
-    not(feature = "cli"),
+    any(not(feature = "cli"), redis_failover_no_zookeeper),
     allow(
         dead_code,
         unused_imports,
-        reason = "what only the program or its HTTP API uses is kept"
+        reason = "what only the program, its HTTP API or ZooKeeper uses is kept"
     )
-)]
-#![cfg_attr(
-    redis_failover_no_zookeeper,
-    allow(unused, clippy::unused_async, reason = "what only ZooKeeper and xcodis use is kept")
 )]
 
 mod auth;

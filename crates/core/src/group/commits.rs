@@ -133,7 +133,9 @@ impl Group {
         self.tell_hooks(ctx);
         self.follow_record(ctx);
         self.run(ctx, |_, plan| {
-            plan.see.record.target().map(|target| plan.step("resumed_by", target, None))
+            if let Some(target) = plan.see.record.target() {
+                plan.step("resumed_by", target, None);
+            }
         });
         self.standing_changed(ctx);
     }

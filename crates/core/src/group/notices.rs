@@ -60,9 +60,9 @@ pub(super) fn of_commit(
     }
     if let Some(saga) = &see.record.saga {
         notices.extend(of_abandoned(before, saga));
-        notices.extend(
-            of_decision(see.record.epoch, saga).filter(|_| before.epoch != see.record.epoch),
-        );
+        if before.epoch != see.record.epoch {
+            notices.extend(of_decision(see.record.epoch, saga));
+        }
     }
     notices.extend(of_master(see, before, history));
     notices.extend(history.and_then(|history| of_end(see, history)));

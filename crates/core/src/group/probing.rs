@@ -91,9 +91,12 @@ impl Group {
     }
 
     pub(super) fn send_due_probes(&mut self, ctx: &Context<'_>) {
+        if !self.probing.is_asking {
+            return;
+        }
         let Knowledge { name, watches, policy, .. } = &mut self.knowledge;
         let pause = ctx.rush_pause(policy);
-        for (addr, watch) in watches.iter_mut().filter(|_| self.probing.is_asking) {
+        for (addr, watch) in watches.iter_mut() {
             watch.put_off(pause);
             if let Some((seq, fresh)) = watch.due(ctx.now, policy) {
                 self.orders.push(Action::Probe {

@@ -39,7 +39,7 @@ impl Group {
             Status::Paused { .. } => Status::Resuming,
             Status::Active | Status::Resuming => return None,
         };
-        Some(GroupEntry { status, ..self.entry().clone() })
+        Some(GroupEntry { status, ..self.knowledge.record.draft() })
     }
 
     /// The entry with which an operator's pause would be committed.
@@ -78,7 +78,7 @@ impl Group {
         };
         Ok(GroupEntry {
             status: Status::Paused { reason, until, at, others_act },
-            ..self.entry().clone()
+            ..self.knowledge.record.draft()
         })
     }
 
@@ -92,7 +92,7 @@ impl Group {
     /// # Errors
     /// When the group has no such instance.
     pub fn ruled_entry(&self, addr: &Addr, rule: Option<GivenRule>) -> Result<GroupEntry, Refusal> {
-        let mut entry = self.entry().clone();
+        let mut entry = self.knowledge.record.draft();
         entry.edit(self.knowledge.instance_named(addr)?, |known| known.rule = rule);
         Ok(entry)
     }
@@ -103,7 +103,7 @@ impl Group {
         voters: usize,
         changes: &[(Tunable, Option<u64>)],
     ) -> Result<GroupEntry, Refusal> {
-        self.knowledge.policy.tune(self.entry().clone(), voters, changes)
+        self.knowledge.policy.tune(self.knowledge.record.draft(), voters, changes)
     }
 
     /// Replaces the configured rules. Run-time settings still override them.
@@ -125,7 +125,7 @@ impl Group {
     ) -> Result<(GroupEntry, HistoryEntry), Refusal> {
         let (name, watches) = (&self.knowledge.name, &self.knowledge.watches);
         let (addr, master) = (self.knowledge.instance_named(addr)?, &self.entry().master);
-        let mut entry = self.entry().clone();
+        let mut entry = self.knowledge.record.draft();
         if addr == master {
             let why = format!(
                 "{addr} is the recorded master of the group {name}, not a replica; nothing was changed"
@@ -166,7 +166,7 @@ impl Group {
     /// The entry to commit for a request to remove the group; `None`: it is removed at once, because no setting has to be
     /// restored.
     pub(crate) fn leaving_entry(&self, now: Time) -> Option<GroupEntry> {
-        let mut entry = GroupEntry { leaving: Some(now), ..self.entry().clone() };
+        let mut entry = GroupEntry { leaving: Some(now), ..self.knowledge.record.draft() };
         for fenced in entry.instances.values_mut().filter_map(|known| known.fenced.as_mut()) {
             (fenced.set, fenced.kept) = (fenced.former, Kept::Unknown);
         }
@@ -175,7 +175,7 @@ impl Group {
 
     /// The entry that cancels a pending removal of the group.
     pub(crate) fn staying_entry(&self) -> Option<GroupEntry> {
-        self.entry().leaving.map(|_| GroupEntry { leaving: None, ..self.entry().clone() })
+        self.entry().leaving.map(|_| GroupEntry { leaving: None, ..self.knowledge.record.draft() })
     }
 
     /// The server that a registered address leads to, when it is a replica.

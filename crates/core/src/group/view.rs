@@ -61,6 +61,13 @@ impl Group {
         let running = self.orders.steps.added_to(&see.record).map(|saga| Arc::new(saga.history));
         let history: Vec<_> = running.into_iter().chain(history.iter().rev().cloned()).collect();
         let master = see.master().map(|watch| (&see.record.master, watch));
+        // Offsets of two histories cannot be compared.
+        let its_id = see.master_facts().and_then(|master| master.replication_id.as_ref());
+        let offset = |watch: &Watch| {
+            Some(watch.facts().filter(|facts| facts.replication_id.as_ref() == its_id)?.offset)
+        };
+        let most = see.watches.values().filter_map(offset).max();
+        let lag = |watch: &Watch| Some(most? - offset(watch)?);
         GroupView {
             name: see.name.clone(),
             flavor: see.record.flavor,
@@ -80,7 +87,7 @@ impl Group {
             instances: master
                 .into_iter()
                 .chain(see.others())
-                .map(|(addr, watch)| instance_view(see, addr, watch))
+                .map(|(addr, watch)| instance_view(see, addr, watch, lag(watch)))
                 .collect(),
             fencing: fencing_view(see),
             settings: see.record.settings,
@@ -106,19 +113,18 @@ impl Group {
     }
 }
 
-fn instance_view(see: &See<'_>, addr: &Addr, watch: &Watch) -> InstanceView {
+fn instance_view(
+    see: &See<'_>,
+    addr: &Addr,
+    watch: &Watch,
+    lag_bytes: Option<u64>,
+) -> InstanceView {
     let facts = watch.facts();
     let (role, link) = match facts.map(|facts| &facts.role) {
         None => ("unknown", None),
         Some(Role::Master { .. }) => ("master", None),
         Some(Role::Replica { link, .. }) => ("replica", Some(link)),
     };
-    // Offsets of two histories cannot be compared.
-    let history = see.master_facts().and_then(|master| master.replication_id.as_ref());
-    let offset = |watch: &Watch| {
-        Some(watch.facts().filter(|facts| facts.replication_id.as_ref() == history)?.offset)
-    };
-    let most = see.watches.values().filter_map(offset).max();
     let eligible = see.eligible(addr);
     let (state, how) = (watch.shown_state(), watch.how());
     let age_ms = whole_millis(see.now.since(watch.last_reply().unwrap_or(see.conclusion.since())));
@@ -131,7 +137,7 @@ fn instance_view(see: &See<'_>, addr: &Addr, watch: &Watch) -> InstanceView {
         since_at: watch.since(),
         follows: facts.and_then(|facts| facts.follows().cloned()),
         offset: facts.map(|facts| facts.offset),
-        lag_bytes: most.zip(offset(watch)).map(|(most, offset)| most - offset),
+        lag_bytes,
         link: link.map(|link| if matches!(link, Link::Up { .. }) { "up" } else { "down" }),
         link_down_ms: link.and_then(|link| match link {
             Link::Down { since_secs } => since_secs.map(|secs| secs.saturating_mul(1000)),

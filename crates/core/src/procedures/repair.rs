@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use crate::action::Command;
 use crate::addr::Addr;
 use crate::knowledge::See;
 use crate::plan::Orders;
@@ -50,6 +51,15 @@ struct Awaited {
     deadline: Time,
     /// Since when the command may have taken effect.
     unknown_at: Option<Time>,
+}
+
+/// What is next in a repair.
+enum Next {
+    /// Something has to be answered first.
+    Wait,
+    Command(Command),
+    /// The instance has the intended role.
+    Done,
 }
 
 impl Repair {

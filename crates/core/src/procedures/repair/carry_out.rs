@@ -2,8 +2,7 @@
 
 use super::copy::{is_to_be_parted, note_parted};
 use super::deposed::rival;
-use super::{Awaited, Repair};
-use crate::action::Command;
+use super::{Awaited, Next, Repair};
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::instance::Facts;
@@ -13,15 +12,6 @@ use crate::record::{FullCopy, GroupEntry, HistoryEntry, Kind, Outcome};
 use crate::time::Time;
 use crate::view::How;
 use crate::watch::Watch;
-
-/// What is next in a repair.
-pub(super) enum Next {
-    /// Something has to be answered first.
-    Wait,
-    Command(Command),
-    /// The instance has the intended role.
-    Done,
-}
 
 /// What an instance reported with the result of its command, and the warnings.
 type Confirmation<'a> = (&'a Facts, &'a [String]);

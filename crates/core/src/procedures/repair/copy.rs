@@ -3,9 +3,8 @@
 //! The order for the copy stays in force and would repeat the copy whenever the link is lost. To end it, the replica is
 //! disconnected from its master for a moment, as a master that refuses writes, and then follows again.
 
-use super::Repair;
-use super::carry_out::Next;
 use super::defect::Defect;
+use super::{Next, Repair};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::instance::Facts;

@@ -1,5 +1,10 @@
 //! A session with etcd or ZooKeeper, and its news: passes each call to the store that is used.
 
+#![cfg_attr(
+    redis_failover_no_zookeeper,
+    expect(unused_variables, clippy::unused_async, reason = "only ZooKeeper needs them")
+)]
+
 use std::time::Duration;
 
 use super::etcd::{self, EtcdSession};
