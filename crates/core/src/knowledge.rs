@@ -41,7 +41,7 @@ pub(crate) mod identity;
 pub(crate) mod lineage;
 mod names;
 mod restart;
-pub(crate) mod rules;
+mod rules;
 mod strangers;
 
 use conclusion::Conclusion;
@@ -160,6 +160,11 @@ impl Knowledge {
     /// What the recorded master reported last.
     pub(crate) fn master_facts(&self) -> Option<&Facts> {
         self.watches.facts(&self.record.master)
+    }
+
+    /// The same, if it reported to be a master.
+    pub(crate) fn facts_as_master(&self) -> Option<&Facts> {
+        self.master_facts().filter(|facts| facts.is_master())
     }
 
     /// What this node sees of all instances except the recorded master.

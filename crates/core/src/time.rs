@@ -145,10 +145,7 @@ pub fn millis(duration: Duration) -> f64 {
 
 /// How long ago something was, for sentences.
 pub(crate) fn ago(now: Time, then: Time) -> String {
-    describe_age(now.since(then))
-}
-
-pub(crate) fn describe_age(age: Duration) -> String {
+    let age = now.since(then);
     match age.as_secs() {
         0..10 => format!("{:.0} ms", millis(age)),
         secs => format!("{secs} s"),

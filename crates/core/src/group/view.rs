@@ -7,7 +7,6 @@ use crate::addr::Addr;
 use crate::instance::{Link, Role};
 use crate::knowledge::See;
 use crate::knowledge::elect::elect;
-use crate::knowledge::rules::{location_of, priority_of, rule_on};
 use crate::notice::What;
 use crate::record::{HistoryEntry, Kind, Rule, Status};
 use crate::time::whole_millis;
@@ -143,22 +142,21 @@ fn instance_view(
             Link::Down { since_secs } => since_secs.map(|secs| secs.saturating_mul(1000)),
             Link::Up { .. } | Link::Syncing => None,
         }),
-        priority: facts.map(|facts| priority_of(&see.policy, &see.record, addr, facts)),
+        priority: facts.map(|facts| see.priority_of(addr, facts)),
         run_id: facts.and_then(|facts| Some(facts.run_id.as_deref()?.to_owned())),
         replication_id: facts.and_then(|facts| Some(facts.replication_id.as_ref()?.0.to_string())),
         version: facts.map(|facts| facts.version.to_string()),
-        rule: rule_on(&see.policy, &see.record, see.now, addr).map(Rule::name),
-        location: location_of(&see.policy, &see.record, addr).map(str::to_owned),
+        rule: see.rule_on(addr).map(Rule::name),
+        location: see.location_of(addr).map(str::to_owned),
         eligible: eligible.is_ok(),
-        not_eligible_because: eligible.err().map(|why| why.to_string()),
+        not_eligible_because: eligible.err(),
         views: std::iter::once(here).chain(see.term.views(see.now, addr)).collect(),
     }
 }
 
 /// The fence of the master: what it reports, or else what was decided.
 fn fencing_view(see: &See<'_>) -> FencingView {
-    let reported =
-        see.master_facts().filter(|facts| facts.is_master()).and_then(|facts| facts.fence);
+    let reported = see.facts_as_master().and_then(|facts| facts.fence);
     let set = reported.map(|fence| fence.set).or(see.record.fence_for(&see.record.master));
     FencingView {
         mode: see.policy.fencing.name(),

@@ -53,7 +53,7 @@ impl See<'_> {
 
     /// Whether a master that was made by hand has the data of the group's masters.
     pub(crate) fn is_heir(&self, facts: &Facts) -> bool {
-        judge_heir(&Contest { emptied: false, ..self.contest_if_dead_now() }, facts).is_ok()
+        judge_heir(&Contest { emptied: false, ..self.contest(None) }, facts).is_ok()
     }
 
     /// Whether the recorded master restarted, and follows another server only because its configuration file is older than

@@ -4,7 +4,6 @@
 //! master never had therefore owes a full copy from the promotion on, and gets it when it is told to follow.
 
 use super::See;
-use super::contest::Contest;
 use super::reign::Restarted;
 use crate::action::Keep;
 use crate::addr::Addr;
@@ -31,6 +30,11 @@ impl See<'_> {
 
     pub(crate) fn copy_of(&self, addr: &Addr) -> Option<FullCopy> {
         self.record.instances.get(addr).and_then(|known| known.copy)
+    }
+
+    /// Whether an instance is briefly detached from its master: it has a complete copy and the later writes.
+    pub(crate) fn is_parted(&self, addr: &Addr, facts: &Facts) -> bool {
+        self.copy_of(addr) == Some(FullCopy::Parted) && facts.is_master() && facts.read_only
     }
 
     /// Records, at the promotion of a new master with these facts, which instances need a full copy: all except those whose
@@ -113,7 +117,7 @@ impl See<'_> {
         let fits = |facts: &&Facts| (from..=at).contains(&facts.offset);
         let Some(facts) = watch.and_then(Watch::facts).filter(fits) else { return false };
         if self.copy_of(addr).is_some() {
-            return is_parted(&self.record, addr, facts);
+            return self.is_parted(addr, facts);
         }
         let of = self.record.followed_by(facts);
         let is_fenced = *addr == self.record.master && facts.is_master() && facts.read_only;
@@ -168,36 +172,5 @@ pub(crate) fn is_to_copy(copy: Option<FullCopy>) -> bool {
     match copy {
         Some(FullCopy::Owed | FullCopy::Told) => true,
         Some(FullCopy::Parted) | None => false,
-    }
-}
-
-/// Whether an instance is briefly detached from its master: it has a complete copy and the later writes.
-pub(crate) fn is_parted(entry: &GroupEntry, addr: &Addr, facts: &Facts) -> bool {
-    let copy = entry.instances.get(addr).and_then(|known| known.copy);
-    copy == Some(FullCopy::Parted) && facts.is_master() && facts.read_only
-}
-
-/// Whether an instance is a master because it was elected, and the record does not say so yet. It follows no master any
-/// more, and has no history by which it could be recognised.
-pub(crate) fn is_being_promoted(entry: &GroupEntry, addr: &Addr, facts: &Facts) -> bool {
-    let saga = entry.saga.as_ref().filter(|saga| saga.target == *addr);
-    let elected = saga.is_some_and(|saga| saga.history.kind.promotes());
-    elected && facts.is_master() && !facts.flavor.manners().finds_common
-}
-
-/// Whether the data and the port of an instance allow it to be a master.
-pub(crate) fn judge_copy(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
-    if let Some(why) = facts.flavor.unfit_port(addr.port()) {
-        return Err(why);
-    }
-    match contest.entry.instances.get(addr).and_then(|known| known.copy) {
-        Some(FullCopy::Owed) => {
-            Err("may have data that the group's master never had, and needs a full copy first"
-                .to_owned())
-        }
-        Some(FullCopy::Told) => {
-            Err("is loading a full copy: its data is old or partial".to_owned())
-        }
-        Some(FullCopy::Parted) | None => Ok(()),
     }
 }

@@ -2,21 +2,34 @@
 
 use std::cmp::Reverse;
 
+use super::See;
 use super::contest::Contest;
 use super::lineage::{extent_in, history_age, is_unsettled, lineage};
-use super::rules::{preference, priority_of};
 use crate::addr::Addr;
 use crate::instance::{Facts, ReplicationId};
 use crate::mutation::Mutation;
 use crate::record::RankedCandidate;
 
-mod contests;
 mod drawbacks;
 mod judge;
 
 pub(crate) use drawbacks::{Drawback, describe_drawbacks, drawbacks, less_memory, size};
-pub(crate) use judge::{IN_CLUSTER_MODE, Ineligible, judge, judge_heir};
-use judge::{keys_of, last_read_master};
+pub(crate) use judge::{IN_CLUSTER_MODE, judge, judge_heir};
+
+impl See<'_> {
+    /// Whether an instance could replace the master, or why not.
+    pub(crate) fn eligible(&self, addr: &Addr) -> Result<(), String> {
+        if *addr == self.record.master {
+            return Err("is the recorded master".into());
+        }
+        judge(&self.contest_since_trouble(), addr).map(|_| ())
+    }
+
+    /// Whether the instance answers and belongs to the group. That is enough if the operator forces this instance.
+    pub(crate) fn could_serve(&self, addr: &Addr) -> bool {
+        self.watches.current(addr).is_some() && self.record.is_attached(addr)
+    }
+}
 
 /// The outcome of an election.
 #[derive(Clone, Debug)]
@@ -69,10 +82,10 @@ impl<'a> Eligible<'a> {
         let age = history_age(lineage, facts);
         let counts_keys = contest.emptied && age == lineage.len();
         let extent = match counts_keys {
-            true => keys_of(contest, addr).unwrap_or_default(),
+            true => contest.watches.keys_now(addr).unwrap_or_default(),
             false => extent_in(lineage, facts),
         };
-        let priority = priority_of(contest.policy, contest.entry, addr, facts);
+        let priority = contest.priority_of(addr, facts);
         Self { addr, facts, priority, age, extent, counts_keys }
     }
 
@@ -105,20 +118,20 @@ impl<'a> Eligible<'a> {
 pub(crate) fn elect(contest: &Contest<'_>) -> Election {
     let lineage = lineage(contest);
     let (mut eligible, mut refused) = (Vec::new(), Vec::new());
-    for addr in contest.entry.instances.keys().filter(|addr| **addr != contest.entry.master) {
+    for (addr, _) in contest.others().filter(|(addr, _)| !contest.left_out.contains(addr)) {
         match judge(contest, addr) {
             Ok(facts) => eligible.push(Eligible::new(contest, &lineage, addr, facts)),
             Err(why) => {
                 let facts = contest.watches.facts(addr);
                 let (priority, offset) = facts.map(|facts| (facts.priority, facts.offset)).unzip();
-                let (addr, why) = (addr.clone(), Some(why.to_string()));
+                let (addr, why) = (addr.clone(), Some(why));
                 refused.push(RankedCandidate { addr, rank: None, priority, offset, refused: why });
             }
         }
     }
     eligible.sort_by_key(|one| {
         let penalty = drawbacks::penalty(contest, one.addr, one.facts);
-        let preferred = (preference(contest, one.addr), one.priority);
+        let preferred = (contest.preference(one.addr), one.priority);
         (
             one.age,
             penalty,
@@ -140,7 +153,7 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
         offset: Some(one.facts.offset),
         refused: None,
     });
-    let master = last_read_master(contest).filter(|_| !contest.emptied && !is_unsettled(contest));
+    let master = contest.facts_as_master().filter(|_| !contest.emptied && !is_unsettled(contest));
     let comparable = master.zip(chosen.filter(|one| one.age == 0));
     Election {
         ranking: ranked.chain(refused).collect(),

@@ -84,7 +84,7 @@ impl See<'_> {
             return Some(format!("{addr} is not fenced: {why}"));
         }
         let master = &self.record.master;
-        let fence = self.master_facts().filter(|facts| facts.is_master())?.fence?;
+        let fence = self.facts_as_master()?.fence?;
         match (fence.set.is_on(), fence.online) {
             (false, _) => Some(format!(
                 "{master} is not fenced (min-replicas-to-write is 0) until a replica acknowledges its writes"

@@ -16,15 +16,13 @@ const NOT_BACK_WITHIN: Duration = Duration::from_millis(50);
 
 /// The histories of the group's masters, newest first. The last report of the recorded master counts even before it is in
 /// the record: a restarted master is on a new history, and so is every replica that has followed it since.
-pub(crate) fn lineage<'a>(contest: &Contest<'a>) -> Vec<&'a ReplicationId> {
+pub(crate) fn lineage<'a>(contest: &'a Contest<'_>) -> Vec<&'a ReplicationId> {
     let own = contest
-        .watches
-        .facts(&contest.entry.master)
-        .filter(|facts| facts.is_master())
+        .facts_as_master()
         .and_then(|facts| facts.replication_id.as_ref())
         // If the record lists the id as an older one, the reading predates the last update of the record.
-        .filter(|id| !contest.emptied && !contest.entry.lineage.contains(id));
-    let recorded = contest.entry.lineage.iter();
+        .filter(|id| !contest.emptied && !contest.record.lineage.contains(id));
+    let recorded = contest.record.lineage.iter();
     match is_unsettled(contest) {
         // The master may have lost everything, and so may its replicas, unless one of them shows otherwise.
         true => whole_copy(contest).into_iter().chain(recorded).chain(own).collect(),
@@ -40,8 +38,8 @@ pub(crate) fn lineage<'a>(contest: &Contest<'a>) -> Vec<&'a ReplicationId> {
 /// The history that the recorded master began for its first replica, when it died before it was read again: a replica that
 /// completed a copy has its id. This node must have seen the master go down, and must have seen the copy arrive or found it
 /// complete at that time. Another process of the master, which was never read, might have been empty.
-fn copied<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
-    let master = &contest.entry.master;
+fn copied<'a>(contest: &'a Contest<'_>) -> Option<&'a ReplicationId> {
+    let master = &contest.record.master;
     let watch = contest.watches.get(master)?;
     // A history that it received as a replica of another master, and passed on, does not belong to the group.
     let read_at = watch.facts().filter(|facts| facts.is_master())?.asked_at;
@@ -53,25 +51,24 @@ fn copied<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
         .watches
         .values()
         .filter_map(Watch::copied)
-        .filter(|copied| contest.entry.called(&copied.of) == Some(master))
+        .filter(|copied| contest.record.called(&copied.of) == Some(master))
         .filter(|copied| {
             let in_time = copied.at <= contest.dead_since + NOT_BACK_WITHIN;
             read_at < copied.at && (copied.was_seen || in_time)
         })
         .max_by_key(|copied| copied.at)?;
-    let fits = !contest.entry.lineage.contains(&newest.id)
-        && !is_foreign_history(contest.entry, contest.watches, &newest.id);
+    let fits = !contest.record.lineage.contains(&newest.id)
+        && !is_foreign_history(&contest.record, &contest.watches, &newest.id);
     fits.then_some(&newest.id)
 }
 
 /// The history that the recorded master began after it restarted, when it died or fell silent before it reported its data:
 /// its replicas have a copy of that. A copy with as many keys as the others have, and had until the master was read last, is
 /// not a copy of an empty master.
-fn whole_copy<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
-    let Contest { entry, watches, emptied, .. } = *contest;
+fn whole_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a ReplicationId> {
+    let (entry, watches) = (&contest.record, &contest.watches);
     // As a replica it passes on what another master began.
-    let master = watches.facts(&entry.master);
-    let read_at = master.filter(|facts| facts.is_master())?.asked_at;
+    let read_at = contest.facts_as_master()?.asked_at;
     let counted = |watch: &Watch| watch.keys_since(Time::ZERO).max(watch.keys_before(read_at));
     let most = watches.values().filter_map(counted).max()?;
     let of_copy = |watch: &'a Watch| {
@@ -89,7 +86,7 @@ fn whole_copy<'a>(contest: &Contest<'a>) -> Option<&'a ReplicationId> {
             || newest_since(entry, watches).is_none_or(|since| watch.history_since() >= since);
         (fits && is_its && is_newer()).then_some((facts.asked_at, id))
     };
-    let copies = watches.values().filter_map(of_copy).filter(|_| !emptied);
+    let copies = watches.values().filter_map(of_copy).filter(|_| !contest.emptied);
     copies.max_by_key(|(asked_at, _)| *asked_at).map(|(_, id)| id)
 }
 
@@ -135,9 +132,9 @@ fn was_fed(watch: &Watch, facts: &Facts) -> bool {
 
 /// Whether the recorded master was another process when it was read last, and it is not known yet what that one had.
 pub(crate) fn is_unsettled(contest: &Contest<'_>) -> bool {
-    let facts = contest.watches.facts(&contest.entry.master);
+    let facts = contest.master_facts();
     let run_id = facts.and_then(|facts| facts.run_id.as_ref());
-    let recorded = contest.entry.master_run_id.as_ref();
+    let recorded = contest.record.master_run_id.as_ref();
     recorded.is_some() && run_id.is_some() && run_id != recorded
 }
 

@@ -1,105 +1,77 @@
-//! Operator preferences for the promotion of individual instances: rules, priorities, locations. Pure functions of the
-//! record and the configuration.
+//! Operator preferences for the promotion of individual instances: rules, priorities, locations.
 //!
 //! They refuse candidates, or order those that are equally advanced. They never prefer a candidate that is behind another,
 //! because the difference would be lost.
 
-use super::contest::Contest;
+use super::See;
 use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::policy::{AcrossLocations, InstancePolicy, Policy};
-use crate::record::{GivenRule, GroupEntry, Rule};
-use crate::time::Time;
+use crate::policy::{AcrossLocations, InstancePolicy};
+use crate::record::{GivenRule, Rule};
 
-/// The configuration of an instance, under any of its addresses.
-fn configured<'a>(
-    policy: &'a Policy,
-    entry: &GroupEntry,
-    addr: &Addr,
-) -> Option<&'a InstancePolicy> {
-    let aliases = entry.instances.get(addr).into_iter().flat_map(|known| &known.aliases);
-    std::iter::once(addr).chain(aliases).find_map(|addr| policy.instances.get(addr))
-}
-
-/// The rule on an instance, and whether it was set on request: then it overrides a configured rule until it expires.
-fn rule_with_origin(
-    policy: &Policy,
-    entry: &GroupEntry,
-    now: Time,
-    addr: &Addr,
-) -> Option<(Rule, Option<GivenRule>)> {
-    let given = entry.instances.get(addr).and_then(|known| known.rule);
-    let given = given.filter(|given| given.expires_at.is_none_or(|at| now < at));
-    match given {
-        Some(given) => Some((given.rule, Some(given))),
-        None => configured(policy, entry, addr).and_then(|set| set.rule).map(|rule| (rule, None)),
+impl See<'_> {
+    /// The configuration of an instance, under any of its addresses.
+    fn configured(&self, addr: &Addr) -> Option<&InstancePolicy> {
+        let aliases = self.record.instances.get(addr).into_iter().flat_map(|known| &known.aliases);
+        std::iter::once(addr).chain(aliases).find_map(|addr| self.policy.instances.get(addr))
     }
-}
 
-/// The promotion rule that currently applies to an instance.
-pub(crate) fn rule_on(policy: &Policy, entry: &GroupEntry, now: Time, addr: &Addr) -> Option<Rule> {
-    rule_with_origin(policy, entry, now, addr).map(|(rule, _)| rule)
-}
+    /// The rule that was set on request. It overrides a configured rule until it expires.
+    fn given_rule(&self, addr: &Addr) -> Option<GivenRule> {
+        let given = self.record.instances.get(addr)?.rule;
+        given.filter(|given| given.expires_at.is_none_or(|at| self.now < at))
+    }
 
-/// The location of an instance.
-pub(crate) fn location_of<'a>(
-    policy: &'a Policy,
-    entry: &GroupEntry,
-    addr: &Addr,
-) -> Option<&'a str> {
-    configured(policy, entry, addr).and_then(|set| set.location.as_deref())
-}
+    /// The promotion rule that currently applies to an instance.
+    pub(crate) fn rule_on(&self, addr: &Addr) -> Option<Rule> {
+        self.given_rule(addr).map(|given| given.rule).or_else(|| self.configured(addr)?.rule)
+    }
 
-/// The effective priority of an instance: lower is better, 0 is never promoted.
-pub(crate) fn priority_of(policy: &Policy, entry: &GroupEntry, addr: &Addr, facts: &Facts) -> u32 {
-    configured(policy, entry, addr).and_then(|set| set.priority).unwrap_or(facts.priority)
-}
+    pub(crate) fn location_of(&self, addr: &Addr) -> Option<&str> {
+        self.configured(addr)?.location.as_deref()
+    }
 
-/// Both locations, when the instance is in a different location than the recorded master.
-fn elsewhere<'a>(contest: &Contest<'a>, addr: &Addr) -> Option<(&'a str, &'a str)> {
-    let here = location_of(contest.policy, contest.entry, &contest.entry.master)?;
-    let there = location_of(contest.policy, contest.entry, addr)?;
-    (here != there).then_some((here, there))
-}
+    /// The effective priority of an instance: lower is better, 0 is never promoted.
+    pub(crate) fn priority_of(&self, addr: &Addr, facts: &Facts) -> u32 {
+        self.configured(addr).and_then(|set| set.priority).unwrap_or(facts.priority)
+    }
 
-/// Whether rules let an instance be promoted, or why not.
-pub(crate) fn judge_rules(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
-    let Contest { policy, entry, now, .. } = *contest;
-    match rule_with_origin(policy, entry, now, addr) {
-        Some((Rule::Never, Some(given))) => {
+    /// Both locations, when the instance is in a different location than the recorded master.
+    fn elsewhere(&self, addr: &Addr) -> Option<(&str, &str)> {
+        let locations = self.location_of(&self.record.master).zip(self.location_of(addr));
+        locations.filter(|(here, there)| here != there)
+    }
+
+    /// Whether rules let an instance be promoted, or why not.
+    pub(super) fn judge_rules(&self, addr: &Addr, facts: &Facts) -> Result<(), String> {
+        if self.rule_on(addr) == Some(Rule::Never) {
+            let Some(given) = self.given_rule(addr) else {
+                return Err("is not to be promoted, by a rule of the configuration".to_owned());
+            };
             let until = given.expires_at.map(|at| format!(" until {at}")).unwrap_or_default();
             return Err(format!("is not to be promoted{until}, by a rule set on request"));
         }
-        Some((Rule::Never, None)) => {
-            return Err("is not to be promoted, by a rule of the configuration".to_owned());
+        if self.priority_of(addr, facts) == 0 && !self.policy.has(Mutation::PriorityIgnored) {
+            return Err("has priority 0, which forbids its promotion".to_owned());
         }
-        Some((Rule::Prefer | Rule::PreferNot, _)) | None => {}
+        match (self.policy.across_locations, self.elsewhere(addr)) {
+            (AcrossLocations::Deny, Some((here, there))) => Err(format!(
+                "is at {there} and the master at {here}, and failover_across_locations is deny"
+            )),
+            (AcrossLocations::Allow | AcrossLocations::Deny | AcrossLocations::Last, _) => Ok(()),
+        }
     }
-    let ignored = policy.has(Mutation::PriorityIgnored);
-    if priority_of(policy, entry, addr, facts) == 0 && !ignored {
-        return Err("has priority 0, which forbids its promotion".to_owned());
-    }
-    match (policy.across_locations, elsewhere(contest, addr)) {
-        (AcrossLocations::Deny, Some((here, there))) => Err(format!(
-            "is at {there} and the master at {here}, and failover_across_locations is deny"
-        )),
-        (AcrossLocations::Allow | AcrossLocations::Deny | AcrossLocations::Last, _) => Ok(()),
-    }
-}
 
-/// The rank of an instance among equally advanced ones. Lower is better, and it takes precedence over the priority.
-pub(crate) fn preference(contest: &Contest<'_>, addr: &Addr) -> (bool, u8) {
-    let last = match contest.policy.across_locations {
-        AcrossLocations::Last => elsewhere(contest, addr).is_some(),
-        AcrossLocations::Allow | AcrossLocations::Deny => false,
-    };
-    let rule = match rule_on(contest.policy, contest.entry, contest.now, addr) {
-        Some(Rule::Prefer) => 0,
-        None => 1,
-        Some(Rule::PreferNot) => 2,
-        // It is refused.
-        Some(Rule::Never) => 3,
-    };
-    (last, rule)
+    /// The rank of an instance among equally advanced ones. Lower is better, and it takes precedence over the priority.
+    pub(super) fn preference(&self, addr: &Addr) -> (bool, u8) {
+        let is_last =
+            self.policy.across_locations == AcrossLocations::Last && self.elsewhere(addr).is_some();
+        let rule = match self.rule_on(addr) {
+            Some(Rule::Prefer) => 0,
+            None => 1,
+            Some(Rule::PreferNot | Rule::Never) => 2,
+        };
+        (is_last, rule)
+    }
 }

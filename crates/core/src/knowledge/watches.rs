@@ -72,6 +72,11 @@ impl Watches {
         self.current(addr).filter(|facts| facts.is_master())
     }
 
+    /// See [`Watch::keys_now`].
+    pub(crate) fn keys_now(&self, addr: &Addr) -> Option<u64> {
+        self.get(addr)?.keys_now()
+    }
+
     pub(crate) fn is_down(&self, addr: &Addr) -> bool {
         self.get(addr).is_some_and(|watch| watch.state() == State::Down)
     }

@@ -38,7 +38,7 @@ impl Drawback {
 /// others cannot copy from.
 pub(crate) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (bool, bool, usize) {
     // The master may be too small itself. An instance of its size is no worse then, but one that fits the data is better.
-    let used = contest.watches.facts(&contest.entry.master).and_then(|master| master.memory);
+    let used = contest.master_facts().and_then(|master| master.memory);
     let is_full =
         facts.memory.zip(used).is_some_and(|(own, of)| !own.evicts && own.is_exceeded_by(of.used))
             && !contest.policy.has(Mutation::MemoryIgnored);
@@ -66,7 +66,7 @@ pub(crate) fn describe_drawbacks(
 /// Whether an instance has a lower memory limit than the master, and how much the master uses: `None` where either is not
 /// known.
 pub(crate) fn less_memory(contest: &Contest<'_>, facts: &Facts) -> Option<(Memory, u64)> {
-    let master = contest.watches.facts(&contest.entry.master)?.memory?;
+    let master = contest.master_facts()?.memory?;
     let memory = facts.memory?;
     let less = memory.max > 0 && (master.max == 0 || memory.max < master.max);
     // The used memory of a replica does not include keys that it evicted itself.
@@ -83,13 +83,12 @@ fn too_small(contest: &Contest<'_>, facts: &Facts) -> Option<Drawback> {
 
 /// The other instances of the group that could not load a full copy from this instance.
 fn cannot_read<'a>(
-    contest: &Contest<'a>,
+    contest: &'a Contest<'_>,
     addr: &Addr,
     facts: &Facts,
 ) -> impl Iterator<Item = &'a Addr> {
-    let Contest { entry, watches, .. } = *contest;
-    watches.iter().filter_map(move |(other, watch)| {
-        let attached = entry.is_attached(other);
+    contest.watches.iter().filter_map(move |(other, watch)| {
+        let attached = contest.record.is_attached(other) && !contest.left_out.contains(&other);
         let refuses = || watch.facts().is_some_and(|theirs| refuses_copy(theirs, facts));
         (other != addr && attached && refuses()).then_some(other)
     })

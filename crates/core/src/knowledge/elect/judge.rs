@@ -1,20 +1,14 @@
 //! Whether one instance can be promoted, or why not.
 
-use std::borrow::Cow;
-use std::fmt;
-use std::time::Duration;
-
 use crate::addr::Addr;
 use crate::instance::{Facts, Link, Role};
 use crate::knowledge::amounts::{is_copy, is_negligible};
 use crate::knowledge::contest::Contest;
-use crate::knowledge::copies::{is_being_promoted, is_parted, judge_copy};
 use crate::knowledge::identity::same_process;
 use crate::knowledge::lineage::lineage;
-use crate::knowledge::rules::judge_rules;
 use crate::mutation::Mutation;
-use crate::policy::Policy;
-use crate::time::{Time, describe_age};
+use crate::record::FullCopy;
+use crate::time::{Time, ago};
 use crate::view::{How, State};
 use crate::watch::Watch;
 
@@ -22,59 +16,20 @@ use crate::watch::Watch;
 pub(crate) const IN_CLUSTER_MODE: &str =
     "runs in cluster mode (cluster-enabled yes), in which a server refuses REPLICAOF";
 
-/// Why an instance cannot be promoted. The sentence is made when it is read: mostly the only question is whether there is a
-/// candidate.
-#[derive(Clone, Debug)]
-pub(crate) enum Ineligible {
-    /// It has been down for this long.
-    Down(Duration),
-    /// Anything else.
-    Other(Cow<'static, str>),
-}
-
-impl fmt::Display for Ineligible {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Down(since) => write!(f, "has been down for {}", describe_age(*since)),
-            Self::Other(why) => f.write_str(why),
-        }
-    }
-}
-
-impl From<&'static str> for Ineligible {
-    fn from(why: &'static str) -> Self {
-        Self::Other(why.into())
-    }
-}
-
-impl From<String> for Ineligible {
-    fn from(why: String) -> Self {
-        Self::Other(why.into())
-    }
-}
-
-/// What the master reported last, if it was ever read as one.
-pub(super) fn last_read_master<'a>(contest: &Contest<'a>) -> Option<&'a Facts> {
-    let facts = contest.watches.facts(&contest.entry.master);
-    facts.filter(|facts| facts.is_master())
-}
-
 /// Whether one instance can be promoted, or why not.
-pub(crate) fn judge<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts, Ineligible> {
-    let Contest { watches, policy, tried, dead_since, now, .. } = *contest;
-    if let Some(attempt) = tried.iter().find(|attempt| attempt.addr == *addr) {
-        let why = format!("was already tried in this failover: {}", attempt.reason);
-        return Err(why.into());
+pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> {
+    let (watches, policy) = (&contest.watches, &contest.policy);
+    if let Some(attempt) = contest.tried.iter().find(|attempt| attempt.addr == *addr) {
+        return Err(format!("was already tried in this failover: {}", attempt.reason));
     }
     let facts = read(contest, addr)?;
-    let master = watches.facts(&contest.entry.master);
-    if master.is_some_and(|master| same_process(master, facts)) {
+    if contest.master_facts().is_some_and(|master| same_process(master, facts)) {
         return Err("is the recorded master under another address".into());
     }
     if facts.is_clustered {
         return Err(IN_CLUSTER_MODE.into());
     }
-    judge_rules(contest, addr, facts)?;
+    contest.judge_rules(addr, facts)?;
     judge_copy(contest, addr, facts)?;
     if contest.emptied {
         judge_rescuer(contest, addr, facts)?;
@@ -84,31 +39,30 @@ pub(crate) fn judge<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts,
         return Ok(facts);
     }
     // Check the link first: while it copies its master's data, a replica reports a self-generated replication id.
-    judge_link(policy, dead_since, now, facts)?;
-    if !is_parted(contest.entry, addr, facts) && !is_being_promoted(contest.entry, addr, facts) {
+    judge_link(contest, facts)?;
+    if !contest.is_parted(addr, facts) && !is_being_promoted(contest, addr, facts) {
         judge_history(contest, facts)?;
     }
     if policy.max_lag_bytes > 0
-        && let Some(lag) = last_read_master(contest).map(|of| watches.lag(of, addr, facts))
+        && let Some(lag) = contest.facts_as_master().map(|of| watches.lag(of, addr, facts))
         && lag > policy.max_lag_bytes
     {
-        let why = format!(
+        return Err(format!(
             "is {lag} {} behind the master's last known offset, more than max_lag_bytes ({})",
             facts.flavor.manners().unit,
             policy.max_lag_bytes
-        );
-        return Err(why.into());
+        ));
     }
     Ok(facts)
 }
 
 /// What an instance reported, to this node or to one that reaches it.
-fn read<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts, Ineligible> {
+fn read<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> {
     let away = contest.watches.get(addr).filter(|watch| watch.is_out_of_reach());
     // Readings of other nodes from before this node lost the instance do not show that they still reach it.
     let read_after = away.and_then(Watch::trouble_since).max(contest.read_after);
     let borrowed =
-        contest.term.facts(contest.now, contest.policy, addr).map(|(_, facts)| facts).filter(
+        contest.term.facts(contest.now, &contest.policy, addr).map(|(_, facts)| facts).filter(
             |facts| away.is_some() && read_after.is_none_or(|after| facts.asked_at >= after),
         );
     match borrowed {
@@ -117,11 +71,13 @@ fn read<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts, Ineligible>
     }
 }
 
-fn read_here<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts, Ineligible> {
-    let Contest { watches, read_after, now, .. } = *contest;
-    let Some(watch) = watches.get(addr) else { return Err("is not monitored yet".into()) };
+fn read_here<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> {
+    let read_after = contest.read_after;
+    let Some(watch) = contest.watches.get(addr) else { return Err("is not monitored yet".into()) };
     match watch.state() {
-        State::Down => return Err(Ineligible::Down(now.since(watch.since()))),
+        State::Down => {
+            return Err(format!("has been down for {}", ago(contest.now, watch.since())));
+        }
         State::Unknown if watch.how() == How::Auth => {
             return Err("refuses the login: check user, password and permissions".into());
         }
@@ -157,13 +113,36 @@ fn read_here<'a>(contest: &Contest<'a>, addr: &Addr) -> Result<&'a Facts, Inelig
     Ok(facts)
 }
 
+/// Whether the data and the port of an instance allow it to be a master, where servers do not compare histories.
+fn judge_copy(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
+    if let Some(why) = facts.flavor.unfit_port(addr.port()) {
+        return Err(why);
+    }
+    let why = match contest.copy_of(addr) {
+        Some(FullCopy::Owed) => {
+            "may have data that the group's master never had, and needs a full copy first"
+        }
+        Some(FullCopy::Told) => "is loading a full copy: its data is old or partial",
+        Some(FullCopy::Parted) | None => return Ok(()),
+    };
+    Err(why.into())
+}
+
+/// Whether an instance is a master because it was elected, and the record does not say so yet. It follows no master any
+/// more, and has no history by which it could be recognised.
+fn is_being_promoted(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
+    let saga = contest.record.saga.as_ref().filter(|saga| saga.target == *addr);
+    let elected = saga.is_some_and(|saga| saga.history.kind.promotes());
+    elected && facts.is_master() && !facts.flavor.manners().finds_common
+}
+
 /// Whether a master that was made by hand has everything that the group's recorded master acknowledged.
 pub(crate) fn judge_heir(contest: &Contest<'_>, facts: &Facts) -> Result<(), String> {
     if facts.flavor.manners().finds_common {
         return judge_history(contest, facts);
     }
     // Nothing else can be compared. The recorded master may have restarted with less than it had.
-    let recorded = contest.watches.facts(&contest.entry.master);
+    let recorded = contest.master_facts();
     let extents = whole_replicas(contest).chain(recorded);
     match recorded.is_some() && extents.map(|facts| facts.offset).max() <= Some(facts.offset) {
         true => Ok(()),
@@ -172,8 +151,8 @@ pub(crate) fn judge_heir(contest: &Contest<'_>, facts: &Facts) -> Result<(), Str
 }
 
 /// The facts of the recorded master's replicas that need no full copy.
-fn whole_replicas<'a>(contest: &Contest<'a>) -> impl Iterator<Item = &'a Facts> {
-    let Contest { entry, watches, .. } = *contest;
+fn whole_replicas<'a>(contest: &'a Contest<'_>) -> impl Iterator<Item = &'a Facts> {
+    let (entry, watches) = (&contest.record, &contest.watches);
     watches.iter().filter_map(|(addr, watch)| {
         let facts = watch.current()?;
         let known = entry.instances.get(addr)?;
@@ -188,7 +167,7 @@ fn judge_rescuer(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<()
     if !facts.flavor.manners().finds_common {
         return judge_history(contest, facts);
     }
-    if !contest.entry.shares_history(facts) && !read_its_own_disk(contest, addr, facts) {
+    if !contest.record.shares_history(facts) && !read_its_own_disk(contest, addr, facts) {
         return Err("has a replication history that never belonged to the group".to_owned());
     }
     let watch = contest.watches.get(addr);
@@ -203,23 +182,19 @@ fn judge_rescuer(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<()
     if keys == Some(0) {
         return Err("has no keys either, as far as is known".to_owned());
     }
-    let master = contest.watches.facts(&contest.entry.master);
+    let master = contest.master_facts();
     if master.is_some_and(|master| is_copy(master, facts)) {
         return Err("has already copied the current data of the master".to_owned());
     }
     Ok(())
 }
 
-/// How many keys the process behind an address holds, if it reported that.
-pub(super) fn keys_of(contest: &Contest<'_>, addr: &Addr) -> Option<u64> {
-    contest.watches.get(addr).and_then(Watch::keys_now)
-}
-
 /// Whether it is a replica of the emptied master that also restarted and loaded its data from disk. An append-only file has
 /// no replication id. The replica is wiped as soon as it connects to its master, so promoting it loses nothing.
 fn read_its_own_disk(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
-    let entry = contest.entry;
-    let (Some(nothing), Some(held)) = (keys_of(contest, &entry.master), keys_of(contest, addr))
+    let entry = &contest.record;
+    let (Some(nothing), Some(held)) =
+        (contest.watches.keys_now(&entry.master), contest.watches.keys_now(addr))
     else {
         return false;
     };
@@ -233,74 +208,47 @@ fn judge_history(contest: &Contest<'_>, facts: &Facts) -> Result<(), String> {
     if contest.policy.has(Mutation::AnyHistory) {
         return Ok(());
     }
-    let entry = contest.entry;
     let lineage = lineage(contest);
-    let follows_recorded = entry.follows_master(facts);
-    let Some(own) = &facts.replication_id else {
-        return if follows_recorded {
-            Ok(())
-        } else {
-            Err("does not follow the recorded master and has no replication id to compare"
-                .to_owned())
+    let Some((own, newest)) = facts.replication_id.as_ref().zip(lineage.first().copied()) else {
+        let why = match facts.replication_id {
+            _ if contest.record.follows_master(facts) => return Ok(()),
+            None => "does not follow the recorded master and has no replication id to compare",
+            Some(_) => "does not follow the recorded master, whose replication history is unknown",
         };
+        return Err(why.into());
     };
-    let Some(newest) = lineage.first().copied() else {
-        return if follows_recorded {
-            Ok(())
-        } else {
-            Err("does not follow the recorded master, whose replication history is unknown"
-                .to_owned())
-        };
-    };
-    if facts.is_master() {
+    let second = facts.second_replication_id.as_ref();
+    let (fits, what) = if facts.is_master() {
         // Another program promoted it, or a late command of this one. Only a replica of the newest history has all of it; a
         // former master that came back does not.
-        return if own == newest || facts.second_replication_id.as_ref() == Some(newest) {
-            Ok(())
-        } else {
-            Err(format!(
-                "is a master with another replication history ({}…) than the group ({}…)",
-                short(&own.0),
-                short(&newest.0)
-            ))
-        };
-    }
-    let ours = |id| lineage.contains(&id);
-    if ours(own) || facts.second_replication_id.as_ref().is_some_and(ours) {
-        Ok(())
+        (own == newest || second == Some(newest), "is a master with")
     } else {
-        Err(format!(
-            "has another replication history ({}…) than the group ({}…)",
-            short(&own.0),
-            short(&newest.0)
-        ))
+        (lineage.contains(&own) || second.is_some_and(|id| lineage.contains(&id)), "has")
+    };
+    if fits {
+        return Ok(());
     }
+    let (own, newest) = (short(&own.0), short(&newest.0));
+    Err(format!("{what} another replication history ({own}…) than the group ({newest}…)"))
 }
 
-fn judge_link(policy: &Policy, dead_since: Time, now: Time, facts: &Facts) -> Result<(), String> {
-    let link = match &facts.role {
-        Role::Master { .. } => return Ok(()),
-        Role::Replica { link, .. } => link,
-    };
+fn judge_link(contest: &Contest<'_>, facts: &Facts) -> Result<(), String> {
+    let Role::Replica { link, .. } = &facts.role else { return Ok(()) };
+    let dead = contest.now.since(contest.dead_since);
     match *link {
-        Link::Up { .. } => Ok(()),
         Link::Syncing => {
-            Err("is in the middle of a full synchronisation: its data is old or partial".to_owned())
+            Err("is in the middle of a full synchronisation: its data is old or partial".into())
         }
         Link::Down { since_secs: None } => {
-            Err("has not completed a synchronisation since its start".to_owned())
+            Err("has not completed a synchronisation since its start".into())
         }
-        Link::Down { since_secs: Some(secs) } => {
-            let dead = now.since(dead_since);
-            if secs > (dead + policy.max_link_down).as_secs() {
-                Err(format!(
-                    "lost its link {secs} s ago, long before the master died ({} s ago)",
-                    dead.as_secs()
-                ))
-            } else {
-                Ok(())
-            }
+        Link::Down { since_secs: Some(secs) }
+            if secs > (dead + contest.policy.max_link_down).as_secs() =>
+        {
+            let dead = dead.as_secs();
+            Err(format!("lost its link {secs} s ago, long before the master died ({dead} s ago)"))
         }
+        Link::Up { .. } | Link::Down { .. } => Ok(()),
     }
 }
 

@@ -1,11 +1,10 @@
 use super::*;
 use crate::event::Probed;
 use crate::instance::{Flavor, Link, Memory, Role};
-use crate::knowledge::term::Term;
 use crate::knowledge::watches::Watches;
 use crate::policy::{AcrossLocations, InstancePolicy, Policy};
 use crate::record::{Attempt, GivenRule, GroupEntry, Known, Rule};
-use crate::sample::{addr, at, id, master, replica, reply};
+use crate::sample::{addr, at, id, master, replica, reply, with_see};
 use crate::time::Time;
 use crate::watch::Watch;
 
@@ -55,16 +54,9 @@ impl Case {
     }
 
     fn elect(&self) -> Election {
-        elect(&Contest {
-            entry: &self.entry,
-            watches: &self.watches,
-            policy: &self.policy,
-            term: &Term::begin(at(0)),
-            tried: &self.tried,
-            dead_since: at(5),
-            emptied: self.emptied,
-            read_after: Some(at(6)),
-            now: at(11),
+        with_see(at(11), &self.entry, &self.watches, &self.policy, |see| {
+            let (tried, emptied, read_after) = (&self.tried, self.emptied, Some(at(6)));
+            elect(&Contest { tried, emptied, read_after, ..see.contest(Some(at(5))) })
         })
     }
 

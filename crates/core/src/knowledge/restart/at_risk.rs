@@ -6,7 +6,6 @@ use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::amounts::{is_less, is_negligible};
 use crate::mutation::Mutation;
-use crate::watch::Watch;
 
 /// Fewer keys than this are ignored: they may all have been written in a moment.
 const MISSED_KEYS_MIN: u64 = 100;
@@ -40,7 +39,7 @@ impl See<'_> {
     /// Whether an instance needs a full copy of what the recorded master has, and runs a version that cannot read it. An
     /// instance that is in sync needs no full copy.
     fn cannot_copy(&self, addr: &Addr) -> bool {
-        let master = self.master_facts().filter(|facts| facts.is_master());
+        let master = self.facts_as_master();
         master.zip(self.watches.facts(addr)).is_some_and(|(master, other)| {
             refuses_copy(other, master) && other.needs_full_copy(master)
         })
@@ -76,7 +75,7 @@ impl See<'_> {
 
     /// An instance of the group that has so many keys that the intended master has less than this fraction of them.
     pub(crate) fn holder_of_more(&self, master: &Addr, share: u64) -> Option<(&Addr, u64)> {
-        let held = self.watches.get(master).and_then(Watch::keys_now)?;
+        let held = self.watches.keys_now(master)?;
         self.watches.except(master).find_map(|(addr, watch)| {
             let keys = watch.keys_now().filter(|keys| is_less(held, *keys, share))?;
             (self.record.is_attached(addr) && watch.serves()).then_some((addr, keys))

@@ -140,16 +140,12 @@ pub(super) fn elect_successor(
     read_after: Option<Time>,
     tried: &[Attempt],
 ) -> Election {
-    let all = Contest { tried, dead_since: sign, read_after, ..see.contest_if_dead_now() };
-    if see.record.instances.keys().all(|addr| see.is_ours(addr)) {
-        return elect(&all);
-    }
+    let all = Contest { tried, read_after, ..see.contest(Some(sign)) };
     // A server that left the group with a copy of its data has the same history. It is elected only when there is no other
     // candidate.
-    let mut entry = see.record.draft();
-    entry.instances.retain(|addr, _| see.is_ours(addr));
-    let election = elect(&Contest { entry: &entry, ..all });
-    if election.chosen.is_some() { election } else { elect(&all) }
+    let strangers: Vec<&Addr> = see.watches.keys().filter(|addr| !see.is_ours(addr)).collect();
+    let election = elect(&Contest { left_out: &strangers, ..all });
+    if election.chosen.is_some() || strangers.is_empty() { election } else { elect(&all) }
 }
 
 /// Why no replica can be promoted, and what a person can do about it.

@@ -8,7 +8,6 @@ use super::{Next, Repair};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::instance::Facts;
-use crate::knowledge::copies::is_parted;
 use crate::plan::Plan;
 use crate::record::FullCopy;
 use crate::time::Time;
@@ -41,7 +40,7 @@ impl Repair {
             )
         };
         let why = match see.copy_of(addr) {
-            Some(FullCopy::Parted) if follows || is_parted(&see.record, addr, facts) => parting(),
+            Some(FullCopy::Parted) if follows || see.is_parted(addr, facts) => parting(),
             _ if !follows => return None,
             // This also applies during a copy that the replica started itself, because that copy is old.
             Some(FullCopy::Owed) => owing(),
@@ -146,7 +145,7 @@ pub(super) fn copy_decided(plan: &Plan<'_>, addr: &Addr) -> Option<FullCopy> {
             see.follows_recorded(addr, facts) && is_copied(plan, addr, watch, facts)
         }
         // While it was detached, another instance became the master, which may have less data.
-        Some(FullCopy::Parted) if is_parted(&see.record, addr, facts) => !see.has_more(facts),
+        Some(FullCopy::Parted) if see.is_parted(addr, facts) => !see.has_more(facts),
         Some(FullCopy::Parted) => see.follows_recorded(addr, facts),
         None | Some(FullCopy::Owed) => false,
     });
@@ -155,7 +154,7 @@ pub(super) fn copy_decided(plan: &Plan<'_>, addr: &Addr) -> Option<FullCopy> {
 
 /// Whether a command detached an instance from its master as a step of its repair. Records the step if so.
 pub(super) fn note_parted(plan: &mut Plan<'_>, addr: &Addr, facts: &Facts) -> bool {
-    let parted = is_parted(&plan.see.record, addr, facts);
+    let parted = plan.see.is_parted(addr, facts);
     if parted {
         plan.step(PARTED, addr, None);
     }

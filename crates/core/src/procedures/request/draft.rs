@@ -88,8 +88,7 @@ fn choose_linked<'a>(
         return first.map_or_else(|| no_successor(election, unlinked), |place| Ok(&place.addr));
     };
     let target = successor_named(see, to)?;
-    let objection =
-        see.eligible(target).err().map(|why| why.to_string()).or_else(|| unlinked(target));
+    let objection = see.eligible(target).err().or_else(|| unlinked(target));
     objection.map_or(Ok(target), |why| refused(format!("{target} {why}")))
 }
 
