@@ -1,4 +1,4 @@
-# Alerts for redis-failover. Load this file with `rule_files` in prometheus.yml; docs/operations.md has an example.
+# Alerts for redis-failover. Load this file with `rule_files` in prometheus.yml; docs/http.md has an example.
 #
 # All nodes report every group, so that the rules combine them: an alert is about a group or a cluster, and fires once.
 # Clusters are told apart by the label `job`. The names of these jobs must contain "redis-failover".
