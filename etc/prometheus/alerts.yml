@@ -1,7 +1,7 @@
 # Alerts for redis-failover. Load this file with `rule_files` in prometheus.yml; docs/http.md has an example.
 #
-# All nodes report every group, so that the rules combine them: an alert is about a group or a cluster, and fires once.
-# Clusters are told apart by the label `job`. The names of these jobs must contain "redis-failover".
+# All nodes report every group, so the rules combine them: an alert is about a group or a cluster, and fires once.
+# The label `job` identifies the cluster. The names of these jobs must contain "redis-failover".
 #
 # NODE in a description is any node of the cluster.
 groups:
@@ -22,7 +22,7 @@ groups:
           description: >-
             The master does not answer as a master, and was not replaced within 30 s.
             Run `curl http://NODE:11000/v1/groups/{{ $labels.group }}`: `diagnosis` says what is wrong, and
-            `not_acting_because` why nothing is done.
+            `not_acting_because` says why nothing is done.
             If the master is dead and a replica is good enough, `POST /v1/groups/{{ $labels.group }}/failover` promotes it.
 
       - alert: RedisFailoverGroupHalted
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: "No node of redis-failover answers Prometheus"
           description: >-
-            Nobody may be monitoring your Redis servers.
+            It is possible that no node is monitoring your Redis servers.
             Check that the nodes run (`curl http://NODE:11000/v1/health`) and that Prometheus reaches them.
             If they do, check the scrape configuration: the name of the job must contain "redis-failover".
 
@@ -79,8 +79,8 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} of redis-failover is down"
           description: >-
-            The other nodes go on, but one more failure may leave them without a quorum.
-            Start the node. If it is gone for good, replace it: see `POST /v1/cluster/members`.
+            The other nodes continue, but one more failure may leave them without a quorum.
+            Start the node. If it is permanently lost, replace it: see `POST /v1/cluster/members`.
 
       - alert: RedisFailoverNodeStale
         expr: |
@@ -93,9 +93,9 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} of redis-failover is cut off from the others"
           description: >-
-            It names the masters that it knew, which may be old ones.
+            It returns the last known masters, which may be out of date.
             `problems` in `GET /v1/health` of this node says why. Check the network between the nodes.
-            Its answers are right again when it reaches the others; a restart does not help.
+            Its answers are correct again when it reaches the others; a restart does not help.
 
       - alert: RedisFailoverNoCandidate
         expr: max by (job, group) (redis_failover_group_candidates) == 0
@@ -131,7 +131,7 @@ groups:
             Something kills the masters one after the other: often a query, too little memory, or an unstable network.
             Compare `cause` and `reason` in `GET /v1/history?group={{ $labels.group }}` with the logs of the servers.
 
-      # These two read the history, which outlasts a restart of the nodes.
+      # These two read the history, which survives a restart of the nodes.
       - alert: RedisFailoverHappened
         expr: time() - max by (job, group) (redis_failover_group_last_failover_timestamp_seconds) < 900
         labels:
@@ -150,11 +150,11 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} may have lost acknowledged writes"
           description: >-
-            A change of the master left out writes that no replica had received.
+            The master changed, and no replica had received its last writes.
             `bytes_possibly_lost` in `GET /v1/history?group={{ $labels.group }}` says how much, and `started_at` when.
             Tell the owners of the data. This alert ends after an hour.
 
-      # Only the leading node runs most hooks, so that the nodes can be added up.
+      # Only the leading node runs most hooks, so the counts of the nodes can be added up.
       - alert: RedisFailoverHookFails
         expr: sum by (job, hook) (increase(redis_failover_hook_calls_total{outcome="failed"}[15m])) > 0
         labels:
@@ -162,8 +162,8 @@ groups:
         annotations:
           summary: "The hook {{ $labels.hook }} fails"
           description: >-
-            Whatever this hook tells was not told, perhaps the address of a new master.
-            `last_error` in `GET /v1/hooks` of the leading node says why. Calls that were given up are not repeated.
+            This hook did not deliver an event, possibly the address of a new master.
+            `last_error` in `GET /v1/hooks` of the leading node says why. Calls that failed permanently are not retried.
 
       - alert: RedisFailoverGroupStillPaused
         expr: |

@@ -1,4 +1,4 @@
-# Each alert of alerts.yml firing, and not firing: `promtool test rules alerts_test.yml`.
+# Tests when each alert of alerts.yml fires and when it does not: `promtool test rules alerts_test.yml`.
 #
 # a, b and c are the nodes of a cluster. `count` shows that each alert fires once, however many nodes report the group.
 rule_files: [alerts.yml]

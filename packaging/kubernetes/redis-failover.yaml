@@ -1,5 +1,5 @@
 # Three nodes of redis-failover. docs/kubernetes.md says what to change before you apply it. The pods wait until you have
-# created their Secret, which is not in this file because everybody would know it.
+# created their Secret, which is not in this file because this file is public.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -15,7 +15,7 @@ data:
     master = "redis-0.redis.default.svc:6379"
     replicas = ["redis-1.redis.default.svc:6379", "redis-2.redis.default.svc:6379"]
 ---
-# The nodes find each other here, and have to before they are ready.
+# The nodes find each other through this service. They must do so before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,7 +28,7 @@ spec:
   ports:
     - { name: nodes, port: 12000 }
 ---
-# Clients come here, and reach nodes that are ready.
+# Clients connect to this service, which routes to nodes that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -116,7 +116,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          # No limit of processor time: a node that is held back decides late.
+          # No CPU limit, because a throttled node delays a failover.
           resources:
             requests: { cpu: 100m, memory: 64Mi }
             limits: { memory: 256Mi }
