@@ -1,14 +1,14 @@
-# What people and CI type. Each target does one thing; `make check` never rewrites, `make fix` does.
+# Targets for developers and CI. Each target does one thing. `make check` never changes files; `make fix` does.
 
 CARGO ?= cargo
 SEEDS ?= 3000
 LATE_SEEDS ?= 1000
 COVERAGE_SEEDS ?= 400
-# More than there are cores: these tests wait for servers most of the time.
+# More threads than cores, because these tests wait for servers most of the time.
 TEST_THREADS ?= 5
-# What `make upgrade-test` upgrades: a commit.
+# The commit that `make upgrade-test` upgrades from.
 UPGRADE_FROM ?= 28a776b
-# What `make image` builds, and with what.
+# The name of the image that `make image` builds, and the tool that builds it.
 IMAGE ?= redis-failover
 CONTAINERS ?= podman
 TARGET = $(or $(CARGO_TARGET_DIR),target)
@@ -26,7 +26,7 @@ lint:
 	RUSTFLAGS="--cfg redis_failover_no_zookeeper" $(CARGO) clippy -p redis-failover --no-default-features \
 		--target-dir "$(TARGET)/no-zookeeper" -- -D warnings
 
-# The quick gate: format, lints, and the tests of the crate that decides.
+# The quick check: format, lints, and the tests of the core crate.
 check: lint
 	$(CARGO) test -p failover-core
 
@@ -34,72 +34,72 @@ fix:
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 
-# Everything, on real servers. These tests wait most of the time, and the simulator's use what processor time they leave.
+# All tests, on real servers. The server tests wait most of the time, so the simulator tests run at the same time.
 test: deps
 	$(MAKE) -j2 server-tests sim-tests
 
 server-tests:
 	$(CARGO) test -p failover-core -p failover-front -p redis-failover -- --test-threads=$(TEST_THREADS)
 
-# Apart from the others: only there the core can make mistakes on purpose.
+# Separate from the other tests, because only this build of the core can make mistakes on purpose.
 sim-tests:
 	nice -n 19 $(CARGO) test -p failover-sim --profile sim
 
-# The page in a real browser, with real servers. Apart from the other tests, because only these need a browser.
+# Tests the page in a real browser, with real servers. Separate from the other tests, because only these need a browser.
 page-test:
 	bash scripts/install-deps.sh redis chromium nodejs
 	$(CARGO) build -p redis-failover --bin redis-failover
 	cd crates/redis-failover/tests/page && npm install --no-package-lock --no-audit --no-fund --loglevel=error && \
 		timeout 120 node page.test.js
 
-# Searches for input that breaks a parser, for so many SECONDS each. `make fuzz FUZZ="resp http"` runs only these targets.
+# Searches for input that breaks a parser, for SECONDS per parser. `make fuzz FUZZ="resp http"` runs only these targets.
 fuzz:
 	bash fuzz/run.sh $(or $(SECONDS),60) $(FUZZ)
 
-# Real clients of Redis, before the same faults through a front, with three nodes of ours and with three Sentinels: one round, or
-# as many as fit into MINUTES. Apart from the other tests, because it needs Python, Node.js, Go and Java with Maven.
+# Tests real Redis clients with the same faults in three setups: a front, three of our nodes, and three Sentinels. Runs one
+# round, or as many as fit into MINUTES. Separate from the other tests, because it needs Python, Node.js, Go and Java with Maven.
 clients: build
 	bash scripts/install-deps.sh redis
 	bash clients/install.sh
 	target/clients/python/bin/python clients/run.py --minutes $(or $(MINUTES),0) \
 		"$(TARGET)/release/redis-failover"
 
-# A failover to watch: real servers, a real `kill -9`.
+# Shows a failover of real servers after `kill -9`.
 demo:
 	bash scripts/demo.sh
 
-# Prints a table with Sentinel beside ours, and writes target/bench.json, in about 25 minutes. `make bench BENCH="kill9 idle"`
-# runs these alone.
+# Prints a table that compares us with Sentinel, and writes target/bench.json, in about 25 minutes. `make bench BENCH="kill9 idle"`
+# runs only these benchmarks.
 bench: deps
 	$(CARGO) bench -p redis-failover --bench failover -- $(BENCH)
 
-# Random faults of real processes on hosts of their own, for hours if SOAK_ROUNDS says so. Takes root.
+# Injects random faults into real processes on separate hosts. With a large SOAK_ROUNDS it runs for hours. Requires root.
 soak: deps
 	$(CARGO) test -p redis-failover --bench soak
 
-# The decisions in a modelled world, from seeds: a failing one is printed, made shorter, and can be replayed. Then mistakes
-# are made on purpose, each of which has to be found.
+# Runs the core in the simulator, once per seed. A failing run is printed and shortened, and can be replayed. Then the mutation
+# tests add mistakes on purpose, and the simulator must find each of them.
 sim:
 	$(CARGO) run --release -p failover-sim -- --seeds $(SEEDS) --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(LATE_SEEDS) --late-commits --shrink
 	$(CARGO) test --release -p failover-sim --test mutations
 
-# Which lines of the decisions no modelled run comes to. Slow, and a report only.
+# Reports the lines of the core that no simulated run reaches. It is slow, and enforces no minimum.
 coverage:
 	bash scripts/coverage.sh $(COVERAGE_SEEDS)
 
-# Goes through the journal_file of a real node again, and says where the decisions are others now.
+# Replays the journal_file of a real node, and reports where this build decides differently.
 replay:
 	$(CARGO) run --release -p failover-sim -- --journal "$(JOURNAL)"
 
 doc:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --no-deps --workspace
 
-# Needs cargo-deny, which no other target does. Advisories are left to CI that can fetch them.
+# Only this target needs cargo-deny. It does not check advisories; a CI system that can fetch them should do that.
 deny:
 	$(CARGO) deny check bans licenses sources
 
-# A Debian package in target/deb. `make deb-test` installs, upgrades and removes one in a clean root, which takes root.
+# A Debian package in target/deb. `make deb-test` installs, upgrades and removes one in a clean chroot. That requires root.
 deb: build
 	bash scripts/install-deps.sh debhelper
 	bash scripts/package-deb.sh "$(TARGET)/release/redis-failover" "$(TARGET)/deb"
@@ -109,24 +109,24 @@ deb-test:
 	$(CARGO) build -p redis-failover --bin redis-failover
 	bash scripts/package-deb-test.sh "$(TARGET)/debug/redis-failover" "$(TARGET)/deb-test"
 
-# For any Linux with the C library of August 2021 or a later one.
+# An archive for any Linux with glibc 2.34 (August 2021) or newer.
 tarball: build
 	bash scripts/package-tarball.sh "$(TARGET)/release/redis-failover" "$(TARGET)/tarball"
 
-# With CONTAINERS=docker or CONTAINERS=buildah where there is no podman.
+# Builds the container image. Set CONTAINERS=docker or CONTAINERS=buildah if podman is not installed.
 image: build
 	mkdir -p "$(TARGET)/image"
 	cp "$(TARGET)/release/redis-failover" /etc/ssl/certs/ca-certificates.crt "$(TARGET)/image"
 	$(CONTAINERS) build -f packaging/container/Containerfile -t "$(IMAGE)" "$(TARGET)/image"
 
-# Builds the image on a small Debian made here, and has a node in it guard a real master. Takes root.
+# Builds the image on a small, locally built Debian, and checks that a node in it monitors a real master. Requires root.
 image-test:
 	bash scripts/install-deps.sh redis debootstrap buildah
 	$(CARGO) build -p redis-failover --bin redis-failover
 	bash scripts/package-image-test.sh "$(TARGET)/debug/redis-failover" "$(TARGET)/image-test"
 
-# Replaces three nodes of an earlier release one by one by this one, and back. Apart from the other tests, because it has to
-# build that release.
+# Upgrades three nodes from an earlier release to this one, one at a time, and downgrades them again. Separate from the other
+# tests, because it has to build that release.
 upgrade-test:
 	bash scripts/install-deps.sh redis
 	old=$$(bash scripts/build-commit.sh $(UPGRADE_FROM)) && \

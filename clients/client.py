@@ -1,4 +1,4 @@
-"""The programs in this directory, one for each library, and what their writes tell."""
+"""Runs the programs in this directory, one for each library, and evaluates their writes."""
 
 import time
 from itertools import takewhile
@@ -27,7 +27,7 @@ PROGRAMS = {
 
 
 class Client:
-    """One of them while it runs."""
+    """One running program."""
 
     def __init__(self, library, on):
         self.library = library
@@ -39,7 +39,7 @@ class Client:
         self._rest = ""
 
     def read(self):
-        """Takes in what it has printed since the last time."""
+        """Reads the program's output since the last call."""
         *lines, self._rest = (self._rest + self._output.read()).split("\n")
         for line in lines:
             number, began, *ended = line.split(" ", 3)
@@ -73,7 +73,7 @@ class Client:
 
 
 def wait_for_all(clients, limit_s, **writes):
-    """Gives those that have not written so often in this time."""
+    """Returns the clients that did not complete these writes within the time limit."""
     ends_at = time.monotonic() + limit_s
     waiting = clients
     while waiting and time.monotonic() < ends_at:

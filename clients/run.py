@@ -1,8 +1,8 @@
 """`make clients`: real clients of Redis write through failovers of redis-failover, and of three Sentinels.
 
 They reach redis-failover as if it were Sentinel, and then through a front, as plain clients of one server. All libraries write
-to the same group at the same time, so that each failover tells of all of them. The exit status is 1 when a library did not write
-again, when it lost an acknowledged write in a planned switchover of ours, or had an error in one through a front.
+to the same group at the same time, so each failover measures all of them. The exit status is 1 when a library did not write
+again, lost an acknowledged write in a switchover of redis-failover, or got an error in a switchover through a front.
 """
 
 import argparse
@@ -28,14 +28,14 @@ FAILOVERS_MAX = 3
 WARM_WRITES = 50
 # One and a half seconds at least: some libraries look for the master a second time.
 STEADY_WRITES = 300
-# It keeps a connection that does not answer for as long as the system does, by its own design.
+# By design, this library keeps a connection that does not answer until the operating system closes it.
 STAYS_WITH_A_HANGING_MASTER = ("lettuce",)
 # These have no client for a single server.
 NOT_THROUGH_A_FRONT = ("lettuce MasterReplica",)
 
 
 def play(stage, fault, clients):
-    """Does one fault to a group that is whole, and makes it whole again. Gives a row for each library."""
+    """Injects one fault into a healthy group, and then restores the group. Returns a row for each library."""
     old = stage.master()
     struck_at = stage.strike(fault)
     since = struck_at
@@ -68,7 +68,7 @@ def play(stage, fault, clients):
 
 
 def play_for(minutes, way, faults, libraries, binary):
-    """All faults, again and again for this time, at least once. Stops at the first thing that cannot be."""
+    """Repeats all faults for this time, at least once. Stops at the first unexpected error."""
     ends_at = time.monotonic() + minutes * 60
     libraries = [name for name in libraries if name not in NOT_THROUGH_A_FRONT or way != "front"]
     failovers = sum(fault != "switchover" for fault in faults)
@@ -85,7 +85,7 @@ def play_for(minutes, way, faults, libraries, binary):
 
 
 def start_all(libraries, stage):
-    """Two at a time: some libraries give up at once when a busy machine keeps them waiting."""
+    """Starts two clients at a time, because some libraries fail at once when a busy machine delays them."""
     clients = []
     for library in libraries:
         clients.append(Client(library, stage))
@@ -146,7 +146,7 @@ def main():
     parser.add_argument("--library", action="append", choices=PROGRAMS, help="only this one; may be repeated")
     parser.add_argument("--fault", action="append", choices=FAULTS)
     parser.add_argument("--way", "--monitor", action="append", choices=WAYS, help="how clients reach the master")
-    parser.add_argument("--add", action="store_true", help="adds to the figures that are there")
+    parser.add_argument("--add", action="store_true", help="adds to the existing results")
     wanted = parser.parse_args()
     libraries, faults, ways = wanted.library or list(PROGRAMS), wanted.fault or FAULTS, wanted.way or WAYS
 

@@ -1,4 +1,4 @@
-"""A master with two replicas, three nodes of redis-failover or three Sentinels, perhaps a front, and what they all need to end."""
+"""Starts and stops a master with two replicas, three nodes of redis-failover or three Sentinels, and optionally a front."""
 
 import contextlib
 import os
@@ -17,7 +17,7 @@ START_LIMIT_S = 60
 
 
 def free_ports(count):
-    """Ports of loopback that nobody uses now."""
+    """Returns loopback ports that are currently free."""
     with contextlib.ExitStack() as held:
         sockets = [held.enter_context(socket.socket()) for _ in range(count)]
         for one in sockets:
@@ -29,7 +29,7 @@ def wait_until(what, holds, limit_s=START_LIMIT_S):
     ends_at = time.monotonic() + limit_s
     while not holds():
         if time.monotonic() > ends_at:
-            raise TimeoutError(f"in vain for {limit_s} s: {what}")
+            raise TimeoutError(f"timed out after {limit_s} s waiting until {what}")
         time.sleep(0.05)
 
 
@@ -38,7 +38,7 @@ def connect(port):
 
 
 class Stage:
-    """Ends everything that it started when it is left. Clients reach it `way`: through `ours`, a `front`, or `Sentinel`."""
+    """Stops all its processes on exit. `way` is how clients reach the master: `ours`, `front` or `Sentinel`."""
 
     def __init__(self, way, binary):
         self.way = way
@@ -86,7 +86,7 @@ class Stage:
         for port in self.ports[1:]:
             replica = connect(port)
             wait_until("a replica has a copy", lambda: replica.get("role") == "master")
-            # Who reads this has asked a replica.
+            # A client that reads this value has read from a replica.
             replica.config_set("replica-read-only", "no")
             replica.set("role", "replica")
             replica.config_set("replica-read-only", "yes")
@@ -143,9 +143,9 @@ class Stage:
         return ports
 
     def wait_until_whole(self):
-        """Until everybody who monitors knows each other and both replicas."""
+        """Waits until every monitor knows the other monitors and both replicas."""
         for port in self.sentinels:
-            wait_until(f"the Sentinel on {port} knows everybody", lambda: self._knows_all(port))
+            wait_until(f"the Sentinel on {port} knows all monitors and replicas", lambda: self._knows_all(port))
 
     def _knows_all(self, port):
         if not answers(port):
@@ -160,13 +160,13 @@ class Stage:
         return master["flags"] == "master" and master["num-other-sentinels"] == 2 and len(linked) == 2
 
     def addresses(self):
-        """What a client has to know: the Sentinels and the group, or the front."""
+        """The arguments for a client: the Sentinels and the group, or the front."""
         if self.front:
             return [f"127.0.0.1:{self.front}"]
         return [",".join(f"127.0.0.1:{port}" for port in self.sentinels), GROUP]
 
     def strike(self, fault):
-        """Does this to the master, and gives the moment just before, in ms since 1970."""
+        """Injects the fault into the master, and returns the time just before it, in ms since 1970."""
         master = self.servers[self.master()]
         at = time.time() * 1000
         if fault == "switchover":
@@ -185,7 +185,7 @@ class Stage:
         wait_until("the old master is a replica", lambda: self.follows(port))
 
     def master(self):
-        """The port of the master, by those who monitor it."""
+        """The port of the master, as the monitors report it."""
         return int(connect(self.sentinels[0]).execute_command("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP)[1])
 
     def follows(self, port):

@@ -13,7 +13,7 @@ if [[ ! -x $dir/redis-failover ]]; then
     rm -rf "$dir"
     mkdir -p "$dir/source"
     git archive "$commit" | tar -x -C "$dir/source"
-    # Into the same target, which has the libraries of both.
+    # Use the same target directory, so that both builds share their dependencies.
     cargo build --manifest-path "$dir/source/Cargo.toml" --target-dir "$target" -p redis-failover --bin redis-failover >&2
     cp "$target/debug/redis-failover" "$dir/redis-failover"
 fi

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# How much of the deciding crate the simulator reaches: which lines of it no seed came to.
+# Reports the lines of the core crate that the simulator does not reach with any seed.
 #
 #   scripts/coverage.sh [SEEDS [FROM]]                                       (400 seeds from 0)
 #
-# Counted by kcov, in a build without optimisation, which takes some minutes, and without what is only done when a panic
-# unwinds: kcov would count that where a block ends. What the scenarios of the simulator come to counts too. A report and no
-# gate: it prints the files with the most lines that were not reached, those lines with `LINES=1`, and two sums. Declarations
-# count as lines too where something is derived for them; "in functions" leaves these out. The pages of kcov are in
-# target/coverage/report.
+# kcov counts the lines in a build without optimisation, which takes some minutes. The build has no code for unwinding after a
+# panic, because kcov would count that code at the end of each block. Lines that the simulator's scenarios reach count too.
+# The script enforces no minimum. It prints the files with the most lines that were not reached, and two totals. With
+# `LINES=1` it also prints those lines. Declarations with a derive count as lines too; the total "in functions" leaves them
+# out. The HTML report of kcov is in target/coverage/report.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -23,7 +23,7 @@ CARGO_TARGET_DIR=$TARGET "${CARGO:-cargo}" build -p failover-sim \
 rm -rf "$REPORT"
 kcov --include-path="$PWD/crates/core/src" "$REPORT" \
     "$TARGET/debug/failover-sim" --seeds "$SEEDS" --from "$FROM" --jobs 1
-# One of them once more with its journal, which no other writes; kcov adds up what runs into the same directory.
+# Run one seed again with its journal, which the other runs do not write. kcov merges runs that use the same directory.
 kcov --include-path="$PWD/crates/core/src" "$REPORT" \
     "$TARGET/debug/failover-sim" --seed "$FROM" >/dev/null
 for scenario in crates/sim/tests/scenarios/*.txt; do
@@ -35,7 +35,7 @@ python3 - "$REPORT" <<'PYTHON'
 import glob, os, re, sys
 from xml.etree import ElementTree
 
-# Made for tests, or for mistakes on purpose.
+# Code for tests and for mutations.
 LEFT_OUT = re.compile(r"(/tests/|/tests\.rs$|/sample\.rs$|/mutation\.rs$)")
 NOISE = re.compile(r'"(?:\\.|[^"\\])*"|\'(?:\\.|[^\'\\])\'|//.*')
 
@@ -84,7 +84,7 @@ for path, lines in hits.items():
     for sum_, counted in (("of all lines", lines), ("of the lines in functions", inside & set(lines))):
         sums[sum_][0] += sum(lines[number] for number in counted)
         sums[sum_][1] += len(counted)
-print("lines in functions that no seed came to:")
+print("lines in functions that no seed reached:")
 for missed, total, path, numbers, source in sorted(rows, key=lambda row: -row[0]):
     if missed:
         print(f"{missed:>5} of {total:>4} {path.split('/core/src/')[-1]}")

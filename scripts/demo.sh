@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# `make demo`: a master with two replicas, the program, and a `kill -9` of the master, with what
-# happens shown step by step. In a terminal it then goes on until a key is pressed, for a look at the
-# page. Everything runs on loopback in a temporary directory and is gone afterwards, also after Ctrl-C.
+# `make demo`: starts a master with two replicas and the program, kills the master with `kill -9`,
+# and shows each step of the failover. In a terminal it then waits for a key, so that you can look
+# at the page. Everything runs on loopback in a temporary directory and is removed afterwards, also
+# after Ctrl-C.
 #
-#   DEMO_BINARY=path   this program instead of one built here
-#   DEMO_PROFILE=release   the quickest program, which takes minutes longer to build
+#   DEMO_BINARY=path   run this program instead of building one
+#   DEMO_PROFILE=release   the fastest program, which takes minutes longer to build
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -33,7 +34,7 @@ trap cleanup EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM HUP
 
-# Whether this process is a living child of ours: a number may be another process's by now.
+# Whether this process is a running child of this script. Its PID may have been reused.
 ours() {
     local status
     status=$(cat "/proc/$1/status" 2>/dev/null) || return 1
@@ -49,7 +50,7 @@ fail() {
     exit 1
 }
 
-# Runs a command in the background as a child that the kernel ends with us, if it can.
+# Runs a command in the background as a child. If possible, the kernel kills it when this script exits.
 start() {
     local log=$1
     shift
@@ -57,11 +58,11 @@ start() {
     "$@" >"$log" 2>&1 </dev/null &
     started=$!
     children+=("$started")
-    # Its end is no news that the shell should print.
+    # The shell should not print a message when the child exits.
     disown "$started"
 }
 
-# wait_until SECONDS COMMAND...: asks every 10 ms.
+# wait_until SECONDS COMMAND...: runs the command every 10 ms until it succeeds.
 wait_until() {
     local deadline=$((SECONDS + $1))
     shift
@@ -168,7 +169,7 @@ show_history() {
                       + (if .note then "  (\(.note))" else "" end))'
 }
 
-# The old master comes back as a replica, so that there is something to play with.
+# The old master comes back as a replica, so that the user can try more failovers.
 show_page() {
     start "$dir/master.log" redis-server --bind 127.0.0.1 --port "${ports[0]}" --dir "$dir/master" \
         --save '' --appendonly no --repl-diskless-sync-delay 0

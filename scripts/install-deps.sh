@@ -5,14 +5,14 @@
 #                           [chromium] [nodejs] [curl] [jq] [kcov] [debhelper] [debootstrap] [lintian] [buildah]
 #                           (none named: redis valkey)
 #
-# Made for Debian: packages through apt-get, Valkey and kcov from the release's backports where the
-# release itself has none. Quick when everything is there, and safe to run twice at once. No service that a
-# package brings is started, nor enabled for the next boot.
+# For Debian. Packages are installed with apt-get. Valkey and kcov come from the backports if the release does
+# not have them. The script is fast when everything is installed, and safe to run twice at once. Services of the
+# packages are not started, and not enabled for the next boot.
 #
-# iproute2 makes the networks that the tests cut apart, which only root can.
+# The tests use iproute2 to create and partition networks, which requires root.
 #
-# What cannot be had is said loudly. That is an error (exit 1) for everything but Valkey, iproute2, etcd and
-# ZooKeeper, and for them too with CI=true; without it the tests leave out what needs them and say so.
+# If a package cannot be installed, the script reports it and exits with 1. Valkey, iproute2, etcd and ZooKeeper
+# are optional unless CI=true: tests that need them are skipped, and print a message.
 set -euo pipefail
 
 readonly LOCK=/run/redis-failover-install-deps.lock
@@ -32,7 +32,7 @@ fail() {
 
 known() { case $1 in redis | valkey | iproute2 | etcd | zookeeper | redis-py | haproxy | prometheus | chromium | nodejs | curl | jq | kcov | debhelper | debootstrap | lintian | buildah) true ;; *) false ;; esac; }
 
-# Debian's library has the server too, and brings no service.
+# Debian's library package includes the server, and installs no service.
 readonly ZOOKEEPER_JAR=/usr/share/java/zookeeper.jar
 
 present() {
@@ -78,8 +78,8 @@ missing() {
 
 # --- No service is started -----------------------------------------------------------------------
 
-# Debian's own way to say no: the install scripts of packages ask this file before they start a
-# service, and 101 means "you may not".
+# On Debian, the install scripts of packages run this file before they start a service. Exit status 101 forbids
+# the start.
 forbid_services() {
     if [[ -e $POLICY || -L $POLICY ]] && ! grep -qsF "$MARK" "$POLICY"; then
         mv "$POLICY" "$POLICY_SAVED"
@@ -88,13 +88,13 @@ forbid_services() {
     chmod 755 "$POLICY"
 }
 
-# Also mends what a run that was killed outright left behind.
+# Also cleans up after an earlier run that was killed.
 allow_services() {
     if grep -qsF "$MARK" "$POLICY"; then rm -f "$POLICY"; fi
     if [[ -e $POLICY_SAVED || -L $POLICY_SAVED ]]; then mv "$POLICY_SAVED" "$POLICY"; fi
 }
 
-# Only for packages that this run brought: a service that somebody wanted before stays as it was.
+# Only for packages that this run installed. Services that existed before are not changed.
 disable_service() {
     local service=$1
     deb-systemd-helper --quiet disable "$service.service" >/dev/null 2>&1 || true
@@ -104,8 +104,8 @@ disable_service() {
 # --- Where packages come from --------------------------------------------------------------------
 
 # Prints an apt source for the backports of release $2, derived from the sources in $1 (an
-# /etc/apt): the same place, options and keys as for the release itself, another suite. So it works
-# wherever the machine gets its packages from.
+# /etc/apt): it has the same URI, options and keys as the release itself, but another suite. So it works with
+# any mirror.
 backports_source() {
     local etc=$1 release=$2 file stanza line
     for file in "$etc"/sources.list.d/*.sources; do
@@ -127,7 +127,7 @@ backports_source() {
             }' "$file")
         [[ -n $stanza ]] && { printf '%s\n' "$stanza"; return 0; }
     done
-    # The classic form, which stays one: `deb [options] URI suite components`.
+    # A source in the one-line format is printed in that format: `deb [options] URI suite components`.
     for file in "$etc"/sources.list "$etc"/sources.list.d/*.list; do
         [[ -f $file ]] || continue
         line=$(awk -v release="$release" '
@@ -160,7 +160,7 @@ add_backports() {
         return 1
     fi
     case $source in deb\ *) file=${file%.sources}.list ;; esac
-    say "adding $release-backports in $file (used only for what the release has not)"
+    say "adding $release-backports in $file (used only for packages that the release lacks)"
     printf '# Derived by redis-failover, scripts/install-deps.sh; packages of it are taken only on request.\n%s\n' \
         "$source" >"$file"
     if ! apt update; then
@@ -196,7 +196,7 @@ main() {
     [[ ${#lacking[@]} -gt 0 ]] || exit 0
 
     if [[ $EUID -ne 0 ]]; then
-        # With sudo that asks nothing the whole script runs again as root.
+        # If sudo needs no password, run the whole script again as root.
         if command -v sudo >/dev/null && sudo -n true 2>/dev/null; then
             exec sudo -n env CI="${CI:-}" bash "${BASH_SOURCE[0]}" "$@"
         fi
@@ -210,7 +210,7 @@ main() {
 
     exec 9>"$LOCK"
     flock -w "$LOCK_WAIT_S" 9 || fail "another run has held $LOCK for ${LOCK_WAIT_S} s"
-    # Somebody may have installed it meanwhile.
+    # Another run may have installed the packages in the meantime.
     mapfile -t lacking < <(missing "$@")
     [[ ${#lacking[@]} -gt 0 ]] || exit 0
 
@@ -219,18 +219,18 @@ main() {
     trap 'exit 143' TERM HUP
     allow_services
     forbid_services
-    apt update || say "apt-get update had errors; going on with the lists that are there"
+    apt update || say "apt-get update had errors; continuing with the existing lists"
     for name in "${lacking[@]}"; do install_one "$name" || failed+=("$name"); done
     [[ ${#failed[@]} -eq 0 ]] || settle "${failed[@]}"
 }
 
-# Ends the script with what could not be had.
+# Reports the packages that could not be installed, and exits.
 settle() {
     local name code=0
     for name in "$@"; do
-        say "**** $name IS NOT HERE AND COULD NOT BE INSTALLED ****"
+        say "**** $name IS MISSING AND COULD NOT BE INSTALLED ****"
         if [[ $name == @(valkey|iproute2|etcd|zookeeper) && ${CI:-} != true ]]; then
-            say "**** tests that need $name will be left out ****"
+            say "**** tests that need $name will be skipped ****"
         else
             code=1
         fi

@@ -1,4 +1,4 @@
-# What the packages have in common. Sourced.
+# Functions that the packaging scripts share. Source this file.
 
 # The version of the program. Between releases it ends with the time of the commit, so that each package is an upgrade of the
 # one before: 0.1.0~202612221630.
@@ -20,7 +20,7 @@ write_manual() {
     "$program" completions fish >"$dir/completions/redis-failover.fish"
 }
 
-# Writes an archive of a small Debian of this release, unless it is there. Takes root and debootstrap.
+# Writes an archive of a small Debian of this release, unless it exists. Requires root and debootstrap.
 make_clean_root() {
     local clean=$1 root=$1.root log=$1.log release mirror
     [[ ! -e $clean ]] || return 0

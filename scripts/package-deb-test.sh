@@ -68,6 +68,6 @@ lacks /var/lib/redis-failover
 lacks /etc/systemd/system/multi-user.target.wants/redis-failover.service
 
 say "lintian"
-# The last one is about uploads to Debian itself.
+# The suppressed tag applies only to uploads to Debian itself.
 lintian --fail-on error,warning --suppress-tags initial-upload-closes-no-bugs "$new"
-say "all is well"
+say "all checks passed"

@@ -18,7 +18,7 @@ cp etc/systemd/redis-failover.service "$stage/debian"
 install -m 755 "$program" "$stage/usr/bin/redis-failover"
 write_manual "$program" "$stage"
 
-# What a package can decide: clients of Redis Sentinel are answered, and only this host is until somebody says otherwise.
+# Defaults of the package: Sentinel clients are answered, and only this host can connect.
 set_value() {
     sed -i "s|^$1 = \"$2\"\$|$1 = \"$3\"|" "$stage/failover.toml"
     grep -q "^$1 = \"$3\"\$" "$stage/failover.toml" || { echo "etc/failover.toml has no $1 = \"$2\"" >&2; exit 1; }

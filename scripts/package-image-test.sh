@@ -62,4 +62,4 @@ for ((waited = 0; waited < PATIENCE_S * 10; waited++)); do
     sleep 0.1
 done
 [[ ${view:-} == *'"NoReplicas"'* ]] || { cat "$target/node.log" >&2; fail "the node does not see the master"; }
-say "all is well"
+say "all checks passed"

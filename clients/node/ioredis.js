@@ -3,7 +3,7 @@ const { TIMEOUT_MS, group, run, servers } = require('./attempts');
 
 function connect(options) {
   const client = new Redis({ socketTimeout: TIMEOUT_MS, ...options });
-  client.on('error', () => {}); // Each write tells its own.
+  client.on('error', () => {}); // Each write reports its own error.
   return client;
 }
 

@@ -1,7 +1,7 @@
 const { createClient, createSentinel } = require('redis');
 const { TIMEOUT_MS, group, run, servers } = require('./attempts');
 
-// The time-out is for idle connections too, which the pings keep busy.
+// The time-out also closes idle connections. The pings prevent that.
 const options = { pingInterval: TIMEOUT_MS / 2, socket: { socketTimeout: TIMEOUT_MS } };
 
 function make() {
@@ -16,7 +16,7 @@ function make() {
 
 async function main() {
   const client = make();
-  client.on('error', () => {}); // Each write tells its own.
+  client.on('error', () => {}); // Each write reports its own error.
   await client.connect();
   await run(
     () => (group ? client.get('role') : '-'),

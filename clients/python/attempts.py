@@ -9,7 +9,7 @@ TIMEOUT_S = 0.5
 
 
 def arguments():
-    """The addresses of the Sentinels and the name of the group, or the one address of a front and nothing."""
+    """The addresses of the Sentinels and the name of the group, or the address of a front and None."""
     _, addresses, *group = sys.argv
     pairs = (address.rsplit(":", 1) for address in addresses.split(","))
     return [(host, int(port)) for host, port in pairs], *(group or [None])

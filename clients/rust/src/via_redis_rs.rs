@@ -19,7 +19,7 @@ impl Master {
     }
 }
 
-/// When a connection breaks, the application asks for another. They wait for 500 ms by themselves.
+/// When a connection breaks, the application opens a new one. Connections time out after 500 ms by default.
 pub async fn run(addresses: &[&str], group: Option<&str>) -> Outcome {
     let urls: Vec<String> = addresses.iter().map(|address| format!("redis://{address}")).collect();
     let mut master = match group {
