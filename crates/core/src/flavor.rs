@@ -2,17 +2,24 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Which kind of server an instance is. Decided by what it answers, never by a name it was given.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "lowercase")]
-pub enum Flavor {
-    /// Redis, and servers that cannot be told apart from it.
-    Redis,
-    /// Valkey.
-    Valkey,
-    /// LedisDB.
-    Ledisdb,
+use crate::named::named_enum;
+
+named_enum! {
+    /// Which kind of server an instance is. Decided by what it answers, never by a name it was given.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    #[serde(rename_all = "lowercase")]
+    pub enum Flavor {
+        /// Redis, and servers that cannot be told apart from it.
+        Redis = "redis",
+        /// Valkey.
+        Valkey = "valkey",
+        /// LedisDB.
+        Ledisdb = "ledisdb",
+    }
+    /// The name as it is written in answers and logs.
+    pub const fn name;
+    pub const ALL;
 }
 
 /// The behaviour of a kind of server, as far as decisions depend on it.
@@ -70,18 +77,6 @@ const LEDISDB: Manners = Manners {
 };
 
 impl Flavor {
-    /// Every kind.
-    pub const ALL: [Self; 3] = [Self::Redis, Self::Valkey, Self::Ledisdb];
-
-    /// The name as it is written in answers and logs.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Redis => "redis",
-            Self::Valkey => "valkey",
-            Self::Ledisdb => "ledisdb",
-        }
-    }
-
     /// The name as its makers write it, for sentences.
     pub const fn title(self) -> &'static str {
         match self {

@@ -11,11 +11,12 @@ use std::sync::Arc;
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Answer, Event, RequestId, Testimony};
-use crate::group::{Context, Group, Uncommitted};
+use crate::group::{Context, Group};
 use crate::mutation::Mutation;
 use crate::node::{GroupName, Leadership, NodeId, Token};
 use crate::notice::{Notice, What};
 use crate::owners::Owners;
+use crate::plan::proposals::Uncommitted;
 use crate::policy::Policy;
 use crate::record::{Change, GroupEntry, Record, Revision};
 use crate::schedule::{Crowd, StartQueue, Timers};
@@ -225,6 +226,10 @@ impl Fleet {
 
     fn group(&self, name: &GroupName) -> Option<&Group> {
         self.groups.get(name).map(|seat| &seat.group)
+    }
+
+    fn group_mut(&mut self, name: &GroupName) -> Option<&mut Group> {
+        self.groups.get_mut(name).map(|seat| &mut seat.group)
     }
 
     /// All groups, except those that are being removed.

@@ -1,24 +1,28 @@
 //! One group: what is known of it, and which procedure acts on that.
 //!
-//! Every event updates the `Knowledge`, and ends in `Group::step`. That runs on every node. On the leader it goes on to
-//! `Lead::act`, the only decision table, which lets one of the `procedures` look at the group and write into a `Plan`.
+//! An event updates the `Knowledge`; if it brought news, `Group::step` runs, on every node. On the leader it goes on to
+//! `Lead::act`, the only decision table. That gives the `procedures` their turn: each reads the group through `See`, and acts
+//! through a `Plan`.
 //!
 //! A server is changed in this order: the leader proposes the change, the broker commits it, the leader commands the server
-//! and proposes the result. The record therefore shows a new leader how far the previous one got.
+//! and proposes the result. Until the change is finished the record has it as a `Saga`, so a new leader can continue it.
 //!
 //! # A failover, function by function
 //!
 //! 1. The connection to the master ends, and the next one is refused. [`Group::ended`] and [`Group::probed`] receive these
 //!    events; the replicas are probed at the same time.
 //! 2. `Lead::begin` finds that this node sees the master dead: `See::sees_dead`.
-//! 3. `Failover::consider` asks the other voters and the replicas, until no objection remains.
-//! 4. `Failover::elect_and_vet` chooses the most advanced replica and asks the hooks. `Failover::vetted` receives their answer,
-//!    and proposes the failover under a new epoch.
-//! 5. [`Group::committed`] receives the decision. `Lead::continue_change` finds it in the record, and `Failover::promote`
-//!    checks that the master is still dead, and commands the promotion.
+//! 3. `Failover::consider` waits until a quorum of the nodes sees it dead too, and no replica still hears from it.
+//! 4. `Failover::elect_and_vet` chooses the most advanced replica (`elect`) and asks the hooks. `Failover::vetted` receives
+//!    their answer, and proposes the failover under a new epoch.
+//! 5. [`Group::committed`] receives the decision, and `Lead::continue_saga` finds it in the record. `Failover::promote` counts
+//!    the votes again, and commands the promotion; if the master is back, it undoes the decision.
 //! 6. [`Group::commanded`] receives the result. `Plan::propose_new_master` proposes it; when that is committed, clients and
 //!    hooks are notified.
-//! 7. `Repoint::look` points the other replicas at the new master, and closes the change.
+//! 7. `Repoint::look` points the other replicas at the new master, and closes the saga.
+//!
+//! A new leader that finds the saga at step 5 reads the candidate first. If that is a master, it goes on with step 6; if it is
+//! a replica, with step 5. If it stays silent, the next candidate is tried under a new epoch, and without one the group is halted.
 
 use std::sync::Arc;
 
@@ -50,13 +54,12 @@ mod probing;
 mod requests;
 mod voting;
 
-// What operators see.
+// What operators see: the sentences in the log, and the view.
 mod notices;
 mod view;
 
 pub use crate::knowledge::context::Context;
 pub use crate::knowledge::diagnosis::Diagnosis;
-pub(crate) use commits::Uncommitted;
 use probing::Probing;
 use voting::Suspicion;
 
@@ -67,7 +70,7 @@ pub struct Group {
     knowledge: Knowledge,
     /// What this node does while it leads.
     lead: Lead,
-    /// What it has asked for, and is waiting for.
+    /// The proposal, commands and questions that are in flight.
     orders: Orders,
     /// Whether the instances are probed, and when their answers are worth a decision.
     probing: Probing,
@@ -80,7 +83,7 @@ pub struct Group {
 /// The procedures of the leader. None of them calls another.
 #[derive(Debug, Default)]
 struct Lead {
-    // Of these three, one runs at a time. Each proposal stops it; the record says where to go on.
+    // Only one of these three runs at a time. A proposal resets it; after the commit it continues from the saga.
     failover: Failover,
     repoint: Repoint,
     repair: Repair,
@@ -103,7 +106,7 @@ impl Group {
         revision: Revision,
     ) -> Self {
         let mut orders = Orders::default();
-        orders.note_news(true);
+        orders.mark_view_changed(true);
         Self {
             knowledge: Knowledge::new(now, name, policy, entry, revision),
             lead: Lead::default(),
@@ -124,9 +127,18 @@ impl Group {
         self.knowledge.record.revision()
     }
 
+    /// Forgets what applied only under the previous leadership.
+    fn begin_term(&mut self, now: Time) {
+        self.lead.request.leadership_changed(&mut self.orders);
+        self.lead = std::mem::take(&mut self.lead).next_term();
+        self.orders.begin_term();
+        self.knowledge.begin_term(now);
+        (self.suspicion, self.deliveries) = Default::default();
+    }
+
     /// Evaluates the group after an event.
     fn react(&mut self, ctx: &Context<'_>) {
-        self.probing.note_news(ctx.now);
+        self.probing.note_event(ctx.now);
         self.step(ctx);
     }
 
@@ -134,7 +146,7 @@ impl Group {
     fn step(&mut self, ctx: &Context<'_>) {
         self.probing.note_decision(ctx.now);
         self.orders.begin_step(ctx.now);
-        self.orders.note_news(self.knowledge.update(ctx));
+        self.orders.mark_view_changed(self.knowledge.update(ctx));
         self.share_suspicion(ctx);
         self.lead.expire(&self.knowledge.see(ctx), &mut self.orders);
         let because = self.run(ctx, Lead::act).unwrap_or_else(|| Some(self.lead.stand_by(ctx)));
@@ -143,7 +155,8 @@ impl Group {
         self.send_due_probes(ctx);
     }
 
-    /// Lets procedures look at the group, and carries out their plan. Does nothing unless this node is the leader.
+    /// Gives procedures a plan to act through, and then applies its notes to the knowledge. Does nothing unless this node is
+    /// the leader.
     fn run<T>(
         &mut self,
         ctx: &Context<'_>,
@@ -153,7 +166,7 @@ impl Group {
         let mut plan = Plan::new(&see, &mut self.orders)?;
         let result = look(&mut self.lead, &mut plan);
         if plan.is_proposing() {
-            self.lead.stop_all(&mut plan);
+            self.lead.stop_exclusive(&mut plan);
         }
         for note in plan.into_notes() {
             self.knowledge.note(ctx.now, note);
@@ -168,16 +181,17 @@ impl Lead {
     fn act(&mut self, plan: &mut Plan<'_>) -> Option<String> {
         let see = plan.see;
         // The wait for a fencing command must time out on every path below.
-        self.fencing.awaits_result(plan);
+        self.fencing.poll_command(plan);
         let blocked = plan.blocked().map(|(_, why)| why.clone());
         if blocked.is_none() && see.record.leaving.is_some() {
-            self.stop_all(plan);
+            // The group is being removed.
+            self.stop_exclusive(plan);
             self.fencing.leave(plan);
             return None;
         }
         let halted = see.record.describe_halt();
         if halted.is_some() && !see.policy.has(Mutation::HaltIgnored) {
-            self.stop_all(plan);
+            self.stop_exclusive(plan);
             if blocked.is_none() && !plan.is_proposing() {
                 self.only_learn(plan);
             }
@@ -194,7 +208,7 @@ impl Lead {
             self.stay_paused(plan);
             return paused;
         }
-        if self.failover.awaits_hooks(plan) {
+        if self.failover.poll_hooks(plan) {
             return None;
         }
         if see.record.saga.is_some() && plan.proposal.is_unsettled() {
@@ -205,13 +219,13 @@ impl Lead {
         }
         self.repair.stop_second_masters(plan);
         match &see.record.saga {
-            Some(saga) => self.continue_change(plan, saga),
+            Some(saga) => self.continue_saga(plan, saga),
             None => self.begin(plan),
         }
     }
 
     /// Chooses the procedure that continues the open change, which another leader may have begun.
-    fn continue_change(&mut self, plan: &mut Plan<'_>, saga: &Saga) -> Option<String> {
+    fn continue_saga(&mut self, plan: &mut Plan<'_>, saga: &Saga) -> Option<String> {
         match (saga.history.kind, saga.phase) {
             (Kind::Failover | Kind::ManualFailover, Phase::Decided) => {
                 self.turn_to(plan, Owner::Failover);
@@ -226,10 +240,10 @@ impl Lead {
                 self.repoint.look(plan);
             }
             (Kind::Failover | Kind::ManualFailover | Kind::Switchover, _) => {
-                self.stop_all(plan);
+                self.stop_exclusive(plan);
                 self.switchover.look(plan, saga);
             }
-            // The last two kinds are complete as soon as they are decided, so they never occur here.
+            // Adoptions and events of replicas are complete when they are decided, so they have no saga.
             (Kind::Demotion | Kind::Repair | Kind::Adoption | Kind::ReplicaEvent, _) => {
                 self.turn_to(plan, Owner::Repair);
                 self.repair.look(plan, &saga.target);
@@ -244,6 +258,7 @@ impl Lead {
         let see = plan.see;
         self.turn_to(plan, Owner::Failover);
         if !see.record.confirmed {
+            // So far only an address is known.
             register(plan);
             let why = "the master has never reported to be a master, so the members of the group are unknown";
             return Some(why.to_owned());
@@ -252,11 +267,11 @@ impl Lead {
             match self.request.timeout() {
                 // The master is checked again when the request is decided.
                 Some(until) => self.failover.doubt_at_least_until(until),
-                None => self.failover.overrule(),
+                None => self.failover.end_hold_and_dissent(),
             }
             return None;
         }
-        if see.master_is_asked_again() {
+        if see.master_needs_new_answer() {
             self.failover.doubt_until(see.now + see.policy.check_interval);
             return Some("this node was paused; checking the master again".to_owned());
         }
@@ -287,10 +302,10 @@ impl Lead {
 
     /// Repairs other faults while the master is not dead. Once one procedure has proposed something, the others wait.
     fn maintain(&mut self, plan: &mut Plan<'_>) -> Option<String> {
-        self.stop_all(plan);
+        self.stop_exclusive(plan);
         self.failover.end_dissent();
         if plan.see.watches.serving(&plan.see.record.master).is_some() {
-            self.failover.release();
+            self.failover.reset_hold();
         }
         if let Some(why) = self.repair.consider_master(plan) {
             self.replicas.look(plan);
@@ -308,16 +323,15 @@ impl Lead {
     /// This node is not the leader. Returns a sentence that says so.
     fn stand_by(&mut self, ctx: &Context<'_>) -> String {
         self.failover.end_dissent();
-        let who = match ctx.leadership {
-            Leadership::Follower { leader } => format!("{leader} is the leader"),
-            Leadership::Leader(_) | Leadership::None => "no leader is known".to_owned(),
+        let Leadership::Follower { leader } = ctx.leadership else {
+            return "no leader is known; this node only monitors".to_owned();
         };
-        format!("{who}; this node only monitors")
+        format!("{leader} is the leader; this node only monitors")
     }
 
     /// Drops any prepared work, and changes no server until the pause ends.
     fn stay_paused(&mut self, plan: &mut Plan<'_>) {
-        self.stop_all(plan);
+        self.stop_exclusive(plan);
         self.failover.end_dissent();
         self.repair.forget_drifts();
         if !self.pause.look(plan) {

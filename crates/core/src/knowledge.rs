@@ -1,7 +1,7 @@
 //! What this node knows of one group, and what follows from it.
 //!
-//! Events change [`Knowledge`]. Procedures and reports read it through [`See`], and cannot change it. Nothing here proposes,
-//! commands or waits.
+//! Events change [`Knowledge`]. Procedures and reports read it through [`See`], and can ask for no change but a [`Note`].
+//! Nothing here proposes, commands or waits.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -32,6 +32,7 @@ mod adoption;
 pub(crate) mod amounts;
 pub(crate) mod contest;
 pub(crate) mod copies;
+mod data_at_risk;
 pub(crate) mod death;
 mod diagnose;
 pub(crate) mod diagnosis;
@@ -46,7 +47,7 @@ mod strangers;
 
 use conclusion::Conclusion;
 use context::Context;
-use failovers::Failovers;
+use failovers::RecentFailovers;
 use members::Members;
 use record::RecordedGroup;
 use reign::Reign;
@@ -71,7 +72,7 @@ pub(crate) struct Knowledge {
     /// The present leadership, and what the other nodes have reported under it.
     pub(crate) term: Term,
     /// The last failovers, which delay the next one.
-    pub(crate) failovers: Failovers,
+    pub(crate) failovers: RecentFailovers,
     /// The current diagnosis.
     pub(crate) conclusion: Conclusion,
 }
@@ -103,7 +104,7 @@ impl Knowledge {
             record: RecordedGroup::new(now, entry, revision),
             reign: Reign::begin(now),
             term: Term::begin(now),
-            failovers: Failovers::default(),
+            failovers: RecentFailovers::default(),
             conclusion: Conclusion::new(now),
         }
     }
@@ -136,6 +137,11 @@ impl Knowledge {
             Note::CountKeys { addr, since } => self.watches.ask_keys(&addr, now, since),
             Note::Demoted(addr) => self.members.end_second_master(&addr),
         }
+    }
+
+    /// Forgets what the other nodes reported under the previous leadership.
+    pub(crate) fn begin_term(&mut self, now: Time) {
+        self.term = Term::begin(now);
     }
 
     /// Forgets what applied only to the entry before the present one.

@@ -16,7 +16,7 @@ use crate::time::{Time, first};
 pub(crate) mod backoff;
 pub(crate) mod commands;
 mod copies;
-mod proposals;
+pub(crate) mod proposals;
 mod questions;
 mod steps;
 mod votes;
@@ -34,7 +34,7 @@ pub(crate) struct Orders {
     /// The actions, until the fleet takes them.
     actions: VecDeque<Action>,
     /// Whether the view changed in more than its ages since it was published.
-    has_news: bool,
+    view_changed: bool,
     /// When the last decision must be evaluated again, regardless of events.
     alarm: Option<Time>,
     /// Until when nothing at all is proposed or commanded, and why: a proposal was not committed, or a command not sent.
@@ -52,7 +52,7 @@ pub(crate) struct Orders {
 }
 
 impl Orders {
-    /// Stops waiting for what was ordered under the previous leadership.
+    /// ReadOnlyOrders waiting for what was ordered under the previous leadership.
     pub(crate) fn begin_term(&mut self) {
         self.blocked = None;
         self.proposal = OpenProposal::default();
@@ -83,12 +83,12 @@ impl Orders {
         std::mem::swap(actions, &mut self.actions);
     }
 
-    pub(crate) fn note_news(&mut self, is_news: bool) {
-        self.has_news |= is_news;
+    pub(crate) fn mark_view_changed(&mut self, changed: bool) {
+        self.view_changed |= changed;
     }
 
-    pub(crate) fn take_news(&mut self) -> bool {
-        std::mem::take(&mut self.has_news)
+    pub(crate) fn take_view_changed(&mut self) -> bool {
+        std::mem::take(&mut self.view_changed)
     }
 
     /// Publishes notices.
@@ -154,6 +154,10 @@ impl<'a> Plan<'a> {
     /// `None` unless this node is the leader.
     pub(crate) fn new(see: &'a See<'a>, orders: &'a mut Orders) -> Option<Self> {
         Some(Self { see, token: see.ctx.leadership.token()?, orders, notes: Vec::new() })
+    }
+
+    fn note(&mut self, note: Note) {
+        self.notes.push(note);
     }
 
     /// Ends the plan. Returns what has to be written into the knowledge of the group.

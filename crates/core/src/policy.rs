@@ -9,6 +9,7 @@ use crate::addr::Addr;
 use crate::instance::MinReplicas;
 pub use crate::limits::*;
 use crate::mutation::Mutation;
+use crate::named::named_enum;
 use crate::record::Rule;
 
 /// What happens to a group after a failover failed that had changed something.
@@ -35,25 +36,19 @@ pub enum AcrossLocations {
     Last,
 }
 
-/// How an old master is kept from accepting writes that would be lost.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Fencing {
-    /// It accepts writes until it is made a replica.
-    #[default]
-    None,
-    /// Every instance is set up to refuse writes while no replica acknowledges them.
-    MinReplicas,
-}
-
-impl Fencing {
-    /// The name as it is written in settings and answers.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::MinReplicas => "min-replicas",
-        }
+named_enum! {
+    /// How an old master is kept from accepting writes that would be lost.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case")]
+    pub enum Fencing {
+        /// It accepts writes until it is made a replica.
+        #[default]
+        None = "none",
+        /// Every instance is set up to refuse writes while no replica acknowledges them.
+        MinReplicas = "min-replicas",
     }
+    /// The name as it is written in settings and answers.
+    pub const fn name;
 }
 
 /// The configuration of one instance.
@@ -121,7 +116,8 @@ pub struct Policy {
     /// The shortest pause between two questions to a node that does not see a master down yet; it grows with the time
     /// that the master has been down here.
     pub testimony_interval: Duration,
-    /// How long replicas are waited for when they are asked about a suspected master.
+    /// How long a decision waits for the answer of a server, such as a replica that is asked about a suspected master. Short
+    /// pauses before a retry are fractions of it.
     pub corroboration_timeout: Duration,
     /// The pause between two such questions to one replica.
     pub corroboration_interval: Duration,

@@ -1,7 +1,7 @@
 //! What the leader does for a group. Each procedure is a type with private state, and can be read without any other.
 //!
 //! A procedure looks at the group through [`See`](crate::knowledge::See), and writes what it wants into a
-//! [`Plan`](crate::plan::Plan). `group.rs` calls it after every event, so it must plan the same when nothing has changed.
+//! [`Plan`](crate::plan::Plan). `group.rs` calls it again and again, so it must plan the same when nothing has changed.
 //! Where a procedure returns a sentence, that is the reason why it does nothing now, and operators see it.
 //!
 //! The state of a procedure is not in the record. The next leader finds there how far a change came, and does the rest again.

@@ -325,12 +325,19 @@ impl Watch {
         if another || self.how == How::Loading {
             self.process_since = facts.asked_at;
         }
-        self.count(now, &facts, another);
-        let changed = self.facts.as_ref().is_none_or(|before| !before.same_standing(&facts));
+        if another {
+            self.keys.begin_process(now);
+            self.past.ended(before, &facts);
+        }
+        if self.keys.update(before, &facts, self.how == How::Loading, self.flushed_at().is_some()) {
+            // A probe on a new connection reads the count.
+            self.schedule.reconnect_now(now);
+        }
+        let changed = before.is_none_or(|before| !before.same_standing(&facts));
         if changed {
             self.standing_since = now;
         }
-        if self.facts.as_ref().is_none_or(|before| before.follows() != facts.follows()) {
+        if before.is_none_or(|before| before.follows() != facts.follows()) {
             self.role_since = now;
         }
         self.facts = Some(facts);

@@ -133,6 +133,61 @@ fn the_state_of_a_group_has_owners() {
     assert!(judged > 15, "only {judged} types");
 }
 
+/// The compiler lets a child module write the private fields of its parent, so that is checked here. Public fields are data,
+/// such as the draft of an entry.
+#[test]
+fn a_field_is_written_only_in_the_file_that_declares_it() {
+    let folder = Path::new(ROOT).join("crates/core/src");
+    let is_code = |file: &PathBuf| !file.ends_with("tests.rs") && !file.ends_with("sample.rs");
+    let code = |file: PathBuf| {
+        let text = read(&file);
+        (file, text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned())
+    };
+    let sources: Vec<_> =
+        files().filter(|file| file.starts_with(&folder)).filter(is_code).map(code).collect();
+    let mut judged = 0;
+    for (file, text) in &sources {
+        let declared = declared_fields(text);
+        for path in text.lines().flat_map(written_paths) {
+            let field = path.rsplit('.').next().unwrap_or_default();
+            let is_public =
+                || sources.iter().any(|(_, text)| text.contains(&format!("pub {field}: ")));
+            let is_own = declared.contains(field) || field.parse::<u8>().is_ok();
+            assert!(is_own || is_public(), "{} writes {path}", file.display());
+            judged += 1;
+        }
+    }
+    assert!(judged > 200, "only {judged} writes");
+}
+
+/// The names of the fields of all structs in a file.
+fn declared_fields(text: &str) -> BTreeSet<&str> {
+    let bodies = text.split("struct ").skip(1).filter_map(|rest| rest.split("\n}").next());
+    let lines = bodies.flat_map(str::lines).filter(|line| !line.contains("//"));
+    lines.filter_map(|line| line.split_once(": ")?.0.split_whitespace().last()).collect()
+}
+
+/// The paths, such as `self.stage`, that a line assigns to or changes with a method of a collection or an option.
+fn written_paths(line: &str) -> Vec<&str> {
+    const CHANGES: [&str; 8] =
+        ["push_back", "push", "insert", "remove", "retain", "take_if", "get_or_insert", "extend"];
+    let line = line.split("//").next().unwrap_or_default();
+    let paths = |text| {
+        str::split(text, |c: char| !c.is_alphanumeric() && !"._".contains(c))
+            .filter(|word| word.contains('.') && !word.starts_with('.'))
+    };
+    let signs = [" = ", " += ", " -= ", " |= ", " &= "];
+    let assigned =
+        signs.iter().filter_map(|sign| line.split_once(sign)?.0.rsplit(['>', '|']).next());
+    let changed = paths(line).filter_map(|path| {
+        let (place, method) = path.rsplit_once('.')?;
+        // `Orders::push` is a method of the owner.
+        (CHANGES.contains(&method) && place.contains('.') && !place.ends_with(".orders"))
+            .then_some(place)
+    });
+    assigned.filter(|left| !left.contains("let ")).flat_map(paths).chain(changed).collect()
+}
+
 /// `knowledge` only reads, `plan` is the only way to act, and only `group.rs` decides which procedure runs. What two
 /// procedures need belongs below them.
 #[test]

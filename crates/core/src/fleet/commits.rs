@@ -2,8 +2,8 @@
 
 use super::Fleet;
 use crate::event::ProposalId;
-use crate::group::Uncommitted;
 use crate::notice::What;
+use crate::plan::proposals::Uncommitted;
 use crate::record::Change;
 use crate::time::Time;
 

@@ -86,8 +86,8 @@ impl Fleet {
     /// Ends a merge that failed. The next answer of the server shows again which group owns it.
     pub(super) fn not_merged(&mut self, now: Time, name: &GroupName) {
         self.proposals.end_merge(name);
-        if let Some(seat) = self.groups.get_mut(name) {
-            seat.group.distrust(now);
+        if let Some(group) = self.group_mut(name) {
+            group.distrust(now);
         }
     }
 }

@@ -4,19 +4,10 @@ use std::sync::Arc;
 
 use super::{Context, Group, notices};
 use crate::action::Action;
-use crate::knowledge::term::Term;
 use crate::node::NodeId;
+use crate::plan::proposals::Uncommitted;
 use crate::record::{GroupEntry, HistoryEntry, Revision, Status};
 use crate::time::Time;
-
-/// How sure it is that a proposal was not committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Uncommitted {
-    /// It will never be committed.
-    Certainly,
-    /// It may have been committed, or may still be.
-    Possibly,
-}
 
 impl Group {
     /// Loads the failovers from before this node received the group's changes individually. Those that `me` led have
@@ -49,7 +40,7 @@ impl Group {
         }
         self.orders.proposal.settle();
         if entry.status == Status::Active && before.status != Status::Active {
-            self.lead.failover.release();
+            self.lead.failover.reset_hold();
         }
         if entry.saga.is_none() {
             self.lead.switchover.end(&mut self.orders);
@@ -65,7 +56,7 @@ impl Group {
         self.orders.steps.committed(&see, &before);
         self.orders.announce(&see, notices::of_commit(&see, &before, history));
         self.lead.request.committed(&see, &mut self.orders, history);
-        self.orders.note_news(true);
+        self.orders.mark_view_changed(true);
         self.react(ctx);
     }
 
@@ -89,10 +80,9 @@ impl Group {
         if self.orders.proposal.id() != Some(id) {
             return;
         }
-        let may_be_committed = lost == Uncommitted::Possibly;
-        self.orders.proposal.lost(may_be_committed);
+        self.orders.proposal.lost(lost);
         let see = self.knowledge.see(ctx);
-        self.lead.request.proposal_lost(&see, &mut self.orders, may_be_committed, why);
+        self.lead.request.proposal_lost(&see, &mut self.orders, lost, why);
         let why = match lost {
             Uncommitted::Certainly => format!("a decision was not committed: {why}"),
             Uncommitted::Possibly => {
@@ -125,11 +115,7 @@ impl Group {
 
     /// Another node leads, or this one under another token.
     pub fn leadership_changed(&mut self, ctx: &Context<'_>) {
-        self.lead.request.leadership_changed(&mut self.orders);
-        self.lead = std::mem::take(&mut self.lead).next_term();
-        self.orders.begin_term();
-        self.knowledge.term = Term::begin(ctx.now);
-        (self.suspicion, self.deliveries) = Default::default();
+        self.begin_term(ctx.now);
         self.tell_hooks(ctx);
         self.follow_record(ctx);
         self.run(ctx, |_, plan| {
@@ -144,7 +130,7 @@ impl Group {
     pub fn standing_changed(&mut self, ctx: &Context<'_>) {
         self.knowledge.term.keep_only(ctx.voters);
         self.orders.voters.keep_only(ctx.voters);
-        self.orders.note_news(true);
+        self.orders.mark_view_changed(true);
         self.react(ctx);
     }
 

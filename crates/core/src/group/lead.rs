@@ -21,7 +21,7 @@ impl Lead {
             Owner::Relink => self.failover.relink_ended(plan, addr, &result),
             Owner::Repoint => self.repoint.command_ended(plan, addr, result),
             Owner::Repair => self.repair.command_ended(plan, addr, result),
-            Owner::Stop => self.repair.stop_ended(see, addr, &result),
+            Owner::ReadOnly => self.repair.read_only_ended(see, addr, &result),
             Owner::Snapshot => self.repair.snapshot_ended(see, result),
             Owner::Switchover(_) => self.switchover.command_ended(plan, sent, &result),
             Owner::Fence(set) => {
@@ -31,7 +31,7 @@ impl Lead {
         }
     }
 
-    /// Stops the two procedures that must not run beside this one.
+    /// ReadOnlyOrders the two procedures that must not run beside this one.
     pub(super) fn turn_to(&mut self, orders: &mut Orders, next: Owner) {
         if next != Owner::Failover {
             self.failover.stop(orders);
@@ -44,9 +44,11 @@ impl Lead {
         }
     }
 
-    pub(super) fn stop_all(&mut self, orders: &mut Orders) {
-        self.turn_to(orders, Owner::Failover);
+    /// Stops the three procedures of which only one runs at a time.
+    pub(super) fn stop_exclusive(&mut self, orders: &mut Orders) {
         self.failover.stop(orders);
+        self.repoint.stop(orders);
+        self.repair.stop(orders);
     }
 
     /// Whether no proposal is awaited, and none of the procedures that run one at a time has begun.
@@ -97,9 +99,9 @@ impl Group {
         for (_, watch) in self.knowledge.watches.iter_mut() {
             watch.discard(stalled, now, &self.knowledge.policy);
         }
-        self.lead.failover.exclude_pause(now, stalled);
-        self.lead.repoint.exclude_pause(now, stalled);
-        self.lead.repair.exclude_pause(stalled);
+        self.lead.failover.exclude_stall(now, stalled);
+        self.lead.repoint.exclude_stall(now, stalled);
+        self.lead.repair.exclude_stall(stalled);
     }
 
     /// When `handle_timeout` wants to be called next.

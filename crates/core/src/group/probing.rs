@@ -32,7 +32,7 @@ impl Probing {
         Self { is_asking: false, news_at: now, decided_at: now }
     }
 
-    pub(super) fn note_news(&mut self, now: Time) {
+    pub(super) fn note_event(&mut self, now: Time) {
         self.news_at = now;
     }
 
@@ -75,7 +75,7 @@ impl Group {
         for (addr, before) in turned {
             self.announce_state(ctx, &addr, before);
         }
-        self.orders.note_news(changed);
+        self.orders.mark_view_changed(changed);
         if changed {
             self.react(ctx);
         } else if self.work_timeout().is_some_and(|at| at <= ctx.now) {
@@ -143,7 +143,7 @@ impl Group {
             changed |= self.run(ctx, |_, plan| learn_socket(plan, addr, &socket)) == Some(true);
         }
         if changed || awaited {
-            self.orders.note_news(changed);
+            self.orders.mark_view_changed(changed);
             self.react(ctx);
         } else if !self.is_quiet(addr) && !self.is_old_news(ctx.now, refused) {
             self.step(ctx);
@@ -160,7 +160,7 @@ impl Group {
         changed |= watch.update(ctx.now, policy);
         self.announce_state(ctx, addr, before);
         if changed {
-            self.orders.note_news(true);
+            self.orders.mark_view_changed(true);
             self.react(ctx);
         }
     }

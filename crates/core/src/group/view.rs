@@ -21,7 +21,7 @@ impl Group {
         let see = self.knowledge.see(ctx);
         if !see.record.roles_are_changing()
             && see.record.leaving.is_none()
-            && !see.master_is_asked_again()
+            && !see.master_needs_new_answer()
         {
             let (diagnosis, words) = see.diagnose(self.lead.failover.dissent());
             if let Some(reason) = (diagnosis != see.conclusion.diagnosis()).then(words) {
@@ -31,7 +31,7 @@ impl Group {
                     healthy: diagnosis == Diagnosis::Healthy,
                 };
                 self.orders.announce(&see, [(what, format!("{name}: {reason}"))]);
-                self.orders.note_news(true);
+                self.orders.mark_view_changed(true);
                 self.knowledge.conclusion.conclude(ctx.now, diagnosis, reason);
             }
         }
@@ -50,7 +50,7 @@ impl Group {
 
     /// Whether anything other than ages changed since the last call.
     pub fn take_changed(&mut self) -> bool {
-        self.orders.take_news()
+        self.orders.take_view_changed()
     }
 
     /// The group as this node sees it, with its finished history (oldest first) from the record.

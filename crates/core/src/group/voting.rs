@@ -77,7 +77,7 @@ impl Group {
         let (master, sights) = (see.record.master.clone(), see.watches.iter().map(sight).collect());
         let dead = see.sees_dead().map(|seen| seen.death);
         // If the state will be known shortly, the leader should then get a hint.
-        self.suspicion.announced_down &= !see.master_is_asked_again();
+        self.suspicion.announced_down &= !see.master_needs_new_answer();
         // During a rush only the master is probed, for this node's vote. If the leader has that vote and asks again, it
         // cannot reach a replica.
         let trouble = see.master().and_then(Watch::trouble_since);
@@ -106,7 +106,8 @@ impl Group {
             self.knowledge.term.report(&node).is_none_or(|report| report.asked_at <= asked_at);
         if ctx.leadership.token() == Some(token) && ctx.voters.contains(&node) && is_newer {
             self.orders.voters.answered(&node, asked_at);
-            self.orders.note_news(self.knowledge.term.hear(ctx.now, node, asked_at, testimony));
+            self.orders
+                .mark_view_changed(self.knowledge.term.hear(ctx.now, node, asked_at, testimony));
             self.react(ctx);
         }
     }

@@ -5,7 +5,7 @@
 //! 3. Do the replicas know better? `corroborate` judges what they say of their links.
 //!
 //! A failover is decided after all three (`failover/doubt.rs`). Right before the promotion is sent the first two are asked
-//! again (`failover/due.rs`), as they are when a master falls silent in the middle of a switchover.
+//! again (`failover/confirm.rs`), as they are when a master falls silent in the middle of a switchover.
 
 use super::See;
 use super::amounts::describe_keys;
@@ -46,7 +46,7 @@ impl See<'_> {
     }
 
     /// Whether the state of the master is unknown until its next answer, because this node was paused.
-    pub(crate) fn master_is_asked_again(&self) -> bool {
+    pub(crate) fn master_needs_new_answer(&self) -> bool {
         self.master().is_some_and(Watch::is_asked_anew)
     }
 

@@ -18,9 +18,9 @@ const FLAPPING_FAILOVERS: usize = 3;
 
 /// When this node learned of the last failovers, by epoch.
 #[derive(Debug, Default)]
-pub(crate) struct Failovers(BTreeMap<u64, Time>);
+pub(crate) struct RecentFailovers(BTreeMap<u64, Time>);
 
-impl Failovers {
+impl RecentFailovers {
     /// Loads the failovers from before this node received the group's changes individually. Those that `me` led have
     /// timestamps from this node's own clock.
     pub(crate) fn recall(

@@ -19,7 +19,6 @@ use crate::time::Time;
 use crate::view::State;
 use crate::watch::Watch;
 
-mod at_risk;
 mod dump;
 mod loss;
 

@@ -29,8 +29,8 @@ pub(crate) enum Owner {
     Switchover(SwitchStep),
     /// The fence: an instance is to have this setting.
     Fence(MinReplicas),
-    /// The stop of a second master, which has to refuse writes.
-    Stop,
+    /// A second master is made read-only.
+    ReadOnly,
     /// The check of a silent master: a replica reconnects to it.
     Relink,
     /// A full copy that a replica needs: the master writes a new one.
@@ -143,7 +143,7 @@ impl Plan<'_> {
         after: Option<&Facts>,
     ) -> Option<(String, Option<u64>)> {
         let second = self.see.members.second_master(addr)?;
-        self.notes.push(Note::Demoted(addr.clone()));
+        self.note(Note::Demoted(addr.clone()));
         Some(second.end(self.see.now, after))
     }
 }
@@ -151,7 +151,7 @@ impl Plan<'_> {
 impl See<'_> {
     /// The command that makes an instance the master, and gives it its fence in the same write. It is meant for the process
     /// with this run id. A server without one is identified by having at least this offset.
-    pub(crate) fn promote(
+    pub(crate) fn promote_command(
         &self,
         addr: &Addr,
         run_id: Option<Arc<str>>,
@@ -163,7 +163,7 @@ impl See<'_> {
     }
 
     /// The command that tells an instance to follow the recorded master.
-    pub(crate) fn follow(&self, addr: &Addr) -> Command {
+    pub(crate) fn follow_command(&self, addr: &Addr) -> Command {
         let master = &self.record.master;
         let master_run_id = self.run_id_here(master);
         let master = self.record.address_for(addr, master).unwrap_or_else(|| master.clone());

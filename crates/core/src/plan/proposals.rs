@@ -11,6 +11,15 @@ use crate::mutation::Mutation;
 use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Phase, Saga};
 use crate::time::millis;
 
+/// How sure it is that a proposal was not committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Uncommitted {
+    /// It will never be committed.
+    Certainly,
+    /// It may have been committed, or may still be.
+    Possibly,
+}
+
 /// The proposals that may still replace the present revision.
 #[derive(Debug, Default)]
 pub(crate) struct OpenProposal {
@@ -29,10 +38,10 @@ impl OpenProposal {
         self.is_unsettled
     }
 
-    /// It is not awaited any longer, although it `may_be_committed` yet.
-    pub(crate) fn lost(&mut self, may_be_committed: bool) {
+    /// It is not awaited any longer.
+    pub(crate) fn lost(&mut self, lost: Uncommitted) {
         self.awaited = None;
-        self.is_unsettled |= may_be_committed;
+        self.is_unsettled |= lost == Uncommitted::Possibly;
     }
 
     /// The record has a new revision. Each proposal was either this commit, or is outdated and will never be committed.

@@ -16,7 +16,7 @@ impl<'a> Plan<'a> {
 
     /// The same, at a later time.
     pub(crate) fn ask_at(&mut self, addr: &Addr, at: Time, since: Time) {
-        self.notes.push(Note::Probe { addr: addr.clone(), at, since });
+        self.note(Note::Probe { addr: addr.clone(), at, since });
     }
 
     /// Probes all instances except the master at `at`, unless they were probed since now.
@@ -117,7 +117,7 @@ impl<'a> Plan<'a> {
         let again_at = master.last_reply().map_or(see.now, |at| at + pause);
         if master.serves() && again_at <= see.now {
             let since = see.watches.get(addr).and_then(Watch::keys_counted_at).unwrap_or(see.now);
-            self.notes.push(Note::CountKeys { addr: see.record.master.clone(), since });
+            self.note(Note::CountKeys { addr: see.record.master.clone(), since });
         }
         self.wake_at(again_at.max(see.now + pause));
         true
@@ -138,7 +138,7 @@ impl<'a> Plan<'a> {
         if now < again_at && asked_at >= since {
             self.wake_at(again_at);
         } else {
-            self.notes.push(Note::CountKeys { addr: addr.clone(), since });
+            self.note(Note::CountKeys { addr: addr.clone(), since });
         }
         self.wake_at(until);
         true

@@ -40,7 +40,7 @@ impl OpenQuestions {
 #[derive(Debug)]
 pub(crate) struct Votes {
     /// Why not, a sentence; `None` when they do.
-    pub(crate) missing: Option<String>,
+    pub(crate) why_no_quorum: Option<String>,
     /// Too few answered at all.
     pub(crate) silent: bool,
     /// When a voter is to be asked again.
@@ -76,7 +76,7 @@ impl Plan<'_> {
         let see = self.see;
         let quorum = match see.policy.quorum_of(see.ctx.voters.len()) {
             Ok(quorum) => quorum,
-            Err(why) => return Votes { missing: Some(why), silent: true, again_at: None },
+            Err(why) => return Votes { why_no_quorum: Some(why), silent: true, again_at: None },
         };
         self.ask_voters(sign);
         let (mut votes, mut denials) = (see.own_vote(), 0);
@@ -95,11 +95,11 @@ impl Plan<'_> {
             }
             again_at = first([again_at, Some(due)]);
         }
-        let missing = (votes < quorum).then(|| {
+        let why_no_quorum = (votes < quorum).then(|| {
             let (all, others) = (see.ctx.voters.len(), others.join(", "));
             format!("only {votes} of {all} voters see it down and {quorum} are needed: {others}")
         });
-        Votes { missing, silent: votes + denials < quorum, again_at }
+        Votes { why_no_quorum, silent: votes + denials < quorum, again_at }
     }
 
     /// When votes against the master are too old to replace it: the voters are asked once more, and the answer is when to

@@ -2,7 +2,7 @@
 //!
 //! 1. *Doubt* ([`doubt`]): the master is down for this node. The other voters and the replicas are asked whether it is dead.
 //! 2. *Vet* ([`vet`]): the best candidate is elected, and hooks may refuse the failover. Then it is proposed.
-//! 3. *Promote* ([`promote`]): the decision is committed. The master must still be dead ([`due`]) when the candidate is told to
+//! 3. *Promote* ([`promote`]): the decision is committed. The master must still be dead ([`confirm`]) when the candidate is told to
 //!    become the master; its role is read back, and recorded.
 //!
 //! What a step leaves behind for the next leader is in the record; a command that timed out is *unknown*, never *failed*.
@@ -17,16 +17,16 @@ use crate::policy::Policy;
 use crate::time::{Time, first};
 
 mod candidate;
+mod confirm;
 mod corroborate;
 mod doubt;
-mod due;
 mod hold;
 mod promote;
 mod recheck;
 mod relink;
 mod vet;
 
-use candidate::Candidate;
+use candidate::CandidateState;
 use doubt::Doubt;
 use hold::Hold;
 use promote::Promotion;
@@ -38,7 +38,7 @@ use vet::Vetting;
 pub(crate) struct Failover {
     stage: Stage,
     /// What is certain of the candidate that the record names.
-    candidate: Candidate,
+    candidate: CandidateState,
     /// The objection of other nodes or replicas to what this node sees of the master.
     dissent: Option<Dissent>,
     /// The wait after a failover that failed or was vetoed.
@@ -59,7 +59,7 @@ enum Stage {
 impl Failover {
     /// What outlives a change of leader.
     pub(crate) fn next_term(self) -> Self {
-        Self { stage: Stage::Idle, candidate: Candidate::default(), ..self }
+        Self { stage: Stage::Idle, candidate: CandidateState::default(), ..self }
     }
 
     /// Forgets what no longer applies.
@@ -73,18 +73,18 @@ impl Failover {
         self.candidate.decided(epoch, here);
     }
 
-    /// Stops, because a proposal was made or another procedure runs.
+    /// ReadOnlyOrders, because a proposal was made or another procedure runs.
     pub(crate) fn stop(&mut self, orders: &mut Orders) {
         self.enter(orders, Stage::Idle);
     }
 
     /// The master is alive, or an operator resumed the group: the next failure counts as a new one.
-    pub(crate) fn release(&mut self) {
+    pub(crate) fn reset_hold(&mut self) {
         self.hold = Hold::default();
     }
 
     /// An operator has decided, so nothing that spoke against a failover applies any longer.
-    pub(crate) fn overrule(&mut self) {
+    pub(crate) fn end_hold_and_dissent(&mut self) {
         self.hold.end();
         self.end_dissent();
     }
@@ -127,11 +127,11 @@ impl Failover {
     }
 
     /// This node was paused: that time does not count.
-    pub(crate) fn exclude_pause(&mut self, now: Time, stalled: Duration) {
+    pub(crate) fn exclude_stall(&mut self, now: Time, stalled: Duration) {
         match &mut self.stage {
             Stage::Idle | Stage::Doubting(_) => {}
-            Stage::Vetting(vetting) => vetting.exclude_pause(stalled),
-            Stage::Promoting(promotion) => promotion.exclude_pause(now, stalled),
+            Stage::Vetting(vetting) => vetting.exclude_stall(stalled),
+            Stage::Promoting(promotion) => promotion.exclude_stall(now, stalled),
         }
     }
 

@@ -40,6 +40,13 @@ pub(crate) struct Fences {
 }
 
 impl Fences {
+    /// Forgets a removal that was cancelled.
+    pub(crate) fn expire(&mut self, see: &See<'_>) {
+        if see.record.leaving.is_none() {
+            self.removal = Removal::default();
+        }
+    }
+
     /// Brings the instances' settings to what they should be.
     pub(crate) fn look(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
@@ -49,7 +56,7 @@ impl Fences {
                 || see.record.instances.values().any(|known| known.fenced.is_some())
                 || see.watches.keys().any(|addr| see.is_stranded(addr))
         };
-        let is_busy = plan.is_proposing() || self.awaits_result(plan);
+        let is_busy = plan.is_proposing() || self.poll_command(plan);
         if is_busy || !is_concerned() || see.policy.has(Mutation::FenceForgotten) {
             return;
         }

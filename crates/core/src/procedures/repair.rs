@@ -19,13 +19,13 @@ mod defect;
 mod deposed;
 mod drift;
 mod failing;
+mod read_only;
 mod snapshot;
-mod stop;
 
 use drift::Drifts;
 use failing::Failures;
+use read_only::ReadOnlyOrders;
 use snapshot::{Renewals, Snapshot};
-use stop::Stops;
 
 /// The repairs of one group.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ pub(crate) struct Repair {
     /// Roles that were changed by hand.
     drifts: Drifts,
     /// Second masters that are made read-only.
-    stops: Stops,
+    read_only: ReadOnlyOrders,
     /// The copy that the recorded master gives to replicas.
     snapshot: Snapshot,
     /// The repairs that failed last.
@@ -79,7 +79,7 @@ impl Repair {
         self.drifts = Drifts::default();
     }
 
-    /// Stops, because a proposal was made or another procedure runs.
+    /// ReadOnlyOrders, because a proposal was made or another procedure runs.
     pub(crate) fn stop(&mut self, orders: &mut Orders) {
         self.sent = None;
         orders.commands.forget(|owner| owner == Owner::Repair);
@@ -95,7 +95,7 @@ impl Repair {
     }
 
     /// This node was paused: that time does not count.
-    pub(crate) fn exclude_pause(&mut self, stalled: Duration) {
+    pub(crate) fn exclude_stall(&mut self, stalled: Duration) {
         if let Some(sent) = &mut self.sent {
             sent.deadline = sent.deadline + stalled;
         }

@@ -113,7 +113,7 @@ impl Repoint {
         }
     }
 
-    /// Stops, because a proposal was made or another procedure runs.
+    /// ReadOnlyOrders, because a proposal was made or another procedure runs.
     pub(crate) fn stop(&mut self, orders: &mut Orders) {
         self.0 = None;
         orders.commands.forget(|owner| owner == Owner::Repoint);
@@ -131,7 +131,7 @@ impl Repoint {
     }
 
     /// This node was paused: that time does not count.
-    pub(crate) fn exclude_pause(&mut self, now: Time, stalled: Duration) {
+    pub(crate) fn exclude_stall(&mut self, now: Time, stalled: Duration) {
         let Some(progress) = &mut self.0 else { return };
         let times = progress.active.values_mut().map(|active| &mut active.since);
         for since in times.chain([&mut progress.since]) {
@@ -259,7 +259,7 @@ impl Progress {
     }
 
     fn tell(&mut self, plan: &mut Plan<'_>, addr: Addr) {
-        plan.command(&addr, plan.see.follow(&addr), Owner::Repoint);
+        plan.command(&addr, plan.see.follow_command(&addr), Owner::Repoint);
         self.active.insert(addr, Active { since: plan.see.now, has_result: false, unknown: None });
     }
 

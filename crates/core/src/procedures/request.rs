@@ -7,6 +7,7 @@ use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Answer, Refusal, RefusalCode, Replacement, RequestId, SWITCHOVER_TIMEOUTS};
 use crate::knowledge::See;
+use crate::plan::proposals::Uncommitted;
 use crate::plan::{Orders, Plan};
 use crate::record::{HistoryEntry, Kind};
 use crate::time::Time;
@@ -186,18 +187,18 @@ impl OpenRequest {
         }
     }
 
-    /// A proposal was not committed, or `may_be_committed` yet. Answers the request if that proposal was its decision.
+    /// A proposal was not committed, or its outcome is unknown. Answers the request if that proposal was its decision.
     pub(crate) fn proposal_lost(
         &mut self,
         see: &See<'_>,
         orders: &mut Orders,
-        may_be_committed: bool,
+        lost: Uncommitted,
         why: &str,
     ) {
         if see.record.saga.is_some() || !self.is_decided() {
             return;
         }
-        if may_be_committed {
+        if lost == Uncommitted::Possibly {
             return self.refuse_unknown(orders, why);
         }
         self.refuse(

@@ -36,7 +36,7 @@ const UNDO_DOUBLINGS_MAX: u32 = 5;
 pub(crate) struct Switchover {
     /// The epoch that this leader decided, so that no other node has sent anything in it.
     decided_here: Option<u64>,
-    open: Option<Box<Switching>>,
+    open: Option<Box<SwitchoverState>>,
 }
 
 impl Switchover {
@@ -53,20 +53,20 @@ impl Switchover {
 
     /// When it has to look again without an event; `None` if no switchover is open.
     pub(crate) fn timeout(&self) -> Option<Time> {
-        self.open.as_ref().map(|switching| switching.wake)
+        self.open.as_ref().map(|state| state.wake)
     }
 
     /// Continues an open switchover, including one that another leader began.
     pub(crate) fn look(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
         let see = plan.see;
         let epoch = see.record.epoch;
-        self.open.take_if(|switching| switching.epoch != epoch);
-        let switching = self.open.get_or_insert_with(|| {
+        self.open.take_if(|state| state.epoch != epoch);
+        let state = self.open.get_or_insert_with(|| {
             plan.commands.forget(is_ours);
-            Box::new(Switching::new(see, saga, self.decided_here == Some(epoch)))
+            Box::new(SwitchoverState::new(see, saga, self.decided_here == Some(epoch)))
         });
         if let Some(sent) = plan.take_overdue(is_ours) {
-            switching.command_ended(
+            state.command_ended(
                 plan,
                 &sent,
                 &CommandResult::Unknown("the command did not finish".to_owned()),
@@ -75,21 +75,18 @@ impl Switchover {
         match saga.phase {
             // First wait for the result of the pending command.
             _ if plan.commands.sent_at(is_ours).is_some() => {}
-            Phase::Decided => switching.pause(plan, &saga.target),
-            Phase::Demoting => switching.demote(plan, &saga.target),
-            Phase::Promoted => switching.release(plan, &saga.history.old_master),
-            Phase::Undoing => switching.undo(plan),
+            Phase::Decided => state.pause(plan, &saga.target),
+            Phase::Demoting => state.demote(plan, &saga.target),
+            Phase::Promoted => state.release(plan, &saga.history.old_master),
+            Phase::Undoing => state.undo(plan),
         }
-        if switching.epoch != epoch {
+        if state.epoch != epoch {
             // It is undone under a new epoch. If that proposal is lost, the results of the commands have to be read again.
             self.decided_here = None;
         }
         let heartbeat = see.now + see.policy.promote_timeout / 10;
-        switching.wake = if switching.retry_at > see.now {
-            heartbeat.min(switching.retry_at)
-        } else {
-            heartbeat
-        };
+        state.wake =
+            if state.retry_at > see.now { heartbeat.min(state.retry_at) } else { heartbeat };
     }
 
     /// A command of the switchover ended.
@@ -99,15 +96,15 @@ impl Switchover {
         sent: &Sent,
         result: &CommandResult,
     ) {
-        if let Some(switching) = &mut self.open {
-            switching.command_ended(plan, sent, result);
+        if let Some(state) = &mut self.open {
+            state.command_ended(plan, sent, result);
         }
     }
 }
 
 /// What the leader that drives a switchover knows of it.
 #[derive(Debug, Default)]
-struct Switching {
+struct SwitchoverState {
     epoch: u64,
     /// Decided here, under this leadership, so that no other node sent anything.
     mine: bool,
@@ -136,7 +133,7 @@ struct Switching {
     restored: bool,
 }
 
-impl Switching {
+impl SwitchoverState {
     fn new(see: &See<'_>, saga: &Saga, mine: bool) -> Self {
         // The record's times may be from another leader's clock, so only their difference is used.
         let span = saga.deadline.map_or(Duration::ZERO, |at| at.since(saga.history.started_at));
@@ -247,7 +244,8 @@ impl Switching {
                 let votes = plan.count_votes(seen.sign);
                 self.retry_at = votes.again_at.unwrap_or(self.retry_at);
                 // The old master is dead, demoted or not. The candidate caught up with it while writes were paused.
-                self.demoted = votes.missing.is_none().then_some((see.now, self.pause.offset()));
+                self.demoted =
+                    votes.why_no_quorum.is_none().then_some((see.now, self.pause.offset()));
             }
         }
         self.demoted.is_some()

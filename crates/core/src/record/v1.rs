@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::addr::Addr;
 use crate::instance::{Flavor, MinReplicas, ReplicationId};
 use crate::limits::LINEAGE_MAX;
+use crate::named::named_enum;
 use crate::node::NodeId;
 use crate::time::Time;
 
@@ -202,29 +203,24 @@ pub enum Kept {
     },
 }
 
-/// An operator's rule for the promotion of one instance.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum Rule {
-    /// It is not promoted.
-    Never,
-    /// It comes before others that are as advanced as it is.
-    Prefer,
-    /// It comes behind them.
-    PreferNot,
+named_enum! {
+    /// An operator's rule for the promotion of one instance.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    #[serde(rename_all = "snake_case")]
+    pub enum Rule {
+        /// It is not promoted.
+        Never = "never",
+        /// It comes before others that are as advanced as it is.
+        Prefer = "prefer",
+        /// It comes behind them.
+        PreferNot = "prefer_not",
+    }
+    /// The name as it is written in requests and answers.
+    pub const fn name;
 }
 
 impl Rule {
-    /// The name as it is written in requests and answers.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Never => "never",
-            Self::Prefer => "prefer",
-            Self::PreferNot => "prefer_not",
-        }
-    }
-
     /// By its name.
     pub fn by_name(name: &str) -> Option<Self> {
         [Self::Never, Self::Prefer, Self::PreferNot].into_iter().find(|rule| rule.name() == name)

@@ -4,7 +4,6 @@
 use super::Watch;
 use crate::instance::Facts;
 use crate::time::Time;
-use crate::view::How;
 
 /// The key counts of one instance.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,45 +66,45 @@ impl Watch {
     pub fn keys_asked(&self) -> Option<Time> {
         self.keys.asked
     }
+}
 
-    /// Updates the counts from new facts. `another` means that the facts come from a new process.
-    pub(super) fn count(&mut self, now: Time, facts: &Facts, another: bool) {
-        if another {
-            // If a process ended before its keys were counted, keep the count of the process before it.
-            let before = self.keys.last.map(|(keys, _)| (keys, now)).or(self.keys.before);
-            self.keys = KeyCounts { before, ..KeyCounts::default() };
-            self.past.ended(self.facts.as_ref(), facts);
-        }
-        let other_data = self.facts.as_ref().is_some_and(|before| facts.is_other_data(before));
-        if other_data {
-            self.keys.most = 0;
+impl KeyCounts {
+    /// Another process answers. If one ended before its keys were counted, the count of the process before it is kept.
+    pub(super) fn begin_process(&mut self, now: Time) {
+        let before = self.last.map(|(keys, _)| (keys, now)).or(self.before);
+        *self = Self { before, ..Self::default() };
+    }
+
+    /// Takes in the facts that follow `before`. Returns whether the keys have to be counted again, because they may be gone.
+    pub(super) fn update(
+        &mut self,
+        before: Option<&Facts>,
+        facts: &Facts,
+        is_loading: bool,
+        is_flushed: bool,
+    ) -> bool {
+        let replaced = before.filter(|before| facts.is_other_data(before));
+        if let Some(before) = replaced {
+            self.most = 0;
             // A master that begins a new history for its first replica keeps its data.
-            let renamed = |before: &Facts| {
-                before.is_master() && facts.is_master() && facts.second_replication_id.is_none()
-            };
-            if !self.facts.as_ref().is_some_and(renamed) {
-                self.keys.outdated = true;
-                self.keys.first = None;
+            if !before.is_master() || !facts.is_master() || facts.second_replication_id.is_some() {
+                (self.outdated, self.first) = (true, None);
             }
         }
-        // A loading instance holds only part of its data, so a missing count means nothing.
-        self.keys.asked.take_if(|_| self.how == How::Loading);
+        // If a server counts every write and the count has dropped, the server has a different data set.
         let counted = facts.writes_counted();
-        if counted.is_some_and(|writes| writes < self.keys.most) && self.flushed_at().is_none() {
-            // If a server counts every write and the count has dropped, the server has a different data set.
-            self.keys.most = 0;
+        if counted.is_some_and(|writes| writes < self.most) && !is_flushed {
+            self.most = 0;
         }
-        let reported = facts.keys.or(counted);
-        if let Some(keys) = reported.filter(|_| self.how != How::Loading) {
-            self.keys.last = Some((keys, facts.asked_at));
-            self.keys.first.get_or_insert(keys);
-            self.keys.outdated = false;
-            self.keys.asked = None;
-            self.keys.most = self.keys.most.max(keys);
+        if is_loading {
+            // It holds only part of its data, so a count means nothing, and neither does a missing one.
+            self.asked = None;
+        } else if let Some(keys) = facts.keys.or(counted) {
+            self.last = Some((keys, facts.asked_at));
+            self.first.get_or_insert(keys);
+            (self.outdated, self.asked) = (false, None);
+            self.most = self.most.max(keys);
         }
-        if other_data && self.keys.last.is_some_and(|(_, asked_at)| asked_at < facts.asked_at) {
-            // The counted keys may be gone. A probe on a new connection reads the count again.
-            self.schedule.reconnect_now(now);
-        }
+        replaced.is_some() && self.last.is_some_and(|(_, asked_at)| asked_at < facts.asked_at)
     }
 }

@@ -2,14 +2,14 @@
 
 /// Each certainty holds for one epoch only. The default has none, so that the role of the candidate is read first.
 #[derive(Debug, Default)]
-pub(super) struct Candidate {
+pub(super) struct CandidateState {
     /// The epoch in which it has certainly not been promoted: this leader made the decision, and every command was refused.
     untouched_in: Option<u64>,
     /// The epoch in which it was read as a replica, after its promotion was found half done.
     reread_in: Option<u64>,
 }
 
-impl Candidate {
+impl CandidateState {
     pub(super) fn decided(&mut self, epoch: u64, here: bool) {
         self.untouched_in = here.then_some(epoch);
     }

@@ -50,8 +50,8 @@ pub(super) struct Evidence<'a> {
     pub(super) death: Death,
     /// When the master's trouble began.
     pub(super) sign: Time,
-    /// When it was seen down: what was asked before does not count.
-    pub(super) down: Time,
+    /// When the replicas were asked. Earlier reports do not count.
+    pub(super) asked_at: Time,
     /// Replicas that have not answered by then are ignored.
     pub(super) patient_until: Time,
 }
@@ -65,7 +65,7 @@ pub(super) struct Evidence<'a> {
 /// - *Unreachable*, or a refusal that a replica contradicts for a long time: a replica with its link up prevents the failover
 ///   while it hears from the master, and an idle master may be silent for one ping period.
 pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
-    let Evidence { see, death, sign, down, patient_until, .. } = *evidence;
+    let Evidence { see, death, sign, asked_at, patient_until, .. } = *evidence;
     let (now, policy) = (see.now, &see.policy);
     let was_heard =
         see.record.master_run_id.is_some() || see.master().and_then(Watch::last_reply).is_some();
@@ -91,15 +91,15 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
                 None,
                 watch
                     .current()
-                    .filter(|facts| watch.state() == State::Up && facts.asked_at >= down),
+                    .filter(|facts| watch.state() == State::Up && facts.asked_at >= asked_at),
             ),
         };
         // An old reading cannot be used to elect, so without a newer one another replica would be promoted. A replica that
         // does not answer in time is ignored.
         let is_awaited =
-            facts.map_or_else(|| may_answer(watch, down), |facts| facts.asked_at < down);
+            facts.map_or_else(|| may_answer(watch, asked_at), |facts| facts.asked_at < asked_at);
         if is_awaited && now < patient_until {
-            ask(now, down);
+            ask(now, asked_at);
         }
         let Some(facts) = facts else { continue };
         let relinked_at = evidence.relinks.counts_at(addr, sign).filter(|_| node.is_none());
@@ -113,7 +113,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
             let pause =
                 if is_long { policy.reconnect_interval_max } else { policy.corroboration_interval };
             match node {
-                Some(_) => ask(now, down),
+                Some(_) => ask(now, asked_at),
                 None => ask(facts.asked_at + pause, facts.asked_at + Duration::from_micros(1)),
             }
         } else if let Some(node) = node {
@@ -133,11 +133,11 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
     }
 }
 
-/// Whether a report can be expected from a replica that has given none since `down`.
-fn may_answer(watch: &Watch, down: Time) -> bool {
+/// Whether a report can be expected from a replica that has given none since `asked_at`.
+fn may_answer(watch: &Watch, asked_at: Time) -> bool {
     match watch.state() {
         // One that answers without facts is loading, busy, or rejects our login.
-        State::Up => !(watch.says_nothing() && watch.last_reply() > Some(down)),
+        State::Up => !(watch.says_nothing() && watch.last_reply() > Some(asked_at)),
         // A node that has just started knows nothing of instances that have not answered yet.
         State::Down | State::Unknown => watch.is_unheard(),
     }

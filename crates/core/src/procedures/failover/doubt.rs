@@ -34,7 +34,7 @@ impl Failover {
         let (see, SeenDeath { death, sign, down }) = (plan.see, seen);
         let (now, policy) = (see.now, &see.policy);
         let votes = plan.count_votes(sign);
-        plan.note_news(!self.is_doubting());
+        plan.mark_view_changed(!self.is_doubting());
         let noticed_at = self.noticed_at(now);
         let asked_at =
             reports_count_since(see, death, self.doubt().map_or(down, |doubt| doubt.asked_at));
@@ -45,8 +45,8 @@ impl Failover {
         let mut again_at =
             if now < patient_until { patient_until } else { now + policy.check_interval };
         let evidence =
-            Evidence { see, relinks: &self.relinks, death, sign, down: asked_at, patient_until };
-        let because = match (corroborate(&evidence), votes.missing) {
+            Evidence { see, relinks: &self.relinks, death, sign, asked_at, patient_until };
+        let because = match (corroborate(&evidence), votes.why_no_quorum) {
             (Corroboration::Ask(questions), _) => {
                 for question in questions {
                     plan.ask_at(&question.addr, question.at.max(now), question.since);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::knowledge::See;
-use crate::policy::Policy;
+use crate::plan::backoff::Backoff;
 use crate::record::Attempt;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -15,8 +15,8 @@ pub(super) struct Hold {
     why: String,
     /// After a failed failover, its candidates: any other candidate is tried at once. Empty after a veto.
     tried: Vec<Attempt>,
-    /// How many failovers in a row failed and changed nothing, since the master was last healthy.
-    failures: u32,
+    /// The failovers in a row that failed and changed nothing, since the master was last healthy.
+    failures: Backoff,
 }
 
 impl Hold {
@@ -55,11 +55,10 @@ impl Hold {
 
     /// How long a failover that failed is not tried again. Where nothing was changed, the candidate may only have been slow
     /// for a moment, and the group is without a master: the first waits are short.
-    pub(super) fn wait_after_failure(&mut self, changed: bool, policy: &Policy) -> Duration {
+    pub(super) fn wait_after_failure(&mut self, changed: bool, see: &See<'_>) -> Duration {
         if changed {
-            return policy.failover_timeout;
+            return see.policy.failover_timeout;
         }
-        self.failures += 1;
-        policy.pause_after(self.failures).min(policy.failover_timeout)
+        self.failures.fail(see.now, &see.policy, see.policy.failover_timeout)
     }
 }

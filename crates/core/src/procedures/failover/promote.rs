@@ -33,7 +33,7 @@ impl Promotion {
         since + policy.promote_timeout + grace
     }
 
-    pub(super) fn exclude_pause(&mut self, now: Time, stalled: Duration) {
+    pub(super) fn exclude_stall(&mut self, now: Time, stalled: Duration) {
         let (Self::Found { since } | Self::Told { since, .. }) = self;
         *since = (*since + stalled).min(now);
     }
@@ -44,7 +44,7 @@ impl Failover {
     pub(crate) fn promote(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
         let (see, target) = (plan.see, &saga.target);
         let Stage::Promoting(told @ Promotion::Told { since, unknown_at }) = self.stage else {
-            if self.is_replica(plan, target) && self.confirm_death(plan, saga) {
+            if self.resolve_earlier_promotion(plan, target) && self.confirm_death(plan, saga) {
                 plan.step("promote_sent", target, None);
                 self.send_promotion(
                     plan,
@@ -79,9 +79,9 @@ impl Failover {
         }
     }
 
-    /// Whether the candidate is certainly still a replica. A promotion that this leadership did not begin may have happened
-    /// already, or may be about to, so the role of the candidate is read before anything is sent.
-    fn is_replica(&mut self, plan: &mut Plan<'_>, target: &Addr) -> bool {
+    /// A promotion that this leadership did not begin may have happened already, or may be about to. So the candidate is read
+    /// first, and recorded if it is the master, or given up if it stays silent. Returns whether it is certainly a replica.
+    fn resolve_earlier_promotion(&mut self, plan: &mut Plan<'_>, target: &Addr) -> bool {
         let see = plan.see;
         if self.candidate.is_known_replica(see.record.epoch) {
             return true;
@@ -131,7 +131,8 @@ impl Failover {
         let see = plan.see;
         self.enter(plan, Stage::Promoting(told));
         let run_id = see.record.target_process().filter(|_| !see.policy.has(Mutation::AnyProcess));
-        let promote = see.promote(target, run_id.cloned(), see.record.offset_elected(target));
+        let promote =
+            see.promote_command(target, run_id.cloned(), see.record.offset_elected(target));
         plan.command(target, promote, Owner::Failover);
     }
 
@@ -147,7 +148,7 @@ impl Failover {
         let Some(target) = see.record.target() else { return };
         match result {
             CommandResult::Done { facts, warnings } => {
-                self.may_be_promoted(see.now);
+                self.note_maybe_promoted(see.now);
                 plan.pass_on(target, &warnings);
                 // Facts from before this node was paused are outdated, so the candidate is read again.
                 if facts.takes_writes()
@@ -164,7 +165,7 @@ impl Failover {
                     self.promoted(plan, target, facts);
                 }
             }
-            CommandResult::Unknown(_) => self.may_be_promoted(see.now),
+            CommandResult::Unknown(_) => self.note_maybe_promoted(see.now),
             CommandResult::NotSent(why) => {
                 // The candidate is not at fault, so keep it: another candidate may have less data.
                 self.candidate.note_reread(None);
@@ -180,7 +181,7 @@ impl Failover {
     }
 
     /// The candidate may be the master from now on: its role has to be read.
-    fn may_be_promoted(&mut self, now: Time) {
+    fn note_maybe_promoted(&mut self, now: Time) {
         self.candidate.note_told();
         self.change_told(|_, unknown_at| *unknown_at = Some(now));
     }
@@ -253,7 +254,7 @@ impl Failover {
             );
             entry.status = Status::Halted { reason, at: see.now };
         } else {
-            let wait = self.hold.wait_after_failure(changed, &see.policy);
+            let wait = self.hold.wait_after_failure(changed, see);
             let next = format!("next attempt in {} s", wait.as_secs_f64());
             if !master_serves(see) {
                 history.add_reason(&next);

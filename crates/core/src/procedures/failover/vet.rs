@@ -33,7 +33,7 @@ impl Vetting {
         self.deadline
     }
 
-    pub(super) fn exclude_pause(&mut self, stalled: Duration) {
+    pub(super) fn exclude_stall(&mut self, stalled: Duration) {
         self.deadline = self.deadline + stalled;
     }
 }
@@ -79,7 +79,7 @@ impl Failover {
     }
 
     /// Whether the hooks have to answer before anything else is done. Hooks that time out are ignored.
-    pub(crate) fn awaits_hooks(&mut self, plan: &mut Plan<'_>) -> bool {
+    pub(crate) fn poll_hooks(&mut self, plan: &mut Plan<'_>) -> bool {
         let Stage::Vetting(Vetting { id, deadline, .. }) = self.stage else { return false };
         if plan.see.now >= deadline {
             self.vetted(plan, id, None);

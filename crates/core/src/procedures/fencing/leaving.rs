@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::Fences;
 use super::send::send;
 use crate::addr::Addr;
-use crate::knowledge::See;
 use crate::plan::Plan;
 use crate::time::Time;
 
@@ -26,18 +25,11 @@ impl Removal {
 }
 
 impl Fences {
-    /// Forgets a removal that was cancelled.
-    pub(crate) fn expire(&mut self, see: &See<'_>) {
-        if see.record.leaving.is_none() {
-            self.removal = Removal::default();
-        }
-    }
-
     /// Restores the changed settings, one command at a time, and then removes the group.
     pub(crate) fn leave(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         let deadline = *self.removal.since.get_or_insert(see.now) + see.policy.removal_timeout;
-        if plan.is_proposing() || self.awaits_result(plan) {
+        if plan.is_proposing() || self.poll_command(plan) {
             return;
         }
         let fenced = see

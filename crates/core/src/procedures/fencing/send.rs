@@ -116,7 +116,7 @@ impl Fences {
     }
 
     /// Whether a command is in flight. A command that times out has an unknown outcome.
-    pub(crate) fn awaits_result(&mut self, plan: &mut Plan<'_>) -> bool {
+    pub(crate) fn poll_command(&mut self, plan: &mut Plan<'_>) -> bool {
         if let Some(sent) = plan.take_overdue(is_ours) {
             self.retries.note_failed(plan, &sent.to, "the outcome is unknown");
         }

@@ -208,9 +208,11 @@ fn next_of_master(plan: &mut Plan<'_>) -> Result<Next, String> {
         None => Next::Wait,
         Some(facts) if facts.takes_writes() => Next::Done,
         // A master that refuses writes needs the repair too.
-        Some(facts) => {
-            Next::Command(see.promote(&see.record.master, facts.run_id.clone(), Some(facts.offset)))
-        }
+        Some(facts) => Next::Command(see.promote_command(
+            &see.record.master,
+            facts.run_id.clone(),
+            Some(facts.offset),
+        )),
     })
 }
 

@@ -4,7 +4,7 @@ use super::Repair;
 use super::copy::copy_decided;
 use super::defect::{Defect, Need};
 use super::drift::count_undone;
-use super::stop::is_to_be_stopped;
+use super::read_only::needs_read_only;
 use crate::addr::Addr;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
@@ -62,8 +62,8 @@ impl Repair {
             plan.ask(master, since);
             return Some(format!("{why}; checking the recorded master first"));
         }
-        if need.kind == Kind::Demotion && is_to_be_stopped(see, addr) {
-            self.stops.order(plan, addr, false);
+        if need.kind == Kind::Demotion && needs_read_only(see, addr) {
+            self.read_only.order(plan, addr, false);
             return Some(format!("{why}; its writes are stopped first"));
         }
         self.begin(plan, addr, need);
@@ -99,7 +99,7 @@ impl Repair {
         }
         self.failures.check(see.now, addr, &need)?;
         let mut wait = self.wait_for_other_copy(plan, addr).filter(|_| need.kind == Kind::Repair);
-        if wait.is_none() && !is_to_be_stopped(see, addr) {
+        if wait.is_none() && !needs_read_only(see, addr) {
             wait = self.wait_for_copy(plan, addr);
         }
         match wait {

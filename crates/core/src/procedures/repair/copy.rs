@@ -109,7 +109,7 @@ impl Repair {
                 return if self.snapshot.is_begun() { Ok(Next::Wait) } else { Err(why) };
             }
             self.snapshot.forget();
-            return Ok(Next::Command(see.follow(addr)));
+            return Ok(Next::Command(see.follow_command(addr)));
         }
         let Some(watch) = see.watches.get(addr) else { return Ok(Next::Wait) };
         let parted_until = watch.standing_since() + see.policy.part_wait;
@@ -127,7 +127,7 @@ impl Repair {
             }
             Some(facts) if !facts.is_master() => return Ok(Next::Command(Command::Part)),
             Some(_) if see.now < parted_until => plan.wake_at(parted_until),
-            Some(_) => return Ok(Next::Command(see.follow(addr))),
+            Some(_) => return Ok(Next::Command(see.follow_command(addr))),
         }
         Ok(Next::Wait)
     }

@@ -1,6 +1,6 @@
 //! Pauses the writes on the old master until the candidate has caught up. Any doubt aborts the switchover.
 
-use super::{Switching, ask_soon, is_gone, order};
+use super::{SwitchoverState, ask_soon, is_gone, order};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
@@ -33,7 +33,7 @@ impl WritePause {
     }
 }
 
-impl Switching {
+impl SwitchoverState {
     /// Pauses the writes, once under each leadership. Returns whether the candidate has all writes of the master.
     ///
     /// # Errors

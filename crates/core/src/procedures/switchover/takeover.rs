@@ -1,13 +1,13 @@
 //! After the demotion: promotes the candidate, or establishes that it was not promoted.
 
-use super::{Switching, ask_soon, is_gone, send_demotion};
+use super::{SwitchoverState, ask_soon, is_gone, send_demotion};
 use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::plan::commands::{Owner, SwitchStep};
 
-impl Switching {
+impl SwitchoverState {
     /// The old master is a replica: the candidate becomes master, once it has the last byte.
     pub(super) fn promote(&mut self, plan: &mut Plan<'_>, target: &Addr) {
         let see = plan.see;
@@ -29,7 +29,7 @@ impl Switching {
             }
             Some(_) => {
                 plan.step("promote_sent", target, None);
-                let promote = see.promote(target, elected.cloned(), Some(offset));
+                let promote = see.promote_command(target, elected.cloned(), Some(offset));
                 return plan.command(target, promote, Owner::Switchover(SwitchStep::Promote));
             }
         };

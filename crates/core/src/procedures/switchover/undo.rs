@@ -1,13 +1,13 @@
 //! Undoing a switchover: the old master is the master again, and accepts writes.
 
-use super::{Switching, is_gone, order};
+use super::{SwitchoverState, is_gone, order};
 use crate::addr::Addr;
 use crate::plan::Plan;
 use crate::plan::commands::SwitchStep;
 use crate::record::{GroupEntry, Outcome, Phase, Status};
 use crate::view::How;
 
-impl Switching {
+impl SwitchoverState {
     /// Decides that the old master is made a master again. The candidate has certainly not become one. If a promotion may
     /// still be queued in its socket, it is demoted as soon as it is seen.
     pub(super) fn begin_undoing(&mut self, plan: &mut Plan<'_>, target: &Addr, why: String) {
@@ -45,7 +45,7 @@ impl Switching {
             self.abort(format!("{old} could not be made a master again"));
             self.close(plan, Outcome::Failed);
         } else if see.now >= self.retry_at && !loads {
-            order(plan, SwitchStep::Restore, see.promote(old, None, None));
+            order(plan, SwitchStep::Restore, see.promote_command(old, None, None));
         }
     }
 

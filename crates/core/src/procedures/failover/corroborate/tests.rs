@@ -8,13 +8,13 @@ use crate::sample::{addr, at, master, replica, reply, with_see};
 
 const SIGN: u64 = 100;
 
-struct Case {
+struct Replicas {
     entry: GroupEntry,
     watches: Watches,
     policy: Policy,
 }
 
-impl Case {
+impl Replicas {
     fn new() -> Self {
         let entry = GroupEntry { master_run_id: Some("it".into()), ..GroupEntry::new(addr(1)) };
         Self {
@@ -24,7 +24,7 @@ impl Case {
         }
     }
 
-    fn corroborate(&mut self, port: u16, readings: &[Facts]) -> &mut Self {
+    fn hear(&mut self, port: u16, readings: &[Facts]) -> &mut Self {
         let addr = addr(port);
         let mut watch = Watch::new(at(0), &addr, &self.policy);
         for facts in readings {
@@ -42,7 +42,7 @@ impl Case {
         let patient_until = down + self.policy.corroboration_timeout;
         with_see(at(now), &self.entry, &self.watches, &self.policy, |see| {
             let relinks = &Relinks::default();
-            corroborate(&Evidence { see, relinks, death, sign, down, patient_until })
+            corroborate(&Evidence { see, relinks, death, sign, asked_at: down, patient_until })
         })
     }
 }
@@ -57,10 +57,10 @@ fn down(ms: u64) -> Facts {
 
 #[test]
 fn a_refusing_master_is_dead_when_every_reachable_replica_lost_its_link() {
-    let mut case = Case::new();
-    case.corroborate(2, &[down(101)]).corroborate(3, &[down(102)]);
+    let mut case = Replicas::new();
+    case.hear(2, &[down(101)]).hear(3, &[down(102)]);
     assert_eq!(case.verdict(Death::Refusing, SIGN, 103), Corroboration::Dead);
-    case.corroborate(3, &[up(102, 0, 100)]);
+    case.hear(3, &[up(102, 0, 100)]);
     let Corroboration::Ask(questions) = case.verdict(Death::Refusing, SIGN, 103) else {
         panic!("a link that is up is asked again");
     };
@@ -69,8 +69,8 @@ fn a_refusing_master_is_dead_when_every_reachable_replica_lost_its_link() {
 
 #[test]
 fn a_replica_that_had_no_time_to_answer_yet_may_have_its_link_up() {
-    let mut case = Case::new();
-    case.corroborate(2, &[down(101)]).corroborate(3, &[]);
+    let mut case = Replicas::new();
+    case.hear(2, &[down(101)]).hear(3, &[]);
     let Corroboration::Ask(questions) = case.verdict(Death::Refusing, SIGN, 103) else {
         panic!("whoever was never heard is waited for");
     };
@@ -80,8 +80,8 @@ fn a_replica_that_had_no_time_to_answer_yet_may_have_its_link_up() {
 
 #[test]
 fn a_replica_that_contradicts_for_long_is_asked_less_often_also_when_everyone_is_asked_anew() {
-    let mut case = Case::new();
-    case.corroborate(2, &[down(600)]).corroborate(3, &[up(600, 0, 100)]);
+    let mut case = Replicas::new();
+    case.hear(2, &[down(600)]).hear(3, &[up(600, 0, 100)]);
     let Corroboration::Ask(questions) = case.verdict(Death::Refusing, 599, 601) else {
         panic!("a link that is up is asked again");
     };
@@ -90,32 +90,32 @@ fn a_replica_that_contradicts_for_long_is_asked_less_often_also_when_everyone_is
 
 #[test]
 fn an_answer_from_before_does_not_count_and_one_that_never_comes_is_not_waited_for() {
-    let mut case = Case::new();
-    case.corroborate(2, &[down(99)]);
+    let mut case = Replicas::new();
+    case.hear(2, &[down(99)]);
     assert!(matches!(case.verdict(Death::Refusing, SIGN, 103), Corroboration::Ask(_)));
     assert_eq!(case.verdict(Death::Refusing, SIGN, SIGN + 200), Corroboration::Dead);
 }
 
 #[test]
 fn a_hung_master_needs_no_replicas_word_but_its_offsets() {
-    let mut case = Case::new();
-    case.corroborate(2, &[up(1100, 0, 100)]);
+    let mut case = Replicas::new();
+    case.hear(2, &[up(1100, 0, 100)]);
     assert_eq!(case.verdict(Death::Hung, 1100, 1101), Corroboration::Dead);
     assert!(matches!(case.verdict(Death::Hung, 1101, 1102), Corroboration::Ask(_)));
 }
 
 #[test]
 fn a_master_that_never_answered_anybody_is_no_hung_one_while_it_feeds_a_replica() {
-    let mut case = Case::new();
+    let mut case = Replicas::new();
     case.entry.master_run_id = None;
-    case.corroborate(2, &[up(1100, 0, 100)]);
+    case.hear(2, &[up(1100, 0, 100)]);
     assert!(matches!(case.verdict(Death::Hung, 1100, 1101), Corroboration::Contradicted { .. }));
-    case.corroborate(2, &[up(60_000, 2, 100)]);
+    case.hear(2, &[up(60_000, 2, 100)]);
     assert!(matches!(
         case.verdict(Death::Hung, 60_000, 60_001),
         Corroboration::Contradicted { .. }
     ));
-    case.corroborate(2, &[up(60_000, 60, 100)]);
+    case.hear(2, &[up(60_000, 60, 100)]);
     assert_eq!(
         case.verdict(Death::Hung, 60_000, 60_001),
         Corroboration::Dead,
@@ -125,15 +125,15 @@ fn a_master_that_never_answered_anybody_is_no_hung_one_while_it_feeds_a_replica(
 
 #[test]
 fn news_of_an_unreachable_master_are_a_veto() {
-    let mut case = Case::new();
-    case.corroborate(2, &[up(1000, 0, 100), up(1200, 1, 150)]);
+    let mut case = Replicas::new();
+    case.hear(2, &[up(1000, 0, 100), up(1200, 1, 150)]);
     let Corroboration::Contradicted { why, .. } = case.verdict(Death::Unreachable, 1100, 1201)
     else {
         panic!("its offset grew after the silence began");
     };
     assert!(why.contains("127.0.0.1:2"), "{why}");
     // Heard a second ago, read five seconds into the silence.
-    case.corroborate(2, &[up(5100, 1, 100)]);
+    case.hear(2, &[up(5100, 1, 100)]);
     assert!(matches!(
         case.verdict(Death::Unreachable, 1100, 5101),
         Corroboration::Contradicted { .. }
@@ -142,33 +142,33 @@ fn news_of_an_unreachable_master_are_a_veto() {
 
 #[test]
 fn an_idle_unreachable_master_is_given_its_ping_period() {
-    let mut case = Case::new();
-    case.corroborate(2, &[up(6000, 9, 100)]);
+    let mut case = Replicas::new();
+    case.hear(2, &[up(6000, 9, 100)]);
     assert!(matches!(
         case.verdict(Death::Unreachable, 1100, 6001),
         Corroboration::Contradicted { .. }
     ));
-    case.corroborate(2, &[up(12_200, 13, 100)]);
+    case.hear(2, &[up(12_200, 13, 100)]);
     assert_eq!(case.verdict(Death::Unreachable, 1100, 12_201), Corroboration::Dead);
     // One that says how often it pings is believed.
-    case.corroborate(1, &[Facts { ping_period_secs: Some(1), ..master(at(0)) }]);
-    case.corroborate(2, &[up(3200, 4, 100)]);
+    case.hear(1, &[Facts { ping_period_secs: Some(1), ..master(at(0)) }]);
+    case.hear(2, &[up(3200, 4, 100)]);
     assert_eq!(case.verdict(Death::Unreachable, 1100, 3201), Corroboration::Dead);
 }
 
 #[test]
 fn a_link_that_is_down_needs_no_wait_and_strangers_have_no_say() {
-    let mut case = Case::new();
-    case.corroborate(2, &[down(1100)]);
-    case.corroborate(3, &[replica(at(1100), &addr(9), Link::Up { last_io_secs: 0 })]);
-    case.corroborate(4, &[master(at(1100))]);
+    let mut case = Replicas::new();
+    case.hear(2, &[down(1100)]);
+    case.hear(3, &[replica(at(1100), &addr(9), Link::Up { last_io_secs: 0 })]);
+    case.hear(4, &[master(at(1100))]);
     assert_eq!(case.verdict(Death::Unreachable, 1100, 1101), Corroboration::Dead);
 }
 
 #[test]
 fn a_refusal_that_a_replica_contradicts_for_long_is_judged_like_unreachable() {
-    let mut case = Case::new();
-    case.corroborate(2, &[up(1200, 0, 100)]);
+    let mut case = Replicas::new();
+    case.hear(2, &[up(1200, 0, 100)]);
     assert!(matches!(
         case.verdict(Death::Refusing, SIGN, 1201),
         Corroboration::Contradicted { .. }
@@ -177,14 +177,14 @@ fn a_refusal_that_a_replica_contradicts_for_long_is_judged_like_unreachable() {
 
 #[test]
 fn a_hung_master_that_cannot_be_reached_any_more_lives_while_a_replica_has_news_of_it() {
-    let mut case = Case::new();
+    let mut case = Replicas::new();
     let mut watch = Watch::new(at(0), &addr(1), &case.policy);
     watch.ended(at(SIGN));
     let (seq, _) = watch.due(at(SIGN), &case.policy).expect("it is asked at once");
     watch.accepted(at(SIGN + 1), &case.policy);
     case.entry.instances.insert(addr(1), crate::record::Known::default());
     case.watches.insert(addr(1), watch.clone());
-    case.corroborate(2, &[up(9_000, 0, 900)]);
+    case.hear(2, &[up(9_000, 0, 900)]);
     assert_eq!(
         case.verdict(Death::Hung, 9_000, 9_001),
         Corroboration::Dead,
@@ -193,6 +193,6 @@ fn a_hung_master_that_cannot_be_reached_any_more_lives_while_a_replica_has_news_
     watch.probed(at(8_000), seq, Probed::Unreachable("no answer".to_owned()), &case.policy);
     case.watches.insert(addr(1), watch);
     assert!(matches!(case.verdict(Death::Hung, 9_000, 9_001), Corroboration::Contradicted { .. }));
-    case.corroborate(2, &[up(9_000, 9, 900)]);
+    case.hear(2, &[up(9_000, 9, 900)]);
     assert_eq!(case.verdict(Death::Hung, 9_000, 9_001), Corroboration::Dead, "the news is older");
 }

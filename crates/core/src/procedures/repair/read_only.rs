@@ -1,4 +1,4 @@
-//! Stops the writes on a second master at once, where a server can be made read-only on its own. It becomes a replica by a
+//! ReadOnlyOrders the writes on a second master at once, where a server can be made read-only on its own. It becomes a replica by a
 //! full copy, which may have to wait for others, and what it accepts until then would be lost.
 //!
 //! No decision is needed for that: the decision which made another instance the master already means that this one accepts
@@ -21,10 +21,10 @@ use crate::watch::Watch;
 
 /// The second masters that were told to refuse writes, and have not confirmed it.
 #[derive(Debug, Default)]
-pub(super) struct Stops(BTreeMap<Addr, Backoff>);
+pub(super) struct ReadOnlyOrders(BTreeMap<Addr, Backoff>);
 
-impl Stops {
-    /// Stops writes on a second master, once the recorded master has confirmed its role after the second master was seen.
+impl ReadOnlyOrders {
+    /// ReadOnlyOrders writes on a second master, once the recorded master has confirmed its role after the second master was seen.
     /// Nothing is sent to one that `is_told` to follow right now.
     pub(super) fn order(&mut self, plan: &mut Plan<'_>, addr: &Addr, is_told: bool) {
         let see = plan.see;
@@ -37,14 +37,14 @@ impl Stops {
         if let Some(until) = self.0.get(addr).and_then(|last| last.waits(see.now)) {
             plan.wake_at(until);
         } else if !is_told {
-            plan.command(addr, Command::Part, Owner::Stop);
+            plan.command(addr, Command::Part, Owner::ReadOnly);
             self.0.entry(addr.clone()).or_default().hold(see.now + see.policy.command_timeout * 2);
         }
     }
 }
 
 impl Repair {
-    /// Stops writes on every instance that came back as a second master, regardless of other work in progress.
+    /// ReadOnlyOrders writes on every instance that came back as a second master, regardless of other work in progress.
     pub(crate) fn stop_second_masters(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         let promotion = see.record.saga.as_ref().filter(|saga| saga.history.kind.promotes());
@@ -57,28 +57,32 @@ impl Repair {
         {
             return;
         }
-        for (addr, _) in see.others().filter(|(addr, _)| is_to_be_stopped(see, addr)) {
+        for (addr, _) in see.others().filter(|(addr, _)| needs_read_only(see, addr)) {
             if let Some(Defect::Repair(Need { kind: Kind::Demotion, by_hand: false, .. })) =
                 self.defect_of(plan, addr)
                 && see.record.address_for(addr, &see.record.master).is_some()
                 && plan.may_follow(addr)
             {
-                self.stops.order(plan, addr, !self.is_idle() && see.record.target() == Some(addr));
+                self.read_only.order(
+                    plan,
+                    addr,
+                    !self.is_idle() && see.record.target() == Some(addr),
+                );
             }
         }
     }
 
     /// The command that stops writes on a second master ended.
-    pub(crate) fn stop_ended(&mut self, see: &See<'_>, addr: &Addr, result: &CommandResult) {
+    pub(crate) fn read_only_ended(&mut self, see: &See<'_>, addr: &Addr, result: &CommandResult) {
         if let CommandResult::Done { .. } = result {
-            self.stops.0.remove(addr);
-        } else if let Some(backoff) = self.stops.0.get_mut(addr) {
+            self.read_only.0.remove(addr);
+        } else if let Some(backoff) = self.read_only.0.get_mut(addr) {
             backoff.fail(see.now, &see.policy, see.policy.repair_interval);
         }
     }
 }
 
 /// Whether a second master takes writes that can be stopped before it becomes a replica.
-pub(super) fn is_to_be_stopped(see: &See<'_>, addr: &Addr) -> bool {
+pub(super) fn needs_read_only(see: &See<'_>, addr: &Addr) -> bool {
     !see.manners().pause_ends && see.watches.get(addr).is_some_and(Watch::takes_writes)
 }

@@ -33,7 +33,7 @@ impl Failover {
         let votes = plan.count_votes(sign);
         // A voter that sees it down only by its silence needs this long.
         let until = self.noticed_at(now) + policy.max_down_time + policy.corroboration_timeout;
-        let Some(missing) = votes.missing else {
+        let Some(missing) = votes.why_no_quorum else {
             self.end_dissent();
             let best = || elect_successor(see, sign, None, &saga.attempts).chosen;
             if now >= until && best().as_ref() != Some(&saga.target) {
