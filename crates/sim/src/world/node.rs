@@ -84,6 +84,16 @@ impl ModelNode {
             addrs: addrs.to_vec(),
         }
     }
+
+    /// When the core's next timeout is due and the loop is free.
+    pub(super) fn timer(&self) -> Option<Time> {
+        Some(self.due_at?.max(self.pace.busy_until()))
+    }
+
+    /// Reads the core's next timeout again after an event.
+    pub(super) fn note_due(&mut self) {
+        self.due_at = self.shell.fleet.poll_timeout().map(|local| self.pace.when(local));
+    }
 }
 
 fn shell(

@@ -5,7 +5,6 @@ use std::time::Duration;
 use failover_core::time::Time;
 
 use super::World;
-use super::node::ModelNode;
 use crate::faults::Clock;
 
 /// Weeks of microseconds multiplied by this still fit into an `i64`.
@@ -97,18 +96,6 @@ impl World {
     /// What a node's clock says.
     pub(super) fn local(&self, node: usize) -> Time {
         self.nodes[node].pace.local(self.now)
-    }
-}
-
-impl ModelNode {
-    /// When the core's next timeout is due and the loop is free.
-    pub(super) fn timer(&self) -> Option<Time> {
-        Some(self.due_at?.max(self.pace.busy_until()))
-    }
-
-    /// Reads the core's next timeout again after an event.
-    pub(super) fn note_due(&mut self) {
-        self.due_at = self.shell.fleet.poll_timeout().map(|local| self.pace.when(local));
     }
 }
 
