@@ -19,7 +19,7 @@ pub enum Aim {
     Everyone,
 }
 
-/// What a client knows of a write of its own.
+/// The outcome of a write, as its client sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
     /// The write was not answered in time. It may have been executed, or may still be.
@@ -53,7 +53,7 @@ impl Written {
             .map(|(value, _)| value)
     }
 
-    /// How many there are.
+    /// The number of writes.
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -97,19 +97,19 @@ impl ModelClients {
     /// The pause until the next writes, in microseconds.
     pub(crate) fn pause_us(rng: &mut Rng) -> u64 {
         match rng.u8(..20) {
-            // A pause long enough for keepalives to be the only news of the master.
+            // A pause so long that replicas receive only keepalives from the master.
             0 => rng.u64(200_000..2_000_000),
             1..=4 => rng.u64(100..2_000),
             5.. => rng.u64(20_000..200_000),
         }
     }
 
-    /// A write was acknowledged by the recorded master. Returns whether its client still listened.
+    /// The recorded master acknowledged a write. Returns whether its client was still waiting.
     pub(crate) fn acknowledge(&mut self, now: Time, value: Value) -> bool {
         self.answer(now, value, Known::Acknowledged)
     }
 
-    /// A write was refused. Returns whether its client still listened.
+    /// A write was refused. Returns whether its client was still waiting.
     pub(crate) fn refuse(&mut self, now: Time, value: Value) -> bool {
         self.answer(now, value, Known::Refused)
     }

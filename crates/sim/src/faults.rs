@@ -1,4 +1,4 @@
-//! What goes wrong, drawn from the seed.
+//! The faults, which are drawn from the seed.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ pub enum Fault {
     Ail(usize, Ailment),
     /// The host name for the master role resolves to this server from now on.
     MoveName(usize),
-    /// Nothing gets from one place to another.
+    /// All messages from one place to another are blocked.
     Cut(Place, Place),
     /// The path works again, and the messages in transit arrive.
     Heal(Place, Place),
@@ -168,7 +168,7 @@ fn one(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
             }
             planned
         }
-        // The whole group.
+        // The whole group fails.
         92.. => {
             let mut planned = Vec::new();
             for index in 0..servers {
@@ -243,7 +243,7 @@ fn of_paths(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
                 }
             }
         }
-        // Two halves.
+        // The network splits into two halves.
         2.. => {
             let sides: Vec<bool> = places.iter().map(|_| rng.bool()).collect();
             for (from, one) in places.iter().zip(&sides) {
@@ -269,7 +269,7 @@ fn of_paths(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
     planned
 }
 
-/// Around the limits of `max_down_time` and of commands, and far beyond.
+/// A duration close to `max_down_time` or to the command timeout, or much longer.
 fn hang_time(rng: &mut Rng) -> Duration {
     match rng.u8(..10) {
         0..=2 => Duration::from_millis(rng.u64(1..1_200)),

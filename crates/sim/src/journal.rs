@@ -25,7 +25,7 @@ impl RunLog {
         Self { started, lines, digest: options.digest.then(Digest::default) }
     }
 
-    /// Adds a line; the text is only made when it is kept.
+    /// Adds a line. The text is built only if lines are kept.
     pub(crate) fn note(&mut self, now: Time, text: impl FnOnce() -> String) {
         if let Some(lines) = &mut self.lines {
             lines.push(format!("{} {}", clock(self.started, now), text()));

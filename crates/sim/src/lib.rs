@@ -1,16 +1,16 @@
 //! Runs the decisions of redis-failover in a modelled world, from a seed, and checks invariants.
 //!
-//! This is the second driver of `failover-core`: it keeps the contract that the core documents with a heap of virtual
-//! time in the place of tokio, a model in the place of Redis and another in the place of the broker. A seed is a whole
-//! run: the same seed gives the same run, line by line.
+//! This is the second driver of `failover-core`. It follows the contract that the core documents,
+//! but uses virtual time instead of tokio, and models instead of Redis and the broker. A seed
+//! determines a whole run: the same seed gives the same run, line by line.
 //!
-//! A run has two phases. First faults are drawn from the seed while clients write: servers and nodes are killed, stopped and
-//! started again, with their data or without, paths between them are cut, and servers load, are slow, refuse connections or
-//! cannot save. Then all faults end, and the group must be
-//! whole again within a bound. After everything that happens the invariants are checked
-//! against what is really so, not against what the core believes.
+//! A run has two phases. In the first, faults are drawn from the seed while clients write. Servers
+//! and nodes are killed, stopped and restarted, with or without their data. Paths between them are
+//! cut. Servers load their data, are slow, refuse connections or cannot save. In the second phase,
+//! all faults end, and the group must recover within a bound. After every event, the invariants are
+//! checked against the true state, not against the core's view of it.
 //!
-//! - [`world`]: the loop, and what it makes happen
+//! - [`world`]: the event loop
 //! - [`model_redis`]: one server
 //! - [`invariants`]: the invariants, one per file
 //! - [`faults`], [`clients`]: the injected faults, and the clients that they affect
@@ -70,13 +70,13 @@ pub struct Options {
     pub faults_for: Duration,
     /// Whether the readable lines are kept.
     pub journal: bool,
-    /// The rules for the group; absent: drawn from the seed, or the defaults.
+    /// The group's policy. If `None`, it is drawn from the seed, or the default is used.
     pub policy: Option<Policy>,
-    /// How many nodes guard the group; absent: drawn from the seed, or one.
+    /// How many nodes guard the group. If `None`, the number is drawn from the seed, or is one.
     pub nodes: Option<usize>,
-    /// Which kind of servers there are; absent: drawn from the seed, or Redis.
+    /// The server flavor. If `None`, it is drawn from the seed, or is Redis.
     pub flavor: Option<Flavor>,
-    /// Whether rules, priorities and the habits of clients are drawn from the seed.
+    /// Whether rules, priorities and the behavior of clients are drawn from the seed.
     pub draw: bool,
     /// Whether the broker often reports the outcome of a proposal as unknown, and commits it up to 300 ms later.
     pub late_commits: bool,
@@ -124,13 +124,13 @@ impl Default for Options {
 /// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The seed that it came from.
+    /// The seed of the run.
     pub seed: u64,
-    /// Which kind of servers there were.
+    /// The server flavor.
     pub flavor: Flavor,
     /// The first invariant that did not hold.
     pub violation: Option<Violation>,
-    /// What was counted.
+    /// The counters of the run.
     pub counts: Counts,
     /// The deeds of the run.
     pub deeds: Vec<Timed>,
@@ -138,7 +138,7 @@ pub struct Outcome {
     pub time: Duration,
     /// What changed in the record and on the servers, without times.
     pub trace: Vec<String>,
-    /// The readable lines, when they were wanted.
+    /// The readable lines, if requested.
     pub journal: Vec<String>,
     /// The digest, if requested. It is equal in two builds if the nodes had the same actions and views.
     pub digest: Option<u64>,
@@ -159,7 +159,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     Outcome { seed, flavor, violation, counts, deeds, time, trace, journal, digest }
 }
 
-/// Which kind of servers there are in a run.
+/// The server flavor of a run.
 fn flavor_of(seed: u64, options: &Options) -> Flavor {
     let drawn = || Rng::with_seed(seed ^ FLAVOR_SALT).u8(..LEDISDB_SEEDS) == 0;
     options.flavor.unwrap_or(match options.draw && drawn() {

@@ -1,4 +1,5 @@
-//! `failover-sim`: runs seeds, prints what failed. Exit status 0: all held; 2: bad flag or file; 3: something was found.
+//! `failover-sim` runs seeds and prints the failures. Exit status 0: all invariants held; 2: bad
+//! flag or file; 3: a problem was found.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -151,7 +152,7 @@ fn go_through(file: File, say: &mut impl FnMut(&str)) -> ExitCode {
 /// How often each kind of thing was done.
 type Kinds = BTreeMap<&'static str, u64>;
 
-/// Runs many seeds; stops handing out new ones when one failed.
+/// Runs many seeds. Starts no new ones after a failure.
 fn run_many(from: u64, seeds: u64, jobs: usize, options: &Options) -> (Vec<Outcome>, Kinds) {
     let next = AtomicU64::new(0);
     let end = AtomicU64::new(seeds);

@@ -1,4 +1,4 @@
-//! A model of the broker: one node alone, or several that agree as Raft lets them.
+//! A model of the broker: a single node, or several nodes that agree by the rules of Raft.
 //!
 //! The model applies committed changes to its own record with the core's real record code, so that the invariants do not
 //! depend on the nodes under test. At most one node holds the lease, and the next leader starts only after it expires. A
@@ -19,7 +19,7 @@ const REFUSED_ONE_IN: u32 = 40;
 const SLOW_ONE_IN: u32 = 30;
 /// With late commits, the node stops waiting for one proposal out of this many.
 const LATE_ONE_IN: u32 = 4;
-/// How long a leader may act after it heard of a majority.
+/// How long a leader may act after it last heard from a majority.
 const LEASE: Duration = Duration::from_millis(262);
 
 /// A proposal from a node.
@@ -35,20 +35,20 @@ pub(crate) struct ModelProposal {
     pub(crate) is_late: bool,
 }
 
-/// What becomes of a proposal.
+/// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProposalFate {
     Committed,
     NotCommitted(&'static str),
 }
 
-/// What the nodes agree on, and who leads.
+/// The committed record and the current leader.
 #[derive(Debug)]
 pub(crate) struct ModelBroker {
     record: Record,
     /// All committed proposals, in order.
     log: Vec<ModelProposal>,
-    /// A node alone always leads.
+    /// A single node is always the leader.
     alone: bool,
     term: u64,
     leader: Option<usize>,
@@ -75,7 +75,7 @@ impl ModelBroker {
         }
     }
 
-    /// Lets proposals fail and linger, or not.
+    /// Sets whether proposals are reliable. Unreliable proposals can fail or be slow.
     pub(crate) fn set_reliable(&mut self, reliable: bool) {
         self.reliable = reliable;
     }
@@ -84,7 +84,7 @@ impl ModelBroker {
         Token(self.term)
     }
 
-    /// Who leads, as far as the majority knows.
+    /// The leader, as the majority knows it.
     pub(crate) fn leader(&self) -> Option<usize> {
         self.leader
     }
@@ -102,12 +102,12 @@ impl ModelBroker {
         self.log.len()
     }
 
-    /// What is agreed about a group.
+    /// The committed entry of a group.
     pub(crate) fn entry(&self, group: &GroupName) -> Option<&GroupEntry> {
         self.record.entry(group).map(Arc::as_ref)
     }
 
-    /// The leader heard of a majority.
+    /// Renews the lease, because the leader heard from a majority.
     pub(crate) fn renew(&mut self, now: Time) {
         self.lease_until = now + LEASE;
     }
@@ -159,7 +159,7 @@ impl ModelBroker {
         (at, fate)
     }
 
-    /// Commits. A change against another revision, or under an old token, is no commit.
+    /// Commits a proposal, unless it is based on another revision or has an old token.
     pub(crate) fn commit(&mut self, proposal: &ModelProposal) -> ProposalFate {
         if proposal.token != self.token() {
             return ProposalFate::NotCommitted("it was proposed under an older token");

@@ -1,16 +1,16 @@
-//! A model of one Redis server: what matters to a failover and nothing else.
+//! A model of one Redis server, limited to the behavior that matters for a failover.
 //!
-//! It has a role, a history of writes (replication id, second id, offset), asynchronous replication with partial and
-//! full resyncs, and it can be running, hung or dead. A hung one accepts connections and executes everything that was
-//! sent to it when it wakes up. It knows no time of its own and sends nothing itself: what it wants sent comes out as
-//! effects, which the world delivers.
+//! The server has a role, a history of writes (replication id, second id, offset), and asynchronous
+//! replication with partial and full resyncs. It can be running, hung or dead. A hung server
+//! accepts connections, and executes everything that it received when it resumes. The model has no
+//! clock and sends no messages itself: it returns effects, which the world delivers.
 //!
-//! - `replication`: masters that feed, replicas that follow
-//! - `writes`: what becomes of a client's write
-//! - `orders`: what the program changes
-//! - `disk`: what outlives a process
+//! - `replication`: replication between masters and replicas
+//! - `writes`: how a client's write is handled
+//! - `orders`: the program's commands
+//! - `disk`: the state that survives a restart
 //! - `look`: its reported and its true state
-//! - `memory`: how much it may keep
+//! - `memory`: its memory limit
 //! - `ledisdb`: how LedisDB differs
 //!
 //! Tests compare the model with real servers, in the crate that talks to both.
@@ -46,7 +46,7 @@ pub(crate) use wordless::Wordless;
 
 /// A number that a client wrote.
 pub type Value = u64;
-/// Names one connection between the node and a server.
+/// Identifies one connection between a node and a server.
 pub(crate) type Conn = u64;
 
 /// A server whose answers are delayed by this much counts as not answering.
@@ -55,7 +55,7 @@ const SLOW_FROM: Duration = Duration::from_millis(50);
 /// What the process of a server is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Running {
-    /// It serves, or reads its data.
+    /// The server serves clients, or loads its data.
     Up,
     /// It is stopped: its host accepts connections for it, nothing is executed.
     Hung,
@@ -84,10 +84,10 @@ pub struct Kept {
     pub at: Time,
 }
 
-/// What a server is, and what is set in its configuration.
+/// The flavor and the configuration of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Which kind of server it is; Valkey is like Redis here.
+    /// The server flavor. The model treats Valkey like Redis.
     pub flavor: Flavor,
     /// `replica-priority`.
     pub priority: u32,
@@ -151,7 +151,7 @@ pub struct Server {
     life: u32,
     run_id: u64,
     part: Part,
-    /// It was told the host name of its master, and not the address.
+    /// The server knows its master by host name, not by address.
     by_name: bool,
     link: MasterLink,
     link_id: u64,
@@ -167,7 +167,7 @@ pub struct Server {
     offset: u64,
     data: Vec<Kept>,
     saved: Option<disk::Saved>,
-    /// What its process found on its disk, and when.
+    /// The data that the process found on its disk, and the time of its start.
     began: (Disk, Time),
     /// A server that never had a replica has no backlog, and does not advance its offset.
     backlog: Option<VecDeque<StreamPiece>>,
@@ -258,7 +258,7 @@ impl Server {
             refuse(&message, out);
             return;
         }
-        // The host's part: connections are accepted whether the server runs or hangs.
+        // The host accepts connections even if the server hangs.
         if let Message::Ask { conn, connect: true, asked_at, .. } = &message {
             self.accept(now, *conn, *asked_at);
             out.push(Effect::Reply(ServerMessage::Accepted { conn: *conn }));
@@ -359,7 +359,7 @@ impl Server {
         }
     }
 
-    /// Answers, as soon as it can.
+    /// Sends a reply as soon as possible.
     fn say(&mut self, now: Time, reply: ServerMessage, out: &mut Vec<Effect>) {
         let at = self.says_at.max(now + self.slow_by);
         if at <= now {
@@ -371,7 +371,7 @@ impl Server {
         }
     }
 
-    /// What a server does once a second by itself.
+    /// Runs the periodic tasks of the server, once a second.
     pub(crate) fn cron(&mut self, now: Time, out: &mut Vec<Effect>) {
         if self.running != Running::Up || self.loading {
             return;
@@ -416,7 +416,7 @@ impl Server {
         self.since = now;
     }
 
-    /// The process goes on: everything that was sent meanwhile is executed.
+    /// Resumes the process, which then executes everything that was sent to it meanwhile.
     pub(crate) fn wake(
         &mut self,
         now: Time,

@@ -91,7 +91,7 @@ impl ModelNetwork {
             Way::Out(_) | Way::Back(_) => Duration::from_micros(20),
             Way::Servers(from, to) => self.lags[from][to] + self.extra(from, to),
         };
-        // Most are quick; one in a hundred is late by what a busy host or a lost packet costs.
+        // Most messages are fast. One in a hundred is delayed, as by a busy host or a lost packet.
         let late = if rng.u8(..100) == 0 { 20_000 } else { 300 };
         let soonest = now + least + extra + Duration::from_micros(rng.u64(10..late));
         if let Some((_, last)) = self.last.iter_mut().find(|(known, _)| *known == way) {

@@ -7,28 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::faults::Scene;
 
-/// Something that a person does.
+/// An operator action.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Operation {
-    /// Asks for another master, while the group is well.
+    /// Requests a new master for a healthy group.
     Switchover {
-        /// Which one; the best when none is named.
+        /// The target server; `None` selects the best one.
         to: Option<usize>,
     },
-    /// Asks for another master, regardless of the state of the group.
+    /// Requests a new master, regardless of the state of the group.
     Failover {
-        /// Which one; the best when none is named.
+        /// The target server; `None` selects the best one.
         to: Option<usize>,
-        /// Although the master is not down.
+        /// Fail over even if the master is not down.
         force: bool,
     },
-    /// Asks that nothing is done to the group for a while.
+    /// Pauses the group.
     Pause {
         /// The duration; `None` means until the group is resumed.
         ms: Option<u64>,
     },
-    /// Asks that the group is acted on again.
+    /// Resumes the group.
     Resume,
     /// Makes a replica a master, by hand.
     PromoteByHand(usize),
@@ -39,11 +39,11 @@ pub enum Operation {
         /// Its new master.
         of: usize,
     },
-    /// Says that a server is never to be promoted, or that what the configuration says counts again.
+    /// Forbids the promotion of a server, or restores its configured rule.
     Rule {
         /// Which server.
         server: usize,
-        /// Never, or as it is configured.
+        /// Whether the promotion is forbidden. If false, the configuration applies.
         never: bool,
     },
     /// Removes the group, and adds it again a moment later.
@@ -52,11 +52,11 @@ pub enum Operation {
     ReplaceByNone,
     /// Like `Replace`, but names the group by its recorded master.
     ReplaceByAddress,
-    /// Asks that nothing is done to any group.
+    /// Pauses all groups.
     PauseAll,
-    /// Asks that every group is acted on again.
+    /// Resumes all groups.
     ResumeAll,
-    /// Asks that a replica is not guarded any more.
+    /// Removes a replica from the group.
     Forget(usize),
     /// Like `Replace`, but adds the master twice: by its address and by its host name.
     ReplaceByNames,
@@ -66,7 +66,7 @@ pub enum Operation {
     AddByRole,
     /// Makes a replica follow its master by its host name, by hand.
     FollowByName(usize),
-    /// Asks a node that does not lead.
+    /// Sends a request to a node that is not the leader.
     AskFollower,
     /// Sends a request that changes nothing, such as a dry run or a request for something that does not exist.
     Idle(IdleRequest),
@@ -80,9 +80,9 @@ pub enum IdleRequest {
     WouldSwitch,
     /// A dry run of a failover.
     WouldFailOver,
-    /// To switch over to a server that is not of the group.
+    /// To switch over to a server outside the group.
     SwitchToStranger,
-    /// To fail over to a server that is not of the group.
+    /// To fail over to a server outside the group.
     FailOverToStranger,
     /// To replace the master of a group that does not exist.
     OfNoGroup,
@@ -90,9 +90,9 @@ pub enum IdleRequest {
     PauseNothing,
     /// To resume a group that does not exist.
     ResumeNothing,
-    /// A rule for a server that is not of the group.
+    /// To set a rule for a server outside the group.
     RuleForStranger,
-    /// To forget a server that is not of the group.
+    /// To forget a server outside the group.
     ForgetStranger,
     /// To forget the recorded master.
     ForgetMaster,
@@ -137,7 +137,7 @@ impl IdleRequest {
         [Self::ReplaceByItself, Self::ReplaceUnderAnotherName, Self::AddTwice, Self::SwitchAtOnce];
 }
 
-/// Roles are changed by hand at most this often in a run: after three times an hour the program leaves them as they are.
+/// The most manual role changes in a run. After three in an hour, the program stops undoing them.
 pub(crate) const BY_HAND_MAX: u32 = 2;
 
 /// Draws one operator action and its follow-up actions.

@@ -8,7 +8,7 @@ use failover_core::time::Time;
 
 use crate::journal;
 
-/// Longest line: a record of twenty thousand groups is shorter.
+/// The maximum line length. It is enough for a record of twenty thousand groups.
 const LINE_BYTES_MAX: u64 = 256 << 20;
 
 /// The summary of a replay in which the core repeated all recorded actions.
@@ -20,16 +20,16 @@ pub struct Replayed {
     pub events: u64,
     /// The number of actions.
     pub actions: u64,
-    /// Whether the last line was written in part only.
+    /// Whether the last line is incomplete.
     pub is_torn: bool,
 }
 
-/// Why a replay did not come to the end.
+/// Why a replay stopped early.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Stopped {
-    /// In which line, from 1.
+    /// The line number, counted from 1.
     pub line: u64,
-    /// Why.
+    /// The reason.
     pub why: Why,
 }
 
@@ -38,7 +38,7 @@ pub struct Stopped {
 pub enum Why {
     /// The line cannot be read, for this reason.
     Unreadable(String),
-    /// The core does something else.
+    /// The core's actions differ from the recorded ones.
     Departed(Departure),
 }
 
@@ -55,7 +55,7 @@ impl fmt::Display for Stopped {
 /// Replays a journal, and describes its entries in readable lines.
 ///
 /// # Errors
-/// Where it stopped, and why.
+/// Returns the line at which the replay stopped, and the reason.
 pub fn replay(mut text: impl BufRead, mut say: impl FnMut(&str)) -> Result<Replayed, Stopped> {
     let mut replayed = Replayed::default();
     let mut replay = Replay::new();
@@ -80,7 +80,7 @@ pub fn replay(mut text: impl BufRead, mut say: impl FnMut(&str)) -> Result<Repla
         }
         let line = match parsed {
             Ok(line) => line,
-            // A process that was killed leaves the beginning of a line, which is the last one of its run.
+            // A killed process can leave an incomplete line, which is the last line of its run.
             Err(why) => {
                 strange = Some(stopped(Why::Unreadable(why.to_string())));
                 continue;

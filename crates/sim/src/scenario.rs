@@ -20,7 +20,7 @@ use crate::{Options, Outcome, run};
 
 /// A file larger than this is not read.
 pub const SCENARIO_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Longest time of faults.
+/// The maximum duration of the fault phase.
 const SECONDS_MAX: u64 = 60_000_000;
 
 /// The contents of a scenario file.

@@ -1,4 +1,5 @@
-//! A model of the shell around the core: its connections to the servers, and how their ends become events.
+//! A model of the shell around the core: its connections to the servers, and the events that they
+//! cause.
 //!
 //! It behaves like the real shell's task for an instance: it keeps a main connection and at most one fresh one, replaces an
 //! unsent probe with the newest, and sends commands one at a time, only over a connection that answered recently. It can
@@ -22,9 +23,10 @@ mod wrong;
 
 pub use wrong::Wrong;
 
-/// A connection whose last reply is older than this is asked again before anything is changed over it.
+/// If the last reply on a connection is older than this, the connection is probed before it carries
+/// a command.
 const WARM: Duration = Duration::from_millis(200);
-/// How long the host of a server is waited for.
+/// How long to wait for a server's host to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a fresh connection may stay silent until another one is opened in its place.
 const FRESH_AGE_MAX: Duration = Duration::from_millis(1500);
@@ -58,7 +60,7 @@ pub(crate) fn opener(conn: Conn) -> (usize, u32) {
     (node, u32::try_from((conn >> 32) & 0xffff).unwrap_or(u32::MAX))
 }
 
-/// What the world is to do for the shell.
+/// A request from the shell to the world.
 #[derive(Debug)]
 pub(crate) enum Wish {
     /// Send this to the server.
@@ -71,7 +73,7 @@ pub(crate) enum Wish {
     Answer { to: usize, life: u32, id: CommandId, result: CommandResult },
 }
 
-/// The node's side of the wires to one server.
+/// The node's connections to one server.
 #[derive(Debug)]
 struct ServerLine {
     addr: Addr,
@@ -97,7 +99,7 @@ struct FreshConnection {
 struct Main {
     conn: Conn,
     last_reply: Option<Time>,
-    /// The process behind it.
+    /// The run id of the process at the other end.
     run_id: Option<Arc<str>>,
 }
 
@@ -116,7 +118,7 @@ struct Busy {
     written: Option<Time>,
 }
 
-/// All lines, and the core behind them.
+/// The connections to all servers, and the core.
 #[derive(Debug)]
 pub(crate) struct Shell {
     /// The core under test.
@@ -155,7 +157,7 @@ impl Shell {
         self.pump(now, server, wishes);
     }
 
-    /// Orders a change of a server.
+    /// Sends a command to a server.
     pub(crate) fn order(&mut self, now: Time, server: usize, order: SentCommand) -> Vec<Wish> {
         self.lines[server].orders.push_back(order);
         let mut wishes = Vec::new();

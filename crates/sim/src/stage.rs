@@ -22,7 +22,7 @@ const COPY: Duration = Duration::from_millis(20);
 /// The interval of a server's periodic tasks.
 const TURN: Duration = Duration::from_secs(1);
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// The write has no answer yet.
@@ -40,7 +40,7 @@ enum Next {
     Turn { life: u32 },
 }
 
-/// Servers that are all masters in the beginning, and know nothing of each other.
+/// A set of servers that start as independent masters.
 #[derive(Debug)]
 pub struct Stage {
     now: Time,
@@ -53,7 +53,7 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// With a server behind each address.
+    /// Creates one server for each address.
     pub fn new(addrs: &[Addr], settings: Settings) -> Self {
         let mut stage = Self {
             now: Time::from_millis(1_000_000),
@@ -78,7 +78,7 @@ impl Stage {
         &self.servers[index]
     }
 
-    /// Where the servers are.
+    /// The addresses of the servers.
     pub fn addrs(&self) -> Vec<Addr> {
         self.servers.iter().map(|server| server.addr().clone()).collect()
     }
@@ -94,7 +94,7 @@ impl Stage {
         Some((server.health(), facts))
     }
 
-    /// What became of every write so far.
+    /// The outcomes of all writes so far.
     pub fn fates(&self) -> &[Fate] {
         &self.fates
     }
@@ -134,7 +134,7 @@ impl Stage {
     /// SIGCONT.
     pub fn wake(&mut self, index: usize) {
         let first = self.counted;
-        // More ids than it can need.
+        // Reserve more ids than the server can need.
         self.counted += 1_000;
         let mut ids = first..;
         self.with(index, |server, now, out| {
@@ -155,12 +155,12 @@ impl Stage {
         self.servers[index].save();
     }
 
-    /// `FLUSHALL`, which LedisDB replicas are not told.
+    /// `FLUSHALL`, which LedisDB does not replicate.
     pub fn flush(&mut self, index: usize) {
         self.with(index, |server, _, out| server.flush(out));
     }
 
-    /// Its disk is full, or has room again.
+    /// Sets whether the server's disk is full.
     pub fn set_misconfigured(&mut self, index: usize, misconfigured: bool) {
         self.servers[index].set_misconfigured(misconfigured);
     }

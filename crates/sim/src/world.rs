@@ -1,5 +1,5 @@
-//! The world: a heap of virtual time, three servers, their clients, a broker and its nodes, and nothing that is random but
-//! the seed.
+//! The simulated world: virtual time, three servers, their clients, a broker and its nodes. All
+//! randomness comes from the seed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -52,7 +52,7 @@ use strangers::Strangers;
 /// How often in a row the core may ask to be woken at once before that counts as a loop.
 const WAKES_AT_ONCE_MAX: u32 = 20;
 
-/// For how long the group must have been whole to count as settled.
+/// How long the group must have been healthy to count as settled.
 const SETTLED_FOR: Duration = Duration::from_secs(3);
 
 /// One run in this many writes its journal and replays it.
@@ -81,14 +81,14 @@ enum Happening {
     Trouble,
     /// An operator looks at the group, and resumes it when it is halted.
     Operator,
-    /// The group is guarded again, once it is gone.
+    /// Adds the group again after it has been removed.
     Add { master: usize, by_names: bool, gone: bool },
 }
 
 /// An event for one node. A stopped node receives it when it resumes.
 #[derive(Clone, Debug)]
 enum ForNode {
-    /// The core is told.
+    /// An event for the core.
     Tell(Event),
     /// A reply of a server.
     Hear { server: usize, reply: ServerMessage },
@@ -104,7 +104,7 @@ enum ForNode {
     Relay { order: SentCommand, server: usize },
 }
 
-/// What was counted.
+/// The counters of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Faults that happened.
@@ -177,12 +177,12 @@ pub struct World {
     violation: Option<Violation>,
     counts: Counts,
     troubles: bool,
-    /// Faults of an earlier round do not happen any more.
+    /// The current round of faults. Faults that were planned in an earlier round are dropped.
     round: u32,
 }
 
 impl World {
-    /// A healthy group that is guarded from the first moment on.
+    /// Creates a healthy group that is guarded from the start.
     pub fn new(seed: u64, options: &Options) -> Self {
         let mut rng = Rng::with_seed(seed);
         let started = Time::from_millis(1_000_000_000);
@@ -294,7 +294,7 @@ impl World {
         world
     }
 
-    /// What is agreed about the group.
+    /// The committed entry of the group.
     ///
     /// # Panics
     /// Before the group was committed, which takes a few milliseconds.
@@ -302,7 +302,7 @@ impl World {
         self.agreed().unwrap_or_else(|| panic!("the group is not committed yet"))
     }
 
-    /// What is agreed about the group, while it is guarded.
+    /// The committed entry of the group, or `None` if the group is not guarded.
     fn agreed(&self) -> Option<&GroupEntry> {
         self.broker.entry(&self.group)
     }
@@ -328,7 +328,7 @@ impl World {
         self.violation.as_ref()
     }
 
-    /// What was counted so far.
+    /// The counters so far.
     pub fn counts(&self) -> Counts {
         self.counts
     }
@@ -368,7 +368,7 @@ impl World {
         false
     }
 
-    /// Requires that the group is whole again within the bound.
+    /// Requires that the group recovers within the bound.
     pub fn require_settled(&mut self) {
         let bound = liveness::BOUND;
         let end = self.now + bound;

@@ -1,18 +1,19 @@
-//! Each mistake that is made on purpose is found within two thousand short runs, by an invariant that means it.
+//! Each deliberate mistake is found within two thousand short runs, by an invariant that is meant
+//! to detect it.
 
 use std::time::Duration;
 
 use failover_core::mutation::Mutation;
 use failover_sim::{Options, Wrong, on_all_cores, run};
 
-/// In so many runs every mistake must show.
+/// Every mistake must be found within this many runs.
 const SEEDS_MAX: u64 = 2_000;
 
 fn options() -> Options {
     Options { faults_for: Duration::from_secs(120), ..Options::default() }
 }
 
-/// Requires that each of these is found, and says in which seed and by which invariant.
+/// Requires that each mistake is found, and prints the seed and the invariant.
 fn all_are_found(mistakes: impl Iterator<Item = (&'static str, Options)>) {
     let mistakes: Vec<(&str, Options)> = mistakes.collect();
     let missed = on_all_cores(&mistakes, |(name, options)| {

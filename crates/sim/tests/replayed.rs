@@ -1,4 +1,5 @@
-//! Runs that once hurt an invariant, with what must come of them now. `BLESS=1` writes what does.
+//! Saved runs, each with its expected trace. They check cases that could violate an invariant.
+//! `BLESS=1` saves the actual traces.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! What a person would try first, by hand: one fault at a time, and what must come of it.
+//! Simple scenarios, like a first manual test: one fault at a time, and its expected result.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn options() -> Options {
     Options { draw: false, policy: Some(policy), ..Options::default() }
 }
 
-/// Three servers, the first of them the master, seen and healthy.
+/// Three healthy servers that the node has probed. The first is the master.
 fn healthy(options: &Options) -> World {
     let mut world = World::new(7, options);
     world.run_for(SECOND * 5);
@@ -33,14 +33,14 @@ fn diagnosis(world: &World) -> &'static str {
     world.view().expect("the group is guarded").diagnosis.name
 }
 
-/// Runs until the recorded master is another, and returns how long that took.
+/// Runs until the recorded master changes, and returns how long that took.
 fn until_replaced(world: &mut World, limit: Duration) -> Duration {
     let (before, age) = (world.recorded(), world.age());
     assert!(world.run_until(limit, |world| world.recorded() != before), "{:?}", world.view());
     world.age() - age
 }
 
-/// Runs until everything is as it should be, and requires that no invariant was hurt on the way.
+/// Runs until the group has recovered, and requires that no invariant was violated.
 fn whole_again(mut world: World) -> World {
     world.end_troubles();
     world.require_settled();
@@ -141,7 +141,7 @@ fn a_candidate_whose_promotion_stays_unknown_is_abandoned_for_the_next() {
     until_replaced(&mut world, SECOND * 5);
     assert_eq!((world.recorded(), world.entry().epoch), (3 - first, 2));
     world.inflict(Fault::Wake(first));
-    // Its promotion lay in its socket: it is executed now, and undone.
+    // The promotion was waiting in its socket. It is executed now, and then undone.
     let master = world.run_until(SECOND, |world| world.server(first).part() == Part::Master);
     assert!(master, "it executes what was sent to it");
     let follower = Part::Replica(3 - first);
@@ -150,7 +150,7 @@ fn a_candidate_whose_promotion_stays_unknown_is_abandoned_for_the_next() {
     whole_again(world);
 }
 
-/// The next candidate hangs in its promotion too: nobody is left.
+/// The next candidate also hangs during its promotion, so no candidate is left.
 fn both_candidates_hang(world: &mut World) -> usize {
     let first = candidate_hangs(world);
     let next = world.run_until(SECOND * 5, |world| {
@@ -226,7 +226,7 @@ fn a_replica_that_missed_the_failover_is_brought_to_the_new_master() {
     world.inflict(Fault::Kill(0));
     until_replaced(&mut world, SECOND);
     world.run_for(SECOND * 5);
-    // The old master first: then the replica finds it demoted, and is its replica still.
+    // The old master returns first, so the replica finds it demoted and is still its replica.
     world.inflict(Fault::Return(0));
     world.run_for(SECOND * 5);
     assert_eq!(world.server(0).part(), Part::Replica(1));

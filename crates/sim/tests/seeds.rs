@@ -1,4 +1,5 @@
-//! Many seeds hold, one seed is one run, and each invariant bites.
+//! The invariants hold for many seeds, a seed always gives the same run, and each invariant detects
+//! its mistake.
 
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ fn a_seed_is_the_whole_run() {
     assert_ne!(first.journal, run(43, &options).journal);
 }
 
-/// What is found in the first seeds when the driver makes this mistake.
+/// The invariants that the first seeds violate when the driver makes this mistake.
 fn found(wrong: Wrong) -> Vec<&'static str> {
     let options = Options { wrong: Some(wrong), ..short() };
     let seeds: Vec<u64> = (0..100).collect();

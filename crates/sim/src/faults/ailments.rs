@@ -132,7 +132,7 @@ pub(super) fn draw(rng: &mut Rng, scene: &Scene, whom: usize) -> Vec<Planned> {
             let ms = if rng.bool() { rng.u64(1..100) } else { rng.u64(100..3_000) };
             vec![ail(at_once, Ailment::Lag { to, ms }), ail(long, Ailment::Lag { to, ms: 0 })]
         }
-        // A link that is clogged: everything arrives, much later.
+        // A congested link: all messages arrive, but much later.
         92.. => {
             let (from, to) = (Place::Server(whom), Place::Server(another(rng, scene, whom)));
             vec![(at_once, Fault::Cut(from, to)), (long, Fault::Heal(from, to))]

@@ -1,5 +1,5 @@
-//! The promoted replica was eligible, and no eligible replica with more was passed over: no acknowledged write is lost
-//! that an electable replica had.
+//! The promoted replica was eligible, and no eligible replica had more data. No acknowledged write
+//! is lost if an eligible replica had it.
 //!
 //! LedisDB has no replication ids. There, a server that follows the recorded master and needs no full copy counts as having
 //! the master's history.
@@ -18,7 +18,7 @@ use failover_core::time::Time;
 use super::{Seen, Truth, enough_memory};
 use crate::model_redis::{Part, Running, Server, Values};
 
-/// A replica that has been reachable for this long was heard by the core.
+/// The core has had an answer from any replica that has been reachable for this long.
 const HEARD_AFTER: Duration = Duration::from_secs(3);
 /// A master that has been up for this long was read by the core.
 const READ_AFTER: Duration = Duration::from_millis(100);

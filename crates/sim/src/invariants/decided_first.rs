@@ -1,7 +1,8 @@
 //! A decision is committed before its first command, and each command is one that the committed decision asks for.
 //!
-//! A LedisDB server that is not the recorded master may be made read-only (`Part`), which follows from the decision that
-//! another server is the master. The source of a copy may be told to make a new snapshot, which changes nothing.
+//! A LedisDB server that is not the recorded master may be made read-only (`Part`), which follows
+//! from the decision that another server is the master. The source of a copy may be told to make a
+//! new snapshot, which changes nothing.
 
 use failover_core::action::Command;
 use failover_core::addr::Addr;
@@ -28,7 +29,7 @@ fn decided(entry: &GroupEntry, addr: &Addr, command: &Command) -> bool {
     }
     match command {
         Command::Part => return *addr != entry.master,
-        // They change nothing that is in the record.
+        // These commands change nothing that the record stores.
         Command::Snapshot | Command::Relink => return true,
         Command::Promote { .. }
         | Command::Follow { .. }

@@ -11,7 +11,7 @@ use super::{Seen, Truth};
 use crate::faults::FAST_PERCENT_MAX;
 use crate::model_redis::{Part, Running, Server};
 
-/// Servers look once a second, and count whole seconds.
+/// Servers check their replicas once a second, and count whole seconds.
 const COUNTED: Duration = Duration::from_millis(2_100);
 /// How long a master may be blocked after all its replicas are gone. This covers detection, max-lag, the quorum, the
 /// decision, the command, and retries with backoff.
@@ -19,7 +19,7 @@ const OPENED_WITHIN: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(crate) struct FencedOut {
-    /// For how long an acknowledgement counts.
+    /// How long a replica's acknowledgement stays valid.
     max_lag: Option<Duration>,
     /// For each server: when it was replaced as master while fenced, and its process number at that time.
     replaced: Vec<Option<(Time, u32)>>,
@@ -47,7 +47,8 @@ impl FencedOut {
                     .instances
                     .get(&before.master)
                     .and_then(|known| known.fenced.as_ref().filter(|fenced| fenced.set.is_on()));
-                // A copy that is on its way counts as a replica when it has been sent, whether or not it arrives.
+                // A replica that receives a full copy counts as online once the copy is sent, even
+                // if it never arrives.
                 let copied = |old| {
                     let is = |other: &Server| other.part() == Part::Replica(old) && other.syncing();
                     truth.servers.iter().any(is)

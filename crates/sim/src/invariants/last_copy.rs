@@ -8,7 +8,8 @@ use failover_core::record::Kind;
 use super::{Seen, Truth};
 use crate::model_redis::{Part, Running};
 
-/// How old the leader's picture of the recorded master may be when a command is written: the decision has to be committed.
+/// The maximum age of the leader's view of the recorded master when a command is written. It
+/// includes the time to commit the decision.
 const PICTURE_AGE_MAX: Duration = Duration::from_secs(2);
 /// If every node has reached a server for this long, they read it before any command that can still be in flight.
 const SEEN_AFTER: Duration = Duration::from_millis(350);

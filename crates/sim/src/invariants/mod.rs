@@ -32,7 +32,7 @@ pub(crate) mod quorum;
 pub(crate) mod true_copies;
 pub(crate) mod true_master;
 
-/// The names of all invariants, with what they say.
+/// The names and descriptions of all invariants.
 pub const ALL: [(&str, &str); 19] = [
     ("one-promotion", "an epoch is taken once, and at most one replica is promoted under it"),
     (
@@ -89,7 +89,7 @@ pub struct Violation {
     pub invariant: &'static str,
     /// When, in seconds since the start of the run.
     pub at: String,
-    /// What was seen.
+    /// The description of the violation.
     pub sentence: String,
 }
 
@@ -100,11 +100,11 @@ pub(crate) enum Seen<'a> {
     Vetted { node: usize, candidate: &'a Addr },
     /// A core proposed something.
     Proposed { changes: &'a [Change] },
-    /// The broker committed something; the truth has the entry after it.
+    /// The broker committed a change. `Truth` holds the entry after the change.
     Committed { before: Option<&'a GroupEntry> },
-    /// The core of the leader wants a command sent.
+    /// The leader's core requested a command.
     Commanded { node: usize, addr: &'a Addr, command: &'a Command, token: Token },
-    /// A command is written to a server, behind the fence.
+    /// A command passed the fence and is written to a server.
     Sent { node: usize, addr: &'a Addr, command: &'a Command, token: Token },
     /// A node was asked for its view. `dead` is the recorded master, if the node sees it down.
     Testified { node: usize, dead: Option<&'a Addr> },
@@ -148,12 +148,12 @@ const GIVEN_UP_AFTER: Duration = Duration::from_millis(2_500);
 /// The true reachability: which running nodes reach which running servers, and since when.
 #[derive(Debug)]
 pub(crate) struct Reachability {
-    /// Per server: which nodes reach it, since when it is so, and since when a majority does.
+    /// For each server: which nodes reach it, since when, and since when a majority reaches it.
     servers: Vec<Reached>,
     led_since: Time,
-    /// Since when each node runs without a stop.
+    /// Since when each node has run without a pause.
     awake_since: Vec<Option<Time>>,
-    /// Which node did not run, from when and until when.
+    /// The pauses of the nodes: the node, the start and the end.
     stops: Vec<(usize, Time, Option<Time>)>,
     /// The recorded master lost its data, and is not seen by every node yet.
     losing: Option<usize>,
@@ -244,7 +244,7 @@ impl Reachability {
         self.missed_loss |= !shows;
     }
 
-    /// Whether every node had read a server when it was lost last.
+    /// Whether every node had read a server when it last became unreachable.
     pub(crate) fn was_read_by_all(&self, server: usize) -> bool {
         self.servers[server].read_by_all
     }
@@ -304,7 +304,8 @@ impl Reachability {
 }
 
 impl Truth<'_> {
-    /// Whether a server is silent for so long that it counts as dead, by the fastest clock that there is.
+    /// Whether a server has been silent for long enough to count as dead, by the fastest possible
+    /// clock.
     pub(crate) fn is_given_up(&self, server: usize) -> bool {
         self.sight.lost_for(server, self.now) > GIVEN_UP_AFTER
     }

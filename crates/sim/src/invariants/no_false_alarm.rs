@@ -9,9 +9,9 @@ use super::{Seen, Truth};
 use crate::faults::FAST_PERCENT_MAX;
 use crate::model_redis::{Part, Running, Server};
 
-/// A master that has served for this long is known to be well.
+/// The nodes know that a master is healthy once it has served for this long.
 const WELL_AFTER: Duration = Duration::from_secs(1);
-/// How old the core's picture of a copy that arrives may be.
+/// The maximum age of the core's view of a replica that receives a full copy.
 const EMPTIED_NEWS: Duration = Duration::from_millis(300);
 /// The same for a node that relies on other nodes: their probe interval plus the age of their reports.
 const EMPTIED_HEARSAY: Duration = Duration::from_secs(2);
@@ -21,7 +21,7 @@ const ON_THE_WAY: Duration = Duration::from_millis(25);
 #[derive(Debug)]
 pub(crate) struct NoFalseAlarm {
     policy: Policy,
-    /// When the recorded master was seen to have lost its data last.
+    /// The last time at which the recorded master was seen to have lost its data.
     emptied_at: Option<Time>,
     /// The process number of each server when it was last healthy. A server may become the recorded master after it died.
     well: Vec<u32>,
@@ -78,7 +78,7 @@ impl NoFalseAlarm {
         if ended || master.part() != Part::Master {
             return Ok(());
         }
-        // By the fastest clock that there is.
+        // Measured by the fastest possible clock.
         let silence = self.policy.max_down_time * 100 / (100 + FAST_PERCENT_MAX);
         if silent + ON_THE_WAY < silence {
             return Err(format!(

@@ -14,7 +14,8 @@ use failover_core::time::Time;
 use super::{Seen, Truth};
 use crate::model_redis::{Part, Server};
 
-/// A probe, a look at the recorded master, a decision, a command, and a broker that is slow at times.
+/// Covers a probe, a check of the recorded master, a decision, a command, and a broker that is
+/// sometimes slow.
 const DEMOTED_WITHIN: Duration = Duration::from_secs(8);
 /// A master counts as empty if another server holds more than this many times its data.
 const NOTHING_SHARE: usize = 100;
@@ -32,9 +33,9 @@ const ATTACHED_AFTER: Duration = Duration::from_millis(2_500);
 
 #[derive(Debug, Default)]
 pub(crate) struct OneMaster {
-    /// Since when each server has been a master beside a recorded one that serves.
+    /// Since when each server has been a second master while the recorded master serves.
     beside: Vec<Option<Time>>,
-    /// When the recorded master was seen to have lost its data last.
+    /// The last time at which the recorded master was seen to have lost its data.
     emptied_at: Option<Time>,
     /// The last recorded master that restarted empty, and the time of the restart.
     began_empty: Option<(usize, Time)>,

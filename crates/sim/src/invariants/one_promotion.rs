@@ -1,4 +1,4 @@
-//! At most one promotion per group and epoch; an epoch is taken by one decision and never again.
+//! There is at most one promotion per group and epoch. Each epoch is used by only one decision.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::{Seen, Truth};
 pub(crate) struct OnePromotion {
     /// The server that was promoted in each epoch.
     promoted: BTreeMap<u64, usize>,
-    /// The largest epoch that a decision took.
+    /// The largest epoch that a decision has used.
     taken: u64,
 }
 

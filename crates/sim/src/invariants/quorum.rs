@@ -27,7 +27,7 @@ pub(crate) struct Quorum {
     nodes: usize,
     /// The last vote of each node: its time, the master, and when it was withdrawn.
     said_dead: BTreeMap<usize, (Time, Addr, Option<Time>)>,
-    /// The last decision of which a promotion was sent, and under which token.
+    /// The last decision for which a promotion was sent, and the token of that promotion.
     sent: Option<(u64, u64)>,
 }
 
@@ -76,7 +76,7 @@ impl Quorum {
         }
         // A promotion that was sent may be repeated until its outcome is known.
         let first = self.sent.replace((entry.epoch, token)) != Some((entry.epoch, token));
-        // By the slowest clock that there is.
+        // Measured by the slowest possible clock.
         let crashed = saga.history.cause == "MasterCrashed";
         let fresh = if crashed { FRESH_OF_CRASH } else { FRESH };
         let fresh = fresh * (100 + FAST_PERCENT_MAX) / 100;

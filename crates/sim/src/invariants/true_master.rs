@@ -18,7 +18,7 @@ pub(crate) struct TrueMaster {
     policy: Policy,
     /// A server keeps its state until it misses an answer: it is probed within two intervals, and has one more to answer.
     answered_before: Duration,
-    /// To which processes a promotion was sent for the failover that is open.
+    /// The processes that were sent a promotion during the current failover.
     sent: Vec<(usize, u32)>,
 }
 

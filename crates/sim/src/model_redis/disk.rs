@@ -10,7 +10,7 @@ use super::{Effect, Kept, MasterLink, Message, Part, Running, Server, Settings};
 /// What a new process finds on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disk {
-    /// Every write, in an append-only file: no history outlives the process.
+    /// An append-only file with every write. The replication history does not survive a restart.
     Log,
     /// The last save with its replication history, or nothing if there was no save.
     Saved,

@@ -20,7 +20,7 @@ mod copies;
 
 use copies::Reading;
 
-/// After this pause a replica whose master could not be reached tries again.
+/// How long a replica waits before it retries an unreachable master.
 const RETRY: Duration = Duration::from_secs(3);
 /// A real replica retries at once when it is refused. The model waits, so that a run terminates.
 const ASTRAY_RETRY: Duration = Duration::from_millis(20);
@@ -234,7 +234,7 @@ impl Server {
         }
     }
 
-    /// Follows a server from now on. Its own replicas stay with it.
+    /// Starts following a server. The server keeps its own replicas.
     fn slaveof(&mut self, now: Time, of: usize, restart: bool, out: &mut Vec<Effect>) {
         if self.dies_of_an_order(now, out) {
             return;
@@ -279,7 +279,7 @@ impl Server {
         self.ask_for(true, now, out);
     }
 
-    /// The process ends: so do the connections that its host had accepted for it.
+    /// Closes the connections that the host had accepted for a process that has ended.
     pub(super) fn turn_away(&mut self, out: &mut Vec<Effect>) {
         self.own.waiting.clear();
         for message in self.inbox.drain(..) {
@@ -289,7 +289,8 @@ impl Server {
         }
     }
 
-    /// The number of the last write in its log; 0 when it has none, whatever it holds.
+    /// The number of the last write in the log. It is 0 if the log is empty, even if the server has
+    /// data.
     fn last_logged(&self) -> u64 {
         if self.offset > self.own.log_from { self.offset } else { 0 }
     }
@@ -298,7 +299,7 @@ impl Server {
         self.offset > 0 && self.last_logged() == 0
     }
 
-    /// A replica asks for what follows its last write, or for everything.
+    /// A replica requests the writes after its last one, or a full copy.
     pub(super) fn serve_log(
         &mut self,
         now: Time,
@@ -339,7 +340,7 @@ impl Server {
         }
     }
 
-    /// Takes a write into its log, and passes it on.
+    /// Appends a write to the log, and forwards it to the replicas.
     pub(super) fn log(&mut self, now: Time, piece: StreamPiece, out: &mut Vec<Effect>) {
         self.data.extend(piece.value.map(|value| Kept { value, at: now }));
         self.offset = piece.end;

@@ -15,9 +15,9 @@ use super::{
 };
 use crate::names::name_of;
 
-/// A master reports no priority, which is read as the usual one.
+/// A master reports no priority, so the default is assumed.
 const PRIORITY_OF_A_MASTER: u32 = 100;
-/// How often a connection is told how many keys there are.
+/// How often the key count is reported on a connection.
 const KEYS_INTERVAL: Duration = Duration::from_secs(30);
 /// A replica whose last acknowledgement is older than this many seconds is not reported as online.
 const ONLINE_LAG_SECS: u32 = 1;
@@ -92,7 +92,7 @@ impl Server {
         self.good_replicas
     }
 
-    /// Whether it reads its data from its disk.
+    /// Whether the server is loading its data from disk.
     pub fn loading(&self) -> bool {
         self.loading
     }
@@ -112,12 +112,12 @@ impl Server {
         self.slow_by
     }
 
-    /// The history it is on.
+    /// The current replication id.
     pub fn replid(&self) -> u64 {
         self.replid
     }
 
-    /// The history before its last promotion.
+    /// The replication id before the last promotion.
     pub fn second_replid(&self) -> Option<u64> {
         self.replid2.map(|(id, _)| id)
     }
@@ -133,12 +133,13 @@ impl Server {
         }
     }
 
-    /// When its process began with nothing, if it did.
+    /// When the process started without data, if it did.
     pub fn began_empty(&self) -> Option<Time> {
         Some(self.began.1).filter(|_| self.began.0 == Disk::Nothing)
     }
 
-    /// How many writes it surely had when it was read last, before its process ended.
+    /// A lower bound for the number of writes that the server had at its last probe before its
+    /// process ended.
     pub(crate) fn read_by_now(&self) -> u64 {
         let read = self.data.iter().take_while(|kept| kept.at + READ_AFTER < self.since).count();
         u64::try_from(read).unwrap_or(u64::MAX)

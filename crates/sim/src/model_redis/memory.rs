@@ -1,4 +1,4 @@
-//! How many writes a model server may keep while it is a master.
+//! The memory limit of a model server, as the number of writes that it may hold as a master.
 
 use failover_core::instance::Memory;
 

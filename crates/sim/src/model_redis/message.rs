@@ -52,13 +52,13 @@ pub(crate) enum Message {
     Order { conn: Conn, id: CommandId, command: Box<Command>, epoch: u64 },
     /// A client writes.
     Write { value: Value },
-    /// A replica wants the stream.
+    /// A replica requests the replication stream.
     Psync { from: usize, link: u64, replid: u64, offset: u64, cached: bool },
-    /// A replica has what was sent to it.
+    /// A replica acknowledges the stream.
     Ack { from: usize, link: u64 },
-    /// A replica has gone.
+    /// A replica has disconnected.
     Detach { from: usize, link: u64 },
-    /// Its own copy for a replica is complete.
+    /// The server has finished making a copy for a replica.
     Copied { to: usize, link: u64 },
     /// The process `life` has loaded its data.
     Loaded { life: u32, disk: Disk },
@@ -68,17 +68,17 @@ pub(crate) enum Message {
     Say { life: u32, reply: ServerMessage },
     /// A write pause expires, unless a later pause extended it.
     PauseOver,
-    /// The master goes on where the replica stopped.
+    /// The master accepts a partial resync.
     Continue { link: u64, replid: u64 },
     /// The master begins a full copy.
     FullSync { link: u64 },
     /// The data of a full copy.
     Snapshot { link: u64, replid: u64, offset: u64, data: Vec<Kept> },
-    /// It has read the copy that it got (LedisDB).
+    /// The replica has loaded its copy (LedisDB).
     Taken { link: u64 },
     /// The replica requested an offset that its master (LedisDB) does not have.
     Ahead { link: u64 },
-    /// Time to ask the same again.
+    /// It is time to repeat the request.
     Again { link: u64 },
     /// The master does not serve replicas now, or is dead.
     Rejected { link: u64 },
@@ -88,7 +88,7 @@ pub(crate) enum Message {
     LinkLost { link: u64 },
 }
 
-/// Something that a server wants to happen.
+/// An output of a server, which the world carries out.
 #[derive(Clone, Debug)]
 pub(crate) enum Effect {
     /// A message for another server.
@@ -107,7 +107,8 @@ pub(crate) enum Effect {
     Died,
     /// The server has loaded its data, or is no longer slow.
     Serves,
-    /// It became a master by a command that was decided under this epoch; with the data of its master, or without.
+    /// The server became a master by a command that was decided under `epoch`. `synced` says
+    /// whether it had its master's data.
     Promoted { epoch: u64, synced: bool },
 }
 
@@ -122,7 +123,7 @@ pub enum Denial {
     TooFewReplicas,
     /// It is a replica (`-READONLY`).
     ReadOnly,
-    /// It reads its data from disk (`-LOADING`).
+    /// It is loading its data from disk (`-LOADING`).
     Loading,
     /// It executes a script that does not end (`-BUSY`).
     Busy,
@@ -143,7 +144,7 @@ pub(crate) enum ServerMessage {
         health: Health,
         facts: Box<Facts>,
     },
-    /// A command is done, or the server says why it is not.
+    /// The result of a command: success, or the server's error.
     Done {
         conn: Conn,
         id: CommandId,
@@ -157,7 +158,7 @@ pub(crate) enum ServerMessage {
 }
 
 impl ServerMessage {
-    /// On which connection.
+    /// The connection that carries the message.
     pub(crate) fn conn(&self) -> Conn {
         match self {
             Self::Refused { conn }

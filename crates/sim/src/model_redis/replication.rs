@@ -1,4 +1,4 @@
-//! How a model server feeds its replicas and follows its master.
+//! How a model server replicates to its replicas and from its master.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use failover_core::time::Time;
 
 use super::{Disk, Effect, Kept, Message, Part, Server, StreamPiece};
 
-/// After this much silence a link is given up, by either end (`repl-timeout`).
+/// Either end closes a link that has been silent for this long (`repl-timeout`).
 const LINK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A process that takes an empty full copy within this time of its start counts as having started empty.
@@ -16,7 +16,7 @@ const JUST_BEGUN: Duration = Duration::from_millis(500);
 /// A replica's link to its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MasterLink {
-    /// There is none; the next turn of the cron tries again.
+    /// There is no link. The next run of the periodic tasks tries to connect.
     Down,
     /// It asked for the stream and has no answer yet.
     Asking { since: Time },
@@ -168,7 +168,7 @@ impl Server {
         }
     }
 
-    /// Becomes a master, on a history of its own that begins where the old one is.
+    /// Becomes a master, with a new history that begins at the current offset.
     pub(super) fn promote(&mut self, now: Time, fresh_id: u64, out: &mut Vec<Effect>) {
         self.leave_master(out);
         self.drop_replicas(now, out);
@@ -180,7 +180,8 @@ impl Server {
         self.replid = fresh_id;
     }
 
-    /// Becomes a replica, and keeps its own replicas until it knows whether their history goes on.
+    /// Becomes a replica. The server keeps its own replicas until it knows whether their history
+    /// continues.
     pub(super) fn follow_server(
         &mut self,
         now: Time,
@@ -204,7 +205,7 @@ impl Server {
         self.connect(now, out);
     }
 
-    /// Takes a piece of the stream, and passes it on.
+    /// Appends a piece of the stream, and forwards it to the replicas.
     pub(super) fn append(&mut self, now: Time, piece: StreamPiece, out: &mut Vec<Effect>) {
         if let Some(value) = piece.value {
             self.data.push(Kept { value, at: now });
@@ -236,7 +237,8 @@ impl Server {
         }
     }
 
-    /// A replica's turn: it acknowledges, gives up a silent link, and tries again.
+    /// The periodic tasks of a replica: it acknowledges the stream, closes a silent link, and
+    /// reconnects.
     pub(super) fn look_after_link(&mut self, now: Time, of: usize, out: &mut Vec<Effect>) {
         match self.link {
             MasterLink::Down => self.connect(now, out),
@@ -322,7 +324,7 @@ impl Server {
         });
     }
 
-    /// Replicas that get the stream and acknowledged it within so many seconds.
+    /// The number of online replicas that acknowledged the stream within `secs` seconds.
     pub(super) fn replicas_within(&self, now: Time, secs: u32) -> u32 {
         let good = |feed: &&ReplicaFeed| {
             feed.online && now.since(feed.acked_at).as_secs() <= u64::from(secs)

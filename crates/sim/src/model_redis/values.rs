@@ -7,7 +7,7 @@ use super::{Server, Value};
 pub(crate) struct Values(Vec<u64>);
 
 impl Values {
-    /// All that a server holds.
+    /// All values that a server holds.
     pub(crate) fn of(server: &Server) -> Self {
         let mut values = Self::default();
         for kept in server.data() {

@@ -26,7 +26,7 @@ impl Wordless {
         self != Self::Busy
     }
 
-    /// Whether the program does not even get a connection.
+    /// Whether the failure happens before the program gets a connection.
     fn is_before_it(self) -> bool {
         matches!(self, Self::Nameless | Self::Unasked)
     }
@@ -36,7 +36,7 @@ const BUSY: &str = "the server answered \"BUSY Redis is busy running a script\""
 const STRANGER: &str = "the server answered \"NOAUTH Authentication required\"";
 
 impl Server {
-    /// A script begins that ends when the server is woken up.
+    /// Starts a script, which ends when the server is woken up.
     pub(crate) fn run_script(&mut self, now: Time) {
         self.hang(now);
         self.wordless = Some(Wordless::Busy);

@@ -1,4 +1,4 @@
-//! What becomes of a client's write at a model server.
+//! How a model server handles a client's write.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ impl Server {
         }
     }
 
-    /// Holds back writes; a pause that ends later than this one is not shortened.
+    /// Pauses writes. An existing pause that ends later is not shortened.
     pub(super) fn pause(&mut self, now: Time, ms: u64, out: &mut Vec<Effect>) {
         let until = now + Duration::from_millis(ms);
         self.paused_until = Some(self.paused_until.map_or(until, |before| before.max(until)));
@@ -49,13 +49,13 @@ impl Server {
         out.push(Effect::Remind { after, message: Message::PauseOver });
     }
 
-    /// Lets writes go on at once.
+    /// Ends the write pause at once.
     pub(super) fn unpause(&mut self, now: Time, out: &mut Vec<Effect>) {
         self.paused_until = None;
         self.end_pause(now, out);
     }
 
-    /// Takes the writes that were held back, unless it is not time yet.
+    /// Executes the writes that were held back, if the pause has expired.
     pub(super) fn end_pause(&mut self, now: Time, out: &mut Vec<Effect>) {
         if self.paused_until.is_some_and(|until| now < until) {
             return;

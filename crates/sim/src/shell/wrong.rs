@@ -1,4 +1,4 @@
-//! Mistakes that the modelled driver makes on purpose, so that the invariants can be seen to find them.
+//! Deliberate mistakes of the modelled driver, which show that the invariants detect them.
 
 /// A mistake that a driver could make; see [`crate::Options::wrong`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,11 +11,11 @@ pub enum Wrong {
     RefuseFollow,
     /// It inverts the offsets of replicas, so that a replica that is behind appears to be ahead.
     TurnOffsets,
-    /// It goes on commanding when the group is halted.
+    /// It keeps sending commands when the group is halted.
     CommandHalted,
     /// It sends each probe five hundred times.
     RepeatProbes,
-    /// It tells the core nothing any more when the faults have ended.
+    /// It stops passing events to the core when the faults have ended.
     TurnDeaf,
     /// It sends commands although another node now leads.
     IgnoreLease,

@@ -30,7 +30,7 @@ impl<T> Agenda<T> {
         self.put(at, LATER, thing);
     }
 
-    /// Plans it before everything else that happens at the same moment, whenever that is planned.
+    /// Schedules an event before the events of the same time that `plan` adds, earlier or later.
     pub(super) fn plan_first(&mut self, at: Time, thing: T) {
         self.put(at, 0, thing);
     }
@@ -47,12 +47,12 @@ impl<T> Agenda<T> {
         self.turns.insert(self.turns.len() - sooner, turn);
     }
 
-    /// When the next thing happens.
+    /// The time of the next event.
     pub(super) fn next_at(&self) -> Option<Time> {
         self.turns.last().map(|(at, ..)| *at)
     }
 
-    /// The next thing.
+    /// Removes and returns the next event.
     pub(super) fn take(&mut self) -> Option<T> {
         let (.., place) = self.turns.pop()?;
         self.free.push(place);

@@ -1,5 +1,5 @@
-//! Faults that strike right after a decision: the moments in which a failover is half done are short, and drawn faults seldom
-//! find them.
+//! Faults that happen right after a decision. A failover is half done only briefly, so other drawn
+//! faults rarely happen at that time.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use crate::faults::Fault;
 use crate::model_redis::Running;
 use crate::network::Place;
 
-/// One decision out of this many is struck.
+/// One decision in this many is followed by a fault.
 const ONE_IN: u8 = 4;
 
 impl World {
-    /// Something was decided, or the next step of it recorded.
+    /// Called when a decision, or its next step, is committed.
     pub(super) fn ambush(&mut self, before: Option<&GroupEntry>) {
         // A run from a scenario already has its faults.
         if !self.troubles || self.planned {
@@ -61,7 +61,7 @@ impl World {
                 }
                 deeds
             }
-            // The old master comes back in the middle of it.
+            // The old master returns while the change is in progress.
             8.. => match self.servers[recorded].running() {
                 Running::Dead => vec![(soon, Fault::Return(recorded))],
                 Running::Hung => vec![(soon, Fault::Wake(recorded))],

@@ -1,4 +1,4 @@
-//! The nodes among themselves: who leads, what is committed where, and what they tell each other.
+//! A model of the cluster: the leader, the commits on each node, and the messages between nodes.
 
 use std::time::Duration;
 
@@ -18,11 +18,11 @@ use crate::shell::{SentCommand, Wrong};
 /// A node that misses more changes than this receives the whole record instead.
 const CHANGES_MAX: usize = 5;
 
-/// How often the leader hears of its followers.
+/// How often the leader hears from its followers.
 const BEAT: Duration = Duration::from_millis(50);
 
 impl World {
-    /// A node begins, or begins again, with what was committed.
+    /// Gives the committed record to a node that starts or restarts.
     pub(super) fn introduce(&mut self, node: usize) {
         self.nodes[node].applied = self.broker.log_len();
         let voters = self.nodes.iter().map(|node| node.id.clone()).collect();
@@ -32,7 +32,7 @@ impl World {
         self.nodes[node].token = Token(0);
     }
 
-    /// Whether two nodes hear each other.
+    /// Whether two nodes can reach each other.
     fn are_joined(&self, one: usize, other: usize) -> bool {
         let runs = |node: usize| self.nodes[node].running == Running::Up;
         runs(one)
@@ -57,7 +57,7 @@ impl World {
         if leads_on && !self.broker.is_vacant(self.now) {
             self.broker.renew(self.now);
         } else if self.broker.is_vacant(self.now) {
-            // Not at every beat: an election takes its time, and may fail.
+            // An election does not succeed at every heartbeat: it takes time, and may fail.
             let possible: Vec<usize> =
                 (0..self.nodes.len()).filter(|node| self.has_majority(*node)).collect();
             if possible.is_empty() {
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    /// A node gets everything that was committed and that it has not heard yet.
+    /// Gives a node all commits that it has not applied yet.
     pub(super) fn apply(&mut self, node: usize) {
         if self.nodes[node].running != Running::Up {
             return;
@@ -215,7 +215,7 @@ impl World {
         }
     }
 
-    /// A proposal leaves a node.
+    /// A node sends a proposal.
     pub(super) fn propose(
         &mut self,
         node: usize,
@@ -245,7 +245,7 @@ impl World {
         self.nodes.iter().position(|node| node.id == *id)
     }
 
-    /// Something goes from a node to another one, unless their path is cut.
+    /// Sends a message from one node to another, unless their path is cut.
     pub(super) fn between(&mut self, from: usize, to: usize, what: ForNode) {
         if self.network.is_cut(Place::Node(from), Place::Node(to)) {
             return;

@@ -90,7 +90,7 @@ fn draw_files(seed: u64, servers: &mut [Server]) {
     }
 }
 
-/// Which servers have too little memory for what is written in a run, or in most of it.
+/// Draws which servers have too little memory for all, or most, of the writes of a run.
 fn draw_memories(seed: u64, servers: &mut [Server]) {
     let mut rng = Rng::with_seed(seed ^ MEMORY_SALT);
     if rng.u8(..SMALL_RUNS) != 0 || servers[0].is_ledisdb() {

@@ -1,4 +1,4 @@
-//! What goes wrong with servers, nodes and paths, and how it ends.
+//! Applies and ends the faults of servers, nodes and paths.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Shows the world to the invariants, and keeps the first violation.
+//! Checks the invariants against the world, and keeps the first violation.
 
 use failover_core::view::GroupView;
 

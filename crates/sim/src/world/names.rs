@@ -31,7 +31,8 @@ impl World {
             Running::Dead => Probed::Refused,
             Running::Up if is.serves() && !is_cut => {
                 let facts = Some(Box::new(is.facts(self.now, self.local(node))));
-                // A replica leads to its master even if the address that was reached is only that of a proxy.
+                // A replica identifies its master even if the probe only reached the address of a
+                // proxy.
                 let recorded = self.recorded();
                 let known = |entry: &GroupEntry| entry.instance_of(addr).is_some();
                 let leads =

@@ -35,7 +35,7 @@ pub(super) struct ModelNode {
     pub(super) pace: Pace,
     /// The next timeout of the core, cached because every step of the world reads it.
     pub(super) due_at: Option<Time>,
-    /// The newest leadership that it heard of.
+    /// The token of the newest leadership that the node knows of.
     pub(super) token: Token,
     /// How many committed proposals the node has applied.
     pub(super) applied: usize,
@@ -43,9 +43,9 @@ pub(super) struct ModelNode {
     waiting: Vec<ForNode>,
     /// Commands that another node is to send for it, and when they were sent to that node.
     relayed: BTreeMap<CommandId, Time>,
-    /// Until when the routine lane is behind.
+    /// Until when the lane for routine events has a backlog.
     routine_until: Time,
-    /// When it was woken last, and how often at that moment.
+    /// When the node was last woken, and how often at that moment.
     woken_at: Time,
     wakes_at_once: u32,
     policies: Policies,
@@ -361,7 +361,7 @@ impl World {
         self.after(wait, Happening::At { node, life, what });
     }
 
-    /// Does for the shell what it cannot do itself.
+    /// Carries out the shell's requests.
     fn grant(&mut self, node: usize, server: usize, mut wishes: Vec<Wish>) {
         let local = self.local(node);
         for wish in wishes.drain(..) {

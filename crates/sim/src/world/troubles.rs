@@ -42,7 +42,7 @@ impl World {
         }
     }
 
-    /// Lets faults happen from now on: drawn ones, and a broker that fails at times.
+    /// Starts the fault phase: faults are drawn, and the broker sometimes fails.
     pub fn begin_troubles(&mut self) {
         self.troubles = true;
         self.broker.set_reliable(false);

@@ -1,4 +1,4 @@
-//! The wires of the world: what servers send to each other, to the node and to clients.
+//! Delivers the messages that servers send to each other, to nodes and to clients.
 
 use std::time::Duration;
 
@@ -81,7 +81,8 @@ impl World {
 
     pub(super) fn send_between(&mut self, from: usize, to: usize, message: Message) {
         let at = match &message {
-            // The end of a connection overtakes what was not sent yet: that is the tail that is lost.
+            // The end of a connection overtakes the data that was not sent yet, so that data is
+            // lost.
             Message::LinkLost { .. } => {
                 self.now + Duration::from_micros(self.rng.u64(1_000..5_000))
             }

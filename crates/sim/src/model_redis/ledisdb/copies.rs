@@ -7,19 +7,19 @@ use failover_core::time::Time;
 
 use crate::model_redis::{Effect, Kept, Message, Part, Server};
 
-/// How long a replica reads a copy.
+/// How long a replica takes to load a copy.
 const READ_FOR: Duration = Duration::from_millis(100);
 
 /// A copy that a replica has received and is loading.
 #[derive(Debug)]
 pub(super) struct Reading {
     data: Vec<Kept>,
-    /// The connection on which it came has ended meanwhile.
+    /// The connection that delivered the copy has since been closed.
     is_cut: bool,
 }
 
 impl Server {
-    /// Makes a snapshot, for every copy until the next one is made.
+    /// Makes a snapshot, which is used for every copy until the next snapshot.
     pub(super) fn make_snapshot(&mut self) {
         self.own.snapshot = Some(self.data.clone());
     }
@@ -100,7 +100,7 @@ impl Server {
         self.hold(Vec::new(), out);
     }
 
-    /// Whether it reads a copy.
+    /// Whether the server is loading a copy.
     pub(crate) fn is_reading(&self) -> bool {
         self.own.reading.is_some()
     }

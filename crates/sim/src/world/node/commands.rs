@@ -1,4 +1,4 @@
-//! The way of a command from a node to a server.
+//! Sends a command from a node to a server.
 
 use std::time::Duration;
 
