@@ -1,5 +1,5 @@
-//! What is decided for servers that do not find out what they have in common, have no names for their processes, forget
-//! their roles, and whose links say nothing: LedisDB. The test plays the servers and the broker.
+//! Decisions for LedisDB. Its servers cannot find their common history, have no run ids, forget
+//! their roles, and report no useful link state. The test simulates the servers and the broker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,11 +19,11 @@ use failover_core::view::GroupView;
 enum Mood {
     Serves,
     Refuses,
-    /// No answer comes from its host.
+    /// Its host does not answer.
     Unreachable,
-    /// It accepts, and answers nothing.
+    /// It accepts connections, but does not answer.
     Hangs,
-    /// It lets nobody in, and says so.
+    /// It rejects every login with an error.
     ShutsOut,
 }
 
@@ -31,23 +31,24 @@ enum Mood {
 struct Server {
     mood: Mood,
     follows: Option<u16>,
-    /// The name that it has for its master, if it is another one than the others'.
+    /// The address by which it knows its master, if that differs from the address that the others
+    /// use.
     calls_it: Option<Addr>,
     offset: u64,
     read_only: bool,
     log_is_empty: bool,
     link: Link,
-    /// What it was told while it did not answer, and will do when it wakes.
+    /// A command that it received while it did not answer, and executes when it resumes.
     late: Option<Command>,
-    /// It takes orders to follow, or to be a master, says nothing of it, and does them later.
+    /// It does not answer commands that change its role, and executes them later.
     is_deaf: bool,
-    /// Its answer to a promotion does not say how far it was.
+    /// Its answer to a promotion does not include its offset.
     is_vague: bool,
-    /// It is another process with nothing, when the next order comes.
-    begins_anew: bool,
+    /// It restarts without data right before the next command.
+    restarts_empty: bool,
     /// It refuses to leave its master, and to follow another one.
     stays: bool,
-    /// What it gives to whoever copies is of now.
+    /// It has a current snapshot for the next full copy.
     has_new_copy: bool,
 }
 
@@ -77,7 +78,7 @@ fn fleet(policy: &Policy) -> Fleet {
 }
 
 impl Desk {
-    /// Three in step, of which 1 is the master.
+    /// Three servers in sync. Server 1 is the master.
     fn new() -> Self {
         let mut desk = Self::unguarded();
         desk.add(Vec::new());
@@ -86,7 +87,7 @@ impl Desk {
         desk
     }
 
-    /// The same before anybody wants them guarded.
+    /// The same servers, before the group is registered.
     fn unguarded() -> Self {
         let policy = Policy {
             check_interval: Duration::from_millis(100),
@@ -105,7 +106,7 @@ impl Desk {
             late: None,
             is_deaf: false,
             is_vague: false,
-            begins_anew: false,
+            restarts_empty: false,
             stays: false,
             has_new_copy: false,
         };
@@ -133,7 +134,7 @@ impl Desk {
         self.handle(Event::Leadership(Leadership::Leader(Token(self.token))));
     }
 
-    /// Another process of the program leads, with the record that there is.
+    /// Another process of the program becomes the leader, with the current record.
     fn another_leader(&mut self) {
         let record = self.fleet.record().clone();
         self.fleet = fleet(&self.policy);
@@ -216,7 +217,7 @@ impl Desk {
             version: "0.5".into(),
             run_id: None,
             role: match server.follows {
-                // It has forgotten its slaves more often than not, but here two of them are to be found.
+                // A real master often does not list its replicas, but this one lists up to two.
                 None => {
                     let found = [2, 3].into_iter().filter(|of| self.servers[of].calls_it.is_none());
                     Role::Master { replicas: found.map(addr).collect() }
@@ -257,7 +258,7 @@ impl Desk {
             self.now = self.now + Duration::from_millis(250);
             return CommandResult::Unknown("no reply came before the deadline".to_owned());
         }
-        if std::mem::take(&mut server.begins_anew) {
+        if std::mem::take(&mut server.restarts_empty) {
             server.offset = 0;
         }
         let was = server.offset;
@@ -293,7 +294,7 @@ impl Desk {
                     Keep::Common => panic!("it does not find out what it has in common"),
                     Keep::UpTo(at) if server.offset > *at => return Err("it is ahead".to_owned()),
                     Keep::UpTo(_) => server.link = UP,
-                    // Until the test says that it has its copy.
+                    // The full copy lasts until the test completes it.
                     Keep::Nothing => {
                         (server.link, server.offset) = (Link::Syncing, 0);
                         let master = self.server(master.port());
@@ -330,7 +331,7 @@ impl Desk {
         (server.offset, server.log_is_empty) = (server.offset + 1, false);
     }
 
-    /// Everybody else loses the link to one that dies.
+    /// Kills a server. Its replicas lose their links.
     fn kill(&mut self, port: u16) {
         self.server(port).mood = Mood::Refuses;
         for server in self.servers.values_mut().filter(|server| server.follows == Some(port)) {
@@ -366,7 +367,7 @@ impl Desk {
         history.iter().map(|entry| &**entry).filter(|entry| entry.kind == kind).collect()
     }
 
-    /// What an instance was told since the last time, without the master that it was told of.
+    /// The commands that an instance received since the last call, without their master addresses.
     fn told(&mut self, port: u16) -> Vec<&'static str> {
         let word = |command: &Command| match command {
             Command::Promote { .. } => "promote",
@@ -396,7 +397,7 @@ fn who_surely_began_alike_keeps_what_it_has_and_everyone_else_copies() {
     desk.kill(1);
     assert_eq!((desk.master(), desk.told(2), desk.told(3)), (2, vec!["promote"], vec!["follow"]));
     assert_eq!((desk.copy(1), desk.copy(3)), (Some(FullCopy::Owed), None));
-    // The old one comes back, with as many log entries, and others.
+    // The old master returns with the same number of log entries, but different ones.
     desk.server(1).offset = 110;
     desk.starts(1, None);
     desk.pass(500);
@@ -406,7 +407,7 @@ fn who_surely_began_alike_keeps_what_it_has_and_everyone_else_copies() {
         let view = desk.view();
         view.instances.iter().find(|seen| seen.addr == addr(1)).is_some_and(|seen| seen.eligible)
     };
-    // However long it takes, nothing else is told to it.
+    // The server gets no other command, however long the copy takes.
     desk.pass(60_000);
     assert!(desk.told(1).is_empty() && !eligible(&desk));
     desk.copied(1);
@@ -453,7 +454,8 @@ fn a_master_that_was_dead_from_the_first_look_on_is_replaced_by_the_same_rules()
     assert_eq!(desk.told(1), ["part", "copy"]);
 }
 
-/// The old master 1 came back, has its full copy, and is parted from the new one for a moment. 3 is dead.
+/// The old master 1 has returned, has its full copy, and is briefly detached from the new master.
+/// Server 3 is dead.
 fn parted() -> Desk {
     let mut desk = Desk::new();
     desk.kill(3);
@@ -473,7 +475,8 @@ fn one_that_is_parted_takes_over_when_its_master_dies() {
     desk.pass(500);
     assert_eq!((desk.master(), desk.copy(1)), (1, None));
     assert_eq!(desk.told(1), ["part", "copy", "part", "promote"]);
-    // Its log is empty: whoever follows it has to copy, whatever it has, and would do so again and again until the next write.
+    // The master's log is empty. Any replica would need a full copy, regardless of its data, and
+    // would repeat it until the next write.
     desk.starts(3, Some(1));
     desk.pass(5000);
     assert!(desk.told(3).is_empty());
@@ -491,7 +494,7 @@ fn one_that_is_parted_and_shuts_us_out_does_not_hold_up_the_others() {
     desk.starts(3, None);
     desk.pass(3000);
     assert_eq!(desk.told(3), ["part", "copy"], "{:?}", desk.view().diagnosis);
-    // It is found again when it lets us in.
+    // The server is found again when it accepts the login.
     desk.server(1).mood = Mood::Serves;
     desk.pass(60_000);
     assert_eq!((desk.told(1), desk.copy(1)), (vec!["follow"], None));
@@ -517,13 +520,13 @@ fn the_next_leader_goes_on_with_a_copy_where_it_was() {
 }
 
 #[test]
-fn one_that_restarts_in_the_middle_of_its_copy_begins_anew() {
+fn a_replica_that_restarts_in_the_middle_of_its_copy_starts_over() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.starts(1, None);
     desk.pass(500);
     assert_eq!(desk.told(1), ["part", "copy"]);
-    // Its flags lead it to the right master, and its link is up, with a part of the data.
+    // Its flags name the right master, and its link is up, but it has only a part of the data.
     desk.kill(1);
     desk.server(1).offset = 50;
     let new = desk.master();
@@ -543,7 +546,7 @@ fn a_promotion_that_is_done_later_is_undone_and_costs_a_copy() {
     desk.pass(3000);
     assert_eq!((desk.master(), desk.told(2), desk.told(3)), (3, vec!["promote"], vec!["promote"]));
     assert_eq!(desk.copy(2), Some(FullCopy::Owed));
-    // It wakes, and does what it was told.
+    // The server resumes, and executes the command.
     let late = desk.server(2).late.take().expect("it was told");
     desk.server(2).is_deaf = false;
     desk.server(2).mood = Mood::Serves;
@@ -586,7 +589,7 @@ fn a_link_that_is_up_is_no_news_and_a_growing_offset_is() {
     assert_eq!((desk.master(), desk.view().diagnosis.name), (1, "MasterUnreachableFromHere"));
     desk.pass(15_000);
     assert_eq!(desk.master(), 2, "{:?}", desk.view().diagnosis);
-    // One that is idle is not waited for longer.
+    // An idle master gets no additional time.
     let mut desk = Desk::new();
     desk.server(1).mood = Mood::Unreachable;
     desk.handle(Event::Ended { addr: addr(1) });
@@ -605,7 +608,7 @@ fn roles_that_were_forgotten_over_a_power_cut_are_those_of_the_record_again() {
     desk.kill(3);
     desk.kill(2);
     desk.commands.clear();
-    // All of them are what their flags say.
+    // All servers have the roles that their flags specify.
     for (port, follows) in [(1, None), (2, Some(1)), (3, Some(1))] {
         desk.starts(port, follows);
         desk.server(port).link = UP;
@@ -626,7 +629,7 @@ fn a_master_that_somebody_made_by_hand_is_adopted_when_the_old_one_follows_it() 
     desk.pass(1000);
     assert_eq!(desk.master(), 2);
     assert_eq!(desk.of_kind(Kind::Adoption).len(), 1);
-    // Whoever made it one by hand does not say from where on the others differ.
+    // After a manual promotion, the offset at which the other servers diverge is unknown.
     assert_eq!((desk.told(1), desk.told(2)), (vec!["copy"], vec![]));
     desk.copied(1);
     desk.pass(10_000);
@@ -671,7 +674,7 @@ fn a_replica_that_is_ahead_of_its_master_copies_after_a_while() {
     assert!(desk.commands.is_empty(), "{:?}", desk.commands);
     desk.pass(3000);
     assert_eq!(desk.told(3), ["copy"]);
-    // One that is read a moment later than its master may have more each time.
+    // A replica that is probed a moment after its master may report a higher offset each time.
     let mut desk = Desk::new();
     for _ in 0..300 {
         for server in desk.servers.values_mut() {
@@ -682,7 +685,8 @@ fn a_replica_that_is_ahead_of_its_master_copies_after_a_while() {
     assert!(desk.commands.is_empty(), "{:?}", desk.commands);
 }
 
-/// An address that nobody knows may be another name of the master, as long as what that one has comes from there.
+/// An unknown address may be another name of the master, as long as the replica gets the master's
+/// writes from it.
 #[test]
 fn a_replica_that_gets_nothing_from_an_unknown_name_is_reported_and_left_to_people() {
     let said = |is_fed: bool| {
@@ -743,7 +747,7 @@ fn a_switchover_fences_first_and_copies_nothing() {
 #[test]
 fn a_switchover_that_is_given_up_lets_writes_go_on() {
     let mut desk = Desk::new();
-    // It never has everything.
+    // The replica never catches up completely.
     desk.server(1).offset = 150;
     let timeout = Duration::from_secs(2);
     let request = Request::Switchover {
@@ -759,16 +763,17 @@ fn a_switchover_that_is_given_up_lets_writes_go_on() {
     assert_eq!(desk.of_kind(Kind::Switchover)[0].outcome, Outcome::Undone);
 }
 
-/// Its connection ends, and the next one stands at once: it is another process, or is not.
+/// The connection ends, and the next one succeeds at once. The server may or may not have
+/// restarted.
 fn blinks(desk: &mut Desk, port: u16) {
     desk.handle(Event::Ended { addr: addr(port) });
 }
 
 #[test]
-fn a_candidate_that_began_anew_with_nothing_is_not_promoted() {
+fn a_candidate_that_restarted_empty_is_not_promoted() {
     let mut desk = Desk::new();
     desk.server(2).offset = 110;
-    desk.server(2).begins_anew = true;
+    desk.server(2).restarts_empty = true;
     desk.pass(500);
     desk.kill(1);
     desk.pass(500);
@@ -777,7 +782,7 @@ fn a_candidate_that_began_anew_with_nothing_is_not_promoted() {
 }
 
 #[test]
-fn a_master_that_came_back_with_nothing_as_a_replica_is_replaced_by_whoever_has_its_data() {
+fn a_master_that_came_back_as_an_empty_replica_is_replaced_by_a_server_with_its_data() {
     let mut desk = Desk::new();
     desk.kill(1);
     assert_eq!(desk.master(), 2);
@@ -785,7 +790,7 @@ fn a_master_that_came_back_with_nothing_as_a_replica_is_replaced_by_whoever_has_
     desk.server(3).offset = 300;
     desk.pass(1000);
     desk.commands.clear();
-    // Its flags point at the dead one, and its data is gone.
+    // Its flags name the dead master, and its data is gone.
     desk.starts(2, Some(1));
     (desk.server(2).offset, desk.server(2).link) = (0, Link::Down { since_secs: None });
     desk.server(3).link = LOST;
@@ -814,7 +819,8 @@ fn an_order_of_unknown_end_is_not_done_because_its_server_follows() {
     desk.starts(1, None);
     desk.pass(300);
     assert_eq!((desk.told(1), desk.servers[&1].mood), (vec!["part", "copy"], Mood::Hangs));
-    // It never read the order, and its next process follows by its flags, with what it had.
+    // The server never read the command. After a restart it follows the master in its flags, with
+    // its old data.
     let new = desk.master();
     desk.server(new).offset = 140;
     desk.server(1).is_deaf = false;
@@ -868,7 +874,8 @@ fn one_that_restarted_before_it_had_its_copy_is_told_again_by_the_next_leader() 
     desk.starts(1, None);
     desk.pass(500);
     assert_eq!((desk.told(1), desk.copy(1)), (vec!["part", "copy"], Some(FullCopy::Told)));
-    // It has what it had, its flags lead it to the right master, and nobody sees that it was away.
+    // The server keeps its data, its flags name the right master, and the node does not notice that
+    // it was away.
     desk.server(1).offset = 300;
     desk.server(1).link = UP;
     desk.another_leader();
@@ -890,7 +897,7 @@ fn a_second_master_is_not_left_alone_for_long_however_often_it_refused() {
 }
 
 #[test]
-fn whoever_goes_on_behind_a_master_that_lost_its_data_copies_what_it_has_now() {
+fn a_replica_that_continues_behind_a_master_that_lost_its_data_takes_a_full_copy() {
     let mut desk = Desk::new();
     for port in [2, 3] {
         desk.server(port).mood = Mood::Unreachable;
@@ -899,7 +906,7 @@ fn whoever_goes_on_behind_a_master_that_lost_its_data_copies_what_it_has_now() {
     desk.server(1).offset = 3;
     blinks(&mut desk, 1);
     desk.pass(1000);
-    // It took more than it had before they are heard again.
+    // The master gets more writes than it had before, until its replicas answer again.
     desk.server(1).offset = 150;
     for port in [2, 3] {
         (desk.server(port).mood, desk.server(port).offset) = (Mood::Serves, 150);
@@ -917,9 +924,10 @@ fn whoever_goes_on_behind_a_master_that_lost_its_data_copies_what_it_has_now() {
     assert!(desk.commands.is_empty(), "{:?}", desk.commands);
 }
 
-/// Nobody gets an old copy, which the desk finds out, and nobody waits for one that is over.
+/// No replica gets an old snapshot, which the desk asserts. No replica waits for a copy that has
+/// already ended.
 #[test]
-fn whoever_comes_back_can_take_over_a_few_seconds_later_every_time() {
+fn a_server_that_comes_back_can_take_over_a_few_seconds_later_every_time() {
     for others in [1, 2] {
         let mut desk = Desk::new();
         if others == 1 {
@@ -933,7 +941,7 @@ fn whoever_comes_back_can_take_over_a_few_seconds_later_every_time() {
             assert_ne!(new, old, "{others} {round}: {:?}", desk.view().diagnosis);
             desk.writes(new);
             desk.starts(old, None);
-            // The other one may have had to copy as well.
+            // The other replica may have needed a full copy too.
             for _ in 0..others {
                 desk.pass(5000);
                 let copying = [1, 2, 3].into_iter();
@@ -961,14 +969,15 @@ fn one_that_reads_a_copy_is_told_nothing_when_its_master_dies() {
     desk.handle(Event::Ended { addr: addr(2) });
     desk.pass(20_000);
     assert_eq!((desk.master(), desk.told(1)), (3, vec![]));
-    // The one that it follows comes back before it has read everything, and would give it the same old copy for ever.
+    // Its master returns before it has loaded the whole copy, and would keep sending it the same
+    // old snapshot.
     desk.starts(2, None);
     desk.pass(500);
     desk.copied(2);
     assert!(!desk.servers[&2].has_new_copy);
     desk.pass(5000);
     assert_eq!((desk.servers[&2].has_new_copy, desk.told(1)), (true, vec![]));
-    // It has read what it got.
+    // The replica has loaded its copy.
     let server = desk.server(1);
     (server.offset, server.log_is_empty, server.link) = (101, true, LOST);
     desk.pass(1000);
@@ -988,7 +997,7 @@ fn a_second_master_refuses_writes_while_another_server_is_being_parted() {
     desk.starts(3, None);
     desk.pass(150);
     assert_eq!((desk.told(3), desk.copy(1)), (vec!["part"], Some(FullCopy::Parted)));
-    // Nor does it wait for a copy that takes long to be made.
+    // The replica also does not wait for a copy that takes long to make.
     desk.pass(3000);
     assert_eq!((desk.told(3), desk.copy(1)), (vec!["copy"], None));
 }
@@ -1018,7 +1027,7 @@ fn what_was_copied_before_the_master_lost_its_data_is_copied_again() {
     desk.server(2).offset = 60;
     blinks(&mut desk, 2);
     desk.pass(5000);
-    // It took more than it had before the other one is heard again.
+    // The server gets more writes than it had before, until the other one answers again.
     desk.server(2).offset = 150;
     desk.server(1).mood = Mood::Serves;
     desk.pass(60_000);

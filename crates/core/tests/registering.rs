@@ -1,4 +1,5 @@
-//! Registering, at the level of the fleet: what an address leads to, and what it never undoes.
+//! Registration at the level of the fleet: which group an address resolves to, and what a
+//! registration never undoes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,21 +16,21 @@ use failover_core::policy::{
 };
 use failover_core::time::Time;
 
-/// A fleet on its own, and servers that answer at once.
+/// A fleet on a single node, and servers that answer at once.
 struct Desk {
     fleet: Fleet,
     now: Time,
     servers: BTreeMap<Addr, Role>,
-    /// Of those whose history is not "h".
+    /// The history of each server whose history is not "h".
     histories: BTreeMap<Addr, &'static str>,
     answers: Vec<Answer>,
-    /// Whom the core wanted to promote, where a test expects that.
+    /// The servers that the core tried to promote, if the test expects promotions.
     promoted: Option<Vec<u16>>,
-    /// Proposals that wait until nothing else is to be done, as with a broker that takes its time.
+    /// Proposals that wait until there is no other work, as with a slow broker.
     proposed: Vec<Event>,
-    /// The addresses that host names lead to.
+    /// The addresses that host names resolve to.
     sockets: BTreeMap<Addr, Addr>,
-    /// The broker loses the next proposal with this in what it is about.
+    /// The broker loses the next proposal whose description contains this text.
     loses: Option<&'static str>,
 }
 
@@ -215,7 +216,7 @@ fn a_name_that_leads_to_a_guarded_master_makes_no_second_group_of_it() {
 
 #[test]
 fn a_group_that_could_not_be_made_one_with_another_is_not_taken_for_one_of_its_own() {
-    // Who answers first after that is a matter of the names.
+    // The names determine which server answers first afterwards.
     for name in ["a", "b", "c", "d", "e", "f"] {
         let replica = Addr::new("replica", 1).expect("an address");
         let mut desk = Desk::new(&[(1, master_of(&[2])), (2, replica_of(1))]);
@@ -229,7 +230,7 @@ fn a_group_that_could_not_be_made_one_with_another_is_not_taken_for_one_of_its_o
         let spec = GroupSpec { name: None, master: replica.clone(), replicas: Vec::new() };
         assert_eq!(desk.ask(Request::Add(vec![spec])), Answer::Done);
         assert_eq!(desk.loses, None);
-        // It has news.
+        // The replica reports a new state.
         desk.servers.insert(replica, Role::Replica { master, link: Link::Syncing });
         desk.pass(3000);
         assert_eq!(desk.groups(), [("127.0.0.1:1".to_owned(), 1, vec![1, 2])]);
@@ -243,13 +244,14 @@ fn replica_of_name(name: &str) -> Role {
 }
 
 #[test]
-fn whoever_follows_a_former_master_by_a_host_name_is_pointed_at_the_new_one() {
+fn a_replica_that_follows_a_former_master_by_a_host_name_is_pointed_at_the_new_one() {
     let mut desk =
         Desk::new(&[(1, master_of(&[2, 3])), (2, replica_of_name("db")), (3, replica_of(1))]);
     desk.promoted = Some(Vec::new());
     desk.ask(Request::Add(specs(&[1])));
     desk.pass(3000);
-    // Somebody swaps 1 and 3; the other replica gets everything through the former master, and names it as before.
+    // An operator swaps the roles of 1 and 3. The other replica replicates through the former
+    // master, and still reports it as its master.
     desk.servers.insert(addr(1), replica_of(3));
     desk.servers.insert(addr(3), master_of(&[1]));
     desk.pass(3000);
@@ -307,7 +309,8 @@ fn a_master_that_was_dead_from_the_start_is_replaced_by_a_listed_replica_that_fo
     assert_eq!(desk.ask(Request::Add(vec![spec(&[2, 3])])), Answer::Done);
     desk.pass(10);
     assert_eq!(desk.promoted, Some(vec![2]), "the one that follows another is left alone");
-    // One that only led there may be the middle of a chain below a living master.
+    // A dead server that was only found through a replica may be the middle of a chain below a live
+    // master.
     let mut desk = Desk::new(&[(2, orphan())]);
     assert_eq!(desk.ask(Request::Add(specs(&[2]))), Answer::Done);
     desk.pass(60_000);
@@ -390,7 +393,8 @@ fn groups_for_whose_instances_there_is_no_room_are_refused_in_words() {
     desk.fleet = Fleet::new(NodeId::new("me"), policies);
     desk.handle(Event::Leadership(Leadership::Leader(Token(1))));
     assert_eq!(desk.ask(Request::Add(specs(&[1, 11]))), Answer::Done);
-    // Three instances and two are there; a group counts for its replica also before that is known.
+    // The existing groups count as three and two instances: a group counts one replica even before
+    // that replica is known.
     assert_eq!(desk.ask(Request::Add(specs(&[12]))), Answer::Done);
     let Answer::Refused { message, .. } = desk.ask(Request::Add(specs(&[13]))) else {
         panic!("it does not fit");
@@ -403,7 +407,7 @@ fn groups_for_whose_instances_there_is_no_room_are_refused_in_words() {
     assert_eq!(desk.ask(Request::Replace(specs(&[1, 13]))), Answer::Done, "two go and one comes");
 }
 
-/// Whom the fleet asks, with the number of the question, when nobody answers.
+/// The servers that the fleet probes, with the probe numbers, when no server answers.
 fn asked(desk: &mut Desk) -> Vec<(Addr, u64)> {
     let mut asked = Vec::new();
     while let Some(action) = desk.fleet.poll() {
@@ -430,7 +434,7 @@ fn a_fleet_that_begins_with_many_groups_looks_at_them_in_turn() {
     desk.fleet.handle(desk.now, Event::Probed { addr: addr.clone(), seq, outcome });
     let next: BTreeSet<Addr> = asked(&mut desk).into_iter().map(|(addr, _)| addr).collect();
     assert_eq!(next.iter().filter(|next| **next != addr).count(), 1, "its place is free");
-    // Those that say nothing hold the others up for a while only.
+    // Silent servers delay the others only for a limited time.
     desk.now = desk.now + FIRST_LOOK_PATIENCE;
     assert!(desk.fleet.poll_timeout().is_some_and(|at| at <= desk.now));
     desk.fleet.handle_timeout(desk.now);
@@ -461,7 +465,7 @@ fn however_many_instances_are_down_a_node_is_not_kept_busy_by_looking_at_them() 
         }
         seconds[2..].iter().copied().max().expect("three seconds")
     };
-    // A few are looked at every 25 ms, so that their return is noticed at once.
+    // A few servers are probed every 25 ms, so that their return is noticed at once.
     let few = looks_per_second(10);
     assert!((350..=400).contains(&few), "{few}");
     let many = looks_per_second(2000);

@@ -1,4 +1,4 @@
-//! Changing the master on request, at the level of the fleet: each phase, each way back, and the next leader.
+//! Switchovers at the level of the fleet: each phase, each rollback, and changes of leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ const OTHER: u16 = 3;
 /// Each server also answers at its port plus this.
 const TLS: u16 = 100;
 
-/// A server as it is.
+/// The true state of a server.
 #[derive(Clone, Debug)]
 struct Server {
-    /// Whom it follows; `None` is a master.
+    /// Its master; `None` if it is a master.
     of: Option<u16>,
     offset: u64,
     run_id: u16,
@@ -46,11 +46,11 @@ struct Server {
 enum Manner {
     Obey,
     Refuse,
-    /// It does it, and nobody hears so.
+    /// It executes the command, but the reply is lost.
     ObeyUnheard,
-    /// It does not, and nobody hears so.
+    /// It neither executes the command nor replies.
     Ignore,
-    /// This node did not send it.
+    /// This node did not send the command.
     Keep,
 }
 
@@ -162,7 +162,7 @@ impl Desk {
                     let port = addr.port();
                     self.told.push((word(&command), port));
                     let result = self.obey(port % TLS, &command);
-                    // A moment later, as a server would.
+                    // The reply comes a moment later, as from a real server.
                     self.now = self.now + Duration::from_micros(200);
                     self.fleet.handle(self.now, Event::Commanded { group: group(), id, result });
                 }
@@ -287,7 +287,7 @@ impl Desk {
         self.handle(Event::Request { id: 2, request });
     }
 
-    /// Another node leads from now on, with the record as it stands, and everybody is seen by it.
+    /// Another node becomes the leader, with the current record. It can see all servers.
     fn succeed(&mut self) {
         let record = self.fleet.record().clone();
         (self.dead, self.dies_at) = (false, None);
@@ -315,7 +315,7 @@ impl Desk {
         }
     }
 
-    /// The newest change of master, whatever became of a replica since.
+    /// The newest change of master. Later entries about replicas are ignored.
     fn newest(&self) -> Arc<HistoryEntry> {
         let newest = self.view().history.into_iter().find(|entry| entry.kind != Kind::ReplicaEvent);
         newest.expect("something was begun")
@@ -325,7 +325,7 @@ impl Desk {
         self.newest().steps.iter().map(|step| step.name.clone()).collect()
     }
 
-    /// The old master is master, takes writes, and nobody else is.
+    /// Asserts that the old master is the only master, and accepts writes.
     fn assert_undone(&mut self) {
         let view = self.view();
         assert_eq!((view.master, view.status), (addr(MASTER), StatusView::Active));
@@ -338,7 +338,7 @@ impl Desk {
     }
 }
 
-/// What a server says of its memory.
+/// The memory that a server reports.
 fn uses(used: u64, max: u64) -> Option<Memory> {
     Some(Memory { used, max, evicts: true })
 }
@@ -515,7 +515,7 @@ fn a_silent_successor_is_not_blamed_for_its_link() {
     let mut desk = Desk::new();
     desk.server(REPLICA).silent = true;
     desk.server(OTHER).silent = true;
-    // The dry run has both probed, and these probes become overdue.
+    // The dry run probes both servers, and these probes become overdue.
     desk.switch_over(None, true);
     desk.pass(1_200);
     for to in [Some(REPLICA), None] {
@@ -613,7 +613,7 @@ fn a_demotion_of_unknown_fate_is_read_before_anything_else_is_sent() {
     desk.pass(1_000);
     assert_eq!(desk.replaced().outcome, Some(Outcome::Done));
     assert_eq!(desk.told.iter().filter(|told| told.0 == "demote").count(), 1);
-    // One that did not happen is sent again.
+    // A command that was not executed is sent again.
     let mut desk = Desk::new();
     desk.manners.insert(("demote", MASTER), Manner::Ignore);
     desk.switch_over(None, false);
@@ -784,7 +784,8 @@ fn the_next_leader_that_comes_late_undoes_what_it_finds() {
 
 #[test]
 fn the_next_leader_reads_the_roles_first() {
-    // The demotion happened and the promotion did not; then both; then neither, with the demotion under way.
+    // Three cases: only the demotion happened; both commands happened; neither happened, and the
+    // demotion is in flight.
     for (demoted, promoted) in [(true, false), (true, true), (false, false)] {
         let mut desk = Desk::new();
         desk.dies_at = Some(Phase::Demoting);

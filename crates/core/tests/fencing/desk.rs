@@ -1,5 +1,6 @@
-//! A node that leads, alone or with two others, whose servers, broker and colleagues are played by the test. The servers
-//! have the setting, and each command is checked against the record and against what it does to a master.
+//! A leader, alone or with two other nodes. The test simulates the servers, the broker and the
+//! other nodes. The servers support the fencing setting. Each command is checked against the
+//! record, and for its effect on a master.
 
 pub(crate) use std::collections::{BTreeMap, VecDeque};
 pub(crate) use std::time::Duration;
@@ -19,7 +20,7 @@ pub(crate) use failover_core::record::{GroupEntry, HistoryEntry, Kind, Known, Ou
 pub(crate) use failover_core::time::Time;
 pub(crate) use failover_core::view::{GroupView, How, State};
 
-/// What servers are set to when nobody did anything.
+/// The default setting of a server.
 pub(crate) const FORMER: MinReplicas = MinReplicas { to_write: 0, max_lag_secs: 10 };
 pub(crate) const ON: MinReplicas = MinReplicas { to_write: 1, max_lag_secs: 2 };
 pub(crate) const OPEN: MinReplicas = MinReplicas { to_write: 0, max_lag_secs: 2 };
@@ -31,31 +32,31 @@ pub(crate) enum Mood {
     Silent,
 }
 
-/// A server that does what it is told and replicates in no time.
+/// A server that executes every command and replicates instantly.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
     pub(crate) mood: Mood,
     pub(crate) follows: Option<u16>,
-    /// It is copying everything, and does not come to an end.
+    /// The server is in a full sync that never ends.
     pub(crate) copies: bool,
     pub(crate) history: String,
     /// `None`: it has no such setting.
     pub(crate) set: Option<MinReplicas>,
-    /// What its file says; `None`: it cannot write one.
+    /// The setting in its configuration file; `None` if it cannot write one.
     pub(crate) file: Option<MinReplicas>,
     pub(crate) may_be_set: bool,
     pub(crate) version: &'static str,
     starts: u32,
 }
 
-/// What becomes of a proposal.
+/// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Fate {
     Commit,
     Lose,
-    /// Nobody hears what became of it, and it is lost.
+    /// The proposal is lost, and the node gets no result.
     Forget,
-    /// Nobody hears that it was committed, until it is seen in the record.
+    /// The proposal is committed, but the node learns that only from the record.
     CommitUnheard,
 }
 
@@ -67,13 +68,14 @@ pub(crate) struct Desk {
     pub(crate) commands: Vec<(u16, Command)>,
     pub(crate) told: Vec<String>,
     pub(crate) fates: VecDeque<Fate>,
-    /// What the other voters see, by name; one that is not there does not answer.
+    /// What the other voters see, by name. A voter that is not listed does not answer.
     pub(crate) voters: BTreeMap<&'static str, BTreeMap<u16, State>>,
     leaders: u64,
-    /// So many proposals and commands are carried out yet; the leader that asks for the next is dead.
+    /// How many more proposals and commands are carried out. The leader dies when it requests the
+    /// next one.
     pub(crate) dies_after: Option<usize>,
     pub(crate) dead: bool,
-    /// Commands are carried out, and their ends are not heard.
+    /// Commands are carried out, but the node gets no results.
     pub(crate) unheard: bool,
     promotions: u32,
     answers: Vec<Answer>,
@@ -96,7 +98,7 @@ pub(crate) fn fenced() -> Policy {
 }
 
 impl Desk {
-    /// A group that nobody fences.
+    /// A group without fencing.
     pub(crate) fn new(replicas: u16) -> Self {
         let policy = Policy { fencing: Fencing::None, ..fenced() };
         let server = |follows| Server {
@@ -134,7 +136,7 @@ impl Desk {
         desk
     }
 
-    /// One that is fenced by now.
+    /// A group that is already fenced.
     pub(crate) fn fenced(replicas: u16) -> Self {
         let mut desk = Self::new(replicas);
         desk.configure(fenced());
@@ -154,7 +156,7 @@ impl Desk {
         self.handle(Event::Leadership(Leadership::Leader(Token(self.leaders))));
     }
 
-    /// Another node leads, with the record as it stands.
+    /// Another node becomes the leader, with the current record.
     pub(crate) fn succeed(&mut self) {
         (self.dead, self.dies_after) = (false, None);
         self.configure(self.policy.clone());
@@ -194,7 +196,7 @@ impl Desk {
         self.drain();
     }
 
-    /// Whether the leader lives to see what it asks for carried out.
+    /// Whether the leader dies before its next request is carried out.
     fn dies(&mut self) -> bool {
         match &mut self.dies_after {
             Some(0) => self.dead = true,
@@ -408,7 +410,7 @@ impl Desk {
         self.pass(20);
     }
 
-    /// It starts again as what it was told to be at last, with what is in its file.
+    /// Restarts the server in its last role, with the settings from its file.
     pub(crate) fn start(&mut self, port: u16) {
         let server = self.server(port);
         server.mood = Mood::Serves;

@@ -1,11 +1,11 @@
-//! Fencing at the level of the fleet: what is set on whom and when, by whichever leader, and that no healthy master is
-//! ever stopped by it (the desk asserts that with each command).
+//! Fencing at the level of the fleet: which servers get the setting and when, under any leader.
+//! Fencing must never block a healthy master; the desk asserts that for each command.
 
 mod desk;
 
 use desk::*;
 
-/// Everything is as it should be, once it had time.
+/// Asserts that the group has settled in the correct fenced state.
 #[track_caller]
 fn assert_fenced(desk: &Desk, master: u16, doing: &str) {
     assert_eq!(desk.master(), master, "{doing}");
@@ -19,8 +19,8 @@ fn assert_fenced(desk: &Desk, master: u16, doing: &str) {
     }
 }
 
-/// Plays a scenario with a leader that dies after so many of the things it asks for, for every number until it does not
-/// die in it, and with every fate of its first proposals.
+/// Runs a scenario in which the leader dies after n requests, for every n until the leader survives
+/// the scenario, and with every outcome of its first proposals.
 fn with_every_leader_change(mut start: impl FnMut() -> Desk, play: impl Fn(&mut Desk, &str)) {
     for after in 0..60 {
         let mut desk = start();
@@ -45,7 +45,7 @@ fn with_every_leader_change(mut start: impl FnMut() -> Desk, play: impl Fn(&mut 
     }
 }
 
-/// Time passes; when the leader turns out to be dead, another one goes on.
+/// Lets time pass. If the leader has died, another node takes over.
 fn settle(desk: &mut Desk) {
     desk.pass(8_000);
     if desk.dead {
@@ -130,7 +130,8 @@ fn a_replica_that_missed_the_failover_leaves_it_unfenced_until_it_is_repointed()
     let why = format!("the old master {} is not fenced until {}", addr(1), addr(3));
     assert!(failover.reason.contains(&why), "{}", failover.reason);
     assert!(desk.takes_writes(2) && desk.view().fencing.min_replicas == Some(0));
-    // It feeds the old master, which came back; it is the first to be told otherwise.
+    // The other servers return. One of them gets the first command, before the new master is
+    // fenced.
     desk.commands.clear();
     desk.start(1);
     desk.start(3);
@@ -146,7 +147,7 @@ fn a_failover_of_an_opened_master_says_that_the_old_one_is_not_fenced() {
     desk.kill(2);
     desk.pass(5000);
     assert!(desk.takes_writes(1));
-    // It comes back, and its master dies before it acknowledged anything to it.
+    // The replica returns, and the master dies before the replica has acknowledged anything.
     desk.server(1).mood = Mood::Silent;
     desk.server(2).mood = Mood::Serves;
     desk.pass(10_000);
@@ -194,7 +195,7 @@ fn a_master_that_cannot_write_its_setting_down_is_opened_as_soon_as_its_last_rep
     let mut desk = Desk::new(1);
     desk.server(1).file = None;
     desk.configure(fenced());
-    // It was tried so often by now that the next time is far away.
+    // After so many attempts, the next retry comes much later.
     desk.pass(60_000);
     desk.kill(2);
     assert!(!desk.takes_writes(1));
@@ -210,7 +211,7 @@ fn the_loss_of_one_of_two_replicas_changes_nothing() {
     assert!(desk.takes_writes(1) && desk.commands.is_empty());
 }
 
-/// A replica that copies everything cannot be promoted, and its master must not wait for it.
+/// A replica in a full sync cannot be promoted, and its master must not wait for it.
 #[test]
 fn a_replica_that_copies_everything_is_as_good_as_lost() {
     let mut desk = Desk::fenced(1);
@@ -227,7 +228,8 @@ fn a_replica_that_copies_everything_is_as_good_as_lost() {
 #[test]
 fn a_replica_that_only_lost_its_link_is_waited_for() {
     let mut desk = Desk::fenced(1);
-    // It follows nobody that is there: it answers, has data, and could be promoted.
+    // The replica is unreachable only briefly: afterwards it answers, has data, and could be
+    // promoted.
     desk.server(2).follows = Some(1);
     desk.policy.repair_interval = Duration::from_secs(3600);
     desk.server(2).mood = Mood::Silent;
@@ -269,12 +271,12 @@ fn a_master_is_opened_only_when_a_quorum_sees_its_replica_lost_and_nobody_sees_i
 }
 
 #[test]
-fn whoever_is_asked_late_has_the_time_to_answer() {
+fn a_server_that_is_probed_late_has_time_to_answer() {
     for before in (1_500..2_200).step_by(20) {
         let mut desk = desk_of_three(Some(State::Down), Some(State::Up));
         desk.kill(2);
         desk.pass(before);
-        // The leader is busy with something else just when it is time to ask.
+        // The leader is busy at the moment when the probe is due.
         desk.now = desk.now + Duration::from_millis(240);
         desk.pass(10_000);
         assert!(!desk.takes_writes(1), "{before} ms after the end of its replica");
@@ -334,7 +336,7 @@ fn a_group_that_is_removed_gives_its_servers_their_settings_back() {
                 request: Request::Remove(vec![addr(1).to_string()]),
             });
             settle(desk);
-            // A request of which nothing was committed is made again by whoever wants it.
+            // If nothing of a request was committed, the caller repeats it.
             for _ in 0..3 {
                 if desk.entry_is_there() {
                     desk.ask(Request::Remove(vec![addr(1).to_string()]));
@@ -419,7 +421,7 @@ fn fencing_that_is_turned_off_is_undone_also_on_those_that_come_back_later() {
 }
 
 #[test]
-fn a_switchover_leaves_a_master_that_takes_writes_whoever_drives_it() {
+fn a_switchover_leaves_a_master_that_takes_writes_under_any_leader() {
     with_every_leader_change(
         || Desk::fenced(2),
         |desk, doing| {
@@ -440,7 +442,7 @@ fn a_switchover_leaves_a_master_that_takes_writes_whoever_drives_it() {
     );
 }
 
-/// Its replicas follow it again only after it is one.
+/// Its replicas can follow it again only after it is a master.
 #[test]
 fn a_master_that_is_brought_back_after_a_change_by_hand_is_open_until_then() {
     let mut desk = Desk::fenced(1);
@@ -566,7 +568,7 @@ fn a_name_that_goes_and_comes_back_in_one_request_leaves_no_server_fenced_and_fo
     let Answer::Refused { message, .. } = answer else { panic!("{answer:?}") };
     assert!(message.contains("must be restored"), "{message}");
     assert_eq!(desk.settings()[..3], [ON; 3], "nothing was done");
-    // In two steps it is done.
+    // The removal takes two steps.
     assert_eq!(desk.ask(Request::Remove(vec![group().to_string()])), Answer::Done);
     desk.pass(10_000);
     assert_eq!(desk.settings()[..3], [FORMER; 3]);

@@ -1,4 +1,4 @@
-//! One node that leads alone, whose servers and broker are played by the test.
+//! A single node that is the leader. The test simulates the servers and the broker.
 
 pub(crate) use std::collections::BTreeMap;
 pub(crate) use std::sync::Arc;
@@ -24,62 +24,62 @@ pub(crate) use failover_core::view::{GroupView, How, StatusView};
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Mood {
     Serves,
-    /// It reads its data, answers, and obeys nothing.
+    /// It is loading its data. It answers probes, but executes no command.
     Loads,
     Refuses,
     Silent,
 }
 
-/// A server that does what it is told and replicates in no time.
+/// A server that executes every command and replicates instantly.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
     pub(crate) mood: Mood,
     pub(crate) follows: Option<u16>,
     pub(crate) history: String,
     pub(crate) second: Option<String>,
-    /// Where it left that one, if it says so.
+    /// The offset at which it left that history, if it reports one.
     pub(crate) second_offset: Option<u64>,
     pub(crate) offset: u64,
     pub(crate) priority: u32,
     /// A link that does not come up although its master serves.
     pub(crate) broken: bool,
-    /// Since when it says that its link is down, if it ever had one.
+    /// For how many seconds it reports its link as down, if it ever had a link.
     pub(crate) broken_secs: Option<u64>,
-    /// It counts the bytes that it takes, since it was followed once.
+    /// Its offset advances with writes, because it once had a replica.
     pub(crate) counts: bool,
     /// How many keys it holds.
     pub(crate) keys: u64,
     /// How often it was started.
     pub(crate) life: u32,
-    /// It obeys no command.
+    /// It refuses every command.
     pub(crate) refuses_commands: bool,
-    /// It takes over what its master has right before it is made one.
+    /// It copies its master's data right before it is promoted.
     pub(crate) copies_late: bool,
-    /// Another process takes its address right before it is told anything.
+    /// Another process takes its address right before it gets a command.
     pub(crate) replaced_when_told: bool,
 }
 
-/// A node that leads alone, with a group of three.
+/// A single node that is the leader, with a group of three servers.
 pub(crate) struct Desk {
     pub(crate) me: &'static str,
     pub(crate) fleet: Fleet,
     pub(crate) policy: Policy,
     pub(crate) now: Time,
     pub(crate) servers: BTreeMap<u16, Server>,
-    /// Which server a host name leads to.
+    /// The server that each host name resolves to.
     pub(crate) names: BTreeMap<Addr, u16>,
     pub(crate) commands: Vec<(u16, Command)>,
     pub(crate) answers: Vec<Answer>,
     pub(crate) told: Vec<What>,
-    /// What hooks were told, and whether they say so.
+    /// The notifications that hooks received. `hooks_answer` says whether they confirm them.
     pub(crate) hooks_told: Vec<Occurrence>,
     pub(crate) hooks_answer: bool,
     pub(crate) promotions: u32,
-    /// Whether the broker commits what it is asked to.
+    /// Whether the broker commits proposals.
     pub(crate) committing: bool,
-    /// Whether servers say with every answer how many keys they hold, and not only on a new connection.
+    /// Whether servers report their key count in every answer, and not only on a new connection.
     pub(crate) counting_always: bool,
-    /// The first question that each server has left without an answer, and when that was asked.
+    /// The first unanswered probe of each server, and when it was sent.
     pub(crate) unanswered: BTreeMap<u16, (u64, Time)>,
 }
 
@@ -148,7 +148,7 @@ impl Desk {
         self.handle(Event::Leadership(Leadership::Leader(Token(1))));
     }
 
-    /// Another process of the program, with the record that there is.
+    /// Restarts the program with the current record.
     pub(crate) fn restart(&mut self) {
         let record = self.fleet.record().clone();
         self.fleet = fleet(self.me, &self.policy);
@@ -351,7 +351,7 @@ impl Desk {
         }
         let mut facts = self.facts(port);
         if takes_over {
-            // It answers before it has taken anything over.
+            // The server answers before it has copied anything.
             facts.replication_id = Some(ReplicationId(before.into()));
         }
         CommandResult::Done { facts: Box::new(facts), warnings: Vec::new() }
@@ -380,7 +380,7 @@ impl Desk {
         self.server(port).mood = Mood::Silent;
     }
 
-    /// It answers the first of the questions that it left open, as it would have done then.
+    /// The server answers its first unanswered probe, with the facts from that time.
     pub(crate) fn answer_late(&mut self, port: u16, facts: Facts) {
         let (seq, asked_at) = self.unanswered.remove(&port).expect("it was asked");
         let facts = Some(Box::new(Facts { asked_at, ..facts }));
@@ -388,7 +388,7 @@ impl Desk {
         self.handle(Event::Probed { addr: addr(port), seq, outcome });
     }
 
-    /// It starts again as what it was told to be at last.
+    /// Restarts the server in its last role.
     pub(crate) fn start(&mut self, port: u16) {
         self.server(port).mood = Mood::Serves;
         self.pass(3000);
@@ -433,7 +433,7 @@ impl Desk {
         self.handle(Event::Committed { id: None, changes: vec![change] });
     }
 
-    /// This node hears of a change only by the record as it stands after it.
+    /// This node learns of a change only by receiving the whole record afterwards.
     pub(crate) fn restore(&mut self, change: impl FnOnce(&mut GroupEntry)) {
         let mut record = self.fleet.record().clone();
         record.apply(&[self.change(change)]).expect("it is of the newest revision");

@@ -1,4 +1,4 @@
-//! Roles that somebody changed by hand: undone, adopted, or reported.
+//! Manual role changes, which are undone, adopted or reported.
 
 use super::desk::*;
 
@@ -46,7 +46,7 @@ fn a_change_that_is_taken_back_in_time_is_nobodys_business() {
         desk.server(2).follows = Some(1);
         desk.pass(7_000);
     }
-    assert_eq!(told(&desk), [], "each time the ten seconds began anew");
+    assert_eq!(told(&desk), [], "the ten seconds started over each time");
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_replica_of_a_stranger_is_brought_back() {
 
 #[test]
 fn who_did_not_answer_for_a_moment_was_moved_by_hand_all_the_same() {
-    // The same process: it was busy, or this node was.
+    // The process did not restart: either the server or this node was busy.
     for (of, expected) in [(99, vec![(3, Some(1))]), (2, vec![])] {
         let mut desk = Desk::new();
         desk.server(3).mood = Mood::Silent;
@@ -116,7 +116,7 @@ fn a_master_that_was_made_a_replica_of_another_new_master_by_hand_is_followed_th
     assert_eq!(desk.view().diagnosis.name, "Healthy");
 }
 
-/// Nobody takes writes until the end of the chain is the recorded master.
+/// No server accepts writes until the end of the chain is the recorded master.
 #[test]
 fn a_master_that_took_over_another_ones_data_through_a_third_one_is_followed_there() {
     let mut desk = Desk::new();
@@ -149,7 +149,7 @@ fn a_master_that_took_over_anothers_data_is_left_to_people() {
     desk.pass(60_000);
     assert_eq!(told(&desk), []);
     assert!(why(&desk).contains("this cannot be undone"), "{}", why(&desk));
-    // What the sentence says works.
+    // The advice in the diagnosis works.
     let to = Request::Failover {
         group: group(),
         to: Some(addr(2)),
@@ -182,7 +182,8 @@ fn an_address_that_another_groups_server_was_given_is_left_alone() {
         assert_eq!(desk.ask(Request::Add(vec![spec])), Answer::Done);
         desk.pass(3_000);
     };
-    // A master comes back at a replica's address, a replica of the other group does, and the same at a failover.
+    // A master, or a replica of the other group, appears at a replica's address. The same is
+    // checked during a failover.
     for follows in [None, Some(7)] {
         let mut desk = Desk::new();
         with_other(&mut desk);
@@ -200,7 +201,7 @@ fn an_address_that_another_groups_server_was_given_is_left_alone() {
         desk.pass(5_000);
         assert_eq!((desk.master(), told(&desk)), (3, vec![(3, None)]), "it follows {follows:?}");
     }
-    // And at the master's own address.
+    // The same at the master's own address.
     let mut desk = Desk::new();
     with_other(&mut desk);
     let stranger = desk.server(1);
@@ -271,7 +272,7 @@ fn the_end_of_a_chain_stays_when_its_middle_goes_astray_and_a_ring_is_undone() {
     assert_eq!(told(&desk), [(2, Some(1))], "what is left is a chain");
 }
 
-/// Everything was power-cycled, and the recorded master came back by an old configuration file.
+/// All servers were power-cycled, and the recorded master restarted with an old configuration file.
 fn ring(change: impl FnOnce(&mut Desk)) -> Desk {
     let policy = Policy {
         max_down_time: Duration::from_secs(1),
@@ -318,7 +319,8 @@ fn and_when_it_lost_its_data_its_replica_is_the_next_master() {
 
 #[test]
 fn a_master_that_a_failover_elsewhere_left_behind_was_not_made_one_by_hand() {
-    // This node saw the old master all the time, as a replica first; another one, which did not, replaced it.
+    // This node saw the old master all the time, at first as a replica. Another node did not see
+    // it, and replaced it.
     let mut desk = Desk::new();
     desk.kill(1);
     desk.start(1);
@@ -341,7 +343,7 @@ fn a_master_that_a_failover_elsewhere_left_behind_was_not_made_one_by_hand() {
 fn a_chain_that_two_failovers_elsewhere_left_behind_was_not_made_by_hand() {
     let mut desk = Desk::new();
     desk.server(3).follows = Some(2);
-    // The second one made the old master one again.
+    // The second failover made the old master the master again.
     desk.restore(|entry| entry.epoch = 2);
     desk.pass(5_000);
     assert_eq!(told(&desk), [(3, Some(1))]);
@@ -367,7 +369,7 @@ fn another_groups_server_that_takes_an_address_within_a_moment_is_left_alone() {
     let spec = GroupSpec { name: None, master: addr(7), replicas: Vec::new() };
     assert_eq!(desk.ask(Request::Add(vec![spec])), Answer::Done);
     desk.pass(3_000);
-    // A container stops and another one gets its address, before anybody sees a refusal.
+    // A container stops and another one gets its address, before any connection is refused.
     let stranger = desk.server(2);
     stranger.follows = None;
     stranger.history = "other".to_owned();
@@ -380,7 +382,8 @@ fn another_groups_server_that_takes_an_address_within_a_moment_is_left_alone() {
 
 #[test]
 fn a_master_is_not_made_one_again_beside_another() {
-    // Another instance than the one that it follows by its old file was made a master.
+    // The recorded master follows one instance because of its old file, and a different instance
+    // was promoted.
     let desk = ring(|desk| {
         desk.promote_by_hand(3);
         desk.server(3).broken = false;
@@ -388,7 +391,7 @@ fn a_master_is_not_made_one_again_beside_another() {
     assert_eq!(told(&desk), [], "{}", desk.view().diagnosis.reason);
     assert!(why(&desk).contains("choose the master with a failover"), "{}", why(&desk));
 
-    // By hand, and within the ten seconds.
+    // A manual change within the ten seconds.
     let mut desk = Desk::new();
     desk.server(1).follows = Some(2);
     desk.promote_by_hand(3);
@@ -403,7 +406,7 @@ fn a_leader_does_not_adopt_by_what_it_saw_before_it_led() {
     desk.promote_by_hand(2);
     desk.server(1).follows = Some(2);
     desk.pass(3_000);
-    // Taken back a moment before this node leads.
+    // The change is undone right before this node becomes the leader.
     desk.server(1).follows = None;
     desk.server(2).follows = Some(1);
     desk.lead();
@@ -413,7 +416,7 @@ fn a_leader_does_not_adopt_by_what_it_saw_before_it_led() {
 }
 
 #[test]
-fn the_ten_seconds_of_a_change_begin_anew_under_another_leadership_and_after_a_pause() {
+fn the_ten_seconds_of_a_change_start_over_under_another_leadership_and_after_a_pause() {
     for pause in [false, true] {
         let mut desk = Desk::new();
         desk.promote_by_hand(2);
@@ -446,7 +449,7 @@ fn an_old_master_of_this_groups_history_returns_also_with_replicas_that_nobody_k
     desk.pass(5_000);
     let master = desk.master();
     assert_ne!(master, 1);
-    // Attached while it was cut off from here.
+    // The old master got a replica while this node could not reach it.
     let its_replica = Server { follows: Some(1), ..desk.servers[&1].clone() };
     desk.servers.insert(50, Server { mood: Mood::Serves, ..its_replica });
     desk.commands.clear();
@@ -465,8 +468,9 @@ fn a_master_that_restarts_as_a_replica_with_older_data_is_not_followed() {
     assert!(!told(&desk).contains(&(1, None)), "{:?}", told(&desk));
 }
 
-/// After a failover everything was power-cycled: the old master came back as one, and the recorded one, which could not write its
-/// role down, as a replica of it. For half a second it has what it had.
+/// All servers were power-cycled after a failover. The old master restarted as a master. The
+/// recorded master could not save its role, and restarted as a replica of the old master. It keeps
+/// its data for half a second.
 fn back_in_old_roles(change: impl FnOnce(&mut Desk)) -> Desk {
     let mut desk = Desk::new();
     desk.kill(1);
@@ -568,7 +572,7 @@ fn a_repair_of_the_master_that_another_leader_decided_does_not_make_a_second_one
     desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("b") }));
     desk.server(1).follows = Some(2);
     desk.pass(12_000);
-    // That leader decides to make 1 a master again and dies, and somebody makes 2 one.
+    // That leader decides to promote 1 again, and dies. Then an operator promotes 2.
     let now = desk.now;
     desk.commit(|entry| {
         let history = HistoryEntry {
@@ -670,7 +674,8 @@ fn a_master_that_loads_while_another_one_is_to_follow_it_is_not_asked_without_a_
     desk.server(1).mood = Mood::Loads;
     desk.pass(5_000);
     desk.lead();
-    // Every answer comes at once: who asks again for each of them never comes to rest.
+    // Every answer arrives at once, so a node that probes again after each answer would loop
+    // forever.
     desk.pass(2_000);
     desk.server(1).mood = Mood::Serves;
     desk.pass(3_000);

@@ -11,8 +11,8 @@ fn patient() -> Desk {
     })
 }
 
-/// A desk whose master restarted at once, as a supervisor would do it: without a refusal that anyone saw, under another
-/// run id, on another history. Its replicas have not found back to it yet.
+/// A desk whose master restarted at once, as under a supervisor. No connection was refused, and the
+/// master has a new run id and a new history. Its replicas have not reconnected yet.
 fn restarted(keys: u64, change: impl FnOnce(&mut Desk)) -> Desk {
     let mut desk = patient();
     desk.commands.clear();
@@ -29,7 +29,7 @@ fn restarted(keys: u64, change: impl FnOnce(&mut Desk)) -> Desk {
     desk
 }
 
-/// The same with no data left: one replica was wiped, the other does not answer.
+/// The same with no data left: one replica was wiped, and the other does not answer.
 fn wiped_or_gone() -> Desk {
     let mut desk = restarted(0, |desk| {
         desk.server(2).keys = 0;
@@ -61,7 +61,8 @@ fn the_most_advanced_replica_replaces_a_master_that_restarted_empty_before_it_is
 
 #[test]
 fn a_master_that_restarted_with_its_data_goes_on() {
-    // From an append-only file: the same keys, a new history, counted from zero.
+    // The master loads an append-only file: it has the same keys and a new history that starts at
+    // offset zero.
     let mut desk = restarted(10, |_| {});
     desk.pass(20);
     for port in [2, 3] {
@@ -72,17 +73,18 @@ fn a_master_that_restarted_with_its_data_goes_on() {
     assert_eq!(desk.view().diagnosis.name, "Healthy");
     assert_eq!(desk.entry().master_run_id.as_deref(), Some("1-1"));
 
-    // Now that this is known of it, its next death is as any other.
+    // Now that the new run id is recorded, the master's next death is handled as usual.
     desk.kill(1);
     desk.pass(2000);
     assert_eq!(desk.entry().epoch, 1);
 }
 
 #[test]
-fn whoever_has_the_history_that_a_restarted_master_began_last_takes_over_from_it() {
+fn the_replica_with_the_newest_history_of_a_restarted_master_takes_over_from_it() {
     let mut desk = restarted(10, |_| {});
     desk.pass(20);
-    // It begins another history when its first replica comes, and hangs before it is read again.
+    // The master begins a new history when its first replica connects, and hangs before the next
+    // probe.
     desk.server(1).history = "counted for its replica".to_owned();
     desk.server(1).offset = 7;
     desk.server(3).broken = false;
@@ -98,7 +100,7 @@ fn what_was_deleted_long_ago_is_not_held_against_a_copy_of_a_master_that_nobody_
         let mut desk = patient();
         desk.server(1).keys = held;
         desk.pass(3_000);
-        // All but ten are deleted, and a replica restarts before it is asked again how many it has.
+        // All keys but ten are deleted, and a replica restarts before its keys are counted again.
         desk.counting_always = false;
         desk.server(1).keys = 10;
         desk.kill(2);
@@ -109,7 +111,7 @@ fn what_was_deleted_long_ago_is_not_held_against_a_copy_of_a_master_that_nobody_
 
         desk.kill(1);
         desk.pass(200);
-        // It was back for a moment, and one replica copied what it wrote.
+        // The master was back for a moment, and one replica copied its writes.
         let copy = desk.server(3);
         copy.history = "restarted".to_owned();
         copy.offset = 7;
@@ -121,7 +123,7 @@ fn what_was_deleted_long_ago_is_not_held_against_a_copy_of_a_master_that_nobody_
 #[test]
 fn what_a_replica_was_before_it_hung_is_no_news_of_its_masters_history() {
     let mut desk = restarted(10, |desk| desk.hang(3));
-    // Its history is so old by now that the record has forgotten it.
+    // Its history is now so old that the record no longer stores it.
     for history in ["one", "two", "three", "four"] {
         desk.server(1).history = history.to_owned();
         desk.server(2).broken = false;
@@ -132,7 +134,7 @@ fn what_a_replica_was_before_it_hung_is_no_news_of_its_masters_history() {
     while desk.view().instances[0].how == How::Replied {
         desk.pass(10);
     }
-    // It wakes, and answers what it was asked before it reads that its link is gone.
+    // The replica resumes, and answers an earlier probe before it notices that its link is down.
     let mut facts = desk.facts(3);
     facts.role = Role::Replica { master: addr(1), link: Link::Up { last_io_secs: 0 } };
     facts.replication_id = Some(ReplicationId("h0".into()));
@@ -162,7 +164,8 @@ fn a_master_that_went_back_to_an_old_snapshot_is_replaced_and_one_that_lacks_not
 
 #[test]
 fn a_master_that_went_back_to_the_history_of_an_earlier_master_is_replaced() {
-    // 2 was a replica once, and its file is from then. It holds most of the keys, so that their number tells nothing.
+    // Server 2 was once a replica, and its file dates from that time. It holds most of the keys, so
+    // the key count does not show the loss.
     let mut desk = patient();
     desk.kill(1);
     desk.pass(1000);
@@ -188,7 +191,7 @@ fn a_master_that_went_back_to_a_history_that_the_program_never_saw_is_replaced_t
     let mut desk = restarted(10, |desk| {
         let master = desk.server(1);
         (master.second, master.offset) = (Some("before".to_owned()), 60);
-        // What it had been given as a replica went on with that.
+        // The history that it had as a replica continued in the current history.
         desk.server(3).second = Some("before".to_owned());
     });
     desk.pass(20);
@@ -258,7 +261,7 @@ fn what_a_master_lost_is_in_the_history_also_when_it_has_something() {
                 master.second = Some(history.to_owned());
                 (master.second_offset, master.offset) = (Some(offset), offset);
             }
-            // Whoever followed it has copied what it has.
+            // Its replicas have copied its data.
             for port in [2, 3] {
                 desk.server(port).broken = false;
             }
@@ -336,7 +339,7 @@ fn a_master_that_was_filled_again_meanwhile_is_counted_before_it_is_replaced() {
 fn a_master_that_is_silent_for_a_moment_is_not_replaced_for_what_it_held_long_ago() {
     let mut desk = wiped_or_gone();
     desk.counting_always = false;
-    // It was counted half a second ago, and is counted once a second.
+    // Its keys were counted half a second ago, and are counted once a second.
     desk.pass(3700);
     desk.server(1).keys = 100;
     desk.hang(1);
@@ -400,7 +403,7 @@ fn nobody_is_wiped_by_a_candidate_that_was_wiped_right_before_it_was_promoted() 
 }
 
 #[test]
-fn whoever_is_away_for_too_long_is_not_waited_for() {
+fn a_server_that_is_away_for_too_long_is_not_waited_for() {
     let mut desk = wiped_or_gone();
     desk.pass(62_000);
     assert_eq!(desk.master(), 1);
@@ -410,7 +413,8 @@ fn whoever_is_away_for_too_long_is_not_waited_for() {
 
 #[test]
 fn an_old_master_with_data_is_not_demoted_to_one_that_came_back_empty() {
-    // 1 dies, 2 takes over, 2 dies with 3, 1 comes back with the data of then, and 2 with nothing.
+    // Server 1 dies, and 2 takes over. Then 2 and 3 die. Server 1 returns with its old data, and 2
+    // returns empty.
     let mut desk = Desk::new();
     desk.kill(1);
     desk.pass(1000);
@@ -438,7 +442,8 @@ fn an_old_master_with_data_is_not_demoted_to_one_that_came_back_empty() {
 fn one_that_returned_is_not_left_alone_for_an_old_count_of_the_master() {
     for (filled, demoted) in [(5000, true), (10, false)] {
         let mut desk = Desk::new();
-        // They were counted with ten keys each, and say how many there are on new connections only from here on.
+        // Each server was counted with ten keys. From now on, servers report their key count only
+        // on new connections.
         desk.counting_always = false;
         for port in [1, 2, 3] {
             desk.server(port).keys = filled;
@@ -461,7 +466,8 @@ fn one_that_returned_is_not_left_alone_for_an_old_count_of_the_master() {
 fn an_old_master_that_was_filled_before_it_hung_is_counted_before_it_is_demoted() {
     for (filled, demoted) in [(5000, false), (20, true)] {
         let mut desk = Desk::new();
-        // They were counted with ten keys each, and say how many there are on new connections only from here on.
+        // Each server was counted with ten keys. From now on, servers report their key count only
+        // on new connections.
         desk.counting_always = false;
         desk.pass(3000);
         for port in [2, 3] {
@@ -469,14 +475,14 @@ fn an_old_master_that_was_filled_before_it_hung_is_counted_before_it_is_demoted(
         }
         desk.server(1).keys = filled;
         desk.hang(1);
-        // Its newest question is open still: the next one need not be on a new connection.
+        // Its latest probe is still unanswered, so the next one need not use a new connection.
         desk.pass(2700);
         for port in [2, 3] {
             desk.server(port).broken = false;
         }
         let master = desk.master();
         assert_ne!(master, 1);
-        // What it was asked on the connection that it had is answered first, without a count.
+        // The probe on the old connection is answered first, without a key count.
         let facts = Facts { keys: None, ..desk.facts(1) };
         desk.server(1).mood = Mood::Serves;
         desk.answer_late(1, facts);
@@ -526,7 +532,7 @@ fn one_with_data_of_no_known_history_is_neither_promoted_nor_wiped() {
 }
 
 #[test]
-fn a_master_with_nothing_is_counted_anew_when_it_has_read_its_data() {
+fn an_empty_master_is_counted_again_when_it_has_loaded_its_data() {
     let policy = Policy { check_interval: Duration::from_millis(250), ..Policy::default() };
     let mut desk = Desk::with(policy);
     desk.kill(1);
@@ -535,7 +541,8 @@ fn a_master_with_nothing_is_counted_anew_when_it_has_read_its_data() {
     desk.kill(3);
     desk.kill(2);
     desk.pass(2000);
-    // Both came up again as replicas of the one that is dead, by their configuration files; one has its data.
+    // Both servers restarted as replicas of the dead server, because of their configuration files.
+    // One has its data.
     desk.counting_always = false;
     for (port, keys, history) in [(3, 10, "from an append-only file"), (2, 0, "new")] {
         let again = desk.server(port);
@@ -546,7 +553,8 @@ fn a_master_with_nothing_is_counted_anew_when_it_has_read_its_data() {
     }
     desk.pass(1000);
     assert_eq!(desk.view().diagnosis.name, "MasterRestartedEmpty");
-    // It reads its nothing for longer than others are asked, and is not heard of in between.
+    // The server loads its empty data set for longer than it takes to probe the others, and reports
+    // nothing meanwhile.
     let again = desk.server(2);
     again.life += 1;
     again.mood = Mood::Loads;
@@ -561,7 +569,8 @@ fn a_master_with_nothing_is_counted_anew_when_it_has_read_its_data() {
 
 #[test]
 fn a_replica_that_read_its_own_disk_replaces_a_master_that_came_back_with_nothing() {
-    // The power failed for all: what an append-only file held has no name that the group would know.
+    // All servers lost power. Data from an append-only file has no replication id that the group
+    // knows.
     let mut desk = restarted(0, |desk| {
         for (port, keys, offset) in [(2, 10, 0), (3, 7, 900)] {
             let kept = desk.server(port);
@@ -680,7 +689,7 @@ fn a_master_that_was_filled_while_a_pause_lasted_is_counted_when_it_ends() {
 }
 
 #[test]
-fn whoever_was_wiped_while_nothing_could_be_decided_is_not_promoted_any_more() {
+fn a_replica_that_was_wiped_while_nothing_could_be_decided_is_not_promoted() {
     let mut desk = restarted(0, |desk| desk.committing = false);
     desk.pass(20);
     assert_eq!(desk.master(), 1);
@@ -712,7 +721,8 @@ fn replicas_that_take_a_moment_to_answer_are_waited_for() {
 
 #[test]
 fn a_replica_of_long_ago_does_not_replace_a_master_that_lost_nothing() {
-    // A cache: what the stale one holds expired long ago, and its link is broken since then.
+    // The group is a cache. The keys of the stale replica expired long ago, and its link has been
+    // down since then.
     let mut desk = Desk::new();
     desk.server(2).mood = Mood::Refuses;
     desk.handle(Event::Ended { addr: addr(2) });
@@ -740,7 +750,7 @@ fn a_master_with_next_to_nothing_waits_for_who_may_have_more() {
     for port in [1, 2, 3] {
         desk.server(port).keys = 1000;
     }
-    // It is counted when a connection is new.
+    // Keys are counted on a new connection.
     for port in [1, 2, 3] {
         desk.handle(Event::Ended { addr: addr(port) });
     }
@@ -778,7 +788,7 @@ fn one_that_has_the_data_comes_before_one_that_took_over_nothing_when_the_empty_
     desk.pass(3000);
     assert_eq!(desk.servers[&3].keys, 0);
     assert_eq!(desk.view().diagnosis.name, "MasterRestartedEmpty");
-    // It crashes again, and the one with the data is back before its end is proven.
+    // The master crashes again, and the server with the data returns before the crash is confirmed.
     desk.server(1).mood = Mood::Refuses;
     desk.handle(Event::Ended { addr: addr(1) });
     desk.server(2).mood = Mood::Serves;
@@ -797,14 +807,14 @@ fn replicas_are_asked_about_a_master_that_died_while_the_group_was_held_up() {
             crash_down_time: Duration::from_millis(500),
             ..Policy::default()
         });
-        // There is something to be recorded, and it is not committed: the group waits a second after each try.
+        // A pending change is not committed, and the group waits a second after each attempt.
         desk.committing = false;
         for port in [1, 2, 3] {
             desk.server(port).history = "another".to_owned();
         }
         desk.pass(1100 + later);
         desk.committing = true;
-        // It has more, and has not said so yet.
+        // This replica has more data, but has not reported it yet.
         desk.server(3).offset = 120;
         desk.kill(1);
         let killed = desk.now;
@@ -873,7 +883,8 @@ fn a_repair_that_was_decided_of_one_that_reads_its_data_now_keeps_no_old_master_
     desk.pass(1000);
     let repair = desk.of_kind(Kind::Repair).last().copied().cloned().expect("3 lags behind");
     assert_eq!((desk.master(), repair.old_master.clone()), (2, addr(3)));
-    // It was not known whether the end of the last repair was recorded, and its instance has restarted.
+    // The node did not know whether the end of the last repair was recorded, and the repaired
+    // instance has restarted.
     let again = desk.server(3);
     again.life += 1;
     again.mood = Mood::Loads;

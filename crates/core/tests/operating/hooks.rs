@@ -1,4 +1,5 @@
-//! What hooks are told: once by a leader that goes on, again by the next one, and never at a failover's cost.
+//! Hook notifications. A leader delivers each one once, the next leader repeats the unconfirmed
+//! ones, and they never delay a failover.
 
 use failover_core::policy::UNTOLD_PER_GROUP_MAX;
 
@@ -37,7 +38,7 @@ fn what_a_leader_could_not_tell_is_told_by_the_next_one() {
     let untold = desk.entry().untold.clone();
     assert_eq!(untold.len(), 2, "{untold:?}");
     assert_eq!(desk.hooks_told, untold, "handed out once, however much happens");
-    // One hook knows of the first, and the leader ends.
+    // One hook confirms the first notification, and then the leader stops.
     let told = Event::Told { group: group(), number: 1, hook: Some("pager".to_owned()) };
     desk.handle(told);
     desk.hooks_told.clear();

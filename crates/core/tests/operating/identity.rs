@@ -17,7 +17,7 @@ fn a_process_that_took_the_place_of_another_is_not_told_what_was_decided_for_tha
     assert_eq!(desk.servers[&1].follows, Some(desk.master()));
 }
 
-/// Whoever was told to follow another since the desk was cleared.
+/// The servers that were told to follow another server since the desk was cleared.
 fn told(desk: &Desk) -> Vec<u16> {
     desk.commands.iter().map(|(port, _)| *port).collect()
 }
@@ -93,7 +93,7 @@ fn a_replica_that_comes_back_as_a_master_without_a_write_of_its_own_is_brought_b
 #[test]
 fn a_master_that_stood_in_for_a_dead_one_keeps_what_it_took() {
     let mut desk = Desk::new();
-    // So that it cannot be promoted: a restarted replica has nothing by which it is known.
+    // This prevents its promotion: nothing identifies a restarted replica.
     desk.kill(3);
     desk.kill(2);
     desk.kill(1);
@@ -131,11 +131,11 @@ fn an_old_master_that_wrote_down_its_new_role_is_not_expected_back_as_a_master()
     assert_eq!(told(&desk), [0; 0], "{}", why(&desk));
 }
 
-/// 127.0.0.1 is another server on each host.
+/// 127.0.0.1 is a different server on each host.
 #[test]
 fn a_leader_that_finds_another_server_at_the_address_of_the_master_promotes_nobody() {
     let mut desk = Desk::new();
-    // What this node finds there is a replica of the server that the record means.
+    // At that address, this node finds a replica of the recorded master.
     desk.servers.insert(99, desk.servers[&1].clone());
     desk.server(1).life += 1;
     desk.server(1).follows = Some(99);

@@ -1,5 +1,5 @@
-//! What operators ask of a group, at the level of the fleet: a pause and its end, what becomes of replicas,
-//! and what failovers of a moment ago hold back.
+//! Operator requests at the level of the fleet: pausing and resuming, the handling of replicas, and
+//! the delays after recent failovers.
 
 mod desk;
 mod drift;
@@ -108,7 +108,8 @@ fn a_master_that_was_changed_by_hand_during_a_pause_is_adopted() {
     assert_eq!(desk.of_kind(Kind::Adoption).len(), 1);
 }
 
-/// Another program may act on it, and clients ask here as well.
+/// Another program may manage the group during a pause, and clients still ask this node for the
+/// master.
 #[test]
 fn a_master_that_somebody_else_makes_during_a_pause_is_named_and_nothing_is_done() {
     let mut desk = Desk::new();
@@ -132,7 +133,7 @@ fn a_master_that_somebody_else_makes_during_a_pause_is_named_and_nothing_is_done
 fn a_group_can_be_paused_from_the_start() {
     let mut desk = Desk::new();
     assert_eq!(desk.ask(Request::Remove(vec![group().to_string()])), Answer::Done);
-    // A replica leads to the master.
+    // The master is found through one of its replicas.
     let spec = GroupSpec { name: Some(group()), master: addr(2), replicas: Vec::new() };
     let add = |reason: &str| Request::AddPaused {
         groups: vec![spec.clone()],
@@ -179,7 +180,7 @@ fn what_leaves_a_doubt_is_not_adopted() {
     assert_eq!((desk.master(), desk.of_kind(Kind::Adoption).len()), (1, 0));
     assert_eq!(desk.view().diagnosis.name, "TwoMasters");
 
-    // The recorded one is down, and there are two others.
+    // The recorded master is down, and there are two other masters.
     let mut desk = Desk::new();
     desk.pause(None);
     desk.kill(1);
@@ -199,7 +200,7 @@ fn what_leaves_a_doubt_is_not_adopted() {
     desk.resume();
     assert_eq!((desk.master(), desk.of_kind(Kind::Adoption).len()), (1, 0));
 
-    // The recorded master still was one when it was asked last, and is silent since.
+    // The recorded master was still a master at its last probe, and has been silent since.
     let mut desk = Desk::new();
     desk.pause(None);
     desk.promote_by_hand(2);
@@ -263,7 +264,7 @@ fn events(desk: &Desk) -> Vec<(u16, String)> {
 }
 
 #[test]
-fn a_replica_that_goes_and_comes_back_is_in_the_history_once_whoever_leads() {
+fn a_replica_that_goes_and_comes_back_is_in_the_history_once_under_any_leader() {
     let mut desk = Desk::new();
     assert_eq!(events(&desk), []);
     desk.kill(2);
@@ -395,7 +396,7 @@ fn what_a_master_took_is_not_known_where_it_does_not_count_bytes_or_nobody_saw_i
         desk.server(1).counts = counts;
         desk.server(1).offset += 3;
         if !seen {
-            // Another process leads, and nobody tells it that the old master is back.
+            // Another process becomes the leader, and is not notified that the old master is back.
             desk.committing = false;
             desk.server(1).mood = Mood::Serves;
             desk.restart();
@@ -417,7 +418,7 @@ fn a_returned_master_goes_before_a_straggler() {
     let another = desk.servers[&3].clone();
     desk.servers.insert(4, another);
     desk.pass(3000);
-    // Both miss the failover, the later one in the order of addresses as a master.
+    // Both servers miss the failover. The one with the higher address is a master.
     for port in [2, 4] {
         desk.kill(port);
     }
@@ -463,7 +464,7 @@ fn a_replica_is_forgotten_for_good_only_when_it_is_not_attached() {
     assert_eq!(desk.view().diagnosis.name, "Healthy");
 }
 
-/// Kills the master and gives the time until another one is recorded.
+/// Kills the master, and returns the time until another master is recorded.
 fn replaced_after(desk: &mut Desk, limit_ms: u64) -> Option<u64> {
     let old = desk.master();
     let began = desk.now;
@@ -544,7 +545,7 @@ fn a_cooldown_delays_a_master_that_is_silent_and_says_so() {
     assert!(why.contains("cooldown") && why.contains("before"), "{why}");
     desk.pass(10_000);
     assert_ne!(desk.master(), silent);
-    // The very first one waits for nothing but max_down_time, and without a cooldown none does.
+    // The first failover waits only for `max_down_time`. Without a cooldown, so do the later ones.
     let took = hanging_for(&mut Desk::new(), 60).expect("it is replaced");
     assert!(took < 5, "{took} s");
     let policy = Policy {

@@ -1,4 +1,4 @@
-//! One node of three, whose servers, broker and colleagues are played by the test.
+//! One node of three. The test simulates the servers, the broker and the other nodes.
 
 pub(crate) use std::collections::BTreeMap;
 pub(crate) use std::time::Duration;
@@ -31,24 +31,24 @@ pub(crate) enum Server {
     Silent,
     /// Its host does not answer a connection attempt.
     Unreachable,
-    /// It does not let this node in.
+    /// It rejects this node's login.
     Denies,
 }
 
-/// One node of three, whose servers, broker and colleagues are played by the test.
+/// One node of three. The test simulates the servers, the broker and the other nodes.
 pub(crate) struct Desk {
     pub(crate) fleet: Fleet,
     pub(crate) now: Time,
     pub(crate) servers: BTreeMap<u16, Server>,
-    /// The master's process is another one than at the start, and has no data.
+    /// The master has restarted without its data.
     pub(crate) emptied: bool,
-    /// But so many keys that clients wrote since.
+    /// The number of keys that clients wrote after that restart.
     pub(crate) keys_left: u64,
-    /// A replica that has taken over what that process has.
+    /// A replica that has copied the data of the restarted master.
     pub(crate) wiped: Option<u16>,
     /// Servers that are on another history than the others.
     pub(crate) of_history: BTreeMap<u16, String>,
-    /// Servers that are further than the others.
+    /// Servers whose offset is ahead of the others.
     pub(crate) ahead: BTreeMap<u16, u64>,
     /// Proposals are committed at once unless this is set; then they wait in `proposed`.
     pub(crate) slow: bool,
@@ -112,13 +112,14 @@ pub(crate) fn facts(asked_at: Time, port: u16, role: Role) -> Facts {
     }
 }
 
-/// To guard so many groups, each with a master at an odd port and its replica at the next one.
+/// A request to add `groups` groups. Each has a master at an odd port and its replica at the next
+/// port.
 pub(crate) fn add_pairs(groups: u16) -> Request {
     let spec = |group| GroupSpec { name: None, master: addr(group * 2 + 1), replicas: vec![] };
     Request::Add((0..groups).map(spec).collect())
 }
 
-/// What one of such a pair says, which has a history of its own.
+/// The facts of a server in such a pair. Each pair has its own history.
 pub(crate) fn facts_in_pair(asked_at: Time, port: u16, role: Role) -> Facts {
     let history = ReplicationId(format!("h{}", port.div_ceil(2)).into());
     Facts { replication_id: Some(history), ..facts(asked_at, port, role) }
@@ -130,7 +131,7 @@ impl Desk {
         Self::with_hooks(&[])
     }
 
-    /// The same with hooks that want to be told of these events.
+    /// The same, with hooks that subscribe to these events.
     pub(crate) fn with_hooks(told: &[HookEvent]) -> Self {
         let policy = Policy { max_down_time: Duration::from_secs(1), ..Policy::default() };
         let told = told.iter().copied().collect();
@@ -290,7 +291,7 @@ impl Desk {
         self.fleet.view(self.now, &group()).expect("the group is guarded")
     }
 
-    /// How this node, which follows, sees the master dead.
+    /// The kind of death that this node, as a follower, reports for the master.
     pub(crate) fn down_by_silence(&mut self) -> Option<Death> {
         let testimony = self.fleet.testify(self.now, &group()).expect("it guards the group");
         self.drain();
@@ -322,7 +323,7 @@ impl Desk {
         record
     }
 
-    /// This node as another one finds it: it watched all the time, and now leads with that record.
+    /// This node, which has been probing all the time, becomes the leader with `record`.
     pub(crate) fn succeed(&mut self, record: Record) {
         self.commands.clear();
         self.asked.clear();

@@ -1,4 +1,4 @@
-//! Several voters, at the level of the fleet: whose word counts, and how a new leader goes on.
+//! Several voters, at the level of the fleet: which votes count, and how a new leader continues.
 
 mod desk;
 mod overload;
@@ -29,7 +29,7 @@ fn a_leader_alone_does_not_replace_a_master() {
     assert_eq!((desk.epoch(), desk.promotions()), (1, vec![REPLICA]));
 }
 
-/// An etcd or a ZooKeeper has a leader also when most nodes are stopped.
+/// etcd and ZooKeeper provide a leader even when most nodes are stopped.
 #[test]
 fn nodes_that_are_missing_are_named_before_a_master_dies() {
     let mut desk = Desk::new();
@@ -57,7 +57,8 @@ fn only_a_fresh_answer_of_a_voter_to_this_leadership_counts() {
     desk.testify("b", 1, desk.now, None);
     assert_eq!(desk.epoch(), 0);
     desk.pass(3_000);
-    // It was asked long ago: whoever stood still since must not testify with what it saw then.
+    // The vote was requested long ago. A node that was paused since then must not vote with its old
+    // view.
     desk.testify("c", 1, desk.now - Duration::from_millis(1_001), Some(Death::Refusing));
     assert_eq!(desk.epoch(), 0);
     desk.testify("c", 1, desk.now, Some(Death::Refusing));
@@ -65,7 +66,7 @@ fn only_a_fresh_answer_of_a_voter_to_this_leadership_counts() {
 }
 
 #[test]
-fn whoever_does_not_see_it_down_is_asked_again() {
+fn a_voter_that_does_not_see_the_master_down_is_asked_again() {
     let mut desk = Desk::new();
     desk.kill_master();
     desk.testify("b", 1, desk.now, None);
@@ -110,7 +111,7 @@ fn a_follower_of_a_silent_master_hints_again_when_it_is_down() {
 }
 
 #[test]
-fn a_hint_has_whoever_saw_the_master_up_asked_at_once() {
+fn after_a_hint_a_voter_that_saw_the_master_up_is_asked_at_once() {
     let mut desk = Desk::new();
     desk.servers.insert(MASTER, Server::Silent);
     while desk.diagnosis() == "Healthy" {
@@ -156,7 +157,7 @@ fn a_candidate_that_only_another_node_reaches_is_commanded_through_it() {
     desk.handle(Event::Commanded { group: group(), id, result });
     assert_eq!(desk.view().master, addr(OTHER));
 
-    // The old master comes back as one, and the leader still does not reach the new one.
+    // The old master returns as a master, and the leader still cannot reach the new master.
     desk.commands.clear();
     desk.servers.insert(MASTER, master(&[]));
     for _ in 0..50 {
@@ -185,7 +186,7 @@ fn a_candidate_that_lets_only_another_node_in_is_commanded_through_it() {
 }
 
 #[test]
-fn what_another_node_read_before_the_death_is_waited_for_anew() {
+fn what_another_node_read_before_the_death_is_waited_for_again() {
     let mut desk = Desk::new();
     desk.servers.insert(OTHER, Server::Silent);
     desk.pass(3_500);
@@ -209,7 +210,7 @@ fn what_another_node_read_before_the_death_is_waited_for_anew() {
 }
 
 #[test]
-fn what_another_node_read_before_a_candidate_was_lost_here_is_waited_for_anew() {
+fn what_another_node_read_before_a_candidate_was_lost_here_is_waited_for_again() {
     let mut desk = Desk::new();
     desk.kill_master();
     desk.servers.insert(REPLICA, Server::Refuses);
@@ -290,7 +291,8 @@ fn a_replica_that_only_another_node_reaches_can_veto() {
         desk.servers.insert(port, Server::Silent);
     }
     desk.pass(5_000);
-    // The master is cut off from all nodes, and its replicas from this one: they follow it all the time.
+    // No node reaches the master, and this node does not reach the replicas. They keep following
+    // the master.
     for _ in 0..600 {
         let follows = || Role::Replica { master: addr(MASTER), link: up() };
         let sights = vec![sight(REPLICA, follows()), sight(OTHER, follows())];
@@ -406,7 +408,8 @@ fn a_connection_that_ends_for_a_moment_settles_nothing_of_a_master_that_lost_its
 
 #[test]
 fn a_leader_that_is_cut_off_learns_from_the_replicas_that_its_master_began_another_history() {
-    // The master restarted where this node cannot see it; one replica followed it there, the other is cut off as well.
+    // The master restarted while this node could not reach it. One replica reconnected to it; the
+    // other is cut off too.
     let mut desk = Desk::new();
     desk.servers.insert(MASTER, Server::Silent);
     desk.handle(Event::Ended { addr: addr(MASTER) });
@@ -421,7 +424,7 @@ fn a_leader_that_is_cut_off_learns_from_the_replicas_that_its_master_began_anoth
     let record = desk.fleet.record().clone();
     let lineage = &record.entry(&group()).expect("it is guarded").lineage;
     assert_eq!(lineage.first().map(|id| &*id.0), Some("of its new process"));
-    // Now it dies, and the link of the one that followed it to the end goes down.
+    // Now the master dies, and the link of its last connected replica goes down.
     desk.servers.insert(OTHER, replica(down()));
     for _ in 0..10 {
         desk.testify("b", 1, desk.now, Some(Death::Refusing));
@@ -433,7 +436,8 @@ fn a_leader_that_is_cut_off_learns_from_the_replicas_that_its_master_began_anoth
 
 #[test]
 fn a_history_that_began_after_the_master_was_read_is_the_newest_also_before_it_falls_silent() {
-    // The master restarted, began a history for the first replica that came, and dies before it is asked again.
+    // The master restarted, began a new history when its first replica connected, and dies before
+    // the next probe.
     let mut desk = Desk::new();
     desk.servers.insert(MASTER, Server::Silent);
     desk.of_history = BTreeMap::from([(REPLICA, "of its new process".to_owned())]);
@@ -447,7 +451,8 @@ fn a_history_that_began_after_the_master_was_read_is_the_newest_also_before_it_f
 
 #[test]
 fn a_leader_that_is_cut_off_takes_no_history_for_its_masters_that_another_one_calls_its_own() {
-    // The master was made a replica where this node cannot see it, and passes on what it gets.
+    // The master was made a replica while this node could not reach it, and forwards the stream
+    // that it receives.
     let mut desk = Desk::new();
     desk.servers.insert(MASTER, Server::Silent);
     desk.handle(Event::Ended { addr: addr(MASTER) });
@@ -467,7 +472,8 @@ fn a_leader_that_is_cut_off_takes_no_history_for_its_masters_that_another_one_ca
 #[test]
 fn a_vote_that_is_half_a_second_old_is_asked_for_again_before_anybody_is_promoted() {
     let mut desk = Desk::new();
-    // Nobody can take over at first: what the others say meanwhile explains why, and nothing is done upon it.
+    // At first no replica can take over. The votes from that time only explain the state, and cause
+    // no action.
     for port in [REPLICA, OTHER] {
         desk.servers.insert(port, Server::Silent);
     }
@@ -477,7 +483,7 @@ fn a_vote_that_is_half_a_second_old_is_asked_for_again_before_anybody_is_promote
     for voter in ["b", "c"] {
         desk.testify(voter, 1, desk.now, Some(Death::Refusing));
     }
-    // The master comes back where this node cannot see it, and a replica is found that could take over.
+    // The master returns, but this node cannot reach it. A replica that could take over is found.
     desk.asked.clear();
     desk.pass(500);
     desk.servers.insert(REPLICA, replica(down()));
@@ -514,9 +520,10 @@ fn a_replica_that_was_asked_a_moment_ago_is_waited_for_when_a_silent_master_begi
     assert_eq!(desk.promotions(), [REPLICA], "{}", desk.view().diagnosis.reason);
 }
 
-/// An idle master whose host goes without a word: its replicas would believe in their links for a minute.
+/// The host of an idle master disappears silently. Its replicas would report their links as up for
+/// a minute.
 #[test]
-fn replicas_of_a_master_that_cannot_be_reached_connect_anew_before_they_speak_for_it() {
+fn replicas_of_an_unreachable_master_reconnect_before_their_links_count() {
     for lives in [false, true] {
         let mut desk = Desk::new();
         desk.servers.insert(MASTER, Server::Unreachable);
@@ -555,7 +562,7 @@ fn replicas_are_asked_again_when_the_path_to_an_unreachable_master_is_whole_and_
     desk.servers.insert(MASTER, Server::Unreachable);
     desk.pass(1_750);
     assert_eq!(desk.diagnosis(), "MasterUnreachableFromHere");
-    // What they missed while their path was cut as well reaches them now.
+    // The replicas now receive what they missed while their path was cut too.
     desk.servers.insert(MASTER, Server::Silent);
     desk.servers.insert(OTHER, Server::Silent);
     desk.handle(Event::Accepted { addr: addr(MASTER) });
@@ -593,7 +600,7 @@ fn who_was_copying_when_the_master_died_is_asked_again_for_what_it_has_left() {
     desk.kill_master_alone();
     desk.testify("b", 1, desk.now, Some(Death::Refusing));
     assert!(desk.promotions().is_empty(), "the link of the other one is up still");
-    // Its copy ends with its master, and what it had before is still there.
+    // Its full sync ends when the master dies, and it still has its previous data.
     desk.servers.insert(OTHER, replica(down()));
     desk.servers.insert(REPLICA, replica(down()));
     desk.pass(50);
@@ -607,7 +614,7 @@ fn a_decision_whose_master_is_neither_dead_nor_back_keeps_nobody_busy() {
     desk.kill_master();
     desk.testify("b", 1, desk.now, Some(Death::Refusing));
     let (id, changes) = desk.proposed.pop().expect("a decision");
-    // It is committed late, when nobody says any more that the master is down.
+    // The decision is committed late, when no node reports the master as down any more.
     desk.slow = false;
     desk.pass(300);
     desk.servers.insert(MASTER, Server::Silent);
@@ -623,7 +630,7 @@ fn a_decision_whose_master_is_neither_dead_nor_back_keeps_nobody_busy() {
 fn what_a_replica_said_half_a_second_ago_is_asked_again_before_it_is_promoted() {
     let mut desk = Desk::new();
     desk.kill_master();
-    // It is wiped: another old master came back with nothing, and it follows that one.
+    // The replica is wiped: it follows another old master, which returned empty.
     desk.wiped = Some(REPLICA);
     desk.pass(600);
     desk.testify("b", 1, desk.now, Some(Death::Refusing));

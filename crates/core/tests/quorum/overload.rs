@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::desk::*;
 
 const GROUPS: u16 = 1_000;
-/// The time that the node needs for one probe: five times what it can afford.
+/// The time that the node needs for one probe: five times its budget.
 const PROBE_COST: Duration = Duration::from_micros(3_333);
 
 /// A single node whose servers answer at once. Each master is at an odd port, and its replica at the next one.
@@ -13,7 +13,7 @@ struct Overloaded {
     fleet: Fleet,
     now: Time,
     probe_cost: Duration,
-    /// A master that answers no more.
+    /// A master that no longer answers.
     hung: Option<u16>,
     probed: BTreeSet<u16>,
     /// The longest time between the decision for a probe and its sending.

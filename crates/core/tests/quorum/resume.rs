@@ -1,4 +1,4 @@
-//! A new leader, and one that lost its lead for a moment: how they go on with what is half done.
+//! How a new leader, or one that briefly lost the leadership, continues unfinished work.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +13,7 @@ fn a_promotion_that_happened_already_is_recorded_and_not_sent_again() {
     let mut desk = Desk::new();
     let record = desk.decided_elsewhere();
     desk.servers.insert(REPLICA, master(&[]));
-    // The old master is back: what counts is that its successor is one already.
+    // The old master is back, but its successor is already a master, which decides the outcome.
     desk.servers.insert(MASTER, master(&[]));
     desk.succeed(record);
     desk.pass(5);
@@ -51,7 +51,8 @@ fn a_failover_whose_reason_is_gone_is_undone() {
     assert_eq!((desk.view().master, desk.epoch()), (addr(MASTER), 1), "its epoch is used up");
 }
 
-/// The candidate was a replica when it was read, and what it was told may still lie in its socket.
+/// The candidate was a replica at its last probe, but the command may still be waiting in its
+/// socket.
 #[test]
 fn an_old_master_that_comes_back_as_a_replica_undoes_no_promotion_that_may_have_been_sent() {
     let follows = Server::Is(Role::Replica { master: addr(OTHER), link: down() });
@@ -87,7 +88,8 @@ fn a_candidate_that_another_leader_may_have_promoted_and_that_is_silent_is_aband
     assert_eq!(known.abandoned, Some(1));
 }
 
-/// Its answer from before says that it is a replica; that it may become a master yet is not forgotten for that.
+/// An old answer says that the server is a replica. The record must still note that it may become a
+/// master.
 #[test]
 fn an_answer_from_before_does_not_prove_that_an_abandoned_promotion_did_not_happen() {
     let mut desk = Desk::new();
@@ -212,7 +214,7 @@ fn a_resumed_failover_does_not_halt_before_everyone_was_asked() {
     let record = desk.decided_elsewhere();
     desk.servers.insert(REPLICA, Server::Silent);
     desk.servers.insert(MASTER, Server::Silent);
-    // Another node leads now, one that was started a moment ago: for it the master is not even down yet.
+    // A node that has just started becomes the leader. It does not consider the master down yet.
     let policy = Policy { max_down_time: Duration::from_secs(3), ..Policy::default() };
     desk.fleet = Fleet::new(node("a"), Policies { default: policy, ..Policies::default() });
     desk.handle(Event::Voters(vec![node("a"), node("b"), node("c")]));
@@ -227,7 +229,7 @@ fn a_resumed_failover_does_not_halt_before_everyone_was_asked() {
 #[test]
 fn a_failover_whose_candidate_restarted_ends_also_where_the_old_master_is_a_replica_and_not_dead() {
     let mut desk = Desk::new();
-    // The candidate was promoted by another leader, and is another process since.
+    // Another leader promoted the candidate, which has restarted since.
     let record = changed(desk.decided_elsewhere(), |saga| {
         saga.target_run_id = Some("gone".into());
     });
@@ -257,10 +259,10 @@ fn a_decision_that_the_voters_do_not_carry_any_more_is_undone() {
     assert_eq!((last.outcome, desk.promotions()), (Outcome::Undone, vec![]), "{last:?}");
     assert_eq!(desk.diagnosis(), "MasterUnreachableFromHere");
     desk.testify("b", 2, desk.now, Some(Death::Refusing));
-    assert_eq!((desk.epoch(), desk.promotions()), (2, vec![REPLICA]), "it is elected anew");
+    assert_eq!((desk.epoch(), desk.promotions()), (2, vec![REPLICA]), "it is elected again");
 }
 
-/// The record as another node has it, whose clock is hours ahead.
+/// The record as written by a node whose clock is hours ahead.
 fn of_another_clock(record: Record) -> Record {
     changed(record, |saga| {
         saga.history.leader = node("b");
@@ -268,7 +270,7 @@ fn of_another_clock(record: Record) -> Record {
     })
 }
 
-/// The record with something else in what is open.
+/// The record with `change` applied to the open saga.
 fn changed(mut record: Record, change: impl FnOnce(&mut Saga)) -> Record {
     let mut entry = GroupEntry::clone(record.entry(&group()).expect("it is guarded"));
     change(entry.saga.as_mut().expect("it is open"));

@@ -1,23 +1,24 @@
-//! Many masters that die at once: whatever is not about replacing them waits. The test plays the servers and the broker.
+//! Many masters die at once, and all work other than replacing them waits. The test simulates the
+//! servers and the broker.
 
 use super::desk::*;
 
 /// Each has a master at an odd port and its replica at the next one.
 const GROUPS: u16 = 40;
 const DYING: u16 = 30;
-/// A group of which nobody dies.
+/// A group in which no server dies.
 const WELL: u16 = GROUPS * 2 - 1;
 
 struct Site {
     fleet: Fleet,
     now: Time,
-    /// Who is whose replica; whoever is missing is dead.
+    /// The master of each server. A server that is not listed is dead.
     masters: BTreeMap<u16, Option<u16>>,
-    /// How often each was asked since the last time.
+    /// How often each server was probed since the last reset.
     asked: BTreeMap<u16, usize>,
     /// How often other nodes were asked about a group.
     questions: BTreeMap<GroupName, usize>,
-    /// How many failovers were recorded to be over.
+    /// How many failovers were recorded as complete.
     finished: usize,
 }
 
@@ -121,7 +122,7 @@ impl Site {
         self.now = end;
     }
 
-    /// The masters of so many groups die in the same moment.
+    /// Kills the masters of `groups` groups at the same moment.
     fn kill(&mut self, groups: u16) {
         let dying = || (0..groups).map(|group| group * 2 + 1);
         for port in dying() {
@@ -140,7 +141,7 @@ impl Site {
 }
 
 #[test]
-fn whoever_is_well_or_dead_is_asked_less_while_many_masters_are_replaced() {
+fn healthy_and_dead_servers_are_probed_less_while_many_masters_are_replaced() {
     let mut site = Site::new(true);
     assert_eq!(site.asked(WELL, 1000), 10);
     site.kill(DYING);
@@ -155,7 +156,7 @@ fn whoever_is_well_or_dead_is_asked_less_while_many_masters_are_replaced() {
     assert!(site.asked(WELL, 650) <= 2);
     site.pass(1000);
     assert_eq!(site.asked(WELL, 1000), 10, "it is over");
-    // A few are no rush, however often they come and go.
+    // A few failures do not count as a rush, however often they repeat.
     let mut site = Site::new(true);
     site.kill(3);
     for _ in 0..20 {

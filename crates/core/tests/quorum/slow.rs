@@ -1,14 +1,14 @@
-//! Nodes that are short of processor time: they stand still many times a second, and everything arrives late.
+//! Nodes that lack processor time: they are paused many times a second, and all events arrive late.
 
 use super::desk::*;
 
-/// What was told of the master being down.
+/// The number of notifications that the master is down.
 fn told_down(desk: &Desk) -> usize {
     let is_down = |notice: &&Notice| matches!(&notice.what, What::InstanceDown { addr: of } if *of == addr(MASTER));
     desk.notices.iter().filter(is_down).count()
 }
 
-/// The loop does not run for so long; then it runs until there is nothing left to do.
+/// Pauses the loop for `ms` milliseconds, and then runs it until it has no work left.
 fn stand_still(desk: &mut Desk, ms: u64) {
     desk.now = desk.now + Duration::from_millis(ms);
     desk.pass(2);
@@ -35,7 +35,7 @@ fn a_master_that_was_down_before_this_node_stood_still_has_to_refuse_once_more()
     let mut desk = Desk::new();
     desk.kill_master();
     desk.now = desk.now + Duration::from_secs(5);
-    // It came back meanwhile, and this node has not looked yet when the others agree.
+    // The master returned meanwhile, and this node has not probed it yet when the others agree.
     desk.servers.insert(MASTER, Server::Silent);
     desk.testify("b", 1, desk.now, Some(Death::Refusing));
     assert_eq!(
@@ -53,7 +53,7 @@ fn a_master_that_was_down_before_this_node_stood_still_has_to_refuse_once_more()
     assert_eq!((desk.promotions(), desk.diagnosis()), (vec![], "Healthy"));
 }
 
-/// A decision is committed when the votes for it are old, and nobody votes again.
+/// A decision is committed when its votes are already old, and no node votes again.
 fn decided_late() -> Desk {
     let mut desk = Desk::new();
     desk.slow = true;
@@ -96,7 +96,7 @@ fn a_slow_candidate_is_not_given_up_when_there_is_no_other_one() {
     desk.testify("b", 1, desk.now, Some(Death::Refusing));
     let (port, _, _, id) = desk.commands.pop().expect("a promotion");
     assert_eq!(port, REPLICA);
-    // It answers now and then, and not what became of the promotion.
+    // The candidate answers some probes, but not the promotion.
     for _ in 0..5 {
         desk.servers.insert(REPLICA, Server::Silent);
         desk.pass(600);
@@ -111,7 +111,8 @@ fn a_slow_candidate_is_not_given_up_when_there_is_no_other_one() {
     assert_eq!((view.master, view.epoch), (addr(REPLICA), 1), "{:?}", view.status);
 }
 
-/// The master dies, and the only candidate does not answer when it is to be promoted. Returns the seconds until each try.
+/// The master dies, and the only candidate does not answer its promotion. Returns the seconds until
+/// each attempt.
 fn fail_in_a_row(desk: &mut Desk, times: usize) -> Vec<u64> {
     desk.kill_master_alone();
     desk.servers.insert(REPLICA, replica(down()));
@@ -140,7 +141,7 @@ fn a_failover_that_changed_nothing_is_tried_again_soon_and_then_ever_later() {
     assert_eq!(fail_in_a_row(&mut desk, 8), [0, 1, 5, 10, 20, 40, 60, 60]);
     let reason = desk.view().history[0].reason.clone();
     assert!(reason.ends_with("it was not sent; next attempt in 60 s"), "{reason}");
-    // Its next death is another one.
+    // The delays start over at the master's next death.
     desk.servers.insert(MASTER, master(&[REPLICA]));
     desk.servers.insert(REPLICA, replica(up()));
     desk.pass(5_000);
@@ -148,7 +149,8 @@ fn a_failover_that_changed_nothing_is_tried_again_soon_and_then_ever_later() {
     assert_eq!(fail_in_a_row(&mut desk, 3), [0, 1, 5]);
 }
 
-/// A master that answers again is not replaced, unless what came back lacks its data: its replicas copy that within a second.
+/// A master that answers again is not replaced, unless it returned without its data. Its replicas
+/// would copy the empty data set within a second.
 #[test]
 fn a_decided_failover_goes_on_when_the_master_comes_back_without_its_data() {
     let mut desk = Desk::new();

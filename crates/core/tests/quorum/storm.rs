@@ -1,11 +1,12 @@
-//! A hundred masters die while nobody gets to run: every answer takes its time, and some take several times as long.
+//! A hundred masters die while all processes lack processor time. Every answer is slow, and some
+//! are several times slower.
 
 use super::desk::*;
 
 const GROUPS: u16 = 100;
-/// In which the masters die.
+/// The period in which the masters die.
 const DYING: Duration = Duration::from_millis(130);
-/// Nobody waits longer for the end of a command, or for another node.
+/// The timeout for a command, and for an answer from another node.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(250);
 const SIGHT_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -13,12 +14,12 @@ const SIGHT_TIMEOUT: Duration = Duration::from_millis(200);
 struct Storm {
     fleet: Fleet,
     now: Time,
-    /// What will have happened, in the order of its time.
+    /// The future events, sorted by time.
     events: BTreeMap<(Time, u64), Event>,
-    /// Tells apart those of one moment.
+    /// Orders the events that have the same time.
     number: u64,
     random: u64,
-    /// The usual longest time of an answer; one of twenty may take three times as long.
+    /// The usual maximum delay of an answer. One in twenty may take three times as long.
     lag: Duration,
     /// When a master dies, when its replica notices that, and when each of the other nodes does.
     died: BTreeMap<u16, Time>,
@@ -50,7 +51,7 @@ impl Storm {
         storm
     }
 
-    /// Up to so long, by xorshift (Marsaglia 2003).
+    /// A random duration of at most `most`, by xorshift (Marsaglia 2003).
     fn up_to(&mut self, most: Duration) -> Duration {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
@@ -86,7 +87,7 @@ impl Storm {
         }
     }
 
-    /// What a server says at a moment to what it was asked now.
+    /// A server's answer, at time `at`, to a probe that is sent now.
     fn probed(&self, port: u16, at: Time) -> Probed {
         let is_past = |of: &BTreeMap<u16, Time>| of.get(&port).is_some_and(|since| *since <= at);
         if is_past(&self.died) {
