@@ -4,20 +4,18 @@
 use std::time::Duration;
 
 use crate::bare;
-use crate::common::child::{Owned, cpu_time, memory_kb};
+use crate::common::child::Owned;
 use crate::common::{Daemon, now, temporary_dir, wait_until};
+use crate::cost::{Cost, measure};
 use crate::fake::{Fleet, raise_file_limit};
 use crate::idle_sentinel;
-use crate::scenario::{Bench, progress};
+use crate::scenario::Bench;
 use crate::table::{Row, Target};
 
 /// Two connections for each: more do not fit below the limit of descriptors where this usually runs.
 pub(crate) const SIZES: [usize; 4] = [100, 1000, 5000, 9000];
 pub(crate) const INTERVAL: Duration = Duration::from_millis(1000);
-const WINDOW: Duration = Duration::from_secs(5);
 const START_LIMIT: Duration = Duration::from_secs(120);
-/// What happens only in the beginning is over by then.
-const WARM_UP: Duration = Duration::from_secs(5);
 
 pub(crate) fn sizes(bench: &Bench) -> &'static [usize] {
     if bench.quick { &SIZES[..2] } else { &SIZES }
@@ -63,35 +61,6 @@ pub(crate) fn wait_until_all_are_healthy(daemon: &Daemon, groups: usize) {
         let all = health["groups"] == groups && health["problems"] == serde_json::json!([]);
         all.then_some(())
     });
-}
-
-/// Processor time of a process in some windows: percent of a core, and microseconds for each probe.
-#[derive(Default)]
-pub(crate) struct Cost {
-    pub(crate) percent: Vec<f64>,
-    pub(crate) per_probe_us: Vec<f64>,
-    pub(crate) memory_mb: Vec<f64>,
-}
-
-pub(crate) fn measure(bench: &Bench, what: &str, pid: u32, fleet: &Fleet) -> Cost {
-    std::thread::sleep(WARM_UP);
-    let mut cost = Cost { percent: Vec::new(), per_probe_us: Vec::new(), memory_mb: Vec::new() };
-    for run in 0..if bench.quick { 1 } else { 5 } {
-        let (before, from, probes) = (cpu_time(pid), now(), fleet.probes());
-        std::thread::sleep(WINDOW);
-        let used = (cpu_time(pid) - before).as_secs_f64();
-        let probes = u32::try_from(fleet.probes() - probes).expect("a few thousand a second");
-        cost.percent.push(100.0 * used / from.elapsed().as_secs_f64());
-        cost.per_probe_us.push(1e6 * used / f64::from(probes.max(1)));
-        let (resident_kb, _) = memory_kb(pid);
-        cost.memory_mb.push(f64::from(u32::try_from(resident_kb).expect("it fits")) / 1024.0);
-        progress(
-            &format!("{} idle groups, {what}, % of a core", fleet.groups()),
-            run,
-            cost.percent[run],
-        );
-    }
-    cost
 }
 
 fn median(values: &[f64]) -> f64 {

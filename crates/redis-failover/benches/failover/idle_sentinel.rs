@@ -8,8 +8,8 @@ use redis::Connection;
 use crate::common::child::{Owned, command};
 use crate::common::ports::Port;
 use crate::common::{Group, ServerKind, Writer, now, temporary_dir, wait_until};
+use crate::cost::{Cost, measure};
 use crate::fake::Fleet;
-use crate::idle::{Cost, measure};
 use crate::scenario::{Bench, ms, progress};
 
 /// As many as it comes to know in minutes.

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use crate::common::{Cluster, Daemon, Group, Writer, now, temporary_dir, wait_until};
+use crate::cost::measure;
 use crate::fake::{Fleet, raise_file_limit};
-use crate::idle::{INTERVAL, Watching, measure, sizes, wait_until_all_are_healthy, write_config};
+use crate::idle::{INTERVAL, Watching, sizes, wait_until_all_are_healthy, write_config};
 use crate::idle_sentinel;
 use crate::monitor::NODES;
 use crate::scenario::{Bench, RECOVERY_LIMIT, SETTLE, ms, progress};

@@ -18,6 +18,7 @@ mod bare;
 mod cluster;
 #[path = "../../tests/common/mod.rs"]
 mod common;
+mod cost;
 mod emptied;
 mod fake;
 mod faults;
