@@ -5,9 +5,10 @@ use std::time::Instant;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Acknowledged,
-    /// The server, or the lack of one, said no: `-READONLY …`, or a refused connection. Not done.
+    /// The write was not executed: the reply was an error such as `-READONLY …`, or the connection
+    /// was refused.
     Refused(String),
-    /// No answer: done, not done, or still to be done.
+    /// There was no answer. The write may have been executed, or may still be.
     Unknown(String),
 }
 

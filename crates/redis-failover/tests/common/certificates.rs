@@ -1,4 +1,4 @@
-//! An authority of a test's own, with certificates for its servers and its nodes.
+//! A certificate authority for one test, with certificates for its servers and nodes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ impl Authority {
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new(Vec::new()).expect("no names");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        // A certificate with the name of its issuer would be taken for one that signed itself.
+        // A certificate with the same name as its issuer would be treated as self-signed.
         params.distinguished_name.push(DnType::CommonName, "authority");
         let own = params.self_signed(&key).expect("a certificate");
         fs::write(dir.path().join("ca.pem"), own.pem()).expect("the directory is ours");
@@ -53,7 +53,7 @@ impl Authority {
     }
 }
 
-/// For flags and settings.
+/// The path as text, for flags and settings.
 pub fn text(path: &Path) -> &str {
     path.to_str().expect("it is UTF-8")
 }

@@ -1,4 +1,4 @@
-//! Children that end with the value that owns them, and with this process at the latest.
+//! Child processes that end when their owner is dropped, or at the latest with this process.
 
 use std::ffi::OsStr;
 use std::io;
@@ -41,8 +41,8 @@ impl Owned {
         self.status
     }
 
-    /// Sends a signal and gives the moment just before. A process that has ended gets none: its
-    /// number may be another's.
+    /// Sends a signal, and returns the time just before. An exited process gets none, because its
+    /// pid may have been reused.
     pub fn signal(&mut self, signal: Signal) -> Instant {
         let sent_at = now();
         if self.ended().is_none() {
@@ -51,14 +51,16 @@ impl Owned {
         sent_at
     }
 
-    /// `kill -9`: gives the moment just before, and returns when the process is gone.
+    /// Sends `kill -9` and waits until the process is gone. Returns the time just before the
+    /// signal.
     pub fn kill9(&mut self) -> Instant {
         let killed_at = self.signal(Signal::KILL);
         self.wait(SIGNAL_LIMIT);
         killed_at
     }
 
-    /// SIGSTOP: gives the moment just before, and returns when every thread has stopped.
+    /// Sends SIGSTOP and waits until every thread has stopped. Returns the time just before the
+    /// signal.
     pub fn stop(&mut self) -> Instant {
         let stopped_at = self.signal(Signal::STOP);
         let pid = self.pid();
@@ -68,12 +70,12 @@ impl Owned {
         stopped_at
     }
 
-    /// Whether it is stopped right now, by whomever.
+    /// Whether the process is currently stopped, for any reason.
     pub fn is_stopped(&self) -> bool {
         state_of(self.pid()) == Some('T')
     }
 
-    /// SIGCONT: gives the moment just before.
+    /// Sends SIGCONT. Returns the time just before the signal.
     pub fn cont(&mut self) -> Instant {
         self.signal(Signal::CONT)
     }
@@ -84,8 +86,8 @@ impl Owned {
     }
 }
 
-/// `kill -9` of all of them, in this order, before any of their ends is waited for. Gives the moment
-/// just before the first signal, and the one at which all were gone.
+/// Sends `kill -9` to all processes in order, and then waits for them. Returns the time just before
+/// the first signal, and the time when all were gone.
 pub fn kill9_together(processes: &mut [&mut Owned]) -> (Instant, Instant) {
     let killed_at = now();
     for process in processes.iter_mut() {
@@ -100,20 +102,21 @@ pub fn kill9_together(processes: &mut [&mut Owned]) -> (Instant, Instant) {
 impl Drop for Owned {
     fn drop(&mut self) {
         if self.status.is_none() {
-            // An error only says that it has ended meanwhile; a panic here would hide the first.
+            // An error only means that the process has already exited. A panic here would hide an
+            // earlier one.
             let _ = self.child.kill();
             let _ = self.child.wait();
         }
     }
 }
 
-/// A command whose process the kernel kills when this process dies, where `setpriv` (of
-/// util-linux, on every Debian) is there to ask for it.
+/// A command whose process the kernel kills when this process dies. That needs `setpriv` from
+/// util-linux, which every Debian has.
 pub fn command(program: impl AsRef<OsStr>) -> Command {
     wrapped(program, &[])
 }
 
-/// The same, as the user `nobody`: what root may not write can only be shown by somebody else.
+/// The same, as the user `nobody`, because root ignores write permissions.
 pub fn command_as_nobody(program: impl AsRef<OsStr>) -> Command {
     assert!(has_setpriv(), "setpriv (util-linux) is needed to drop root's rights");
     wrapped(program, &["--reuid", "65534", "--regid", "65534", "--clear-groups"])
@@ -133,9 +136,9 @@ fn has_setpriv() -> bool {
     *FOUND.get_or_init(|| Command::new("setpriv").arg("--version").output().is_ok())
 }
 
-/// Starts the process from one thread that lives as long as this process: the kernel's
-/// parent-death signal comes when the *thread* that started the child ends, and a test's threads
-/// end earlier than the servers that they may have handed on.
+/// Starts the process from a thread that lives as long as this process. The kernel sends the
+/// parent-death signal when the *thread* that started the child ends, and a test's threads may end
+/// before the servers that they started.
 fn spawn(command: Command) -> io::Result<Child> {
     type Job = (Command, mpsc::Sender<io::Result<Child>>);
     static STARTER: OnceLock<mpsc::Sender<Job>> = OnceLock::new();

@@ -1,7 +1,7 @@
 //! Several nodes of the program that guard together, as a user starts them.
 //!
-//! A node is named by its number, from 0. Its addresses and its data directory stay the same over
-//! all its starts. `leader` in the answers of the program is a node's id: its `raft_addr`.
+//! Nodes are numbered from 0. A node keeps its addresses and its data directory across restarts.
+//! `leader` in the program's answers is a node's id, which is its `raft_addr`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -18,11 +18,11 @@ use super::slow::SlowNames;
 use super::store::{Agree, Store};
 use super::{PATIENCE, now, wait_until};
 
-/// Clusters that may lose a port to a stranger before the rig gives up.
+/// How often the rig tries to start a cluster when another process takes one of its ports.
 const START_ATTEMPTS: usize = 5;
 /// Leaders that may be killed before the wanted node leads.
 const LEADERS_KILLED_MAX: usize = 20;
-/// A node that does not answer within this is stopped, or does not count.
+/// A node that does not answer within this time is treated as stopped.
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 pub const FAULT: &str = "REDIS_FAILOVER_FAULT";
 
@@ -30,18 +30,18 @@ pub const FAULT: &str = "REDIS_FAILOVER_FAULT";
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
-    /// Of every node: `-name=value`, of which the last of a name holds.
+    /// The arguments of every node, as `-name=value`. The last one of each name applies.
     args: Vec<String>,
     binary: PathBuf,
     agree: Agree,
 }
 
-/// The address in a node's id. A node that was taken in again without its data has a mark behind it.
+/// The address in a node's id. The id of a node that rejoined without its data has a suffix.
 pub fn addr_of(id: &str) -> &str {
     id.split('~').next().unwrap_or(id)
 }
 
-/// Whether a member of `/v1/cluster` votes, and the node that shows it reaches it.
+/// Whether a member in `/v1/cluster` is a voter, and the reporting node reaches it.
 pub fn is_reached_voter(member: &Value) -> bool {
     (member["role"] == "follower" || member["role"] == "leader") && member["reachable"] == true
 }
@@ -52,7 +52,7 @@ impl Cluster {
         Self::of((0..nodes).map(|_| Node::on_loopback()).collect())
     }
 
-    /// Nodes on loopback that agree like this, through a store that other tests use as well.
+    /// Nodes on loopback that use the broker `agree`, with a store that other tests share.
     pub fn plan_by(agree: Agree, nodes: usize) -> Self {
         match agree {
             Agree::Raft => Self::plan(nodes),
@@ -65,7 +65,7 @@ impl Cluster {
         Self::plan(nodes).through(store.agree(), &store.addrs())
     }
 
-    /// A node on each host, which reach the servers of a store like this.
+    /// One node on each host. The nodes reach the store's servers at `addrs`.
     pub fn plan_on_through(hosts: &[Host], agree: Agree, addrs: &str) -> Self {
         Self::plan_on(hosts).through(agree, addrs)
     }
@@ -91,7 +91,7 @@ impl Cluster {
         self
     }
 
-    /// How its nodes agree.
+    /// The broker of the cluster.
     pub fn agree(&self) -> Agree {
         self.agree
     }
@@ -118,12 +118,12 @@ impl Cluster {
         self
     }
 
-    /// Nodes that start from now on are of this build.
+    /// Nodes that start from now on use this build.
     pub fn set_binary(&mut self, binary: &Path) {
         binary.clone_into(&mut self.binary);
     }
 
-    /// An argument of every node from its next start on: `-name=value`.
+    /// Sets an argument (`-name=value`) for every node, from its next start on.
     pub fn set(mut self, arg: &str) -> Self {
         self.args.push(arg.to_owned());
         self
@@ -139,7 +139,7 @@ impl Cluster {
         self.nodes[node].args.push(arg.to_owned());
     }
 
-    /// Takes an argument back, from the next starts on: of all nodes and of each.
+    /// Removes an argument from all nodes, from their next start on.
     pub fn unset(&mut self, name: &str) {
         let keeps = |arg: &String| name_of(arg) != name;
         self.args.retain(keeps);
@@ -157,8 +157,9 @@ impl Cluster {
         self.nodes[node].env.remove(FAULT);
     }
 
-    /// The node's data directory is a disk of this size from its next start on, which ends with it.
-    /// `None`, said loudly, where this user cannot mount one. Fill it through [`Self::inside`].
+    /// Makes the node's data directory a disk of this size from its next start on. The disk
+    /// disappears when the node ends. Fill it through [`Self::inside`]. Prints a warning and
+    /// returns `None` if this user cannot mount a disk.
     pub fn set_disk(&mut self, node: usize, megabytes: u32) -> Option<()> {
         super::node::can_mount()?;
         self.nodes[node].disk_mb = Some(megabytes);
@@ -180,7 +181,8 @@ impl Cluster {
         root.join(data.strip_prefix("/").expect("it is an absolute path"))
     }
 
-    /// A node on loopback that the others do not know yet: it is told of them, and not of itself.
+    /// Adds a node on loopback that the others do not know yet. Its list names the other nodes, but
+    /// not itself.
     pub fn add_node(&mut self) -> usize {
         let others = self.addresses();
         let number = self.nodes.len();
@@ -190,7 +192,7 @@ impl Cluster {
         number
     }
 
-    /// From now on the node counts, or does not, when a majority is asked for.
+    /// Sets whether the node counts towards a majority.
     pub fn set_member(&mut self, node: usize, is_member: bool) {
         self.nodes[node].is_member = is_member;
     }
@@ -230,7 +232,8 @@ impl Cluster {
         panic!("{START_ATTEMPTS} clusters lost a port to other programs");
     }
 
-    /// A node of Raft that starts after the first election is added as a new member. Until then no other node can be spared.
+    /// A Raft node that starts after the first election is added as a new member. Until then, no
+    /// other node may fail.
     #[track_caller]
     fn wait_until_all_vote(&self) {
         if self.agree != Agree::Raft {
@@ -242,7 +245,8 @@ impl Cluster {
         });
     }
 
-    /// With a store whoever comes first leads: that is the first node, and the others come when it does.
+    /// With a store, the first node to register leads. Node 0 starts first, and the others start
+    /// once it leads.
     fn try_start_in_turn(&mut self, node: usize) -> Result<(), Ended> {
         self.try_start(node)?;
         if self.agree != Agree::Raft && node == 0 {
@@ -260,7 +264,7 @@ impl Cluster {
             if self.try_start(node).is_ok() {
                 return;
             }
-            // The port of a node that was killed may be held by what is left of its connections.
+            // The remaining connections of a killed node may still hold its port.
             std::thread::sleep(Duration::from_millis(50));
         }
         panic!("node {node} lost its port to another program");
@@ -284,7 +288,7 @@ impl Cluster {
         }
     }
 
-    /// Runs a node that is expected to end by itself: for what it must refuse.
+    /// Runs a node that is expected to exit by itself, to test what it must refuse.
     #[track_caller]
     pub fn run_to_end(&self, node: usize) -> Ended {
         assert!(self.nodes[node].running.is_none(), "node {node} runs");
@@ -295,7 +299,8 @@ impl Cluster {
         self.nodes[node].launch(&self.binary, &self.args, (self.agree, &self.addresses()), start)
     }
 
-    /// A cluster that lost a port begins anew: each node's list names all.
+    /// A cluster that lost a port starts over on new ports, because each node's list names all
+    /// nodes.
     fn move_to_other_ports(&mut self) {
         for node in &mut self.nodes {
             assert!(node.host.is_none(), "the ports of a host are its own");
@@ -332,7 +337,7 @@ impl Cluster {
         (0..self.nodes.len()).filter(answers).collect()
     }
 
-    /// `kill -9`; gives the moment.
+    /// Sends `kill -9`, and returns the time.
     #[track_caller]
     pub fn kill9(&mut self, node: usize) -> Instant {
         let killed_at = self.node_mut(node).kill9();
@@ -340,7 +345,7 @@ impl Cluster {
         killed_at
     }
 
-    /// SIGTERM; gives the exit status.
+    /// Sends SIGTERM, and returns the exit status.
     #[track_caller]
     pub fn stop(&mut self, node: usize) -> ExitStatus {
         let status = self.node_mut(node).stop();
@@ -356,12 +361,12 @@ impl Cluster {
         status
     }
 
-    /// The processes of all nodes that run, for faults that strike several at once.
+    /// The processes of all running nodes, for faults that affect several at once.
     pub fn processes(&mut self) -> Vec<&mut Owned> {
         self.nodes.iter_mut().filter_map(|node| Some(node.running.as_mut()?.process())).collect()
     }
 
-    /// Takes note of an end that the test brought about itself.
+    /// Records that the test itself ended a node.
     #[track_caller]
     pub fn bury(&mut self, node: usize) {
         let this = &mut self.nodes[node];
@@ -370,7 +375,7 @@ impl Cluster {
         this.is_frozen = false;
     }
 
-    /// SIGSTOP; gives the moment.
+    /// Sends SIGSTOP, and returns the time.
     #[track_caller]
     pub fn freeze(&mut self, node: usize) -> Instant {
         let frozen_at = self.node_mut(node).freeze();
@@ -387,14 +392,14 @@ impl Cluster {
         self.nodes[node].is_frozen = true;
     }
 
-    /// SIGCONT; gives the moment.
+    /// Sends SIGCONT, and returns the time.
     #[track_caller]
     pub fn thaw(&mut self, node: usize) -> Instant {
         self.nodes[node].is_frozen = false;
         self.node_mut(node).thaw()
     }
 
-    /// Whom this node names as the leader.
+    /// The leader that this node reports.
     pub fn named_by(&self, node: usize) -> Option<usize> {
         let answer = self.node(node).ask("/v1/health", ANSWER_LIMIT)?;
         self.number_of(answer.json["leader"].as_str()?)
@@ -434,8 +439,8 @@ impl Cluster {
         self.answering().into_iter().find(|node| *node != leader).expect("there are several")
     }
 
-    /// Kills whoever leads, and starts it again, until this node leads. Now and then the node itself
-    /// is started again first: how long it waits to stand for election is drawn once, at its start.
+    /// Kills and restarts the current leader until the wanted node leads. Sometimes the wanted node
+    /// is restarted first, because it draws its election timeout only once, at startup.
     #[track_caller]
     pub fn make_leader(&mut self, wanted: usize) {
         for attempt in 1..=LEADERS_KILLED_MAX {
@@ -482,14 +487,14 @@ impl Cluster {
         }
     }
 
-    /// Waits until the newest failover has ended on every node that answers, and gives its entry of
-    /// history, which is the same everywhere.
+    /// Waits until the newest failover has ended on every node that answers. Returns its history
+    /// entry, which is the same on all nodes.
     #[track_caller]
     pub fn wait_for_failover(&self, name: &str) -> Value {
         self.wait_for_failovers(name, 1)
     }
 
-    /// The same when it is to be the `count`th one.
+    /// The same for failover number `count`.
     #[track_caller]
     pub fn wait_for_failovers(&self, name: &str, count: usize) -> Value {
         let newest = |node: usize| {

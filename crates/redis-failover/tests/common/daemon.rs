@@ -30,7 +30,7 @@ pub struct Daemon {
     dir: tempfile::TempDir,
 }
 
-/// What [`Daemon::run`] saw of a program that ended by itself.
+/// The result of a program that exited by itself; see [`Daemon::run`].
 #[derive(Debug)]
 pub struct Ended {
     pub status: ExitStatus,
@@ -57,7 +57,7 @@ impl Daemon {
         Self::start_with(&Self::binary(), args, &[])
     }
 
-    /// The same with a program and environment variables of one's own.
+    /// The same with a custom binary and environment variables.
     #[track_caller]
     pub fn start_with(binary: &Path, args: &[&str], env: &[(&str, &str)]) -> Self {
         match Self::try_start(&Launch { binary, env, ..Launch::of(args) }) {
@@ -66,7 +66,7 @@ impl Daemon {
         }
     }
 
-    /// Returns when it listens, or what it said when it ended instead.
+    /// Returns when the program listens, or returns its output if it exited instead.
     #[track_caller]
     pub fn try_start(launch: &Launch<'_>) -> Result<Self, Ended> {
         let (mut process, dir) = launch.start_listening();
@@ -96,7 +96,7 @@ impl Daemon {
         Self::run_to_end(&Launch { env, ..Launch::of(args) })
     }
 
-    /// The same with everything else of a start.
+    /// The same with all launch options.
     #[track_caller]
     pub fn run_to_end(launch: &Launch<'_>) -> Ended {
         let (mut process, _dir) = launch.start();
@@ -178,8 +178,8 @@ impl Daemon {
         (response.status == 200).then(|| response.json["group"].clone())
     }
 
-    /// Polls the group until `holds`, and gives the view in which it did. `group` is its name or
-    /// its current master's address.
+    /// Polls the group until `holds` is true, and returns that view. `group` is its name or its
+    /// current master's address.
     #[track_caller]
     pub fn wait_for(
         &self,
@@ -227,7 +227,7 @@ impl Daemon {
         response.json["history"].as_array().expect("the history is a list").clone()
     }
 
-    /// SIGTERM, as systemd sends it; gives the exit status.
+    /// Sends SIGTERM, as systemd does, and returns the exit status.
     #[track_caller]
     pub fn stop(&mut self) -> ExitStatus {
         self.end_by(Signal::TERM)
@@ -242,14 +242,14 @@ impl Daemon {
         status
     }
 
-    /// `kill -9`; gives the moment.
+    /// Sends `kill -9`, and returns the time.
     pub fn kill9(&mut self) -> Instant {
         let killed_at = self.process.kill9();
         self.finish_log();
         killed_at
     }
 
-    /// The process, for faults that strike several at once.
+    /// The process, for faults that affect several at once.
     pub fn process(&mut self) -> &mut Owned {
         &mut self.process
     }
@@ -262,17 +262,17 @@ impl Daemon {
         status
     }
 
-    /// SIGSTOP; gives the moment.
+    /// Sends SIGSTOP, and returns the time.
     pub fn freeze(&mut self) -> Instant {
         self.process.stop()
     }
 
-    /// SIGCONT; gives the moment.
+    /// Sends SIGCONT, and returns the time.
     pub fn thaw(&mut self) -> Instant {
         self.process.cont()
     }
 
-    /// Its end, if it has ended by itself (a fault point, an error).
+    /// The exit status, if the program has exited by itself at a fault point or after an error.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.process.ended()
     }
@@ -309,9 +309,9 @@ pub struct Launch<'a> {
     pub binary: &'a Path,
     pub args: &'a [&'a str],
     pub env: &'a [(&'a str, &'a str)],
-    /// On this host of a network; otherwise beside this process.
+    /// The host to run on; `None` means the host of this process.
     pub host: Option<&'a Host>,
-    /// As a user without rights, if this one has any.
+    /// Run as an unprivileged user, if the current user is privileged.
     pub as_nobody: bool,
 }
 
@@ -340,7 +340,7 @@ impl<'a> Launch<'a> {
             }
             None => child::command(self.binary),
         };
-        // The settings of whoever runs the tests are not the test's.
+        // Do not inherit settings from the environment of the user who runs the tests.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("REDIS_FAILOVER_") {
                 command.env_remove(name);
@@ -352,7 +352,7 @@ impl<'a> Launch<'a> {
     }
 }
 
-/// Copies stderr line by line, and stdout beside it, so that no full pipe ever stops the program.
+/// Copies stderr and stdout line by line, so that a full pipe never blocks the program.
 fn collect_log(process: &mut Owned, log: &Arc<Mutex<String>>) -> JoinHandle<()> {
     collect(process.child().stdout.take().expect("it is piped"), log);
     collect(process.child().stderr.take().expect("it is piped"), log)
@@ -383,7 +383,7 @@ fn listening_addr(log: &str) -> Option<SocketAddr> {
     })
 }
 
-/// A panicking holder leaves text that is still worth reading.
+/// The text is still useful after a thread panicked with the lock.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,5 +1,5 @@
-//! A dashboard of codis that stands in for the real one: it has one group, and promotes by putting its servers in another
-//! order, with the refusals of the real one.
+//! A stand-in for the codis dashboard. It has one group, promotes by reordering its servers, and
+//! refuses the same requests as the real one.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::json;
 
-/// What the real one wants to see for this product, as it was recorded.
+/// The values that the real dashboard expects for this product, from a recording.
 pub const PRODUCT: &str = "codis-demo";
 const XAUTH: &str = "95b62887719520f17e312eaa76d28f2b";
 
@@ -23,9 +23,9 @@ struct State {
     gid: u32,
     /// The master first.
     servers: Vec<String>,
-    /// Why it refuses to promote anybody.
+    /// The reason with which it refuses every promotion.
     refuses: Option<String>,
-    /// Method and path of everything that was asked.
+    /// The method and path of every request.
     requests: Vec<String>,
 }
 
@@ -45,7 +45,7 @@ impl Dashboard {
         Self { addr, state }
     }
 
-    /// The flags of a program that tells it of these groups.
+    /// The flags that make the program notify this dashboard about these groups.
     pub fn flags(&self, groups: &str) -> Vec<String> {
         vec![
             format!("-codis_dashboard={}", self.addr),
@@ -62,7 +62,7 @@ impl Dashboard {
         self.lock().servers.push(addr.to_owned());
     }
 
-    /// From now on it refuses to promote, for this reason, or does it.
+    /// Sets the reason for refusing promotions; `None` allows them.
     pub fn refuse(&self, why: Option<&str>) {
         self.lock().refuses = why.map(str::to_owned);
     }

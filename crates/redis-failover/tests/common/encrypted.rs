@@ -6,14 +6,14 @@ use super::ports::Port;
 use super::server::{Options, Server, ServerKind};
 use super::{PATIENCE, wait_until};
 
-/// Each server keeps a plain port, which the rig alone uses.
+/// Each server also has a plain port, which only the rig uses.
 pub struct Encrypted {
     pub group: Group,
     ports: Vec<Port>,
 }
 
 impl Encrypted {
-    /// `name` is what the certificate of all servers is for.
+    /// `name` is the name in the certificate of all servers.
     pub fn start(kind: ServerKind, authority: &Authority, name: &str, replicas: usize) -> Self {
         let (cert, key) = authority.sign(name);
         let ports: Vec<Port> = (0..=replicas).map(|_| Port::take()).collect();
@@ -37,7 +37,7 @@ impl Encrypted {
         Self { group: Group { master, replicas }, ports }
     }
 
-    /// Where each server speaks TLS, the first master first.
+    /// The TLS address of each server, starting with the initial master.
     pub fn addrs(&self) -> Vec<String> {
         self.ports.iter().map(|port| format!("127.0.0.1:{}", port.number())).collect()
     }

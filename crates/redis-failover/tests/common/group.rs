@@ -3,7 +3,7 @@
 use super::server::{Options, Server, ServerKind};
 use super::{PATIENCE, wait_until};
 
-/// A master and its replicas, in step.
+/// A master and its replicas, in sync.
 #[derive(Debug)]
 pub struct Group {
     pub master: Server,
@@ -11,8 +11,8 @@ pub struct Group {
 }
 
 impl Group {
-    /// Returns when every link is up and every offset is equal and above 0. A replica whose link
-    /// has just come up can still be at offset 0, and a failover then measures luck.
+    /// Returns when every link is up, and all offsets are equal and above 0. A replica whose link
+    /// has just come up can still be at offset 0, which would make the result of a failover random.
     pub fn start(kind: ServerKind, replicas: usize) -> Self {
         Self::start_with(kind, replicas, &Options::new())
     }
@@ -61,7 +61,8 @@ impl Group {
         self.servers_mut().find(|s| s.addr() == addr).expect("the address is of this group")
     }
 
-    /// Writes something, because a group that starts anew counts from 0, and waits until all have it.
+    /// Writes a key and waits until all servers have it, because a restarted group counts from
+    /// offset 0.
     #[track_caller]
     pub fn bring_in_step(&self) {
         self.master.cmd(&["SET", "rig:ready", "1"]);
@@ -76,7 +77,8 @@ impl Group {
         }
     }
 
-    /// Waits until the offsets of all servers are equal and above 0; a master alone counts nothing.
+    /// Waits until the offsets of all servers are equal and above 0. A master without replicas does
+    /// not advance its offset.
     #[track_caller]
     pub fn wait_in_step(&self) {
         if self.replicas.is_empty() {

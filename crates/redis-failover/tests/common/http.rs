@@ -1,4 +1,4 @@
-//! An HTTP/1.1 client of the size that the tests need: one kept connection, deadlines, no magic.
+//! A minimal HTTP/1.1 client for the tests, with one persistent connection and deadlines.
 
 use std::io::{self, BufRead, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -16,7 +16,7 @@ pub struct Response {
     /// Names in lower case.
     pub headers: Vec<(String, String)>,
     pub body: String,
-    /// The body as JSON, `null` when it is none.
+    /// The body as JSON, or `null` if it is not JSON.
     pub json: Value,
 }
 
@@ -52,15 +52,16 @@ impl Client {
     pub fn request(&mut self, method: &str, path: &str, body: &str) -> io::Result<Response> {
         let kept = self.connection.is_some();
         match self.attempt(method, path, body) {
-            // A server may close an idle connection at any time: that is no answer.
+            // A server may close an idle connection at any time, so retry.
             Err(_) if kept && method == "GET" => self.attempt(method, path, body),
             answer => answer,
         }
     }
 
     fn attempt(&mut self, method: &str, path: &str, body: &str) -> io::Result<Response> {
-        // Taken, and put back only after a whole answer: a half-read connection is not used again.
-        // A change gets a fresh one: it must not be lost to a connection that was just closed.
+        // The connection is put back only after a complete response, so a half-read one is never
+        // reused. A request that changes something uses a new connection, because the kept one may
+        // just have been closed.
         let kept = self.connection.take().filter(|_| method == "GET");
         let mut connection = kept.map_or_else(|| self.connect(), Ok)?;
         let kind = if body.starts_with(['{', '[']) {
@@ -92,7 +93,7 @@ impl Client {
     }
 }
 
-/// The events of an answer without an end, with their data. A silence of `limit` is a failure.
+/// The events of a streaming response, with their data. Fails after a silence of `limit`.
 pub fn events(
     addr: SocketAddr,
     path: &str,

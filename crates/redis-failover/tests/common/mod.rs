@@ -1,26 +1,27 @@
-//! The rig of the integration tests and of the benchmark: real servers, the real program, and the
-//! witnesses that measure what happens between them.
+//! The rig for the integration tests and the benchmark: real servers, the real program, and
+//! observers that measure what happens between them.
 //!
 //! - [`server`]: one Redis or Valkey server, or [`ledisdb`]'s stand-in; [`group`]: a master and its replicas;
 //! - [`store`]: the etcd and ZooKeeper through which nodes agree;
-//! - [`wire`]: a way to it that can be cut;
+//! - [`wire`]: a connection to a store that can be cut;
 //! - [`netns`]: hosts of a network that can be cut off from each other, to start them on;
 //! - [`cluster`]: several nodes of the program that guard together, [`node`] one of them;
 //! - [`daemon`]: the program itself, and a small HTTP client for it in [`http`];
 //! - [`writer`]: a [`Writer`] that writes to every server each millisecond, with one [`pen`] for each; [`witness`]: [`Told`],
 //!   which asks `GET /master` each millisecond;
-//! - [`scenario`]: what most scenarios begin with, wait for and assert;
+//! - [`scenario`]: common setup, waits and assertions;
 //! - [`together`]: the same for a cluster;
-//! - [`script`]: scripts that write down how they were run;
+//! - [`script`]: scripts that record how they were run;
 //! - [`certificates`] and [`secure`]: an authority, and clients that speak TLS; [`encrypted`]: a group that does;
-//! - [`slow`]: servers and name servers that nobody should wait for;
-//! - [`webhook`]: a service that is told, and answers as it is told to;
-//! - [`xcodis`] and [`dashboard`]: what stands in for the proxies of xcodis and for codis;
+//! - [`slow`]: servers that never answer, and slow name servers;
+//! - [`webhook`]: a webhook receiver with configurable answers;
+//! - [`xcodis`] and [`dashboard`]: stand-ins for the proxies of xcodis and for codis;
 //! - [`ports`] and [`child`]: free ports, and children that never outlive the test;
 //! - [`turn`]: which tests run side by side.
 //!
-//! Everything waits by asking, with a bound; nothing sleeps and hopes. Each child is ended by the
-//! value that owns it, also when the test panics, and by the kernel when the test itself is killed.
+//! Every wait polls a condition with a time limit, instead of sleeping for a fixed time. Each child
+//! process is killed when its owner is dropped, even if the test panics. If the test itself is
+//! killed, the kernel kills the children.
 
 #![allow(
     dead_code,
@@ -74,7 +75,7 @@ pub use writer::Writer;
 /// How long the rig waits for something that takes milliseconds on an idle machine.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The names of temporary directories begin so, and go on with whose they are.
+/// The prefix of temporary directories. The rest of the name identifies the owning process.
 const DIR_PREFIX: &str = "redis-failover-test-of-";
 
 /// The one clock of the rig.
@@ -83,8 +84,8 @@ pub fn now() -> Instant {
     Instant::now()
 }
 
-/// Asks until `ask` gives a value, and panics with `what` when it takes too long. It asks every 2 ms at first, and ever less
-/// often up to every 20 ms: answering takes the processor from those that are waited for.
+/// Polls until `ask` returns a value, and panics with `what` after the limit. The interval grows
+/// from 2 ms to 20 ms, because polling takes processor time from the processes that it waits for.
 #[track_caller]
 pub fn wait_until<T>(what: &str, limit: Duration, mut ask: impl FnMut() -> Option<T>) -> T {
     let started_at = now();
@@ -100,18 +101,19 @@ pub fn wait_until<T>(what: &str, limit: Duration, mut ask: impl FnMut() -> Optio
     }
 }
 
-/// Room that all tests together never fill.
+/// More space than all tests together use.
 const ROOM_BYTES: u64 = 4 << 30;
 
 static DIRECTORIES: OnceLock<PathBuf> = OnceLock::new();
 
-/// Has all directories made on the disk, which benchmarks measure too. To be called before anything else.
+/// Creates all directories on the disk, which benchmarks also measure. Call this before anything
+/// else.
 pub fn keep_on_disk() {
     DIRECTORIES.set(std::env::temp_dir()).expect("no directory was made yet");
 }
 
-/// Where directories are made: in memory where there is room. Nodes and brokers wait until each decision is on the disk, and a
-/// busy one would take longer than all the rest of a test.
+/// Where directories are created: in memory, if there is enough space. Nodes and brokers wait until
+/// each decision is on the disk, and a busy disk would dominate the time of a test.
 fn directories() -> &'static Path {
     DIRECTORIES.get_or_init(|| {
         let memory = Path::new("/dev/shm");
@@ -124,8 +126,8 @@ fn directories() -> &'static Path {
     })
 }
 
-/// A directory that goes with the value. What is left of processes that were killed, or that shared a directory among all
-/// their tests, goes with the next process that asks for one.
+/// A directory that is removed when the value is dropped. This also removes the directories that
+/// earlier processes left, because they were killed or shared one among all their tests.
 pub fn temporary_dir() -> tempfile::TempDir {
     static REAPED: Once = Once::new();
     REAPED.call_once(reap_directories);
@@ -134,7 +136,8 @@ pub fn temporary_dir() -> tempfile::TempDir {
     dir.expect("the temporary directory is writable")
 }
 
-/// Removes the directories whose names tell of a process that is no more. Several may do so at once.
+/// Removes the directories of processes that no longer exist. Several processes may do this at
+/// once.
 fn reap_directories() {
     let entries = std::fs::read_dir(directories()).expect("the directory is there");
     for entry in entries.filter_map(Result::ok) {

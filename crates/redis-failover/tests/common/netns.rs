@@ -1,15 +1,15 @@
 //! Hosts that can really be cut off from each other: network namespaces, from iproute2, as root.
 //!
-//! Each host is a namespace with one address, wired to a router, which is one more namespace. This
-//! process is wired to the router, too, and reaches every host whatever is cut between them.
+//! Each host is a namespace with one address, connected to a router, which is another namespace.
+//! This process is connected to the router too, and reaches every host regardless of cuts between
+//! them.
 //!
-//! A cut is a rule of the router that throws packets of one pair of addresses away without a word,
-//! as a dead cable does: connections stay open and silent, and nobody is refused. (A route of the
-//! sender's own would be an error of its `connect`, and bridges filter with what is not part of
-//! iproute2.)
+//! A cut is a router rule that silently drops the packets of one pair of addresses, like a broken
+//! cable. Connections stay open and silent, and none is refused. (A route on the sender would make
+//! its `connect` fail, and filtering on bridges needs tools outside iproute2.)
 //!
-//! Namespaces and links are named `rf-PID-NET…` and `rfPIDnNET`: what a killed test process left
-//! behind is removed by the next one that starts a network.
+//! Namespaces and links are named `rf-PID-NET…` and `rfPIDnNET`. The next test process that starts
+//! a network removes those that a killed process left behind.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -20,14 +20,14 @@ use std::process::Command;
 use super::child;
 use super::ports::lock_one;
 
-/// The first two bytes of every address: of the range that RFC 2544 keeps for tests.
+/// The first two bytes of every address, from the range that RFC 2544 reserves for tests.
 const PREFIX: [u8; 2] = [198, 18];
 /// How many networks there can be at the same time; each has a third byte of its own.
 const NETWORKS: u16 = 250;
 /// Each link has four addresses: the router's end is the second, the host's end the third.
 const HOSTS_MAX: usize = 60;
 
-/// One host of a [`Network`]: where a server or the program is to be started.
+/// One host of a [`Network`], on which a server or the program can be started.
 #[derive(Clone, Debug)]
 pub struct Host {
     namespace: String,
@@ -39,7 +39,8 @@ impl Host {
         self.ip.to_string()
     }
 
-    /// From now on a name leads to another host, for what runs here and was started after the first call.
+    /// Makes a name resolve to another host, for processes on this host that were started after the
+    /// first call.
     pub fn let_name_mean(&self, name: &str, other: &Self) {
         let dir = self.etc();
         std::fs::create_dir_all(&dir).expect("root may");
@@ -52,8 +53,8 @@ impl Host {
         Path::new("/etc/netns").join(&self.namespace)
     }
 
-    /// A command that runs in this host's network. The process is the program itself: its number
-    /// is the one that is started.
+    /// A command that runs in this host's network. The started process is the program itself, so it
+    /// has the returned pid.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = child::command("ip");
         command.args(["netns", "exec", &self.namespace]).arg(program);
@@ -66,15 +67,16 @@ impl Host {
 pub struct Network {
     names: Names,
     hosts: Vec<Host>,
-    /// Held open: the lock on the number is on the open file.
+    /// The file stays open, because it holds the lock on the network's number.
     _lock: File,
 }
 
 impl Network {
-    /// `None`, said loudly, where this user cannot make namespaces: without root, or without `ip`.
+    /// Prints a warning and returns `None` if this user cannot create namespaces, which needs root
+    /// and `ip`.
     ///
     /// # Panics
-    /// In that case where `CI` is set, where nothing is left out.
+    /// If namespaces are not available and `CI` is set, because CI must not skip tests.
     pub fn start(hosts: usize) -> Option<Self> {
         if let Some(lack) = lack() {
             assert!(std::env::var_os("CI").is_none(), "network namespaces are missing: {lack}");
@@ -85,7 +87,7 @@ impl Network {
         let (net, lock) = lock_one("nets", NETWORKS).expect("a network is free on this machine");
         let names = Names { pid: std::process::id(), net };
         sweep(net);
-        // From here on dropping the value removes what is there.
+        // From here on, dropping the value removes everything that was created.
         let mut network = Self { names, hosts: Vec::new(), _lock: lock };
         network.add_router();
         network.add_ourselves();
@@ -95,7 +97,7 @@ impl Network {
         Some(network)
     }
 
-    /// With what the names of its namespaces begin.
+    /// The prefix of the names of its namespaces.
     pub fn mark(&self) -> String {
         format!("rf-{}-{}-", self.names.pid, self.names.net)
     }
@@ -138,7 +140,7 @@ impl Network {
         self.each_pair(one_side, other_side, Self::cut);
     }
 
-    /// Takes a [`split`](Self::split) back.
+    /// Undoes a [`split`](Self::split).
     pub fn join(&self, one_side: &[&Host], other_side: &[&Host]) {
         self.each_pair(one_side, other_side, Self::heal);
     }
@@ -165,14 +167,14 @@ impl Network {
     fn add_router(&self) {
         let router = self.names.router();
         ip(&["netns", "add", &router]);
-        // Without the filter by sender, which would turn a cut of one direction into one of both.
+        // Disable reverse path filtering, which would turn a one-way cut into a two-way cut.
         let settings = "cd /proc/sys/net/ipv4 && echo 1 >ip_forward \
                         && echo 0 >conf/all/rp_filter && echo 0 >conf/default/rp_filter";
         ip(&["netns", "exec", &router, "sh", "-c", settings]);
         ip(&["-n", &router, "link", "set", "lo", "up"]);
     }
 
-    /// The link to this process: number 0, and the way to all others.
+    /// Adds the link to this process, as number 0, and the route to all hosts.
     fn add_ourselves(&self) {
         let (link, router) = (self.names.link(), self.names.router());
         ip(&["link", "add", "r0", "netns", &router, "type", "veth", "peer", "name", &link]);
@@ -218,8 +220,9 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // The link first: it goes at once, and with it the route. A namespace goes with its last
-        // process. What fails here is swept later; a panic would hide the first one.
+        // Delete the link first, which removes it and its route at once. A namespace disappears
+        // with its last process. Anything left is swept later. A panic here would hide an earlier
+        // one.
         let _ = try_ip(&["link", "del", &self.names.link()]);
         for host in &self.hosts {
             let _ = try_ip(&["netns", "del", &host.namespace]);
@@ -229,7 +232,7 @@ impl Drop for Network {
     }
 }
 
-/// What everything of one network is called.
+/// The names of the parts of one network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Names {
     pid: u32,
@@ -250,7 +253,7 @@ impl Names {
         format!("rf{}n{}", self.pid, self.net)
     }
 
-    /// Whose a namespace or a link is, if it is of this rig.
+    /// The owner of a namespace or link, if this rig created it.
     fn of(name: &str) -> Option<Self> {
         let rest = name.strip_prefix("rf")?;
         let (pid, net) = match rest.strip_prefix('-') {
@@ -263,7 +266,7 @@ impl Names {
         Some(Self { pid: pid.parse().ok()?, net: net.parse().ok()? })
     }
 
-    /// Its process has ended; or it has our number, on which we hold the lock.
+    /// Whether its process has ended, or it has the network number that we have locked.
     fn is_left_over(self, ours: u16) -> bool {
         self.net == ours || !Path::new(&format!("/proc/{}", self.pid)).exists()
     }
@@ -282,7 +285,7 @@ fn sweep(ours: u16) {
     }
 }
 
-/// Why there can be no namespaces here.
+/// The reason why namespaces are not available, if any.
 fn lack() -> Option<String> {
     if !rustix::process::getuid().is_root() {
         return Some("this is not root".to_owned());

@@ -9,17 +9,17 @@ use super::ports::Port;
 use super::store::Agree;
 use super::temporary_dir;
 
-/// The ports in a network of one's own, where nobody else can have taken them.
+/// The ports in a private network, where no other process can have taken them.
 const HOST_RAFT_PORT: u16 = 12_000;
 const HOST_HTTP_PORT: u16 = 11_000;
-/// What the nodes of a network share, because their addresses are not loopback.
+/// The cluster secret, which nodes in a network need because their addresses are not loopback.
 const SECRET: (&str, &str) = ("REDIS_FAILOVER_CLUSTER_SECRET", "only the nodes know this");
 
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) raft_addr: String,
     pub(super) http_addr: String,
-    /// Held: two ports that nobody else gets. None on a host of its own.
+    /// Two reserved ports. A node on its own host needs none.
     _ports: Vec<Port>,
     pub(super) host: Option<Host>,
     pub(super) data: tempfile::TempDir,
@@ -29,11 +29,11 @@ pub(super) struct Node {
     /// Ended runs: they hold the logs, and show them when the test panics.
     pub(super) past: Vec<Daemon>,
     pub(super) is_frozen: bool,
-    /// It belongs to the membership, as far as the test is concerned.
+    /// Whether the test considers the node a member.
     pub(super) is_member: bool,
     /// The size of the disk that is its data directory, if it has one of its own.
     pub(super) disk_mb: Option<u32>,
-    /// What it finds in the place of `/etc/resolv.conf`, if that is not the system's.
+    /// The file that replaces `/etc/resolv.conf` for this node, if any.
     pub(super) names: Option<PathBuf>,
 }
 
@@ -75,7 +75,7 @@ impl Node {
         self.data.path().join("data")
     }
 
-    /// What it is started with; of arguments with one name the last holds.
+    /// The node's arguments. The last one of each name applies.
     fn args(&self, of_all: &[String], (agree, cluster): (Agree, &str)) -> Vec<String> {
         let mut flags = BTreeMap::new();
         let mut base = vec![format!("-broker={}", agree.name())];
@@ -133,10 +133,10 @@ impl Node {
     }
 }
 
-/// `None`, said loudly, where this user cannot mount a disk.
+/// Prints a warning and returns `None` if this user cannot mount a disk.
 ///
 /// # Panics
-/// In that case where `CI` is set, where nothing is left out.
+/// If a disk cannot be mounted and `CI` is set, because CI must not skip tests.
 pub(super) fn can_mount() -> Option<()> {
     if rustix::process::getuid().is_root() {
         return Some(());
@@ -146,7 +146,7 @@ pub(super) fn can_mount() -> Option<()> {
     None
 }
 
-/// The name of a flag: what stands before `=`.
+/// The name of a flag: the part before `=`.
 pub(super) fn name_of(arg: &str) -> &str {
     arg.split('=').next().unwrap_or(arg)
 }

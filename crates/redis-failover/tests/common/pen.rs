@@ -1,6 +1,7 @@
-//! The hand of a [`Writer`](super::Writer): one thread for all its servers, which waits for none of them.
+//! The connections of a [`Writer`](super::Writer). One thread serves all its servers without
+//! blocking on any of them.
 //!
-//! A thread for each of two hundred would take as much of the machine as the servers do.
+//! With two hundred servers, a thread for each would use as much of the machine as the servers do.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -16,32 +17,32 @@ use super::attempt::{Outcome, Write, key_of};
 use super::now;
 use super::witness::lock;
 
-/// A server that is not stopped answers in far less; a write that took longer is *unknown*.
+/// A running server answers much faster. The outcome of a slower write is *unknown*.
 const WRITE_LIMIT: Duration = Duration::from_millis(250);
 const CONNECT_LIMIT: Duration = Duration::from_millis(100);
-/// Ten minutes of writes: a forgotten writer must not eat the machine.
+/// Ten minutes of writes. The limit keeps a forgotten writer from exhausting the machine.
 const WRITES_MAX: u64 = 600_000;
 const EVENTS_MAX: usize = 256;
 
 /// All pens of a writer.
 pub(super) struct Pens {
     pens: Vec<Pen>,
-    /// When each has something to do. They lie together because all are looked at after every answer: with two hundred
-    /// servers that would take more of the machine than the writing.
+    /// When each pen is due. The times are stored together because all are scanned after every
+    /// answer. With two hundred servers, scanning the pens would cost more than the writes.
     due: Vec<Instant>,
     poll: OwnedFd,
 }
 
-/// One server's.
+/// The connection and the writes for one server.
 pub(super) struct Pen {
     pub(super) addr: SocketAddr,
     pub(super) password: Option<String>,
     pub(super) writes: Arc<Mutex<Vec<Write>>>,
-    /// What is written next, and by how much the one after it is more.
+    /// The next number to write, and the step to the one after it.
     pub(super) number: u64,
     pub(super) step: u64,
     pub(super) period: Duration,
-    /// When that is.
+    /// When the next write is due.
     pub(super) next_at: Instant,
     pub(super) stream: Option<TcpStream>,
     pub(super) attempt: Option<Attempt>,
@@ -51,7 +52,7 @@ pub(super) struct Pen {
 pub(super) struct Attempt {
     sent_at: Instant,
     stage: Stage,
-    /// When that has taken too long.
+    /// The deadline.
     until: Instant,
     answer: Vec<u8>,
 }
@@ -70,7 +71,8 @@ impl Pens {
         Self { pens, due, poll }
     }
 
-    /// Begins what is due, and waits until something happens or is due. Returns false when enough was written.
+    /// Starts the writes that are due, and waits for the next event or deadline. Returns false when
+    /// the write limit is reached.
     pub(super) fn go_on(&mut self) -> bool {
         let at = now();
         let mut next = at + CONNECT_LIMIT;
@@ -86,7 +88,7 @@ impl Pens {
         }
         let left = Timespec::try_from(next.saturating_duration_since(now())).expect("a moment");
         let mut events = Vec::with_capacity(EVENTS_MAX);
-        // An interruption is as good as a time-out.
+        // An interrupted wait is treated like a timeout.
         let _ = epoll::wait(&self.poll, rustix::buffer::spare_capacity(&mut events), Some(&left));
         for event in &events {
             let place = usize::try_from(event.data.u64()).expect("it was one");
@@ -98,12 +100,12 @@ impl Pens {
 }
 
 impl Pen {
-    /// When it gives up what is under way, or begins the next.
+    /// When the current write times out, or the next one starts.
     fn due(&self) -> Instant {
         self.attempt.as_ref().map_or(self.next_at, |attempt| attempt.until)
     }
 
-    /// Gives up what took too long, or begins the next: it is due.
+    /// Abandons a write that timed out, or starts the next one. Called when the pen is due.
     fn go_on(&mut self, at: Instant, poll: &OwnedFd, place: u64) {
         match &self.attempt {
             // Nothing was sent yet.
@@ -132,7 +134,7 @@ impl Pen {
             }
             Ok(()) | Err(_) => {}
         }
-        // On loopback a refusal is there at once, and who knows it need not wait for it.
+        // On loopback a refusal is known at once, so there is no need to wait for it.
         socket.take_error()?.map_or(Ok(()), Err)?;
         let events = epoll::EventFlags::IN | epoll::EventFlags::OUT | epoll::EventFlags::ET;
         epoll::add(poll, &socket, epoll::EventData::new_u64(place), events)?;
@@ -140,7 +142,7 @@ impl Pen {
         Ok(())
     }
 
-    /// Something happened on its connection.
+    /// Handles an event on the connection.
     fn hear(&mut self) {
         let Some(stream) = &mut self.stream else { return };
         if self.attempt.as_ref().is_some_and(|attempt| attempt.stage == Stage::Connecting) {
@@ -163,7 +165,7 @@ impl Pen {
         self.stream = None;
     }
 
-    /// Takes what arrived; an answer is one line.
+    /// Handles received bytes. An answer is one line.
     fn answered(&mut self, bytes: &[u8]) {
         let Some(attempt) = &mut self.attempt else { return };
         attempt.answer.extend_from_slice(bytes);
@@ -179,7 +181,7 @@ impl Pen {
         self.end(outcome);
     }
 
-    /// Sends what this stage of an attempt begins with.
+    /// Sends the request of this stage of an attempt.
     fn send(&mut self, stage: Stage) {
         let (Some(attempt), Some(stream)) = (&mut self.attempt, &mut self.stream) else { return };
         attempt.stage = stage;
@@ -195,7 +197,7 @@ impl Pen {
         }
     }
 
-    /// The connection is dropped: an answer that comes late must not be taken for another's.
+    /// Drops the connection, so that a late answer is not mistaken for the answer to another write.
     fn give_up(&mut self, outcome: Outcome) {
         self.stream = None;
         self.end(outcome);
@@ -206,13 +208,13 @@ impl Pen {
         let (sent_at, answered_at) = (attempt.sent_at, now());
         lock(&self.writes).push(Write { number: self.number, sent_at, answered_at, outcome });
         self.number += self.step;
-        // A period that was missed is not made up for: that would be a burst.
+        // Skip missed periods, to avoid a burst.
         self.next_at = (self.next_at + self.period).max(answered_at);
     }
 }
 
-/// What came of connecting. Only a stream that is there is made ready: a dead server is called again and again, and shall cost
-/// no more than it must.
+/// The result of connecting. Only a successful connection is configured, because attempts on a dead
+/// server repeat constantly and must be cheap.
 fn connected(stream: &TcpStream) -> io::Result<()> {
     stream.take_error()?.map_or(Ok(()), Err)?;
     stream.set_nodelay(true)

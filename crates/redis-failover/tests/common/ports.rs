@@ -1,9 +1,9 @@
-//! Free ports on loopback that stay ours.
+//! Reserved ports on loopback.
 //!
-//! A port that was only *found* free is a race: another test may take it before the server does,
-//! and a killed server's port may be gone when it is started again. So each process takes a block
-//! of ports for itself (a file lock, which the kernel gives back even after `kill -9`) below the
-//! range from which the kernel picks the ports of outgoing connections.
+//! Only *finding* a free port is a race. Another test may take it before the server does, or while
+//! a killed server restarts. So each process reserves a block of ports with a file lock, which the
+//! kernel releases even after `kill -9`. The blocks are below the range that the kernel uses for
+//! outgoing connections.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -18,20 +18,20 @@ const BLOCKS: u16 = 250;
 
 #[derive(Debug, Default)]
 struct Ours {
-    /// Held open: the lock is on the open file.
+    /// The files stay open, because they hold the locks.
     blocks: Vec<(u16, File)>,
     taken: BTreeSet<u16>,
-    /// Where the search goes on, so that a port just given back is not handed out at once.
+    /// Where the search continues, so that a released port is not reused at once.
     next: u16,
 }
 
 static OURS: Mutex<Ours> = Mutex::new(Ours { blocks: Vec::new(), taken: BTreeSet::new(), next: 0 });
 
-/// A port that nobody else of this or another test process gets while this value lives.
+/// A port that is reserved, across all test processes, while this value lives.
 #[derive(Debug)]
 pub struct Port {
     number: u16,
-    /// It is kept for this value; the same number on another host is not.
+    /// Whether the port is reserved. A port on another host is not.
     is_kept: bool,
 }
 
@@ -60,13 +60,13 @@ impl Port {
         }
     }
 
-    /// One above 32767. The kernel picks from those for others, so that it may be lost.
+    /// A port above 32767. The kernel assigns those to other sockets, so it may be taken.
     pub fn take_high() -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a port is free");
         Self { number: listener.local_addr().expect("it is bound").port(), is_kept: false }
     }
 
-    /// This one, on a host that has all of its ports to itself.
+    /// A fixed port on a host that has all its ports to itself.
     pub fn on_a_host(number: u16) -> Self {
         Self { number, is_kept: false }
     }
@@ -84,8 +84,8 @@ impl Drop for Port {
     }
 }
 
-/// Locks the first number below `count` that no process has, this one included: a lock belongs to
-/// the open file, and the kernel gives it back even after `kill -9`.
+/// Locks the first number below `count` that no process has locked, including this one. A lock
+/// belongs to the open file, and the kernel releases it even after `kill -9`.
 pub fn lock_one(what: &str, count: u16) -> Option<(u16, File)> {
     let user = rustix::process::getuid().as_raw();
     let dir = std::env::temp_dir().join(format!("redis-failover-test-{what}-{user}"));

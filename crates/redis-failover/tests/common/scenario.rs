@@ -1,4 +1,4 @@
-//! What scenarios begin with, wait for and assert.
+//! Common setup, waits and assertions of scenarios.
 
 use std::time::Duration;
 
@@ -7,28 +7,28 @@ use serde_json::Value;
 use super::daemon::instance;
 use super::{Daemon, Group, PATIENCE, Server, ServerKind, now, wait_until};
 
-/// What a decision after `kill -9` may take here, from the program's first sign to the verified promotion: far more than is
-/// promised, on a machine that may let nobody run for a second, and less than the default `max_down_time`, which whoever
-/// waited for silence would need.
+/// The time limit for a decision after `kill -9`, from the program's first sign to the verified
+/// promotion. It is far above the target, because a busy machine may stall for a second. It is
+/// below the default `max_down_time`, which detection by silence would need.
 pub const DECISION_MAX: Duration = Duration::from_secs(2);
-/// What a client may see of it, which is also the end of the killed process and the disk: a promoted server writes its
-/// configuration before it takes the first write.
+/// The limit for the write gap that a client sees. It includes the exit of the killed process and
+/// the disk: a promoted server writes its configuration before it accepts the first write.
 pub const CRASH_GAP_MAX: Duration = Duration::from_millis(2500);
-/// About ten times the promise after SIGSTOP with `max_down_time` 1.
+/// About ten times the target after SIGSTOP with `max_down_time` 1.
 pub const HANG_GAP_MAX: Duration = Duration::from_secs(10);
-/// Long enough for a decision that must not be taken to be seen: decisions take milliseconds.
+/// Long enough to see a wrong decision, because decisions take milliseconds.
 const WATCHED: Duration = Duration::from_millis(300);
 
-/// Scenes in which a busy machine may come too late for the one moment that counts.
+/// The most attempts at a scene, because a busy machine may miss the critical moment.
 pub const SCENES_MAX: usize = 5;
 
-/// Plays a scene until it has come to its point, which it says itself.
+/// Repeats a scene until it returns true, which means that it reached the tested situation.
 #[track_caller]
 pub fn play(mut scene: impl FnMut() -> bool) {
     assert!((0..SCENES_MAX).any(|_| scene()), "none of {SCENES_MAX} scenes has come to its point");
 }
 
-/// Plays a scenario on every kind of server, at the same time.
+/// Runs a scenario on every kind of server in parallel.
 pub fn on_each_kind(play: impl Fn(ServerKind) + Sync) {
     super::turn::beside_others();
     std::thread::scope(|scope| {
@@ -39,7 +39,8 @@ pub fn on_each_kind(play: impl Fn(ServerKind) + Sync) {
     });
 }
 
-/// The program, guarding the group, once it sees everything that there is: the group's name is its master's address.
+/// Starts the program for the group, and returns when it sees all servers. The group's name is its
+/// master's address.
 #[track_caller]
 pub fn guard(group: &Group, args: &[&str]) -> Daemon {
     guard_with(group, args, &[])
@@ -85,7 +86,8 @@ pub fn wait_until_guarded(daemon: &Daemon, name: &str, addrs: &[String]) -> Valu
     })
 }
 
-/// Brings a group that was restarted in step, and returns when the program has read the history that it is on now.
+/// Brings a restarted group in sync, and returns when the program has read its new replication
+/// history.
 #[track_caller]
 pub fn settle(daemon: &Daemon, name: &str, group: &Group) {
     wait_until_guarded(daemon, name, &group.addrs());
@@ -104,8 +106,9 @@ pub fn wait_for_diagnosis(daemon: &Daemon, name: &str, diagnosis: &str) -> Value
     daemon.wait_for(name, PATIENCE, |view| view["diagnosis"]["name"] == diagnosis)
 }
 
-/// Asks for a switchover, and again when a server answered too late: on a busy machine it is then rightly refused or
-/// undone. Also again while a repair or an election is still running.
+/// Requests a switchover. Retries if a server answered too late, because on a busy machine the
+/// switchover is then correctly refused or undone. Also retries while a repair or an election is
+/// running.
 #[track_caller]
 pub fn switch_over(daemon: &Daemon, name: &str, body: &str) -> Value {
     wait_until(&format!("{name} has another master on request"), PATIENCE, || {
@@ -127,7 +130,7 @@ pub fn failovers(daemon: &Daemon, name: &str) -> Vec<Value> {
     daemon.history(name).into_iter().filter(|entry| entry["kind"] == "failover").collect()
 }
 
-/// Waits until the newest failover has ended, and gives its entry of history.
+/// Waits until the newest failover has ended, and returns its history entry.
 #[track_caller]
 pub fn wait_for_failover(daemon: &Daemon, name: &str) -> Value {
     wait_until("the failover has ended", PATIENCE, || {
@@ -151,7 +154,7 @@ pub fn wait_for_entry(
     })
 }
 
-/// Waits until an old master that came back was made a replica, and gives the entry of history.
+/// Waits until a returned old master was made a replica, and returns the history entry.
 #[track_caller]
 pub fn wait_for_demotion(daemon: &Daemon, name: &str) -> Value {
     wait_for_entry(daemon, name, ("demotion", name, "done"))
@@ -162,8 +165,9 @@ pub fn demotions(daemon: &Daemon, name: &str) -> Vec<Value> {
     daemon.history(name).into_iter().filter(|entry| entry["kind"] == "demotion").collect()
 }
 
-/// A demotion that did what it should, and says how long and how much the old master took. Returns whether it says so: the
-/// reply may come too late on a busy disk, and then it is only seen that the server follows.
+/// Asserts that a demotion succeeded. Returns whether the entry says for how long and how much the
+/// old master accepted writes. On a busy disk the reply may come too late, and then the entry only
+/// shows that the server follows.
 #[track_caller]
 pub fn assert_demoted(entry: &Value, new: &str) -> bool {
     assert_eq!(entry["new_master"], new, "{entry:#}");
@@ -182,7 +186,7 @@ pub fn assert_demoted(entry: &Value, new: &str) -> bool {
     true
 }
 
-/// Looks for a while and fails at once when it does not hold.
+/// Checks a condition for a while, and fails as soon as it is false.
 #[track_caller]
 pub fn holds(what: &str, mut ask: impl FnMut() -> bool) {
     holds_for(WATCHED, what, &mut ask);
@@ -197,7 +201,7 @@ pub fn holds_for(span: Duration, what: &str, mut ask: impl FnMut() -> bool) {
     }
 }
 
-/// Nothing was decided to the group, and nothing is.
+/// Asserts for a while that the group has had no failover, and that its epoch stays 0.
 #[track_caller]
 pub fn assert_left_alone(daemon: &Daemon, name: &str) {
     holds("nothing is done to the group", || {
@@ -206,7 +210,7 @@ pub fn assert_left_alone(daemon: &Daemon, name: &str) {
     });
 }
 
-/// The one failover stays the only one.
+/// Asserts that no second failover happens.
 #[track_caller]
 pub fn assert_no_other_failover(daemon: &Daemon, name: &str, master: &str) {
     holds("one failover, one master", || {
@@ -215,7 +219,7 @@ pub fn assert_no_other_failover(daemon: &Daemon, name: &str, master: &str) {
     });
 }
 
-/// The server is a replica of the other, with its link up, and the program shows it so.
+/// Waits until the server is a replica of the other with its link up, and the program reports that.
 #[track_caller]
 pub fn wait_until_follows(daemon: &Daemon, name: &str, replica: &Server, master: &Server) {
     replica.wait_for_link(master);
@@ -243,7 +247,8 @@ pub fn ranking(entry: &Value) -> Vec<(&str, Option<u64>, Option<&str>)> {
         .collect()
 }
 
-/// Kills the master of a group in step, and gives the entry of its failover; `None` when a candidate was not heard.
+/// Kills the master of a group in sync, and returns the entry of its failover; `None` if a
+/// candidate did not answer in time.
 #[track_caller]
 pub fn elect_among_all(group: &mut Group, daemon: &Daemon, name: &str) -> Option<Value> {
     group.wait_in_step();
@@ -251,14 +256,15 @@ pub fn elect_among_all(group: &mut Group, daemon: &Daemon, name: &str) -> Option
     Some(wait_for_failover(daemon, name)).filter(all_were_heard)
 }
 
-/// Whether every candidate was heard before the election: who does not answer in time is rightly passed over, and a busy
-/// machine may be the reason.
+/// Whether every candidate answered before the election. A candidate that is late, for example on a
+/// busy machine, is correctly passed over.
 pub fn all_were_heard(entry: &Value) -> bool {
     let is_silent = |why: &str| why.contains("not answer");
     ranking(entry).iter().all(|(_, _, refused)| !refused.is_some_and(is_silent))
 }
 
-/// A failover that did what it should: every key is there, every step in its place and its time.
+/// Asserts that a failover succeeded: the entry has every key, and every step has the right order
+/// and time.
 #[track_caller]
 pub fn assert_whole(entry: &Value, (old, new, cause): (&str, &str, &str), repointed: usize) {
     let shown = || serde_json::to_string_pretty(entry).expect("JSON can be printed");
@@ -300,7 +306,7 @@ pub fn assert_whole(entry: &Value, (old, new, cause): (&str, &str, &str), repoin
     }
 }
 
-/// How often the server was told to follow somebody, or nobody.
+/// How often the server got a command that sets or removes its master.
 pub fn times_told(server: &Server) -> u64 {
     let stats = server.info("commandstats");
     let calls = |name: &str| {

@@ -1,4 +1,4 @@
-//! Scripts that the program runs, and what they write down.
+//! Scripts that the program runs, and the records of their runs.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,14 +8,15 @@ use serde_json::Value;
 
 use super::{PATIENCE, temporary_dir, wait_until};
 
-/// A script in a directory of its own. What it is run with goes to a file before anything else.
+/// A script in its own directory. It first writes its input to a file.
 #[derive(Debug)]
 pub struct Script {
     dir: tempfile::TempDir,
 }
 
 impl Script {
-    /// One that writes down the event and then its arguments, a line each time, and then does this.
+    /// Creates a script that records the event and its arguments, one line per run, and then runs
+    /// `body`.
     #[track_caller]
     pub fn new(body: &str) -> Self {
         let dir = temporary_dir();
@@ -24,8 +25,9 @@ impl Script {
             "#!/bin/sh\ncd '{}'\nprintf '%s\\n' \"$REDIS_FAILOVER_EVENT\" >> events\necho \"$*\" >> args\n{body}\n",
             script.dir.path().display()
         );
-        // A program that is being written cannot be run, and other tests fork at any time: written by another process, it
-        // is closed when that one has ended.
+        // A file that is open for writing cannot be executed, and other tests may fork at any time
+        // and inherit it. So another process writes the script, and the file is closed when that
+        // process exits.
         let path = script.path();
         let written = std::process::Command::new("/bin/sh")
             .args(["-c", "printf '%s' \"$1\" > \"$2\" && chmod 755 \"$2\"", "sh", &text])
@@ -46,7 +48,7 @@ impl Script {
         format!("-{name}={}", self.path().display())
     }
 
-    /// A file beside it, where it is run.
+    /// A file in the directory in which the script runs.
     pub fn file(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
@@ -70,7 +72,7 @@ impl Script {
         self.events().into_iter().filter(|event| event["event"] == name).collect()
     }
 
-    /// Waits until it was run with arguments that begin so.
+    /// Waits until the script was run with arguments that start with `args`.
     #[track_caller]
     pub fn wait_for(&self, args: &str) -> String {
         wait_until(&format!("a script is run with {args}"), PATIENCE, || {
@@ -78,7 +80,7 @@ impl Script {
         })
     }
 
-    /// Waits until it was run so often on this event.
+    /// Waits until the script was run `count` times for this event.
     #[track_caller]
     pub fn wait_for_event(&self, name: &str, count: usize) -> Vec<Value> {
         wait_until(&format!("a script is run on {name} {count} times"), PATIENCE, || {

@@ -12,7 +12,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use super::PATIENCE;
 use super::http::{Response, read_response};
 
-/// A client of one address, which has to show a certificate for the host in that.
+/// A client for one address. The server must present a certificate for the host in that address.
 pub struct Secure {
     addr: SocketAddr,
     config: Arc<ClientConfig>,
@@ -21,7 +21,7 @@ pub struct Secure {
 pub type Stream = StreamOwned<ClientConnection, TcpStream>;
 
 impl Secure {
-    /// `ca` signs the certificate of the other side. `own` is a certificate to show, and its key.
+    /// `ca` signs the server's certificate. `own` is the client's certificate and key.
     pub fn new(addr: SocketAddr, ca: &Path, own: Option<&(PathBuf, PathBuf)>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(ca).expect("a certificate")).expect("an authority");
@@ -50,7 +50,7 @@ impl Secure {
         StreamOwned::new(session, socket)
     }
 
-    /// A request on a connection of its own, with more lines in its head.
+    /// Sends a request on a new connection, with additional header lines.
     pub fn ask(&self, method: &str, path: &str, head: &str) -> io::Result<Response> {
         let mut stream = self.connect();
         let addr = self.addr;

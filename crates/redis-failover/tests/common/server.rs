@@ -13,11 +13,11 @@ use super::netns::Host;
 use super::ports::Port;
 use super::{PATIENCE, temporary_dir, wait_until};
 
-/// A server that was not stopped answers within this, or the rig calls it dead.
+/// A running server answers within this time. Otherwise the rig treats it as dead.
 const REPLY_LIMIT: Duration = Duration::from_secs(2);
-/// Connections that may be lost to changes of roles before the rig calls a server dead.
+/// How many connections may be closed by role changes before the rig treats a server as dead.
 const CUT_OFF_MAX: usize = 3;
-/// Ports that may be lost to strangers before the rig gives up.
+/// How many ports the rig tries when other processes take them.
 const START_ATTEMPTS: usize = 10;
 const LOG_LINES_SHOWN: usize = 25;
 
@@ -25,13 +25,13 @@ const LOG_LINES_SHOWN: usize = 25;
 pub enum ServerKind {
     Redis,
     Valkey,
-    /// Its stand-in: a process of the test program itself.
+    /// The LedisDB stand-in, which is a process of the test program itself.
     Ledisdb,
 }
 
 impl ServerKind {
-    /// The kinds that are installed. Redis must be; a missing Valkey is an error where `CI` is
-    /// set, and said loudly elsewhere, because Debian has it in backports only.
+    /// The installed kinds. Redis is required. A missing Valkey is an error if `CI` is set, and
+    /// only a warning otherwise, because Debian has it only in backports.
     pub fn all() -> Vec<Self> {
         let is_there = |kind: &Self| Command::new(kind.program()).arg("--version").output().is_ok();
         assert!(is_there(&Self::Redis), "redis-server is missing: run scripts/install-deps.sh");
@@ -56,12 +56,12 @@ impl ServerKind {
     }
 }
 
-/// What `CONFIG REWRITE` finds.
+/// The state of the config file for `CONFIG REWRITE`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum ConfigFile {
     #[default]
     Writable,
-    /// There, but neither it nor its directory may be written: the rewrite fails with an error.
+    /// The file and its directory are read-only, so the rewrite fails with an error.
     ReadOnly,
     /// The server runs without one: the rewrite is refused.
     Absent,
@@ -85,7 +85,7 @@ impl Options {
         Self::default()
     }
 
-    /// Keeps every acknowledged write over `kill -9`.
+    /// Keeps every acknowledged write across `kill -9`.
     pub fn durable() -> Self {
         Self::new().set("appendonly", "yes").set("appendfsync", "always")
     }
@@ -235,19 +235,19 @@ impl Server {
         fs::read_to_string(log_path(self.dir())).unwrap_or_default()
     }
 
-    /// `kill -9`; gives the moment of the fault.
+    /// Sends `kill -9`, and returns the time of the fault.
     pub fn kill9(&mut self) -> Instant {
         self.process.kill9()
     }
 
-    /// The process, for faults that strike several at once.
+    /// The process, for faults that affect several at once.
     pub fn process(&mut self) -> &mut Owned {
         &mut self.process
     }
 
     /// How often it became master after having been a replica.
     pub fn times_promoted(&self) -> usize {
-        // The second is Valkey's word for it.
+        // The second message is Valkey's wording.
         let log = self.log();
         ["MASTER", "PRIMARY"]
             .map(|word| log.matches(&format!("{word} MODE enabled")).count())
@@ -255,20 +255,22 @@ impl Server {
             .sum()
     }
 
-    /// SIGSTOP: it accepts connections and answers nothing. Gives the moment of the fault.
+    /// Sends SIGSTOP: the server accepts connections but does not answer. Returns the time of the
+    /// fault.
     pub fn stop(&mut self) -> Instant {
         self.process.stop()
     }
 
-    /// SIGCONT; gives the moment.
+    /// Sends SIGCONT, and returns the time.
     pub fn cont(&mut self) -> Instant {
         self.process.cont()
     }
 
-    /// `SHUTDOWN NOSAVE`: gives the moment just before, and returns when the process is gone.
+    /// Sends `SHUTDOWN NOSAVE` and waits until the process is gone. Returns the time just before
+    /// the command.
     pub fn shutdown(&mut self) -> Instant {
         let asked_at = super::now();
-        // The server ends instead of answering, so the only news is whether it ends.
+        // The server exits without a reply, so ignore the result.
         let _ = self.try_cmd(&["SHUTDOWN", "NOSAVE"]);
         self.process.wait(PATIENCE);
         asked_at
@@ -302,7 +304,8 @@ impl Server {
         self.restart();
     }
 
-    /// Its flags at its next start, which LedisDB takes for its role, whatever it was told meanwhile.
+    /// Sets the master in the flags for the next start. LedisDB takes its role from its flags,
+    /// regardless of earlier commands.
     pub fn start_as_replica_of(&mut self, master: Option<&Self>) {
         self.options.directives.retain(|(name, _)| name != "replicaof");
         if let Some(master) = master {
@@ -329,7 +332,7 @@ impl Server {
             .map_err(|error| error.to_string())
     }
 
-    /// Asks again when the connection ends meanwhile: a change of roles cuts off all clients.
+    /// Retries if the connection is closed, because a role change disconnects all clients.
     #[track_caller]
     pub fn info(&self, section: &str) -> BTreeMap<String, String> {
         for _ in 0..CUT_OFF_MAX {
@@ -405,7 +408,7 @@ impl Server {
         wait_until(&what, PATIENCE, || (self.master_link() == wanted).then_some(()));
     }
 
-    /// Waits until our own process answers; somebody else's on this port does not count.
+    /// Waits until our own process answers. Another process on this port does not count.
     fn answer_first(&mut self) -> Result<(), StartError> {
         let what = format!("{:?} on port {} answers", self.kind, self.port());
         let pid = self.pid().to_string();
@@ -445,7 +448,7 @@ fn log_path(dir: &Path) -> PathBuf {
     dir.join("server.log")
 }
 
-/// What every server of the rig is told, before its own options.
+/// The directives of every server of the rig, before its own options.
 fn base_directives(port: &Port, options: &Options, dir: &Path) -> Vec<(String, String)> {
     [
         ("port", port.number().to_string()),
@@ -502,7 +505,7 @@ fn launch(kind: ServerKind, port: &Port, options: &Options, dir: &Path) -> Owned
         }
     };
     if kind.is_ledisdb() {
-        // Everything is said.
+        // The command line is already complete.
     } else if options.config_file == ConfigFile::Absent {
         for (name, value) in base_directives(port, options, dir).iter().chain(&options.directives) {
             command.arg(format!("--{name}"));
@@ -573,7 +576,7 @@ fn text_of(reply: &redis::Value) -> String {
         redis::Value::SimpleString(text) => text.clone(),
         redis::Value::BulkString(bytes) => String::from_utf8_lossy(bytes).into_owned(),
         redis::Value::Array(items) => items.iter().map(text_of).collect::<Vec<_>>().join("\n"),
-        // RESP3 and whatever comes later; the rig speaks RESP2.
+        // RESP3 and later types. The rig uses RESP2.
         other => format!("{other:?}"),
     }
 }

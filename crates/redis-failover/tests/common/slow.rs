@@ -1,4 +1,5 @@
-//! What a monitor must not wait for: servers that accept and never answer, and a name server that takes its time.
+//! Services that a monitor must not wait for: servers that accept connections and never answer, and
+//! a slow name server.
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -10,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use super::ports::{Port, lock_one};
 
-/// How long the name server thinks about each question.
+/// The name server's delay for each query.
 const NAME_DELAY: Duration = Duration::from_secs(5);
-/// How often its thread looks whether it is still wanted, and whether an answer is due.
+/// How often its thread checks whether it should stop, and whether an answer is due.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// More than a resolver of the C library can have open.
 const QUESTIONS_MAX: usize = 10_000;
@@ -20,7 +21,7 @@ const QUESTIONS_MAX: usize = 10_000;
 const NAME_SERVERS: u16 = 200;
 const DNS_PORT: u16 = 53;
 
-/// Servers that accept connections and never say a word.
+/// Servers that accept connections and never answer.
 #[derive(Debug)]
 pub struct Mute {
     addrs: Vec<String>,
@@ -75,7 +76,7 @@ impl Drop for Mute {
     }
 }
 
-/// Accepts, reads, and says nothing, until the other side gives up.
+/// Accepts connections and reads them without answering, until the other side closes them.
 async fn accept(listener: TcpListener) {
     use tokio::io::AsyncReadExt as _;
     let listener = tokio::net::TcpListener::from_std(listener).expect("the runtime takes it");
@@ -97,10 +98,11 @@ pub struct SlowNames {
 }
 
 impl SlowNames {
-    /// `None`, said loudly, where this user may not listen on the port of name servers, nor mount a file over another.
+    /// Prints a warning and returns `None` if this user may not listen on the DNS port, or may not
+    /// mount a file over another.
     ///
     /// # Panics
-    /// In that case where `CI` is set, where nothing is left out.
+    /// If that is not possible and `CI` is set, because CI must not skip tests.
     pub fn start() -> Option<Self> {
         super::node::can_mount()?;
         let (number, lock) = lock_one("names", NAME_SERVERS).expect("a name server is free here");
@@ -109,7 +111,7 @@ impl SlowNames {
         let socket = UdpSocket::bind((ip, DNS_PORT)).expect("root may listen on this port");
         socket.set_read_timeout(Some(LOOK_INTERVAL)).expect("a socket can wait");
         let mut file = tempfile::NamedTempFile::new().expect("the directory is writable");
-        // Longer than the server takes, so that it is the server that is waited for.
+        // The timeout exceeds the server's delay, so that the resolver waits for the server.
         let text = format!("nameserver {ip}\noptions timeout:30 attempts:1\n");
         file.write_all(text.as_bytes()).expect("the file is ours");
         let ended = Arc::new(AtomicBool::new(false));
@@ -132,7 +134,7 @@ impl Drop for SlowNames {
     }
 }
 
-/// Says of every name that it does not exist.
+/// Answers every query with "no such name".
 fn answer_slowly(socket: &UdpSocket, ended: &AtomicBool) {
     const IS_ANSWER_AND_RECURSES: [u8; 2] = [0x81, 0x83];
     let mut open = std::collections::VecDeque::<(Instant, std::net::SocketAddr, Vec<u8>)>::new();
@@ -148,7 +150,7 @@ fn answer_slowly(socket: &UdpSocket, ended: &AtomicBool) {
         }
         while open.front().is_some_and(|(due, ..)| *due <= super::now()) {
             let Some((_, from, answer)) = open.pop_front() else { break };
-            // Whoever asked may be gone.
+            // The client may be gone.
             let _ = socket.send_to(&answer, from);
         }
     }

@@ -18,9 +18,9 @@ use super::{PATIENCE, temporary_dir, wait_until};
 
 /// Debian's, from the package `libzookeeper-java`.
 const ZOOKEEPER_JARS: &str = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar";
-/// For how long etcd knows a login that nobody uses.
+/// How long etcd keeps an unused login.
 pub const LOGIN_TTL: Duration = Duration::from_secs(1);
-/// How long a server may take to say that it is there.
+/// The timeout for a server's health check.
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 
 /// How the nodes of a cluster agree.
@@ -32,17 +32,18 @@ pub enum Agree {
 }
 
 impl Agree {
-    /// All brokers of several nodes. What is not installed is an error where `CI` is set, and said loudly elsewhere.
+    /// All brokers for several nodes. A broker that is not installed is an error if `CI` is set,
+    /// and a warning otherwise.
     pub fn all() -> Vec<Self> {
         [Self::Raft, Self::Zk, Self::Etcd].into_iter().filter(|agree| agree.is_there()).collect()
     }
 
-    /// Those that run apart from the program.
+    /// The external brokers.
     pub fn outer() -> Vec<Self> {
         Self::all().into_iter().filter(|agree| *agree != Self::Raft).collect()
     }
 
-    /// Whether it can be tried here.
+    /// Whether the broker is available here.
     pub fn is_there(self) -> bool {
         let has = |program: &str| Command::new(program).arg("--version").output().is_ok();
         let (is_there, name) = match self {
@@ -70,12 +71,12 @@ impl Agree {
     }
 }
 
-/// Plays a scenario with every broker, at the same time.
+/// Runs a scenario with every broker in parallel.
 pub fn on_each_broker(play: impl Fn(Agree) + Sync) {
     on_each(Agree::all(), play);
 }
 
-/// Plays a scenario with every broker that runs apart, at the same time.
+/// Runs a scenario with every external broker in parallel.
 pub fn on_each_outer(play: impl Fn(Agree) + Sync) {
     on_each(Agree::outer(), play);
 }
@@ -98,7 +99,8 @@ fn on_each(brokers: Vec<Agree>, play: impl Fn(Agree) + Sync) {
 pub struct Store {
     agree: Agree,
     servers: Vec<StoreServer>,
-    /// With the times and the care for its disk that it has where it is installed, not those of a test in a hurry.
+    /// Whether it uses its package's timing and disk sync settings, instead of the faster ones for
+    /// tests.
     is_installed: bool,
 }
 
@@ -124,7 +126,7 @@ impl StoreServer {
 }
 
 impl Store {
-    /// Starts so many servers, and returns when they answer.
+    /// Starts `servers` servers, and returns when they answer.
     pub fn start(agree: Agree, servers: usize) -> Self {
         Self::start_as(agree, servers, false)
     }
@@ -147,7 +149,8 @@ impl Store {
         store
     }
 
-    /// One that all tests of this process share, each in a place of its own. The kernel ends it with this process.
+    /// A store that all tests of this process share, each under its own prefix. The kernel kills it
+    /// with this process.
     pub fn shared(agree: Agree) -> &'static Self {
         static ZK: OnceLock<Store> = OnceLock::new();
         static ETCD: OnceLock<Store> = OnceLock::new();
@@ -159,7 +162,7 @@ impl Store {
         place.get_or_init(|| Self::start(agree, 1))
     }
 
-    /// A place in it that nobody else has.
+    /// A unique prefix in the store.
     pub fn new_place() -> String {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         format!("/test/{}", NEXT.fetch_add(1, Ordering::Relaxed))
@@ -192,7 +195,7 @@ impl Store {
         client.with_limit(PATIENCE).request("POST", path, &body.to_string()).ok()
     }
 
-    /// Adds a server to an etcd that does not vote, and returns its address.
+    /// Adds a non-voting server to an etcd, and returns its address.
     pub fn add_learner(&mut self) -> String {
         let (at, server) = (self.servers.len(), StoreServer { joins: true, ..StoreServer::new() });
         let url = format!("http://127.0.0.1:{}", server.port(1));
@@ -212,7 +215,7 @@ impl Store {
         }
     }
 
-    /// SIGSTOP of one server: it accepts connections, and says nothing.
+    /// Sends SIGSTOP to one server, which then accepts connections but does not answer.
     pub fn freeze(&mut self, at: usize) {
         self.servers[at].process.as_mut().expect("it runs").stop();
     }
@@ -222,7 +225,7 @@ impl Store {
         self.servers[at].process.as_mut().expect("it runs").cont();
     }
 
-    /// Starts it again with what it had.
+    /// Restarts a server with its data.
     pub fn restart(&mut self, at: usize) {
         assert!(self.servers[at].process.is_none(), "it runs");
         self.launch(at);
@@ -248,7 +251,8 @@ impl Store {
         let dir = server.dir.path();
         let data = dir.join("data");
         fs::create_dir_all(&data).expect("the directory is ours");
-        // Half a second is a tick, so that sessions of a second are granted; nothing outlasts the machine here.
+        // A tick of half a second allows sessions of one second. Test data need not survive a crash
+        // of the machine.
         let (tick, sync) = if self.is_installed { (2000, "yes") } else { (500, "no") };
         let mut config = format!(
             "tickTime={tick}\ninitLimit=10\nsyncLimit=4\ndataDir={}\nclientPort={}\n\
@@ -292,12 +296,13 @@ impl Store {
         if server.joins {
             command.arg("--initial-cluster-state=existing");
         }
-        // Leases of two seconds are granted, and another leader is there in one.
+        // These times allow leases of two seconds, and an election within one second.
         if !self.is_installed {
             command.args(["--heartbeat-interval=50", "--election-timeout=500"]);
-            // Or no member can be added in the first five seconds.
+            // Otherwise no member can be added in the first five seconds.
             command.arg("--strict-reconfig-check=false");
-            // Checking a password at the usual cost takes a busy machine longer than a login lasts.
+            // At the default cost, a password check on a busy machine takes longer than a login
+            // lasts.
             command.arg("--bcrypt-cost=4");
             command.arg(format!("--auth-token-ttl={}", LOGIN_TTL.as_secs()));
         }
@@ -306,11 +311,11 @@ impl Store {
 
     fn wait_for_answer(&mut self, at: usize) {
         let what = format!("the server {at} of {} answers", self.agree.name());
-        // Three virtual machines that start beside other tests take their time.
+        // Three Java virtual machines start slowly while other tests run.
         wait_until(&what, PATIENCE * 3, || self.answers(at).then_some(()));
     }
 
-    /// Whether the server takes part.
+    /// Whether the server is serving.
     pub fn answers(&self, at: usize) -> bool {
         let port = self.servers[at].port(0);
         match self.agree {

@@ -1,4 +1,4 @@
-//! What scenarios of a cluster begin with, wait for and assert, beside those of one node.
+//! Common setup, waits and assertions of cluster scenarios, in addition to those for one node.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{Agree, Cluster, Daemon, Group, PATIENCE, Server, wait_until};
 
 /// Ten times the 1.5 s within which a leader and a master that die together are both replaced.
 pub const BOTH_GAP_MAX: Duration = Duration::from_secs(15);
-/// Longer than `max_down_time` 1 and an election: a failover that nobody should begin would be seen.
+/// Longer than `max_down_time` 1 plus an election, so that a wrong failover would be seen.
 pub const QUIET: Duration = Duration::from_secs(2);
 
 /// Three nodes, of which each sees every server of the group.
@@ -25,7 +25,7 @@ pub fn guard_by(agree: Agree, group: &Group, args: &[&str]) -> Cluster {
     start_guard(Cluster::plan_by(agree, 3), group, args)
 }
 
-/// The same with a leader of which is known that it leads, and that breaks at these points.
+/// The same with a known leader that fails at these fault points.
 #[track_caller]
 pub fn guard_with_faulty_leader(group: &Group, args: &[&str], faults: &str) -> (Cluster, usize) {
     guard_by_with_faulty_leader(Agree::Raft, group, args, faults)
@@ -41,7 +41,7 @@ pub fn guard_by_with_faulty_leader(
 ) -> (Cluster, usize) {
     let mut cluster = Cluster::plan_by(agree, 3);
     cluster.set_fault(0, faults);
-    // The others are in less of a hurry to lead.
+    // The other nodes wait longer before they start an election.
     for node in [1, 2] {
         cluster.set_for(node, "-raft_election_min_ms=260");
     }
@@ -51,8 +51,8 @@ pub fn guard_by_with_faulty_leader(
     (cluster, 0)
 }
 
-/// Waits until the faulty node has come to this point while it replaced the master, and returns false when others have
-/// replaced it: a busy disk may have cost the node its term before.
+/// Waits until the faulty node reaches this point of the failover. Returns false if other nodes
+/// replaced the master, because a busy disk may have made the node lose its leadership before.
 #[track_caller]
 pub fn came_to_fault(cluster: &Cluster, node: usize, point: &str, name: &str) -> bool {
     let fault = format!("fault at {point}");
@@ -68,7 +68,7 @@ pub fn came_to_fault(cluster: &Cluster, node: usize, point: &str, name: &str) ->
     })
 }
 
-/// Starts what was planned.
+/// Starts the planned cluster.
 #[track_caller]
 pub fn start_guard(mut cluster: Cluster, group: &Group, args: &[&str]) -> Cluster {
     let name = group.master.addr();
@@ -83,8 +83,8 @@ pub fn start_guard(mut cluster: Cluster, group: &Group, args: &[&str]) -> Cluste
     cluster
 }
 
-/// Waits until the one is master, all others follow it with their links up, and every node that
-/// answers knows and sees it so.
+/// Waits until the given server is the master, all others follow it with their links up, and every
+/// node that answers reports that.
 #[track_caller]
 pub fn wait_until_settled(cluster: &Cluster, name: &str, servers: &[&Server], master: &str) {
     let new = servers.iter().find(|server| server.addr() == master).expect("it is one of them");
@@ -97,7 +97,7 @@ pub fn wait_until_settled(cluster: &Cluster, name: &str, servers: &[&Server], ma
     cluster.wait_until_guarded(name, &addrs);
 }
 
-/// Of these servers only the one was ever promoted, and only once: no epoch had two promotions.
+/// Asserts that only `master` was promoted, and only once, so that no epoch had two promotions.
 #[track_caller]
 pub fn assert_promoted_once(servers: &[&Server], master: &str) {
     for server in servers {
@@ -106,8 +106,8 @@ pub fn assert_promoted_once(servers: &[&Server], master: &str) {
     }
 }
 
-/// For a while every node that answers goes on naming this master in this epoch, which so many
-/// failovers have brought about.
+/// Asserts that, for a while, every node that answers keeps reporting this master, this epoch and
+/// this number of failovers.
 #[track_caller]
 pub fn holds_quiet(cluster: &Cluster, name: &str, master: &str, epoch: u64, count: usize) {
     holds_quiet_for(QUIET, cluster, name, master, epoch, count);
@@ -133,8 +133,8 @@ pub fn holds_quiet_for(
     });
 }
 
-/// Registers a master with one node, which answers after the commit. It is asked again when nobody led, or the leader changed
-/// meanwhile.
+/// Registers a master with one node, which answers after the commit. Retries if there was no
+/// leader, or the leader changed meanwhile.
 #[track_caller]
 pub fn register(cluster: &Cluster, node: usize, master: &str) {
     wait_until(&format!("{master} is registered"), PATIENCE, || {
@@ -152,8 +152,8 @@ pub fn node_of_step(entry: &Value, step: &str) -> Option<String> {
     found["node"].as_str().map(|id| addr_of(id).to_owned())
 }
 
-/// A failover that somebody else than its first leader may have ended: done, once, with every step
-/// that must be there, and a word of who took it over only when somebody did.
+/// Asserts that a failover, which a later leader may have finished, is done exactly once and has
+/// every required step. It names a node that resumed it only if one did.
 #[track_caller]
 pub fn assert_complete(entry: &Value, (old, new, epoch): (&str, &str, u64), dead_leader: &str) {
     for (key, wanted) in [("outcome", "done"), ("old_master", old), ("new_master", new)] {
@@ -163,7 +163,7 @@ pub fn assert_complete(entry: &Value, (old, new, epoch): (&str, &str, u64), dead
     assert!(entry["finished_at"].is_string() && entry["reason"].is_string(), "{entry:#}");
     assert_eq!(entry["ranking"][0]["addr"], new, "the elected one was promoted: {entry:#}");
     let names = step_names(entry);
-    // What a leader noted since its last commit dies with it.
+    // The steps that a leader noted since its last commit are lost when it dies.
     for step in ["first_sign", "down", "dead_agreed", "vetted", "promoted"] {
         assert!(names.contains(&step), "{step} in {entry:#}");
     }
@@ -172,7 +172,8 @@ pub fn assert_complete(entry: &Value, (old, new, epoch): (&str, &str, u64), dead
         let heir = node_of_step(entry, "resumed_by");
         assert!(heir.is_some_and(|heir| heir != dead_leader), "{entry:#}");
     } else if !is_resumed {
-        // A busy disk may cost a leader its term, so that even its own failover is resumed.
+        // A leader may lose its leadership because of a busy disk, and then resume its own
+        // failover.
         for step in ["committed", "promote_sent", "recorded", "told"] {
             assert!(names.contains(&step), "{step} in {entry:#}");
         }

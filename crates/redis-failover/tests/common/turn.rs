@@ -1,11 +1,11 @@
-//! Who runs beside whom. Tests run side by side, since they wait more than they work. One that needs the whole machine, because
-//! it measures what the program does under a load of its own, runs [`alone`]. Clusters work even while they wait, so only
-//! a few run at a time ([`with_a_cluster`]).
+//! Controls which tests run in parallel. Most tests do, because they mostly wait. A test that
+//! measures the program under its own load needs the whole machine, and runs [`alone`]. Clusters
+//! use processor time even while they wait, so only a few run at a time ([`with_a_cluster`]).
 
 use std::cell::{OnceCell, RefCell};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
-/// How many tests are under way, or that one is alone.
+/// How many tests are running, or that one test runs alone.
 #[derive(Debug)]
 enum Running {
     Beside(usize),
@@ -16,7 +16,7 @@ static RUNNING: Mutex<Running> = Mutex::new(Running::Beside(0));
 static ENDED: Condvar = Condvar::new();
 
 thread_local! {
-    /// Ends with the thread, and each test has one.
+    /// Dropped when the thread ends. Each test has its own thread.
     static OURS: RefCell<Option<Turn>> = const { RefCell::new(None) };
 }
 
@@ -38,9 +38,10 @@ fn running() -> MutexGuard<'static, Running> {
     RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The test of this thread may run beside others. Waits for one that is alone. Whatever starts servers calls this.
+/// Lets the test of this thread run in parallel with others. Waits for a test that runs alone. All
+/// code that starts servers calls this.
 pub fn beside_others() {
-    // Threads of a test have no name, and are part of its turn.
+    // Threads that a test spawns have no name, and share its turn.
     if std::thread::current().name().is_none() {
         return;
     }
@@ -60,7 +61,7 @@ pub fn beside_others() {
 /// The test of this thread runs alone from here on. Waits until no other one is under way, so call it before any server is started.
 pub fn alone() {
     OURS.with_borrow_mut(|ours| {
-        // There is one if all tests share a thread.
+        // A turn already exists if all tests share a thread.
         drop(ours.take());
         let is_busy = |running: &mut Running| !matches!(running, Running::Beside(0));
         let mut running = ENDED.wait_while(running(), is_busy);
@@ -83,8 +84,9 @@ impl Drop for ClusterTurn {
     }
 }
 
-/// This thread may run clusters until it ends. Waits while more than one for each core do. With many more, processes wait
-/// for a processor longer than the program waits for a server, and it rightly decides otherwise than a test expects.
+/// Lets this thread run clusters until it ends. Waits while more than one thread per core does so.
+/// With many more, processes wait for a processor longer than the program waits for a server, and
+/// its correct decisions differ from those that a test expects.
 pub fn with_a_cluster() {
     thread_local!(static TURN: OnceCell<ClusterTurn> = const { OnceCell::new() });
     beside_others();

@@ -1,4 +1,4 @@
-//! A service that is told by HTTP what happened: it writes everything down, and answers as it is told to.
+//! A webhook receiver that records every request, and gives configurable answers.
 
 use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::{PATIENCE, now, wait_until};
 
-/// How long a request may take to come.
+/// The timeout for receiving a request.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 1 << 20;
 
@@ -17,11 +17,11 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub enum Answer {
     Status(u16, &'static str),
-    /// Nothing, while the connection stays open.
+    /// No answer; the connection stays open.
     Nothing,
 }
 
-/// One request that came.
+/// One received request.
 #[derive(Clone, Debug)]
 pub struct Delivery {
     pub at: Instant,
@@ -53,7 +53,7 @@ impl Webhook {
         Self::start_over(answer, |stream, serve| serve(&mut { stream }))
     }
 
-    /// The same over something that is put around each connection.
+    /// The same with a wrapper around each connection.
     pub fn start_over(
         answer: Answer,
         over: impl Fn(TcpStream, &dyn Fn(&mut dyn Connection)) + Send + Sync + 'static,
@@ -95,7 +95,7 @@ impl Webhook {
         self.deliveries().into_iter().filter(|one| one.json["event"] == name).collect()
     }
 
-    /// Waits until it was told of this event so often.
+    /// Waits until the event was delivered `count` times.
     #[track_caller]
     pub fn wait_for(&self, event: &str, count: usize) -> Vec<Delivery> {
         wait_until(&format!("a webhook is told of {event} {count} times"), PATIENCE, || {
@@ -144,7 +144,7 @@ fn serve(
             )?;
             connection.flush()
         }
-        // It ends when the other side does.
+        // Wait until the other side closes the connection.
         Answer::Nothing => connection.read(&mut [0; 1]).map(drop),
     }
 }

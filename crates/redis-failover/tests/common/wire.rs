@@ -1,4 +1,5 @@
-//! A wire between a node and one server that can be cut: bytes stop on their way, and nobody is told.
+//! A connection between a node and one server that can be cut. Bytes are then held back, and
+//! neither side is notified.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -8,7 +9,7 @@ use std::time::Duration;
 
 use super::ports::Port;
 
-/// How often a wire that is cut looks whether it is whole again.
+/// How often a cut wire checks whether it was restored.
 const LOOK: Duration = Duration::from_millis(5);
 const BUFFER_BYTES: usize = 64 * 1024;
 
@@ -20,7 +21,7 @@ struct State {
 }
 
 impl State {
-    /// Waits while the wire is cut. `false`: it is over.
+    /// Waits while the wire is cut. Returns false if the connection must end.
     fn is_whole(&self) -> bool {
         while self.is_cut.load(Ordering::SeqCst) && !self.is_over.load(Ordering::SeqCst) {
             std::thread::sleep(LOOK);
@@ -29,18 +30,18 @@ impl State {
     }
 }
 
-/// What a server calls itself on the other end, in place of another name of the same length.
+/// A word in the server's replies, and its replacement of the same length.
 type Disguise = Option<[&'static str; 2]>;
 
 /// What happens to the bytes on their way.
 #[derive(Clone, Copy, Debug, Default)]
 struct Passage {
     disguise: Disguise,
-    /// How long they take in each direction.
+    /// The delay in each direction.
     takes: Duration,
 }
 
-/// A place to connect to that leads to a server.
+/// A proxy for one server.
 #[derive(Debug)]
 pub struct Wire {
     ip: String,
@@ -53,19 +54,20 @@ impl Wire {
         Self::from("127.0.0.1", server)
     }
 
-    /// One on whose way a word of what the server says becomes another of the same length.
+    /// A wire that replaces a word in the server's replies with another of the same length.
     pub fn disguising(server: &str, words: [&'static str; 2]) -> Self {
         assert_eq!(words[0].len(), words[1].len());
         let passage = Passage { disguise: Some(words), ..Passage::default() };
         Self::between("127.0.0.1", server, passage)
     }
 
-    /// A long one.
+    /// A wire with a delay.
     pub fn taking(takes: Duration, server: &str) -> Self {
         Self::between("127.0.0.1", server, Passage { takes, ..Passage::default() })
     }
 
-    /// From another address of this host: of a network, whose hosts reach the server by it.
+    /// A wire that listens on another address of this host, so that the hosts of a network can
+    /// reach the server.
     pub fn from(ip: &str, server: &str) -> Self {
         Self::between(ip, server, Passage::default())
     }
@@ -98,7 +100,7 @@ impl Wire {
         self.state.is_cut.store(true, Ordering::SeqCst);
     }
 
-    /// Ends every connection, and any other one as soon as it is made.
+    /// Closes every connection, and each new one as soon as it is made.
     pub fn break_off(&self) {
         self.state.is_broken.store(true, Ordering::SeqCst);
     }
@@ -138,7 +140,7 @@ fn one_way(mut from: &TcpStream, mut to: &TcpStream, state: &State, passage: Pas
         match from.read(&mut buffer) {
             Ok(0) => break,
             Ok(count) => {
-                // What comes meanwhile goes on its way together.
+                // Bytes that arrive meanwhile are forwarded together afterwards.
                 std::thread::sleep(passage.takes);
                 if let Some([word, other]) = passage.disguise {
                     replace(&mut buffer[..count], word.as_bytes(), other.as_bytes());
@@ -160,7 +162,7 @@ fn one_way(mut from: &TcpStream, mut to: &TcpStream, state: &State, passage: Pas
     }
 }
 
-/// A word that comes in two pieces stays as it is; servers write an answer at once.
+/// A word that is split between two reads is not replaced. Servers send each reply in one write.
 fn replace(bytes: &mut [u8], word: &[u8], other: &[u8]) {
     let mut at = 0;
     while let Some(found) = bytes[at..].windows(word.len()).position(|window| window == word) {

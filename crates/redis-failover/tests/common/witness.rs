@@ -1,4 +1,4 @@
-//! The other witnesses: what a client of the program gets to see, and one of a server that says nothing.
+//! Other observers: a client of the program, and an idle client of a server.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -11,12 +11,12 @@ use super::http::Client;
 use super::server::Server;
 use super::{now, wait_until};
 
-/// A program that is not stopped answers in far less.
+/// A running program answers much faster.
 const ANSWER_LIMIT: Duration = Duration::from_millis(250);
 /// Ten minutes of answers that all differ.
 const ANSWERS_MAX: usize = 600_000;
 
-/// A client that says nothing and waits to be cut off.
+/// An idle client that waits to be disconnected.
 #[derive(Debug)]
 pub struct Idler(BufReader<TcpStream>);
 
@@ -42,7 +42,7 @@ impl Idler {
     }
 }
 
-/// Asks a monitor again and again where the masters are and remembers when the answer changed.
+/// Polls a monitor for the masters, and records when the answer changed.
 #[derive(Debug)]
 pub struct Told {
     answers: Arc<Mutex<Vec<(Instant, String)>>>,
@@ -58,14 +58,14 @@ impl Told {
         Self::start_each(Self::PERIOD, http)
     }
 
-    /// The same once per `period`, where an answer is long or the machine has enough to do.
+    /// The same once per `period`, for long answers or a busy machine.
     pub fn start_each(period: Duration, http: SocketAddr) -> Self {
         let mut client = Client::new(http).with_limit(ANSWER_LIMIT);
         Self::by(period, move || Some(client.request("GET", "/master", "").ok()?.body))
     }
 
-    /// The same of any monitor: `ask` gives the masters' addresses with commas between them, or nothing when there is no
-    /// answer.
+    /// The same for any monitor. `ask` returns the masters' addresses, separated by commas, or
+    /// `None` if there is no answer.
     pub fn by(period: Duration, mut ask: impl FnMut() -> Option<String> + Send + 'static) -> Self {
         let mut stop = Stopper::default();
         let answers = Arc::new(Mutex::new(Vec::new()));
@@ -92,7 +92,7 @@ impl Told {
         lock(&self.answers).clone()
     }
 
-    /// When the answer first named `addr`, not counting answers that already stood at `since`.
+    /// When the answer first named `addr`, ignoring answers from before `since`.
     pub fn named(&self, addr: &str, since: Instant) -> Option<Instant> {
         let names = |answer: &str| answer.split(',').any(|master| master == addr);
         let answers = lock(&self.answers);
@@ -110,7 +110,8 @@ impl Told {
     }
 }
 
-/// Threads that do something once per period until it says `false`, or they are stopped or dropped.
+/// Threads that call a function once per period, until it returns `false` or they are stopped or
+/// dropped.
 #[derive(Debug, Default)]
 pub(super) struct Stopper {
     stopped: Arc<AtomicBool>,
@@ -127,7 +128,7 @@ impl Stopper {
         self.threads.push(std::thread::spawn(move || {
             let mut next = now();
             while !stopped.load(Ordering::Relaxed) && act() {
-                // A period that was missed is not made up for: that would be a burst.
+                // Skip missed periods, to avoid a burst.
                 next = (next + period).max(now());
                 std::thread::sleep(next.saturating_duration_since(now()));
             }

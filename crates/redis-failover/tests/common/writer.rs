@@ -1,7 +1,7 @@
-//! The witness that writes: what a client of the servers gets to see.
+//! An observer that writes, and records what a client of the servers sees.
 //!
-//! It talks over plain sockets and not through a client library, so that a measured millisecond is the server's, and an end of
-//! connection or a time-out shows as what it is.
+//! It uses plain sockets instead of a client library, so that it measures only the server's time,
+//! and sees closed connections and timeouts directly.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -62,8 +62,8 @@ impl Writer {
         Self::start_each(PERIOD, servers)
     }
 
-    /// The same with one attempt per server and `period`, for more servers than this machine could write to each
-    /// millisecond.
+    /// The same with one attempt per server and `period`, for more servers than this machine could
+    /// write to every millisecond.
     pub fn start_each<'a>(period: Duration, servers: impl Iterator<Item = &'a Server>) -> Self {
         let servers: Vec<&Server> = servers.collect();
         let step = u32::try_from(servers.len()).expect("a small number");
@@ -79,7 +79,8 @@ impl Writer {
                     number: number.into(),
                     step: step.into(),
                     period,
-                    // Spread, so that they are not all written to in the same moment.
+                    // Spread the writes, so that the servers are not all written to at the same
+                    // moment.
                     next_at: began_at + period * number / step,
                     stream: None,
                     attempt: None,
@@ -88,7 +89,7 @@ impl Writer {
             })
             .unzip();
         let (mut pens, mut stop) = (Pens::new(pens), Stopper::default());
-        // It waits by itself.
+        // No period is needed, because `go_on` does its own waiting.
         stop.spawn(Duration::ZERO, move || pens.go_on());
         Self { records, stop }
     }
@@ -119,7 +120,7 @@ impl Writer {
         let others = self.records.iter().filter(|(addr, _)| is_asked(addr));
         let first_write = |(addr, writes): &(String, Arc<Mutex<Vec<Write>>>)| {
             let writes = lock(writes);
-            // From the end: a run is long, and the fault is young.
+            // Search from the end, because a run is long and the fault is recent.
             let after_fault = writes.iter().rev().take_while(|w| w.answered_at >= fault_at);
             let first = after_fault.filter(|w| w.outcome == Outcome::Acknowledged).last()?;
             let length = first.answered_at - fault_at;
@@ -146,8 +147,8 @@ impl Writer {
         });
     }
 
-    /// How long a server that was started or resumed after `since` was a master: `None` until it refuses writes as a
-    /// replica.
+    /// How long a server that was started or resumed after `since` was a master: `None` until it
+    /// refuses writes as a replica.
     pub fn tenure(&self, addr: &str, since: Instant) -> Option<Tenure> {
         let writes = lock(self.records(addr));
         let accepted: Vec<&Write> = writes
@@ -176,8 +177,8 @@ impl Writer {
         lock(self.records(old)).iter().filter(is_lost).cloned().collect()
     }
 
-    /// Times in which two servers acknowledged writes: from the first such write on `new` to the
-    /// last on `old`. Zero when `old` took none any more.
+    /// How long two servers both acknowledged writes: from the first write on `new` to the last on
+    /// `old`. Zero if `old` accepted none after that.
     pub fn two_masters(&self, old: &str, new: &Gap) -> Duration {
         let writes = self.acknowledged_after(old, new.ended_at);
         writes.last().map_or(Duration::ZERO, |last| last.answered_at - new.ended_at)

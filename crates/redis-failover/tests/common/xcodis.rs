@@ -1,5 +1,6 @@
-//! The tree of a product of xcodis in a real ZooKeeper, laid out as its own programs do, and proxies that stand in for its
-//! own: they read the tree when an action tells them to, and say so below it.
+//! The tree of an xcodis product in a real ZooKeeper, with the layout that xcodis uses, and
+//! stand-ins for its proxies. They read the tree when an action is announced, and acknowledge the
+//! action below its node.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -15,9 +16,10 @@ use zookeeper_client::{Acls, Client, CreateMode, Error, Stat};
 use super::store::Store;
 use super::{PATIENCE, wait_until};
 
-/// A proxy that ends is gone from the tree so soon.
+/// A proxy that exits disappears from the tree within this time.
 const PROXY_SESSION: Duration = Duration::from_secs(2);
-/// Whoever looks at the tree has so long to find a ZooKeeper again that was started anew: as long as the rig's servers grant.
+/// The time that a client of the tree has to reconnect to a restarted ZooKeeper. It is the longest
+/// session that the rig's servers grant.
 const SESSION: Duration = Duration::from_secs(60);
 const ACLS: Acls<'static> = Acls::anyone_all();
 
@@ -30,7 +32,8 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// A product that nobody else has, with one group: its servers with their types.
+    /// Creates a product with a unique name and one group. `servers` lists its servers with their
+    /// types.
     pub fn lay_out(store: &Store, id: u32, servers: &[(&str, &str)]) -> Self {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
         let product = format!("test{}", NEXT.fetch_add(1, Ordering::Relaxed));
@@ -52,14 +55,14 @@ impl Tree {
         &self.product
     }
 
-    /// The flags of a program that leads the proxies of this product for these groups.
+    /// The flags that make the program update this product's proxies for these groups.
     pub fn flags(&self, groups: &str) -> Vec<String> {
         vec![
             format!("-xcodis_addr={}", self.addrs),
             format!("-xcodis_product={}", self.product),
             format!("-xcodis_groups={groups}"),
             "-xcodis_session_timeout_ms=1000".to_owned(),
-            // A busy ZooKeeper is to be heard all the same.
+            // A long timeout, so that the answer of a busy ZooKeeper still counts.
             "-before_failover_timeout_ms=20000".to_owned(),
         ]
     }
@@ -73,7 +76,7 @@ impl Tree {
         run(self.client.mkdir(&self.at(path), &options)).expect("it can be made");
     }
 
-    /// Makes a node, and gives its name.
+    /// Creates a node, and returns its name.
     pub fn create(&self, path: &str, value: &Value, mode: CreateMode) -> String {
         let (path, value) = (self.at(path), value.to_string());
         let made = self.client.create(&path, value.as_bytes(), &mode.with_acls(ACLS));
@@ -93,7 +96,7 @@ impl Tree {
         run(self.client.delete(&self.at(path), None)).expect("it is there");
     }
 
-    /// A value, and what ZooKeeper says of its node.
+    /// The value of a node, and its metadata.
     pub fn get(&self, path: &str) -> Option<(Value, Stat)> {
         match run(self.client.get_data(&self.at(path))) {
             Ok((value, stat)) => Some((serde_json::from_slice(&value).expect("JSON"), stat)),
@@ -136,7 +139,8 @@ impl Tree {
             .collect()
     }
 
-    /// Waits until so many actions were announced and acknowledged by all their receivers, and gives the last.
+    /// Waits until `count` actions were announced and acknowledged by all their receivers, and
+    /// returns the last one.
     #[track_caller]
     pub fn wait_for_acknowledged(&self, count: usize) -> (String, Value) {
         wait_until(&format!("{count} actions are acknowledged"), PATIENCE, || {
@@ -149,7 +153,7 @@ impl Tree {
         })
     }
 
-    /// Waits until nobody has the lock, nor is written down as one who may.
+    /// Waits until the lock is free, and no process is registered as a possible owner.
     #[track_caller]
     pub fn wait_until_unlocked(&self) {
         wait_until("nobody has the lock", PATIENCE, || {
@@ -158,7 +162,8 @@ impl Tree {
         });
     }
 
-    /// Somebody has the lock: one who lives, or one who is dead. Gives the node of the lock and the one that says who lives.
+    /// Gives the lock to a live or dead owner. Returns the node of the lock, and the node that
+    /// marks the owner as alive.
     pub fn locked_by(&self, pid: u32, lives: bool) -> (String, String) {
         self.make("LOCK");
         self.make("living-codis-config");
@@ -175,9 +180,9 @@ impl Tree {
 /// How a proxy behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Manner {
-    /// It does what it is told.
+    /// It follows every action.
     Follows,
-    /// It does not, and says nothing.
+    /// It neither follows nor acknowledges actions.
     Deaf,
 }
 
@@ -198,7 +203,7 @@ struct Seen {
 }
 
 impl Proxy {
-    /// Returns when it is there and takes part, or, with the state `offline`, does not.
+    /// Returns when the proxy is registered. With the state `offline`, it does not take part.
     pub fn start(tree: &Tree, id: &str, state: &str, manner: Manner) -> Self {
         tree.make("proxy");
         tree.make("actions");
@@ -221,12 +226,12 @@ impl Proxy {
         &self.id
     }
 
-    /// From now on it does what it is told, also what it was told before.
+    /// Makes the proxy follow actions from now on, including earlier ones.
     pub fn follow(&self) {
         self.manner.send_replace(Manner::Follows);
     }
 
-    /// Where it sends writes, once it was told.
+    /// Where it sends writes, after its first action.
     pub fn master(&self) -> Option<String> {
         lock(&self.seen).master.clone()
     }
@@ -269,7 +274,7 @@ impl Work {
             };
             let own: Value = serde_json::from_slice(&value).expect("its own node is JSON");
             if own["state"] == "mark_offline" {
-                // As the real one: it takes its node away and ends.
+                // Like the real proxy, it deletes its node and exits.
                 let _ = self.client.delete(&self.own, None).await;
                 lock(&self.seen).has_exited = true;
                 return;
@@ -322,7 +327,7 @@ impl Work {
     }
 }
 
-/// The texts of a list; none when it is null.
+/// The strings of a list; empty if it is null.
 pub fn strings(list: &Value) -> Vec<String> {
     let texts = list.as_array().into_iter().flatten();
     texts.map(|text| text.as_str().expect("a text").to_owned()).collect()

@@ -1,4 +1,4 @@
-//! What a server answers to a client, or to a slave.
+//! The server's replies to clients and slaves.
 
 use std::net::TcpStream;
 use std::sync::atomic::Ordering;
@@ -7,11 +7,11 @@ use std::time::Duration;
 use super::connection::{Connection, bulk};
 use super::{App, lock};
 
-/// How long a slave that has everything is kept waiting for news.
+/// How long an up-to-date slave waits for new writes.
 const SYNC_WAIT: Duration = Duration::from_secs(1);
 const DATABASES: u8 = 16;
 pub(super) const LOG_IS_GONE: &str = "log is pured in server";
-/// What the log says of each full copy that a slave asked for.
+/// The log message for each full copy that a slave requests.
 pub(super) const FULL_COPY: &str = "full copy";
 const PARAM: &str = "invalid command param";
 const READ_ONLY: &str = "write not support in readonly mode";
@@ -22,17 +22,17 @@ const COMMANDS: [&str; 18] = [
 
 type Reply = Result<Vec<u8>, String>;
 
-/// A client's end of a server.
+/// The server's state for one client.
 struct Client {
     app: &'static App,
     host: String,
     db: u8,
     is_in: bool,
-    /// As which it registered.
+    /// The address under which the client registered as a slave.
     slave: Option<String>,
 }
 
-/// Answers until the client goes.
+/// Answers until the client disconnects.
 pub(super) fn serve(app: &'static App, stream: TcpStream) {
     let host = stream.peer_addr().map(|addr| addr.ip().to_string()).unwrap_or_default();
     let is_in = app.settings.auth_password.is_empty();
@@ -50,7 +50,7 @@ pub(super) fn serve(app: &'static App, stream: TcpStream) {
     }
     app.clients.fetch_sub(1, Ordering::SeqCst);
     if let Some(slave) = client.slave {
-        // By its address, whoever registered under it meanwhile.
+        // Remove by address, even if another connection has registered under it meanwhile.
         lock(&app.slaves).remove(&slave);
     }
 }

@@ -1,4 +1,4 @@
-//! The protocol, as far as it is needed: commands as arrays of texts, and replies.
+//! The necessary part of the protocol: commands as arrays of strings, and replies.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -8,7 +8,7 @@ pub(super) struct Connection(BufReader<TcpStream>);
 
 impl Connection {
     pub(super) fn new(stream: TcpStream) -> Self {
-        // Without it replies come late, and no test fails for that.
+        // An error only delays replies, which fails no test.
         let _ = stream.set_nodelay(true);
         Self(BufReader::new(stream))
     }
@@ -17,7 +17,8 @@ impl Connection {
         self.0.get_ref()
     }
 
-    /// The next command; `None` when there is none any more, or it is no array: then the connection is to be closed.
+    /// The next command. Returns `None` if the input has ended or is not an array; the connection
+    /// must then be closed.
     pub(super) fn command(&mut self) -> Option<Vec<Vec<u8>>> {
         let count = self.line().ok()?;
         let count: usize = count.strip_prefix('*')?.parse().ok()?;
@@ -28,7 +29,7 @@ impl Connection {
         self.0.get_mut().write_all(bytes)
     }
 
-    /// Sends a command, and gives the bytes of a bulk or the text of a line.
+    /// Sends a command, and returns the bytes of a bulk string or the text of a line.
     pub(super) fn ask(&mut self, words: &[&str]) -> io::Result<Vec<u8>> {
         let mut request = format!("*{}\r\n", words.len());
         for word in words {

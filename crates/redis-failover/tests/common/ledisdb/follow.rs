@@ -1,4 +1,5 @@
-//! How a server follows another: one loop that asks for the log, and does not look whether it has the same beginning.
+//! Replication: one loop that requests the master's log, and does not check that both logs have the
+//! same beginning.
 
 use std::io;
 use std::net::{Shutdown, TcpStream};
@@ -11,14 +12,15 @@ use super::{App, lock};
 
 /// How long a slave waits after its master could not be reached.
 const RETRY: Duration = Duration::from_secs(3);
-/// A refused `SYNC` is repeated without a pause. This one spares the machine that runs the tests.
+/// The real server repeats a refused `SYNC` without a pause. This pause reduces the load on the
+/// test machine.
 const MERCY: Duration = Duration::from_millis(1);
 const STATES: [&str; 3] = ["connect", "sync", "connected"];
 const CONNECT: u8 = 0;
 const SYNC: u8 = 1;
 const CONNECTED: u8 = 2;
 
-/// Whom a server follows, and the loop that does it.
+/// A server's master, and its replication loop.
 #[derive(Debug)]
 pub(super) struct Following {
     pub(super) master: String,
@@ -29,7 +31,7 @@ pub(super) struct Following {
 struct Shared {
     state: AtomicU8,
     is_over: AtomicBool,
-    /// It reads a copy that it has got.
+    /// The server is loading a copy that it received.
     loads: AtomicBool,
     stream: Mutex<Option<TcpStream>>,
 }
@@ -41,7 +43,8 @@ impl Following {
 }
 
 impl App {
-    /// Follows a master from now on, with what it has, or with a full copy now and at every time it finds its master again.
+    /// Starts following a master with the current data. With `restart`, takes a full copy now and
+    /// at every reconnect.
     pub(super) fn follow(&'static self, master: &str, restart: bool) {
         let mut following = lock(&self.following);
         self.leave(following.take());
@@ -55,7 +58,7 @@ impl App {
         std::thread::spawn(move || self.run(&master, restart, &shared));
     }
 
-    /// Follows nobody from now on. It waits for the lock, whoever ordered it, and however long ago.
+    /// Stops following. Waits for the lock, and then takes effect however old the command is.
     pub(super) fn follow_nobody(&self, readonly: bool) {
         let mut following = lock(&self.following);
         self.leave(following.take());
@@ -66,14 +69,15 @@ impl App {
     fn leave(&self, following: Option<Following>) {
         let Some(following) = following else { return };
         {
-            // Nothing that is being taken over is taken over later.
+            // Wait for a replicated write in progress, so that it is not applied later.
             let _no_write = lock(&self.store);
             following.shared.is_over.store(true, Ordering::SeqCst);
         }
         if let Some(stream) = &*lock(&following.shared.stream) {
             let _ = stream.shutdown(Shutdown::Both);
         }
-        // The process ends when the copy is read: its connection is gone, which the loop does not expect.
+        // The process exits once the copy is loaded, because the loop does not expect a closed
+        // connection.
         while following.shared.loads.load(Ordering::SeqCst) {
             std::thread::sleep(MERCY);
         }
@@ -104,7 +108,7 @@ impl App {
         }
     }
 
-    /// Returns when the connection is of no use any more.
+    /// Returns when the connection is no longer usable.
     fn replicate(
         &self,
         connection: &mut Connection,
@@ -137,7 +141,7 @@ impl App {
         }
     }
 
-    /// Takes over a full copy. What there was stays until all of it has come.
+    /// Takes a full copy. The old data stays until the whole copy has arrived.
     fn copy(&self, connection: &mut Connection, shared: &Shared) -> io::Result<()> {
         shared.state.store(SYNC, Ordering::SeqCst);
         let snapshot = connection.ask(&["FULLSYNC"])?;

@@ -1,4 +1,4 @@
-//! What a server says of itself.
+//! The replies to `INFO` and `ROLE`.
 
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
@@ -7,7 +7,7 @@ use super::connection::bulk;
 use super::{App, lock};
 
 impl App {
-    /// `INFO`, of one section or of all. A name that is none is repeated, and that is all.
+    /// `INFO`, for one section or for all. An unknown section name is only echoed.
     pub(super) fn info(&self, section: Option<&str>) -> String {
         let Some(section) = section else {
             let all = ["server", "store", "mem", "gc", "replication"];
@@ -65,7 +65,8 @@ impl App {
         text
     }
 
-    /// `ROLE`, whose ports are read as signed numbers of 16 bits, and whose offset is the last log id alone.
+    /// `ROLE`. Its ports are parsed as signed 16-bit numbers, and its offset is only the last log
+    /// id.
     pub(super) fn role(&self) -> Vec<u8> {
         let following = lock(&self.following);
         let last = lock(&self.store).last_log_id;

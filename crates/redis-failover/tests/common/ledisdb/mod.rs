@@ -1,7 +1,9 @@
-//! A stand-in for LedisDB, which no package registry has: a process of its own that gives the replies of the stock server
-//! (d35789e of 2020), byte for byte, and behaves as it was measured to, also where that is a nuisance.
+//! A stand-in for LedisDB, which no package registry has. It is a separate process that gives the
+//! replies of the stock server (d35789e of 2020), byte for byte. It reproduces the measured
+//! behavior, including the inconvenient parts.
 //!
-//! - what it holds, and its log: [`store`]; what it answers: [`answer`] and [`info`]; how it follows: [`follow`].
+//! - [`store`] has its data and log, [`answer`] and [`info`] its replies, and [`follow`] its
+//!   replication.
 //! - Its process is the test program itself, started again with [`PROCESS`] set, so that `kill -9` and SIGSTOP are real. A
 //!   test program that uses it has a test [`ENTRY`], which begins with [`serve_if_told`].
 //! - It is a model of replication and nothing else: strings only, no expiry, no transactions, no semi-synchronous writes.
@@ -23,9 +25,9 @@ use std::time::Duration;
 use follow::Following;
 use store::Store;
 
-/// Has the settings of a process that is to be a stand-in, a line each.
+/// This variable holds the settings of a stand-in process, one per line.
 pub const PROCESS: &str = "LEDISDB_STAND_IN";
-/// The test of each test program in which the process begins.
+/// The test in each test program that serves as the entry point of the process.
 pub const ENTRY: &str = "ledisdb::stand_in::a_process_is_a_stand_in_or_tests_one";
 
 /// How many full copies a stand-in was asked for, by its log, over all its runs.
@@ -42,9 +44,9 @@ struct Settings {
     slaveof: String,
     readonly: bool,
     auth_password: String,
-    /// How long a full copy takes at least.
+    /// The minimum duration of a full copy.
     full_copy: Duration,
-    /// How long a slave reads one that it has got.
+    /// How long a slave takes to load a copy.
     load: Duration,
 }
 
@@ -79,16 +81,16 @@ impl Settings {
 struct App {
     settings: Settings,
     store: Mutex<Store>,
-    /// Something was logged.
+    /// Signals a new log entry.
     logged: Condvar,
-    /// What it follows. The lock is held while a slave connects and waits for its first `PONG`, and everybody who wants to
-    /// know or change the role waits with it.
+    /// The server's master. The lock is held while a slave connects and waits for its first `PONG`,
+    /// which blocks every request that reads or changes the role.
     following: Mutex<Option<Following>>,
     /// Changed with the store locked, so that no write is under way.
     readonly: AtomicBool,
     /// Slaves by the address they registered, with the log id that they acknowledged.
     slaves: Mutex<BTreeMap<String, u64>>,
-    /// The last log id that the master told.
+    /// The last log id that the master reported.
     master_last_log_id: Mutex<u64>,
     clients: AtomicUsize,
 }
@@ -103,7 +105,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Is a server until it is killed, when this process was started for that.
+/// If this process was started as a stand-in, serves until it is killed.
 pub fn serve_if_told() {
     let Ok(settings) = std::env::var(PROCESS) else { return };
     let settings = Settings::parse(&settings);

@@ -1,5 +1,5 @@
-//! What a server holds: its keys, the log of its last writes, and the snapshot that it made for a slave last. All outlast
-//! `kill -9`.
+//! A server's data: its keys, the log of its last writes, and its latest snapshot for a slave. All
+//! survive `kill -9`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -40,7 +40,7 @@ impl Log {
         }
     }
 
-    /// Takes one from the beginning; `None` when there is no whole one.
+    /// Reads one entry from the start of `bytes`; `None` if it is incomplete.
     fn read_from(bytes: &mut &[u8]) -> Option<Self> {
         let mut rest = *bytes;
         let mut take = |count: usize| {
@@ -75,7 +75,7 @@ impl Store {
             first_log_id: 0,
             commit_log_id: 0,
         };
-        // First the copy that it began with, if there was one, then what was logged since.
+        // Load the initial copy, if there is one, and then the log entries after it.
         if let Some((snapshot, mut logs)) = bytes.split_at_checked(8).and_then(|(size, rest)| {
             let size = u64::from_be_bytes(size.try_into().ok()?);
             rest.split_at_checked(usize::try_from(size).ok()?)
@@ -133,7 +133,7 @@ impl Store {
         bytes
     }
 
-    /// Takes over what `SYNC` sent.
+    /// Applies the entries that `SYNC` sent.
     pub(super) fn take_logs(&mut self, mut bytes: &[u8]) {
         while let Some(log) = Log::read_from(&mut bytes) {
             self.log(log);
@@ -171,7 +171,7 @@ impl Store {
         self.load(&[]);
     }
 
-    /// Takes over a snapshot. It has no log until the next write.
+    /// Loads a snapshot. The server has no log until the next write.
     pub(super) fn take_snapshot(&mut self, snapshot: &[u8]) {
         self.begin_file(snapshot);
         self.load(snapshot);
