@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Usage: fuzz/run.sh SECONDS [TARGET...]
-# Runs each target for so long. Its inputs are kept in target/fuzz for the next run, and so is one that breaks it.
+# Runs each target for SECONDS. Its inputs, including any that crash it, are kept in target/fuzz.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 seconds=$1

@@ -1,4 +1,4 @@
-//! Our configuration file, and that of Sentinel. Each is read, or refused with a sentence.
+//! Our configuration file, and Sentinel's. Each is either parsed, or refused with an error message.
 
 #![no_main]
 

@@ -11,7 +11,7 @@ use failover_front::{Front, Role, Route, Settings, Stream};
 use tokio::io::{AsyncWriteExt as _, duplex};
 use tokio::sync::watch;
 
-/// More than any input causes, so that nobody has to read.
+/// More than any input produces, so that the pipes need not be read.
 const PIPE_BYTES: usize = 1 << 24;
 /// More than a client may keep in the front's memory.
 const LONG_BYTES: usize = 70_000;

@@ -1,4 +1,4 @@
-//! A guard inside another program: masters are watched and replaced by this very process.
+//! A guard inside another program: this process itself watches and replaces masters.
 //!
 //! ```sh
 //! cargo run -p redis-failover --example embed -- 127.0.0.1:6379
@@ -20,18 +20,18 @@ use tokio::sync::broadcast::error::RecvError;
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let masters: Result<Vec<_>, _> = std::env::args().skip(1).map(|text| text.parse()).collect();
-    // The guard takes no signals: they are the program's.
+    // The guard handles no signals; the host program does.
     let mut interrupt = signal(SignalKind::interrupt())?;
     let config = Config {
-        // No HTTP: this program has its own way of telling people where the master is.
+        // No HTTP: this program publishes the master's address in its own way.
         addr: None,
         masters: masters?,
         policy: Policy { check_interval: Duration::from_millis(100), ..Policy::default() },
         ..Config::default()
     };
     let builder = Guard::builder(config)
-        // Asked before a failover is decided, while the group has no master: be quick. Only a veto stops it; an error,
-        // a panic or a time-out does not.
+        // Called before a failover is decided. The group has no master meanwhile, so return
+        // quickly. Only a veto stops the failover; an error, a panic or a timeout does not.
         .before_failover(|plan| async move {
             println!("{}: may {} replace {}?", plan.group, plan.candidate, plan.old_master);
             if plan.group.to_string().starts_with("do-not-touch") {
@@ -39,13 +39,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
             }
             Ok(Verdict::Allow)
         })
-        // Told when the new master was verified and recorded: the place to point a proxy at it. Of two changes of one
-        // group the one with the higher epoch is the newer.
+        // Called after the new master was verified and recorded. Update a proxy here. Of two
+        // changes of one group, the one with the higher epoch is newer.
         .after_failover(|change| async move {
             println!("{}: {} is the master now", change.group, change.new_master);
             Ok(())
         });
-    // Everything that is worth telling comes as a notice: for programs in `what`, for people in `sentence`.
+    // Every relevant event arrives as a notice: `what` is for programs, and `sentence` is for
+    // people.
     let mut notices = builder.subscribe();
     let guard = builder.start().await?;
     println!("guarding {:?}", guard.masters());
@@ -60,7 +61,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             _ = interrupt.recv() => break,
         }
     }
-    // The servers stay as they are.
+    // Stopping the guard does not change the servers.
     guard.stop().await;
     Ok(())
 }

@@ -6,8 +6,9 @@
 //! redis-cli -p 6999 HGET redis:masters 127.0.0.1:6379
 //! ```
 //!
-//! A handler is told at least once, and an older change may come behind a newer one when it had to be told again. Both
-//! are harmless when the epoch is stored beside the address and only a higher one replaces it.
+//! A handler is called at least once for each change. After a retry, an older change may arrive
+//! after a newer one. Both are harmless if the epoch is stored with the address, and only a higher
+//! epoch replaces it.
 
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -21,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
-/// How long the store may take; a handler that fails is told again later.
+/// The timeout for the store. A handler that fails is called again later.
 const STORE_LIMIT: Duration = Duration::from_secs(2);
 /// Stores a master unless a newer one is there. The keys are hashes by the group's name.
 const STORE: &str = "if tonumber(redis.call('HGET', KEYS[2], ARGV[1]) or '-1') < tonumber(ARGV[3]) then \
@@ -48,18 +49,18 @@ async fn main() -> Result<(), HandlerError> {
         })
         .start()
         .await?;
-    // What is so at the start is nobody's news, and is stored here.
+    // Handlers are not called for the initial state, so store it here.
     for group in guard.groups() {
         update(&store, &group.name, &group.master, group.epoch).await?;
     }
     println!("stored in {store}");
     interrupt.recv().await;
-    // It waits for handlers that are on their way.
+    // This waits for running handlers.
     guard.stop().await;
     Ok(())
 }
 
-/// Stores one master. An error has the handler told again.
+/// Stores one master. After an error, the handler is called again.
 async fn update(
     store: &str,
     group: &GroupName,
@@ -84,7 +85,7 @@ async fn update(
     Ok(())
 }
 
-/// Sends one command and gives the first line of the answer.
+/// Sends one command, and returns the first line of the reply.
 async fn command(addr: &str, args: &[&str]) -> Result<String, std::io::Error> {
     let mut stream = TcpStream::connect(addr).await?;
     let mut request = format!("*{}\r\n", args.len());

@@ -1,11 +1,11 @@
-//! A proxy that always leads to the current master: clients connect to one address for ever, and keep their connection when another
-//! server takes over.
+//! A proxy that always forwards to the current master. Clients use one fixed address, and keep
+//! their connection when another server takes over.
 //!
 //! ```sh
 //! cargo run -p redis-failover --example tcp_proxy -- 127.0.0.1:7000 127.0.0.1:6379
 //! ```
 //!
-//! Several of these proxies would agree with `broker: BrokerKind::Raft`; this one decides alone.
+//! This proxy decides alone. Several proxies can agree by using `broker: BrokerKind::Raft`.
 
 #![expect(clippy::print_stdout, reason = "an example shows what it does")]
 
@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
-/// Connections that are carried at the same time; more wait in the system's queue.
+/// The maximum number of concurrent connections. Further ones wait in the system's queue.
 const CONNECTIONS_MAX: usize = 1024;
 
 #[tokio::main]
@@ -37,7 +37,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         ..Config::default()
     };
     let guard = Guard::builder(config).start().await?;
-    // The group keeps its name, which is the address that it was registered by, also after a failover.
+    // The group is named by the address that it was registered with, and keeps that name after a
+    // failover.
     let front = guard.front(&FrontConfig::new(listen.parse()?, &master));
     let mut connections = JoinSet::new();
     println!("listening on {}, leading to the master of {master}", listener.local_addr()?);

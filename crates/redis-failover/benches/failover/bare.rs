@@ -1,8 +1,9 @@
-//! The least that the same probes can cost: one thread, one `epoll`, and nothing made of the answers.
+//! The minimum cost of the probes: one thread, one `epoll`, and no processing of the answers.
 //!
-//! It asks what the program asks, `PING` and `INFO replication` in one write, as often as the program does (a replica half
-//! as often as a master), in as many batches, and throws the answers away. A process of its own, so that its processor time
-//! can be read like the program's.
+//! The loop sends the program's probe, `PING` and `INFO replication` in one write, and discards the
+//! answers. It uses the program's batches and frequency: a replica is probed half as often as a
+//! master. It runs as a separate process, so that its processor time can be measured like the
+//! program's.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -15,13 +16,14 @@ use crate::common::child::{Owned, command};
 use crate::common::now;
 use crate::fake::Fleet;
 
-/// Has how often a master is asked, in milliseconds; the instances come from its standard input.
+/// This variable holds the probe interval of a master, in milliseconds. The process reads the
+/// instances from its standard input.
 const PROCESS: &str = "BENCH_BARE_LOOP";
 /// Batches in one such interval.
 const BATCHES: usize = 20;
 const QUESTION: &[u8] = b"*1\r\n$4\r\nPING\r\n*2\r\n$4\r\nINFO\r\n$11\r\nreplication\r\n";
 
-/// Starts to ask these servers.
+/// Starts probing these servers.
 pub(crate) fn start(fleet: &Fleet, interval: Duration) -> Owned {
     let myself = std::env::current_exe().expect("the program has a path");
     let mut command = command(myself);
@@ -34,7 +36,7 @@ pub(crate) fn start(fleet: &Fleet, interval: Duration) -> Owned {
     process
 }
 
-/// Asks until it is killed, when this process was started for that.
+/// If this process was started as the probe loop, probes until it is killed.
 pub(crate) fn probe_if_told() {
     let Ok(interval) = std::env::var(PROCESS) else { return };
     let interval = Duration::from_millis(interval.parse().expect("a number"));
@@ -71,7 +73,7 @@ fn ask(poll: &OwnedFd, streams: &[TcpStream], tick: Duration) -> ! {
             }
             let left = Timespec::try_from(left).expect("below a second");
             events.clear();
-            // An interruption is as good as a time-out.
+            // An interrupted wait is treated like a timeout.
             let _ = epoll::wait(poll, rustix::buffer::spare_capacity(&mut events), Some(&left));
             for event in &events {
                 let number = usize::try_from(event.data.u64()).expect("it was one");

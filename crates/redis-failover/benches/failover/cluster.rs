@@ -1,4 +1,4 @@
-//! What three nodes that agree cost.
+//! The cost of agreement between three nodes.
 
 use crate::common::http::Client;
 use crate::common::{Cluster, Options, Server, now};
@@ -6,7 +6,8 @@ use crate::monitor::{Stage, plan};
 use crate::scenario::{Bench, RECOVERY_LIMIT, ms, progress};
 use crate::table::{Row, Target};
 
-/// How long no server accepted writes after a kill -9, and how much later the last node told of the new master.
+/// How long no server accepted writes after a kill -9, and how much later the last node reported
+/// the new master.
 pub(crate) fn kill9_gaps(
     bench: &Bench,
     what: &str,
@@ -27,7 +28,8 @@ pub(crate) fn kill9_gaps(
     (gaps, told_after)
 }
 
-/// A change of the record as a client of the leader sees it: HTTP, the loop, a majority's disks.
+/// The time of a change of the record, as a client of the leader sees it. It includes HTTP, the
+/// loop, and the disks of a majority.
 pub(crate) fn commit(bench: &Bench) -> Vec<Row> {
     let mut cluster = plan(bench);
     cluster.start_all();

@@ -8,10 +8,11 @@ use crate::fake::Fleet;
 use crate::scenario::{Bench, progress};
 
 const WINDOW: Duration = Duration::from_secs(5);
-/// What happens only in the beginning is over by then.
+/// The startup work is over after this time.
 const WARM_UP: Duration = Duration::from_secs(5);
 
-/// Processor time of a process in some windows: percent of a core, and microseconds for each probe.
+/// The processor time of a process in several windows, as percent of a core and as microseconds per
+/// probe.
 #[derive(Default)]
 pub(crate) struct Cost {
     pub(crate) percent: Vec<f64>,

@@ -1,4 +1,5 @@
-//! A supervisor that brings a crashed master back after 50 ms, without its data, while nobody waits for its crash.
+//! A supervisor restarts a crashed master after 50 ms, without its data. The program does not wait
+//! for a restart after a crash.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ const SUPERVISOR: Duration = Duration::from_millis(50);
 const FILL: &str =
     "for i = 1, 1000 do redis.call('SET', 'key' .. i, i) end return redis.call('DBSIZE')";
 
-/// The replicas come back to their master at once and are wiped by it as fast as the server can.
+/// The replicas reconnect to their master at once, and it wipes them as fast as it can.
 pub(crate) fn emptied(bench: &Bench) -> Vec<Row> {
     let (mut gaps, mut lost) = (vec![], vec![]);
     for run in 0..bench.runs(20) {
@@ -24,7 +25,7 @@ pub(crate) fn emptied(bench: &Bench) -> Vec<Row> {
         let keys: u64 = group.master.cmd(&["EVAL", FILL, "0"]).parse().expect("a number");
         group.wait_in_step();
         let mut writer = Writer::start_on(group.servers());
-        // Each run falls on another moment of the replicas' one attempt per second.
+        // Replicas try to connect once a second. Each run uses a different moment of that second.
         let phase = Duration::from_millis(u64::try_from(run * 53 % 1000).expect("below 1000"));
         std::thread::sleep(SETTLE + phase);
         group.master.kill9();

@@ -1,11 +1,11 @@
-//! Servers that only answer questions, so that thousands of groups fit on a small machine.
+//! Fake servers that only answer probes, so that thousands of groups fit on a small machine.
 //!
-//! Each instance has a loopback address of its own and all share one port: masters are
-//! `127.1.x.y`, their only replica is `127.2.x.y`. Master and replica tell one consistent story of
-//! an idle group: who follows whom, one replication id, and an offset that grows by a `PING` every
-//! ten seconds on both. Which of them is meant is told by the address that a client connected to,
-//! so that listening takes no descriptor for each. They live in a process of their own, which is
-//! this program started again, because what is measured needs as many descriptors as they do.
+//! Each instance has its own loopback address, and all share one port. Masters are `127.1.x.y`, and
+//! their only replica is `127.2.x.y`. Master and replica report a consistent idle group: their
+//! roles, one replication id, and an offset that grows by a `PING` every ten seconds. The address
+//! that a client connected to selects the instance, so no instance needs its own listening
+//! descriptor. The servers run in a second process of this program, because the measured program
+//! needs as many descriptors as they do.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream as StdStream};
 use std::sync::Arc;
@@ -20,17 +20,18 @@ use crate::common::child::{Owned, command};
 use crate::common::ports::Port;
 use crate::common::{PATIENCE, now, wait_until};
 
-/// Has the port of a process that is to be all servers.
+/// This variable holds the port of the process that runs all fake servers.
 const PROCESS: &str = "BENCH_FAKE_SERVERS";
 /// What a master sends to its replicas every `repl-ping-replica-period`.
 const PING_BYTES: u64 = 14;
 const PING_PERIOD_S: u64 = 10;
 const FIRST_OFFSET: u64 = 1000;
 const REQUEST_BYTES_MAX: usize = 64 << 10;
-/// Sockets that listen on the port. Servers have a queue for new connections each; one queue for all would overflow.
+/// The number of sockets that listen on the port. Each real server has its own queue for new
+/// connections; one queue for all would overflow.
 const LISTENERS: usize = 8;
 const BACKLOG: i32 = 4096;
-/// What they are asked by the benchmark: how many probes they answered.
+/// The command with which the benchmark reads the number of answered probes.
 const PROBES: &str = "PROBES";
 
 /// The servers of many groups.
@@ -62,7 +63,7 @@ impl Fleet {
         (0..self.groups).map(|group| self.addr(group, Role::Master))
     }
 
-    /// Masters and replicas in turn.
+    /// The addresses, alternating between masters and replicas.
     pub(crate) fn instances(&self) -> impl Iterator<Item = SocketAddr> {
         let both = [Role::Master, Role::Replica];
         (0..self.groups).flat_map(move |group| both.map(|role| self.addr(group, role)))
@@ -88,7 +89,8 @@ impl Fleet {
     }
 }
 
-/// What this process may open is inherited by those that it starts, and each of them needs a socket for every instance.
+/// Raises the limit of open files. Child processes inherit it, and each needs a socket for every
+/// instance.
 pub(crate) fn raise_file_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
@@ -96,7 +98,7 @@ pub(crate) fn raise_file_limit() {
     setrlimit(Resource::Nofile, raised).expect("the soft limit may be raised to the hard one");
 }
 
-/// Is all servers until it is killed, when this process was started for that.
+/// If this process was started as the fake servers, serves until it is killed.
 pub(crate) fn serve_if_told() {
     let Ok(port) = std::env::var(PROCESS) else { return };
     raise_file_limit();
@@ -114,7 +116,7 @@ async fn serve(port: u16) {
         tokio::spawn(async move {
             loop {
                 let Ok((stream, _)) = listener.accept().await else {
-                    // There is no descriptor for it; one is free again when a client goes.
+                    // No descriptor is free until a client disconnects.
                     tokio::task::yield_now().await;
                     continue;
                 };
@@ -210,7 +212,7 @@ struct Fake {
 }
 
 impl Fake {
-    /// The one that a client connected to.
+    /// The instance that a client connected to.
     fn behind(stream: &TcpStream, started_at: Instant) -> Option<Self> {
         let SocketAddr::V4(addr) = stream.local_addr().ok()? else { return None };
         let [_, net, high, low] = addr.ip().octets();

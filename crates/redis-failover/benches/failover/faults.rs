@@ -11,18 +11,21 @@ use crate::scenario::{Bench, RECOVERY_LIMIT, count, ms};
 use crate::spans::{self, Spans, spans_of};
 use crate::table::{Row, Target};
 
-/// After it was told: longer than both monitors' time to call a master dead, so that a second failover would be seen.
+/// The wait after the new master is reported. It exceeds the down time of both monitors, so that a
+/// second failover would be seen.
 const QUIET: Duration = Duration::from_millis(1500);
 
 /// What one failover cost, in milliseconds and writes.
 struct Cost {
     gap: f64,
-    /// From the end of the master's process: what a server does before it ends is not the monitor's.
+    /// The gap from the end of the master's process. The time before that does not depend on the
+    /// monitor.
     gap_after_end: f64,
-    /// The first node tells, after the fault and after the first write.
+    /// When the first node reports the new master, measured from the fault and from the first
+    /// write.
     told: f64,
     told_after_write: f64,
-    /// The same of the last node.
+    /// The same for the last node.
     told_by_all_after_write: f64,
     /// When a client of the old master first got no answer from it.
     end_seen: f64,
@@ -32,7 +35,7 @@ struct Cost {
 }
 
 impl Cost {
-    /// What follows a fault that was done, to its end, when this is called.
+    /// Measures the failover after a fault. The fault must be complete when this is called.
     fn of(stage: &mut Stage, fault_at: Instant, nodes: &[usize]) -> Self {
         let ended_at = now();
         let old = stage.group().master.addr();
@@ -76,7 +79,7 @@ fn costs(
     })
 }
 
-/// A figure of all runs: ours with Sentinel's beside it.
+/// A row over all runs, with our figure and Sentinel's.
 fn row(
     bench: &Bench,
     name: &str,
@@ -117,7 +120,8 @@ pub(crate) fn kill9(bench: &Bench) -> Vec<Row> {
     rows
 }
 
-/// Where the time went. Before the first step only a client of the dead master knows: when the connection ended for it.
+/// The time of each step. Before the first step, the only known time is when a client of the dead
+/// master lost its connection.
 fn parts(bench: &Bench, costs: &[Cost]) -> Vec<Row> {
     let name = "kill -9, from the kill until a client sees the end of its connection";
     let seen = costs.iter().map(|cost| cost.end_seen * 1000.0).collect();
@@ -144,7 +148,7 @@ pub(crate) fn hang(bench: &Bench) -> Vec<Row> {
     ]
 }
 
-/// The server takes no writes any more while it waits for its replicas, which is part of the gap.
+/// The server accepts no writes while it waits for its replicas, which is part of the gap.
 pub(crate) fn shutdown(bench: &Bench) -> Vec<Row> {
     let costs = costs(bench, "SHUTDOWN", (10, 5), |stage| stage.master().shutdown());
     let row = |name, unit, figure, target| row(bench, name, unit, &costs, figure, target);

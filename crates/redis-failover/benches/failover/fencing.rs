@@ -11,13 +11,14 @@ use crate::table::{Row, Target};
 
 const ON: [&str; 3] = ["-check_interval=100", "-max_down_time=1", "-fencing=min-replicas"];
 const OFF: [&str; 3] = ["-check_interval=100", "-max_down_time=1", "-fencing=none"];
-/// What the program makes of `max_down_time` 1.
+/// The max-lag that the program derives from `max_down_time` 1.
 const MAX_LAG: Duration = Duration::from_secs(2);
-/// A server looks at its replicas once a second and counts in whole seconds; its clock ticks ten times a second.
+/// A server checks its replicas once a second, and counts whole seconds. Its clock ticks ten times
+/// a second.
 const COUNTING: Duration = Duration::from_millis(2200);
 const RESTART_AFTER: Duration = Duration::from_secs(2);
 const CUT: Duration = Duration::from_secs(20);
-/// Networks that are cut at the same time: nothing in them is busy, they only take long.
+/// How many networks are cut at the same time. These runs are long, but use little processor time.
 const AT_ONCE: usize = 5;
 
 pub(crate) fn fencing(bench: &Bench) -> Vec<Row> {
@@ -85,7 +86,8 @@ pub(crate) fn fencing(bench: &Bench) -> Vec<Row> {
     rows
 }
 
-/// Kills a master and starts it again: the write gap, and the writes that it acknowledges after that.
+/// Kills a master and restarts it. Returns the write gap, and the writes that it acknowledges after
+/// the restart.
 fn restart(bench: &Bench, settings: &[&str], run: usize) -> (f64, f64) {
     let mut group = Group::start(bench.kind, 2);
     let name = group.master.addr();
@@ -110,11 +112,12 @@ fn restart(bench: &Bench, settings: &[&str], run: usize) -> (f64, f64) {
     (ms(gap.length), count(&writer, &name, killed_at))
 }
 
-/// Cuts a master off from its replicas and the program, and not from its clients: the writes that it acknowledges too
-/// late, until it is a replica, and when it acknowledged its last one. `None` where there are no networks.
+/// Cuts a master off from its replicas and the program, but not from its clients. Returns how many
+/// writes it acknowledges after the bound, and the time of its last acknowledgement. Returns `None`
+/// if network namespaces are not available.
 fn cut_off(bench: &Bench, run: usize) -> Option<(f64, f64)> {
     let network = Network::start(4)?;
-    // A master that has nothing to tell pings its replicas each second.
+    // An idle master pings its replicas every second.
     let on = |host: &Host| Options::new().on(host).set("repl-ping-replica-period", "1");
     let servers: Vec<Options> = network.hosts()[1..].iter().map(on).collect();
     let group = Group::start_each(bench.kind, &servers[0], &servers[1..]);
@@ -125,7 +128,7 @@ fn cut_off(bench: &Bench, run: usize) -> Option<(f64, f64)> {
     let mut writer = Writer::start(&group);
     let master: Vec<&Host> = vec![network.host(1)];
     let others: Vec<&Host> = [0, 2, 3].map(|host| network.host(host)).into();
-    // Each cut falls on another moment of the servers' seconds.
+    // Each run cuts at a different moment of the servers' one-second cycle.
     let phase = u64::try_from(run * 370 % 1000).expect("below 1000");
     std::thread::sleep(Duration::from_millis(phase));
     let cut_at = now();
@@ -134,7 +137,7 @@ fn cut_off(bench: &Bench, run: usize) -> Option<(f64, f64)> {
     std::thread::sleep(CUT.saturating_sub(cut_at.elapsed()));
     network.join(&master, &others);
     let new = group.server(&gap.addr);
-    // The link waits for the network's own time-outs.
+    // The link returns only after the network's own timeouts.
     wait_until("the old master follows", Duration::from_secs(90), || {
         (group.master.master_link() == Some((new.addr(), true))).then_some(())
     });

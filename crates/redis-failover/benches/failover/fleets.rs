@@ -1,6 +1,8 @@
-//! Ten thousand groups on three nodes, in the core alone: no sockets, no tasks, and a clock that is handed in.
+//! Ten thousand groups on three nodes, in the core alone: no sockets, no tasks, and a virtual
+//! clock.
 //!
-//! More instances than one process may have connections here, and the part of the cost that is the decisions'.
+//! This covers more instances than one process could connect to here, and measures only the cost of
+//! the decisions.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use crate::table::{Row, Target};
 const NODES: u32 = 3;
 const GROUPS: u16 = 10_000;
 const TOKEN: Token = Token(1);
-/// So much of virtual time is lived when everything is known.
+/// The virtual time that passes after all instances are known.
 const LIVED: Duration = Duration::from_secs(10);
 
 pub(crate) fn fleets(bench: &Bench) -> Vec<Row> {
@@ -92,7 +94,7 @@ impl World {
         world
     }
 
-    /// Another node leads.
+    /// Makes another node the leader.
     fn lead(&mut self, turn: usize) {
         self.leader = turn % self.nodes.len();
         let leader = self.nodes[self.leader].0.clone();
@@ -126,7 +128,8 @@ impl World {
         self.drain(node);
     }
 
-    /// Does what a node asks for: servers answer at once, and what is proposed is committed on all nodes.
+    /// Carries out a node's actions. Servers answer at once, and proposals are committed on all
+    /// nodes.
     fn drain(&mut self, node: usize) {
         let mut committed = VecDeque::new();
         loop {
@@ -148,7 +151,7 @@ impl World {
             let event = Event::Committed { id: Some(id), changes };
             self.nodes[node].1.handle(self.now, event);
         }
-        // As whoever publishes them does.
+        // Take the changed groups, as the publisher does.
         let changed = self.nodes[node].1.take_changed();
         drop(changed);
     }
@@ -163,7 +166,7 @@ fn master(group: u16) -> Addr {
     host(1, group)
 }
 
-/// What an idle server says.
+/// The answer of an idle server.
 fn answer(addr: &Addr, asked_at: Time) -> Probed {
     let mut bytes = addr.host().split('.').map(|byte| byte.parse::<u8>().expect("a byte"));
     let [_, net, high, low] = [(); 4].map(|()| bytes.next().expect("four of them"));

@@ -1,4 +1,5 @@
-//! A failover while a crowd asks, subscribes and connects again and again: clients of Sentinel, or clients at fronts.
+//! A failover while many clients repeatedly send requests, subscribe and connect, as Sentinel
+//! clients or through fronts.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,10 +16,10 @@ use crate::scenario::{Bench, RECOVERY_LIMIT, ms, progress};
 use crate::table::{Row, Target};
 
 const RUNS: usize = 10;
-/// Has the port and the addresses that a process is to flood.
+/// This variable holds the kind of port and the addresses that a process floods.
 const PROCESS: &str = "BENCH_FLOOD";
 const CLIENTS: usize = 300;
-/// How often each of them wants something: 6,000 times a second in all.
+/// The interval between the requests of each client. Together they send 6,000 a second.
 const PERIOD: Duration = Duration::from_millis(50);
 /// Longer than any answer.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
@@ -31,7 +32,7 @@ enum Ports {
 }
 
 impl Ports {
-    /// What clients ask one after the other, and whether on a connection of its own each time.
+    /// The requests that clients send in turn, and whether each uses a new connection.
     fn questions(self) -> [(&'static str, bool); 3] {
         match self {
             Self::Sentinel => [
@@ -48,7 +49,7 @@ impl Ports {
 
 pub(crate) fn flood(bench: &Bench) -> Vec<Row> {
     let (mut calm, mut asked, mut carried) = (Vec::new(), Vec::new(), Vec::new());
-    // In turn, so that whatever else the machine does meanwhile falls on all.
+    // Alternate the cases, so that other load on the machine affects all of them equally.
     for run in 0..bench.runs(RUNS) {
         calm.push(gap(bench, None, run));
         progress("without a flood", run, calm[run]);
@@ -59,7 +60,7 @@ pub(crate) fn flood(bench: &Bench) -> Vec<Row> {
     }
     let mut sorted = calm.clone();
     sorted.sort_by(f64::total_cmp);
-    // Everything shares the processors here.
+    // The clients, the nodes and the servers share the same processors here.
     let twice = (2.0 * sorted[sorted.len() / 2]).ceil();
     vec![
         bench.row("kill -9 without clients, write gap", "ms", calm, Target::None, ""),
@@ -125,12 +126,12 @@ fn start(ports: Ports, addrs: &[String]) -> Owned {
     process
 }
 
-/// Is all clients until it is killed, when this process was started for that.
+/// If this process was started as the clients, sends requests until it is killed.
 pub(crate) fn ask_if_told() {
     let Ok(told) = std::env::var(PROCESS) else { return };
     let (name, addrs) = told.split_once(' ').expect("both are told");
     let ports = if name == "Fronts" { Ports::Fronts } else { Ports::Sentinel };
-    // Real clients have processors of their own.
+    // Real clients run on other processors.
     setpriority_process(None, 19).expect("every process may give way");
     let addrs: Vec<SocketAddr> =
         addrs.split(',').map(|addr| addr.parse().expect("an address")).collect();

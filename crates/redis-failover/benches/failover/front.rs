@@ -14,21 +14,21 @@ use crate::table::{Row, Target};
 
 const RUNS: usize = 5;
 const CLIENTS: &str = "50";
-/// Requests of a run: pipelined, bytes of a value, how many.
+/// The loads of a run: pipeline depth, value size in bytes, and number of requests.
 const LOADS: [(u32, u32, u32); 4] =
     [(1, 100, 100_000), (16, 100, 800_000), (1, 100_000, 20_000), (16, 100_000, 20_000)];
-/// Connections that do nothing, if there are enough descriptors.
+/// The number of idle connections, if there are enough descriptors.
 const IDLE_MAX: u64 = 10_000;
 
-/// A way to the server.
+/// A route to the server.
 struct Way {
     name: &'static str,
     port: u16,
-    /// The process between, if there is one.
+    /// The proxy process, if there is one.
     pid: Option<u32>,
 }
 
-/// What one run gave.
+/// The results of one run.
 struct Figures {
     per_second: f64,
     median_ms: f64,
@@ -55,7 +55,7 @@ pub(crate) fn front(bench: &Bench) -> Vec<Row> {
     for (pipeline, bytes, requests) in LOADS {
         let mut figures: [Vec<Figures>; 3] = [const { Vec::new() }; 3];
         for run in 0..bench.runs(RUNS) {
-            // In turn, so that whatever else the machine does meanwhile falls on all.
+            // Alternate the routes, so that other load on the machine affects all of them equally.
             for (way, figures) in ways.iter().zip(&mut figures) {
                 let requests = if bench.quick { requests / 10 } else { requests };
                 figures.push(way.measure(pipeline, bytes, requests));
@@ -100,7 +100,7 @@ fn haproxy(server: &Server, port: &Port) -> Owned {
     let mut haproxy = command("haproxy");
     haproxy.arg("-db").arg("-f").arg(&file);
     let haproxy = Owned::start(haproxy).expect("haproxy is installed");
-    // It has read its file when it listens.
+    // The proxy has read its file once it listens.
     let connect = || TcpStream::connect(("127.0.0.1", port.number())).ok();
     wait_until("HAProxy listens", PATIENCE, connect);
     haproxy
@@ -161,7 +161,7 @@ impl Way {
         }
     }
 
-    /// Each has had an answer, so that it is connected to the server.
+    /// Each connection has had an answer, so it is connected to the server.
     fn idle_kb(&self, pid: u32) -> f64 {
         use std::io::{Read as _, Write as _};
         let (before, _) = memory_kb(pid);

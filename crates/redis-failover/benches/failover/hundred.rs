@@ -11,9 +11,9 @@ use crate::spans::{self, Spans, spans_of};
 use crate::table::{Row, Target};
 
 const GROUPS: usize = 100;
-/// Two hundred servers written to each millisecond would be all that this machine does.
+/// Writing to two hundred servers every millisecond would use the whole machine.
 const PERIOD: Duration = Duration::from_millis(20);
-/// Asking for a hundred masters each millisecond would take time from what is measured.
+/// Requesting a hundred masters every millisecond would slow down the measured program.
 const TOLD_PERIOD: Duration = Duration::from_millis(10);
 /// Sentinel takes 20 s.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -21,17 +21,17 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// What the clients of the killed servers saw.
 struct Strike {
     killed_at: Instant,
-    /// When all were gone.
+    /// When all killed servers had exited.
     ended_at: Instant,
-    /// From then to the first write, of each group, the shortest first.
+    /// The time from then to the first write of each group, shortest first.
     gaps: Vec<f64>,
 }
 
 struct Cost {
     strike: Strike,
-    /// From the end of the last server until a node tells of all.
+    /// The time from the exit of the last server until a node reports all new masters.
     told: f64,
-    /// Where the time went, of each group.
+    /// The steps of each group's failover.
     spans: Vec<Spans>,
 }
 
@@ -87,7 +87,7 @@ fn kill_all(bench: &Bench, who: Who) -> Cost {
     Cost { told: ms(told_at.saturating_duration_since(strike.ended_at)), spans, strike }
 }
 
-/// The same by one that knows it all.
+/// The same with the ideal monitor of `perfect`.
 fn least(bench: &Bench) -> Strike {
     let mut groups = start_groups(bench);
     let promoter = perfect::start(&groups);
@@ -124,7 +124,7 @@ impl Strike {
         Self { killed_at, ended_at, gaps }
     }
 
-    /// From the kill until all servers were gone.
+    /// The time from the kill until all servers had exited.
     fn dying(&self) -> f64 {
         ms(self.ended_at - self.killed_at)
     }
@@ -143,7 +143,7 @@ impl Strike {
     }
 }
 
-/// Starting a server is waiting for it, so a few are started at the same time.
+/// Starting a server is mostly waiting, so several are started at the same time.
 fn start_groups(bench: &Bench) -> Vec<Group> {
     const AT_ONCE: usize = 4;
     let kind = bench.kind;

@@ -1,5 +1,5 @@
-//! What watching costs when nothing happens, from a hundred groups to nine thousand, beside the least that it can cost and
-//! beside Sentinel.
+//! The cost of watching a hundred to nine thousand idle groups, compared with the minimum cost and
+//! with Sentinel.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::idle_sentinel;
 use crate::scenario::Bench;
 use crate::table::{Row, Target};
 
-/// Two connections for each: more do not fit below the limit of descriptors where this usually runs.
+/// Each group needs two connections. More groups exceed the usual descriptor limit.
 pub(crate) const SIZES: [usize; 4] = [100, 1000, 5000, 9000];
 pub(crate) const INTERVAL: Duration = Duration::from_millis(1000);
 const START_LIMIT: Duration = Duration::from_secs(120);
@@ -45,7 +45,8 @@ impl Watching {
     }
 }
 
-/// Names all masters in a file: a list of this length does not fit on a command line. Returns its path.
+/// Writes all masters to a file, because such a long list does not fit on a command line. Returns
+/// its path.
 pub(crate) fn write_config(dir: &tempfile::TempDir, fleet: &Fleet) -> String {
     let path = dir.path().join("failover.toml");
     let masters: Vec<String> = fleet.masters().map(|addr| format!("\"{addr}\"")).collect();

@@ -1,4 +1,4 @@
-//! Redis Sentinel, one of it, with the same servers: what it costs to watch them, and one failover among them.
+//! One Redis Sentinel with the same servers: the cost of watching them, and of one failover.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -12,22 +12,23 @@ use crate::cost::{Cost, measure};
 use crate::fake::Fleet;
 use crate::scenario::{Bench, ms, progress};
 
-/// As many as it comes to know in minutes.
+/// The most groups that Sentinel discovers within minutes.
 const GROUPS_MAX: usize = 1000;
 const START_LIMIT: Duration = Duration::from_secs(300);
 const DOWN_AFTER_MS: u32 = 1000;
-/// With a thousand groups it may need longer than anybody waits.
+/// With a thousand groups, Sentinel's failover may take too long to wait for.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(60);
 
-/// What watching these servers costs it, and how many seconds it took until it knew all; nothing of what is too much for
-/// it.
+/// Sentinel's cost of watching these servers, and the seconds until it knew all of them. Returns
+/// `None` if Sentinel is not run, for example with too many groups.
 pub(crate) fn watching(bench: &Bench, fleet: &Fleet) -> Option<(Cost, f64)> {
     let sentinel = Sentinel::start(bench, fleet, None)?;
     let ready_s = sentinel.wait_until_all_are_known();
     Some((measure(bench, "Sentinel", sentinel.process.pid(), fleet), ready_s))
 }
 
-/// How long no server accepted writes when the master of one real group died among them; nothing where nobody ever could.
+/// How long no server accepted writes after the master of one real group died. Returns `None` if
+/// Sentinel is not run, or writes did not resume within the limit.
 pub(crate) fn failover(bench: &Bench, fleet: &Fleet) -> Option<f64> {
     let mut real = Group::start(bench.kind, 2);
     let sentinel = Sentinel::start(bench, fleet, Some(&real))?;
@@ -89,7 +90,8 @@ impl Sentinel {
         Some(Self { groups, process, port, started_at: now(), _dir: dir })
     }
 
-    /// Every group with its replicas; gives how many seconds that took.
+    /// Waits until Sentinel knows every group with its replicas. Returns the seconds since its
+    /// start.
     fn wait_until_all_are_known(&self) -> f64 {
         let url = format!("redis://127.0.0.1:{}", self.port.number());
         let client = redis::Client::open(url).expect("an address");
@@ -102,7 +104,8 @@ impl Sentinel {
     }
 }
 
-/// How many of the groups it has up and with their replicas: an idle one has one, the real one two.
+/// How many groups Sentinel reports as up with all their replicas: one for an idle group, two for
+/// the real one.
 fn known(connection: &mut Connection) -> Option<usize> {
     let text: String = redis::cmd("INFO").arg("sentinel").query(connection).ok()?;
     let whole = |line: &&str| {

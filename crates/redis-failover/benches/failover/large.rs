@@ -11,7 +11,8 @@ use crate::monitor::NODES;
 use crate::scenario::{Bench, RECOVERY_LIMIT, SETTLE, ms, progress};
 use crate::table::{Row, Target};
 
-/// As many as three nodes can watch where a process may open 20,000 files: all servers are in one.
+/// The most groups that three nodes can watch if a process may open 20,000 files, because all
+/// servers run in one process.
 const TOGETHER: usize = 3000;
 
 pub(crate) fn large(bench: &Bench) -> Vec<Row> {
@@ -73,7 +74,7 @@ pub(crate) fn together(bench: &Bench) -> Vec<Row> {
     rows
 }
 
-/// A node that is told to probe several times as often as it can.
+/// A node that is configured to probe several times as often as it can.
 pub(crate) fn overload(bench: &Bench) -> Vec<Row> {
     raise_file_limit();
     let groups = if bench.quick { 1000 } else { 5000 };
@@ -108,7 +109,7 @@ fn median(values: &[f64]) -> f64 {
     sorted[sorted.len() / 2]
 }
 
-/// One real group after the other is guarded too, and its master killed.
+/// Adds real groups one at a time, and kills the master of each.
 fn failovers(bench: &Bench, daemon: &Daemon, others: usize) -> Vec<f64> {
     let mut gaps = Vec::new();
     for run in 0..bench.runs(10) {
@@ -119,7 +120,7 @@ fn failovers(bench: &Bench, daemon: &Daemon, others: usize) -> Vec<f64> {
         daemon.wait_until_healthy(&old, &group.addrs());
         group.wait_in_step();
         let mut writer = Writer::start(&group);
-        // The fault falls on another moment of the program's rhythm in each run.
+        // Each run has its fault at a different moment of the probe cycle.
         let phase = u64::try_from(run * 137 % 1000).expect("below 1000");
         std::thread::sleep(SETTLE + Duration::from_millis(phase));
         let fault_at = group.master.kill9();

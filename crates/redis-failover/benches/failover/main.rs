@@ -1,16 +1,19 @@
-//! `make bench`: what the program promises, measured on real servers.
+//! `make bench`: measures the program's targets on real servers.
 //!
-//! Prints one table and writes `target/bench.json` of the workspace. Names on the command line
-//! (`kill9 hang shutdown leader switchover return hundred idle large`, each beside Sentinel; `single flicker busy
-//! obstacles flood front emptied fencing together overload fleets commit tls stores takeover`) run these alone. From the environment:
+//! Prints one table, and writes `target/bench.json` in the workspace. Names on the command line
+//! select scenarios. These are compared with Sentinel:
+//! `kill9 hang shutdown leader switchover return hundred idle large`. The others are
+//! `single flicker busy obstacles flood front emptied fencing together overload` and
+//! `fleets commit tls stores takeover`. Environment variables:
 //!
 //! - `BENCH_QUICK=1`: few runs, to try the benchmark itself;
 //! - `BENCH_ALONE=1`: without Sentinel, which takes most of the time;
 //! - `BENCH_KIND=valkey`: Valkey instead of Redis; `ledisdb`: the stand-in for it;
 //! - `BENCH_BINARY=path`: another build of the program.
 //!
-//! What Sentinel does stands beside: three processes of it before the same faults, in the same run, under the same
-//! witnesses, which write to every server and ask every node each millisecond. The machine is shared and noisy: read medians and ratios.
+//! For the comparison, three Sentinel processes face the same faults in the same run. The same
+//! observers write to every server and query every node each millisecond. Other load on the machine
+//! adds noise, so compare medians and ratios.
 
 #![allow(clippy::print_stdout, reason = "the table is what this program is for")]
 
@@ -105,7 +108,7 @@ fn main() {
     for (name, run) in SCENARIOS {
         if wanted.is_empty() || wanted.iter().any(|w| w == name) {
             rows.extend(run(&bench));
-            // After each, so that a scenario that fails does not take the others' figures along.
+            // Write after each scenario, so that a failing one does not lose the earlier figures.
             table::write_json(&rows);
         }
     }

@@ -1,4 +1,5 @@
-//! Who guards: three nodes of our program, or three of Sentinel, before the same faults with the same witnesses.
+//! The monitor: three nodes of this program or three Sentinels, with the same faults and the same
+//! observers.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +30,7 @@ impl Monitor {
         }
     }
 
-    /// Nodes of ours that were planned.
+    /// Starts the planned nodes of this program.
     pub(crate) fn through(cluster: Cluster, groups: &[Group]) -> Self {
         let masters: Vec<String> = groups.iter().map(|group| group.master.addr()).collect();
         let mut cluster = cluster.set(&format!("-masters={}", masters.join(",")));
@@ -64,7 +65,7 @@ impl Monitor {
         }
     }
 
-    /// Takes note of an end that the benchmark brought about itself.
+    /// Records that the benchmark itself killed a node.
     pub(crate) fn bury(&mut self, node: usize) {
         match self {
             Self::Ours(cluster) => cluster.bury(node),
@@ -84,13 +85,13 @@ impl Monitor {
     }
 }
 
-/// Nodes of ours with the settings of the comparison.
+/// Plans nodes of this program with the settings of the comparison.
 pub(crate) fn plan(bench: &Bench) -> Cluster {
     let plan = Cluster::plan(NODES).with_binary(&bench.binary);
     plan.set("-check_interval=100").set("-max_down_time=1").set("-crash_down_time=0")
 }
 
-/// The same runs with each of them: ours, and what Sentinel did, which cannot guard a LedisDB.
+/// Runs the same scenario with this program and with Sentinel. Sentinel cannot guard LedisDB.
 pub(crate) fn both<T>(
     bench: &Bench,
     (ours, sentinel): (usize, usize),
@@ -105,7 +106,7 @@ pub(crate) fn both<T>(
     (ours, (0..sentinel).map(|run| play(Who::Sentinel, run)).collect())
 }
 
-/// A group in step, guarded, written to, and each node asked each millisecond.
+/// A guarded group in sync. Clients write to it, and query each node every millisecond.
 pub(crate) struct Stage {
     pub(crate) who: Who,
     pub(crate) monitor: Monitor,
@@ -121,7 +122,7 @@ impl Stage {
         Self::of(who, monitor, groups, run)
     }
 
-    /// With nodes of ours that are planned for the group.
+    /// Uses nodes of this program that `plan` prepares for the group.
     pub(crate) fn through(bench: &Bench, plan: impl FnOnce(&Group) -> Cluster, run: usize) -> Self {
         let groups = [Group::start(bench.kind, 2)];
         let monitor = Monitor::through(plan(&groups[0]), &groups);
@@ -157,7 +158,7 @@ impl Stage {
         (*first, *told.iter().max().expect("a node is asked"))
     }
 
-    /// How often one of the servers was made a master, by their own logs; those of LedisDB do not tell.
+    /// How often a server was promoted, according to the servers' logs. LedisDB does not log that.
     pub(crate) fn promotions(&self) -> usize {
         match &self.monitor {
             Monitor::Ours(cluster) if self.group().master.kind() == ServerKind::Ledisdb => {

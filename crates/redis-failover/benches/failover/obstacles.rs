@@ -1,4 +1,5 @@
-//! A failover beside what is slow or never answers: a name server, a peer, hundreds of instances. And what is no reason for one.
+//! A failover while something is slow or never answers: a name server, a peer, or hundreds of
+//! instances. Also checks that load alone causes no failover.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ const RUNS: usize = 10;
 const NAMES: usize = 100;
 const MUTE: u16 = 500;
 
-/// What stands in the way.
+/// The part that is slow or never answers.
 #[derive(Clone, Copy, Debug)]
 enum Obstacle {
     Nothing,
@@ -39,7 +40,7 @@ impl Obstacle {
 pub(crate) fn obstacles(bench: &Bench) -> Vec<Row> {
     let all = [Obstacle::Nothing, Obstacle::SlowNames, Obstacle::MutePeer, Obstacle::MuteInstances];
     let mut gaps = all.map(|_| Vec::new());
-    // In turn, so that whatever else the machine does meanwhile falls on all of them.
+    // Alternate the obstacles, so that other load on the machine affects all of them equally.
     for run in 0..bench.runs(RUNS) {
         for (obstacle, gaps) in all.into_iter().zip(&mut gaps) {
             let Some(gap) = gap(bench, obstacle, run) else { continue };
@@ -63,7 +64,7 @@ pub(crate) fn obstacles(bench: &Bench) -> Vec<Row> {
     .collect()
 }
 
-/// `None` where this obstacle cannot be put up.
+/// Returns `None` if this obstacle cannot be set up.
 fn gap(bench: &Bench, obstacle: Obstacle, run: usize) -> Option<f64> {
     let mut group = Group::start(bench.kind, 2);
     let name = group.master.addr();
@@ -96,7 +97,7 @@ fn gap(bench: &Bench, obstacle: Obstacle, run: usize) -> Option<f64> {
     Some(ms(gap.length))
 }
 
-/// Programs that need all of the processor are no reason to replace a master.
+/// Programs that use all processor time must not cause a failover.
 pub(crate) fn busy(bench: &Bench) -> Vec<Row> {
     const BUSY: Duration = Duration::from_secs(30);
     let group = Group::start(bench.kind, 2);

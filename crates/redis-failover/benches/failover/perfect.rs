@@ -1,7 +1,7 @@
-//! The least that replacing masters can take on this machine: one program that knows it all.
+//! The minimum failover time on this machine, measured with an ideal monitor.
 //!
-//! It keeps a connection to each server. When that of a master ends, it promotes the master's replica, and asks nobody: there is
-//! no proof that the master is dead, no vote, no record, and nobody who is told.
+//! The monitor keeps a connection to each server. When a master's connection ends, it promotes the
+//! master's replica at once. It does not confirm the death, vote, record or notify.
 
 use std::io::Write as _;
 use std::net::TcpStream;
@@ -12,7 +12,7 @@ use rustix::event::epoll;
 use crate::common::{Group, Writer};
 use crate::scenario::{Bench, RECOVERY_LIMIT, ms};
 
-/// In the words that every kind of server knows.
+/// The form of the command that every kind of server supports.
 const PROMOTE: &[u8] = b"*3\r\n$7\r\nSLAVEOF\r\n$2\r\nNO\r\n$3\r\nONE\r\n";
 
 /// The write gap in milliseconds when the master of a lone group is killed.
@@ -37,7 +37,7 @@ pub(crate) fn start(groups: &[Group]) -> JoinHandle<()> {
         .collect();
     let poll = epoll::create(epoll::CreateFlags::CLOEXEC).expect("epoll is there");
     for (number, (master, _)) in (0..).zip(&pairs) {
-        // Nothing is asked, so all that can be read is the end.
+        // No requests are sent, so the only thing to read is the end of the connection.
         let events = epoll::EventFlags::IN | epoll::EventFlags::ONESHOT;
         epoll::add(&poll, master, epoll::EventData::new_u64(number), events)
             .expect("it can be watched");
@@ -47,7 +47,7 @@ pub(crate) fn start(groups: &[Group]) -> JoinHandle<()> {
         let mut events = Vec::with_capacity(left);
         while left > 0 {
             events.clear();
-            // An interruption tells of nothing.
+            // An interrupted wait returns no events.
             let _ = epoll::wait(&poll, rustix::buffer::spare_capacity(&mut events), None);
             for event in &events {
                 let number = usize::try_from(event.data.u64()).expect("it was one");

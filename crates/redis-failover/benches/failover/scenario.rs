@@ -1,4 +1,4 @@
-//! What is measured, one function each.
+//! The scenarios, one function each.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use crate::common::{Daemon, Group, Server, ServerKind, Told, Writer};
 use crate::table::{Row, Target};
 
-/// A failover that takes longer than this is none.
+/// A failover that takes longer than this counts as failed.
 pub(crate) const RECOVERY_LIMIT: Duration = Duration::from_secs(20);
-/// Time for the program to see a group as it is before the fault.
+/// The time for the program to read a group's state before the fault.
 pub(crate) const SETTLE: Duration = Duration::from_millis(300);
 
 pub(crate) struct Bench {
@@ -42,7 +42,7 @@ impl Bench {
     }
 }
 
-/// A group in step, watched by the program, written to and asked about each millisecond.
+/// A group in sync that the program watches. Clients write to it and query it every millisecond.
 pub(crate) struct Stage {
     pub(crate) group: Group,
     pub(crate) daemon: Daemon,
@@ -67,7 +67,7 @@ impl Stage {
     }
 }
 
-/// One node without a broker: what it takes without anybody to agree with.
+/// One node without a broker, which shows the time without agreement.
 pub(crate) fn single(bench: &Bench) -> Vec<Row> {
     let settings = ["-check_interval=100", "-max_down_time=1", "-crash_down_time=0"];
     let measure = |what: &str, runs, strike: fn(&mut Server) -> Instant| {
@@ -112,7 +112,7 @@ pub(crate) fn single(bench: &Bench) -> Vec<Row> {
     ]
 }
 
-/// A master that stops for less than `max_down_time` keeps its place.
+/// A master that stops for less than `max_down_time` is not replaced.
 pub(crate) fn flicker(bench: &Bench) -> Vec<Row> {
     const STOPPED: Duration = Duration::from_millis(800);
     let mut stage = Stage::set(bench, &["-check_interval=100", "-max_down_time=1"], 0);
@@ -123,7 +123,7 @@ pub(crate) fn flicker(bench: &Bench) -> Vec<Row> {
         std::thread::sleep(STOPPED.saturating_sub(stopped_at.elapsed()));
         stage.group.master.cont();
         stage.writer.wait_for_write(&master);
-        // Longer than `max_down_time`: a late decision shows, too.
+        // Wait longer than `max_down_time`, so that a late decision is seen too.
         std::thread::sleep(Duration::from_millis(1200));
         let replaced = stage.daemon.get("/master").body != master
             || stage.writer.gap(stopped_at, &master).is_some();

@@ -11,7 +11,7 @@ use crate::common::{Group, ServerKind, Told, temporary_dir, wait_until};
 
 const SENTINELS: usize = 3;
 const QUORUM: usize = 2;
-/// The same as `max_down_time` 1 of ours.
+/// Equal to our `max_down_time` of 1.
 const DOWN_AFTER_MS: u64 = 1000;
 /// A sentinel says hello every 2 s and reads `INFO` every 10 s, and writes its file at each discovery.
 const READY_LIMIT: Duration = Duration::from_secs(240);
@@ -39,7 +39,7 @@ impl Sentinels {
                     if is_ready(&mut connection, group) {
                         return Some(());
                     }
-                    // Asking all the time would be what is measured.
+                    // Constant polling would distort the measurement.
                     std::thread::sleep(Duration::from_millis(50));
                     None
                 });

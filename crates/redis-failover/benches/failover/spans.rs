@@ -1,4 +1,4 @@
-//! Where the time of a failover went, by the steps that our program writes into its history.
+//! The duration of each step of a failover, from the program's history.
 
 use crate::common::scenario::failovers;
 use crate::common::{Group, PATIENCE, wait_until};
@@ -20,8 +20,8 @@ const PARTS: [(&str, &str); 8] = [
     ("until it is told", "told"),
 ];
 
-/// Waits for the end of a group's failover. One that was decided and undone, because processors were scarce, is not it. Sentinel
-/// writes no steps down.
+/// Waits for the end of a group's failover. Ignores one that was decided and undone for lack of
+/// processor time. Sentinel records no steps.
 pub(crate) fn spans_of(monitor: &Monitor, group: &Group) -> Spans {
     let Monitor::Ours(cluster) = monitor else { return Vec::new() };
     let name = group.master.addr();

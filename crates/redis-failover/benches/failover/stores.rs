@@ -1,5 +1,5 @@
-//! The same with an etcd or a ZooKeeper between the nodes, one server each as its package installs it: with its disk, its
-//! own times, and this program's default lease.
+//! Failovers with etcd or ZooKeeper as the broker. Each is a single server with its package's disk
+//! and timing settings. The program uses its default lease.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub(crate) fn kill9(bench: &Bench) -> Vec<Row> {
     rows
 }
 
-/// The leader dies: until another node leads.
+/// The time from the leader's death until another node leads.
 pub(crate) fn takeover(bench: &Bench) -> Vec<Row> {
     let mut rows = Vec::new();
     for agree in Agree::outer() {
@@ -45,7 +45,7 @@ pub(crate) fn takeover(bench: &Bench) -> Vec<Row> {
         let mut took = Vec::new();
         for run in 0..bench.runs(10) {
             let leader = cluster.leader_of_all();
-            // It falls on another moment of the renewals in each run.
+            // Each run kills the leader at a different moment between renewals.
             let phase = u64::try_from(run * 137 % 1000).expect("below 1000");
             std::thread::sleep(Duration::from_millis(phase));
             cluster.kill9(leader);
@@ -58,7 +58,7 @@ pub(crate) fn takeover(bench: &Bench) -> Vec<Row> {
             progress(&name, run, took[run]);
             cluster.start(leader);
         }
-        // A session of 4 s ends up to a tick of 2 s later.
+        // A session of 4 s expires up to one tick (2 s) late.
         rows.push(bench.row(&name, "ms", took, Target::MaxBelow(7000.0), ""));
     }
     rows

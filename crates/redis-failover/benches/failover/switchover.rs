@@ -7,13 +7,14 @@ use crate::monitor::{Stage, both};
 use crate::scenario::{Bench, RECOVERY_LIMIT, count, ms};
 use crate::table::{Row, Target};
 
-/// How many replicas had to copy everything from the new master.
+/// How many replicas needed a full sync from the new master.
 fn full_copies(group: &Group, new: &Server) -> f64 {
     match new.kind() {
         ServerKind::Redis | ServerKind::Valkey => {
             new.info("stats")["sync_full"].parse().expect("a number")
         }
-        // It counts none, but who copied has an empty log, or one that begins later than everybody's.
+        // LedisDB does not count full copies. But after one, a server's log is empty or begins
+        // later than the others.
         ServerKind::Ledisdb => {
             let began = |server: &&Server| server.info("replication")["first_log_id"] != "1";
             count(group.servers().filter(began).count())
@@ -25,13 +26,14 @@ struct Cost {
     gap: f64,
     told: f64,
     lost: f64,
-    /// Of a client that writes where the monitor says the master is.
+    /// The writes lost by a client that writes to the master that the monitor reports.
     lost_by_asking: f64,
     doubled: f64,
     copies: f64,
 }
 
-/// Sentinel goes on until the old master is a replica, so that what it takes meanwhile is counted.
+/// With Sentinel, the run continues until the old master is a replica, so that its writes until
+/// then are counted.
 const DEMOTED_LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) fn switchover(bench: &Bench) -> Vec<Row> {
@@ -49,7 +51,7 @@ pub(crate) fn switchover(bench: &Bench) -> Vec<Row> {
         let doubled = stage.writer.two_masters(&old, &gap);
         let copies = full_copies(stage.group(), new);
         let lost = stage.writer.lost_writes(&old, new);
-        // The last write of the old one that counts, to the first of the new one.
+        // The gap runs from the old master's last surviving write to the new master's first write.
         let kept = stage.writer.acknowledged_after(&old, asked_at);
         let kept = kept.iter().rfind(|write| lost.iter().all(|l| l.number != write.number));
         let kept_at = kept.map_or(asked_at, |write| write.answered_at);

@@ -1,4 +1,4 @@
-//! The rows of the benchmark: figures, what they have to be, and what the peers do.
+//! The rows of the benchmark: figures, their targets, and the figures of other programs.
 
 use std::path::Path;
 
@@ -10,25 +10,25 @@ pub(crate) struct Row {
     pub(crate) unit: &'static str,
     pub(crate) values: Vec<f64>,
     pub(crate) target: Target,
-    /// The same figure of others, as it was measured elsewhere.
+    /// The same figure for other programs, measured elsewhere.
     pub(crate) peer: &'static str,
-    /// The same figure of Sentinel in this run, on this machine; none where it does nothing of the kind.
+    /// Sentinel's figure in this run on this machine; empty if Sentinel has no equivalent.
     pub(crate) sentinel: Vec<f64>,
 }
 
-/// What the figures have to be.
+/// The target for a figure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Target {
-    /// Shown for its own sake.
+    /// The figure has no target.
     None,
     MedianBelow(f64),
     MedianAtMost(f64),
-    /// Both at most.
+    /// Upper limits for the median and the maximum.
     MedianAndMax(f64, f64),
-    /// Every run.
+    /// Every run must be below this.
     MaxBelow(f64),
     MaxAtMost(f64),
-    /// Every run, and not less either.
+    /// Every run must equal this.
     Always(f64),
 }
 
@@ -67,7 +67,7 @@ struct Figures {
 }
 
 impl Figures {
-    /// None of no runs.
+    /// Returns `None` if there are no runs.
     fn of(values: &[f64]) -> Option<Self> {
         let mut values = values.to_vec();
         values.sort_by(f64::total_cmp);
@@ -82,7 +82,7 @@ impl Figures {
 }
 
 impl Row {
-    /// With what Sentinel did.
+    /// Adds Sentinel's figures.
     pub(crate) fn beside(mut self, sentinel: Vec<f64>) -> Self {
         self.sentinel = sentinel;
         self
@@ -94,7 +94,7 @@ impl Row {
         (ours, Figures::of(&self.sentinel))
     }
 
-    /// How many times Sentinel's median is ours; nothing can be said of it beside a zero.
+    /// Sentinel's median divided by ours; `None` if ours is zero.
     fn ratio(&self) -> Option<f64> {
         let (ours, sentinel) = self.figures();
         sentinel.map(|peer| peer.median / ours.median).filter(|ratio| ratio.is_finite())

@@ -1,5 +1,6 @@
-//! What encryption costs a failover: TLS from the application to a front and on to the servers, TLS between the servers and
-//! from the nodes to them, and encrypted messages between the nodes; beside the same without any of it.
+//! The cost of encryption in a failover, compared with no encryption. TLS is used from the
+//! application to a front, from the front to the servers, between the servers, and from the nodes
+//! to the servers. Messages between the nodes are encrypted too.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -17,7 +18,8 @@ use crate::table::{Row, Target};
 /// Milliseconds from the kill until a server takes a write, and until the client of a front has its answer.
 type Gaps = (f64, f64);
 
-/// Three nodes. The runs with and without TLS take turns, so that a busy moment of the machine meets both.
+/// Uses three nodes. Runs with and without TLS alternate, so that other load on the machine affects
+/// both.
 pub(crate) fn kill9(bench: &Bench) -> Vec<Row> {
     let (mut plain, mut encrypted) = (Vec::new(), Vec::new());
     let port = Port::take();

@@ -14,14 +14,14 @@ use crate::common::now;
 const PAUSE: Duration = Duration::from_millis(2);
 const ANSWER_MAX: Duration = Duration::from_millis(300);
 
-/// What the client and the soak share.
+/// The state that the client shares with the soak test.
 #[derive(Debug, Default)]
 struct Shared {
-    /// Where nodes answer.
+    /// The addresses of the nodes.
     nodes: Mutex<Vec<SocketAddr>>,
     /// The numbers that were acknowledged, and when each was sent.
     acknowledged: Mutex<BTreeMap<u64, Instant>>,
-    /// Nothing is written meanwhile.
+    /// The client does not write while this is set.
     rests: AtomicBool,
     is_resting: AtomicBool,
     stops: AtomicBool,
@@ -47,7 +47,8 @@ impl Client {
         *lock(&self.shared.nodes) = nodes;
     }
 
-    /// Writes nothing until [`Self::go_on`], and gives what was acknowledged since the last time.
+    /// Stops writing until [`Self::go_on`], and returns the writes acknowledged since the last
+    /// call.
     pub(crate) fn rest(&self) -> BTreeMap<u64, Instant> {
         self.shared.rests.store(true, Ordering::SeqCst);
         while !self.shared.is_resting.load(Ordering::SeqCst) {
@@ -96,7 +97,7 @@ fn write(shared: &Shared) {
     }
 }
 
-/// To the master, as the first node says that answers.
+/// Connects to the master, as reported by the first node that answers.
 fn connect(nodes: &[SocketAddr]) -> Option<TcpStream> {
     let master = nodes.iter().find_map(|node| {
         let mut client = http::Client::new(*node).with_limit(ANSWER_MAX);
@@ -108,7 +109,7 @@ fn connect(nodes: &[SocketAddr]) -> Option<TcpStream> {
     Some(stream)
 }
 
-/// Whether it was acknowledged. After any other answer, or none, the connection is given up.
+/// Returns whether the write was acknowledged. Otherwise the connection is abandoned.
 fn set(mut stream: &TcpStream, key: &str) -> bool {
     let mut answer = [0; 5];
     stream.write_all(format!("SET {key} 1\r\n").as_bytes()).is_ok()

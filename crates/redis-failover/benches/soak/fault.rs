@@ -1,4 +1,4 @@
-//! What goes wrong with servers, nodes and the network between them.
+//! Faults of servers, nodes and the network between them.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use crate::common::Server;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Fault {
-    /// A supervisor may start it again within a moment; 0 is the master of the start.
+    /// A server is killed, and a supervisor may restart it at once. Server 0 is the initial master.
     Killed {
         server: usize,
         again_after_ms: Option<u64>,
@@ -25,15 +25,16 @@ pub(crate) enum Fault {
     NodeCutOff {
         node: usize,
     },
-    /// Somebody replaces the master meanwhile.
+    /// An operator requests a switchover.
     Switched,
 }
 
 impl Fault {
-    /// Makes one that does not strike what another one has struck. `None` when there is nobody for it.
+    /// Draws a fault. Returns `None` if it conflicts with another fault, or targets an unknown
+    /// master.
     pub(crate) fn make(soak: &mut Soak, others: &[Self]) -> Option<Self> {
         let servers = soak.group.servers().count();
-        // The master is what matters most.
+        // Prefer the master, because its faults matter most.
         let master = soak.cluster.find_leader().and_then(|node| soak.cluster.masters(node).pop());
         let master = soak.group.servers().position(|server| Some(server.addr()) == master);
         let server = match soak.random.bool() {
@@ -102,7 +103,7 @@ impl Fault {
             Self::Switched => {
                 let path = format!("/v1/groups/{}/switchover", soak.name);
                 if let Some(node) = soak.cluster.find_leader() {
-                    // It may be refused: something else may be under way.
+                    // The request may be refused if another change is in progress.
                     soak.cluster.node(node).post(&path, "");
                 }
             }
@@ -127,7 +128,8 @@ fn at(soak: &mut Soak, server: usize) -> &mut Server {
     soak.group.servers_mut().nth(server).expect("it was counted")
 }
 
-/// Cuts one host off from all others, or heals that. The client and this program reach it still.
+/// Cuts one host off from all others, or reconnects it. The client and this program can still reach
+/// it.
 fn cut(soak: &Soak, host: usize, cuts: bool) {
     let this = soak.network.host(host);
     for (_, other) in soak.network.hosts().iter().enumerate().filter(|(number, _)| *number != host)

@@ -1,10 +1,12 @@
-//! `make soak`: three nodes and some servers, each on a host of its own, under random faults for as long as one likes.
+//! `make soak`: runs three nodes and some servers, each on its own host, under random faults for
+//! any length of time.
 //!
-//! Each round makes a few faults, ends them, and waits until the group is healthy. Then there must be one master, all servers
-//! must hold the same data, and a write that was acknowledged well before the first fault must still be there. Where replicas copy
-//! a restarted master at once (`repl-diskless-sync-delay 0`), a busy machine may be too slow to save its data: then the history
-//! has to say so.
-//! `SOAK_SEED` repeats a run as far as real processes allow that, `SOAK_ROUNDS` bounds it.
+//! Each round injects a few faults, ends them, and waits until the group is healthy. Then there
+//! must be one master, all servers must hold the same data, and every write that was acknowledged
+//! well before the first fault must still exist. If replicas copy a restarted master at once
+//! (`repl-diskless-sync-delay 0`), a busy machine may be too slow to save the data; the history
+//! must then report the loss. `SOAK_SEED` repeats a run as closely as real processes allow.
+//! `SOAK_ROUNDS` limits the number of rounds.
 
 #![allow(clippy::print_stdout, reason = "what happens is what this program is for")]
 
@@ -23,18 +25,18 @@ use fault::Fault;
 
 const NODES: usize = 3;
 const ROUNDS: u64 = 100;
-/// Then other servers are started, from the next seed. The data grow with each round, and a server is silent while they are
-/// compared.
+/// After this many rounds, new servers are started with the next seed. The data grows with each
+/// round, and a server does not answer while its data is compared.
 const ROUNDS_OF_A_SET: u64 = 20;
-/// Most faults of one round.
+/// The most faults in one round.
 const FAULTS_MAX: usize = 3;
-/// A group must be healthy again after this. A repair that failed is tried again after up to a minute.
+/// A group must recover within this time. A failed repair is retried after up to a minute.
 const HEALED_WITHIN: Duration = Duration::from_secs(120);
-/// Why it takes longer is printed as often.
+/// The interval at which the reason for a slow recovery is printed.
 const SLOW: Duration = Duration::from_secs(5);
-/// What was written so long before a fault has reached every replica that had a link.
+/// A write that is this much older than a fault has reached every connected replica.
 const SURELY_COPIED: Duration = Duration::from_secs(1);
-/// So many keys are asked for at once.
+/// How many keys are read in one request.
 const KEYS_AT_ONCE: usize = 1000;
 
 struct Soak {
@@ -44,7 +46,8 @@ struct Soak {
     name: String,
     client: Client,
     random: fastrand::Rng,
-    /// Whether a restarted master waits for its replicas before it gives them what it has, as it does by default.
+    /// Whether a restarted master waits for more replicas before it starts a full sync, which is
+    /// the default.
     copies_late: bool,
 }
 
@@ -151,7 +154,7 @@ impl Soak {
             let view = leader.and_then(|node| self.cluster.node(node).group(&self.name));
             let is_healthy = view.as_ref().is_some_and(|view| {
                 let instances = view["instances"].as_array();
-                // It is well, and was replaced often.
+                // `Flapping` means that the group is healthy, but had many failovers.
                 let is_well = |name| ["Healthy", "Flapping"].contains(&name);
                 view["diagnosis"]["name"].as_str().is_some_and(is_well)
                     && view["status"] == "active"
@@ -164,7 +167,8 @@ impl Soak {
                 return began_at.elapsed();
             }
             if !self.copies_late && view.as_ref().is_some_and(|view| view["status"] == "halted") {
-                // Replicas copied the old data while one of them was promoted: a person has to look, and resumes the group.
+                // Replicas copied the old data while one of them was promoted. An operator has to
+                // check and resume the group.
                 println!("round {round}: the group is halted, and resumed");
                 let path = format!("/v1/groups/{}/resume", self.name);
                 self.cluster.node(leader.expect("it answered")).post(&path, "");
@@ -182,7 +186,7 @@ impl Soak {
         }
     }
 
-    /// Whether the newest failovers say that data are gone for good.
+    /// Whether the newest failovers report a permanent loss of data.
     fn admits_loss(&self) -> bool {
         let node = self.cluster.node(self.cluster.leader_of_all());
         let entries = failovers(node, &self.name);
@@ -190,7 +194,7 @@ impl Soak {
         reasons.into_iter().any(|reason| reason.contains("only a backup can restore the data"))
     }
 
-    /// One master, and the same data everywhere.
+    /// Checks that there is one master, and that all servers have the same data.
     fn compare(&self, round: u64) {
         let masters = self.group.servers().filter(|server| server.role() == "master").count();
         assert_eq!(masters, 1, "round {round}");
@@ -222,7 +226,7 @@ impl Soak {
     }
 }
 
-/// A busy machine may need longer for it than an answer may take.
+/// On a busy machine, the digest may take longer than the usual reply timeout.
 fn digest(server: &Server) -> String {
     wait_until("the data are compared", PATIENCE, || server.try_cmd(&["DEBUG", "DIGEST"]).ok())
 }

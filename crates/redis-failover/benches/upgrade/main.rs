@@ -45,7 +45,7 @@ fn main() {
 }
 
 impl Upgrade {
-    /// As docs/upgrading.md says: one node after the other, the leading one last.
+    /// Replaces the nodes one at a time, the leader last, as docs/upgrading.md describes.
     fn replace_all(&mut self, binary: &Path, release: &str) {
         let leader = self.cluster.leader_of_all();
         self.cluster.set_binary(binary);
@@ -65,7 +65,8 @@ impl Upgrade {
         }
     }
 
-    /// A node of this release names the others that cannot encrypt; the last one finds none.
+    /// A node of this release logs the other nodes that cannot encrypt. The last upgraded node
+    /// finds none.
     fn check_encryption(&self, node: usize, is_last: bool) {
         let names_one = || self.cluster.log(node).contains("cannot encrypt").then_some(());
         if is_last {
@@ -75,7 +76,8 @@ impl Upgrade {
         }
     }
 
-    /// An old node would drop a setting that was changed at run time. So nobody can change one before all nodes keep it.
+    /// An old node would drop a setting that was changed at run time, so changes are refused until
+    /// all nodes can store them.
     fn tune(&self, node: usize, all_keep_it: bool) {
         let path = format!("/v1/groups/{}/settings", self.name);
         let answer = || self.cluster.node(node).request("PATCH", &path, r#"{"parallel_syncs":2}"#);
@@ -90,7 +92,7 @@ impl Upgrade {
         assert_eq!(kept["settings"]["parallel_syncs"]["from"], "request", "{kept}");
     }
 
-    /// What the page says to wait for, before the next node is stopped.
+    /// Waits for the condition that docs/upgrading.md requires before the next node is stopped.
     fn wait_until_joined(&self, node: usize) {
         wait_until("the node is back", PATIENCE, || {
             let is_healthy = self.cluster.node(node).get("/v1/health").status == 200;
