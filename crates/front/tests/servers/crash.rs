@@ -1,4 +1,4 @@
-//! The death of a master: only what it had and did not answer ends with an error.
+//! The master dies. Only the requests that it received and did not answer end with an error.
 
 use std::time::Duration;
 
@@ -22,10 +22,10 @@ async fn only_writes_that_were_sent_and_not_answered_are_unknown() {
     rig.wait_for_replica().await;
     rig.master.suspend();
     busy.send("GET a|INCR a|GET a|MULTI|INCR a|EXEC|GET a").await;
-    // Everything up to `EXEC`. An acknowledgement of the replica is shorter.
+    // The bytes of all requests up to `EXEC`. A replica's acknowledgement is shorter.
     wait_until_received(&rig, 111).await;
     rig.master.kill();
-    // Whoever asks now waits for the next master.
+    // Requests that arrive now wait for the next master.
     idle.send("GET a|INCR a").await;
     rig.fail_over().await;
     idle.expect("$1 1 :2").await;
@@ -43,7 +43,7 @@ async fn only_writes_that_were_sent_and_not_answered_are_unknown() {
     assert_eq!(pops.ask("PING").await, "+PONG");
 }
 
-/// Waits until the front has sent so many bytes to a server that does not read.
+/// Waits until the front has sent `bytes` bytes to a server that does not read them.
 async fn wait_until_received(rig: &Rig, bytes: u32) {
     let port: u16 = rig.master.addr.rsplit(':').next().unwrap().parse().unwrap();
     let end = format!(":{port:04X}");

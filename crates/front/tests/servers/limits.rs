@@ -1,4 +1,4 @@
-//! What happens at the limits of time and memory, and when a server or a client is not as expected.
+//! The limits of time and memory, and servers or clients that behave unexpectedly.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ async fn a_blocked_client_that_goes_away_takes_no_element() {
     drop(worker);
     wait_for_blocked(&rig.master, 0).await;
     rig.master.ask("RPUSH jobs one").await;
-    // A client that has only stopped sending still gets what is there.
+    // A client that has only closed its sending side still gets its replies.
     let mut worker = rig.client().await;
     worker.send("BLPOP jobs 0").await;
     worker.end().await;

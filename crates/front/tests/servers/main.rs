@@ -1,4 +1,4 @@
-//! A front before real servers.
+//! Tests of a front with real servers.
 
 #![expect(clippy::unwrap_used, reason = "a rig that does not work is a failed test")]
 

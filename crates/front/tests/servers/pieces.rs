@@ -1,4 +1,5 @@
-//! What happens between two pieces of one frame. The test plays the server, because a real one does not stop at a chosen byte.
+//! Events between two pieces of one frame. The test simulates the server, because a real one does
+//! not stop at a chosen byte.
 
 use failover_front::{Front, Route, Settings, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};

@@ -1,10 +1,11 @@
-//! A planned change of master: nobody gets an error, and nothing happens twice or not at all.
+//! A planned change of master: no client gets an error, and every request is executed exactly once.
 
 use failover_front::{Route, Settings};
 
 use crate::rig::{Client, Rig, has_valkey};
 
-/// What a client did before, what it sends while writes wait, and what it hears when they go on.
+/// Each case has a client's earlier requests, its requests during the write pause, and the replies
+/// after the pause.
 const CASES: &[(&str, &str, &str, &str)] = &[
     ("", "", "INCR a", ":1"),
     ("", "", "GET b|INCR b|GET b|INCR b|GET b", "$-1 :1 $1 1 :2 $1 2"),

@@ -1,4 +1,4 @@
-//! An address that leads to replicas.
+//! An address that routes clients to replicas.
 
 use failover_front::{Role, Route, Settings};
 

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-/// How long a server or a front may take for anything on a busy machine.
+/// The time limit for any step of a server or a front on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A server of its own, ended with the test.
+/// A server that is killed when the test ends.
 pub(crate) struct Server {
     process: Child,
     pub(crate) addr: String,
@@ -39,7 +39,8 @@ impl Server {
                 .spawn()
                 .expect("the server is installed");
             let addr = format!("127.0.0.1:{port}");
-            // Another server may have taken the port in between, and answers there until this process has noticed it.
+            // Another server may have taken the port meanwhile. That server answers until this
+            // process notices the conflict.
             while process.try_wait().unwrap().is_none() {
                 if listens(&addr, process.id()).await {
                     return Self { process, addr, _dir: dir };
@@ -53,7 +54,7 @@ impl Server {
         Client::connect(&self.addr).await
     }
 
-    /// Asks once on a connection of its own.
+    /// Sends one request on a new connection.
     pub(crate) async fn ask(&self, request: &str) -> String {
         self.client().await.ask(request).await
     }
@@ -90,7 +91,7 @@ impl Server {
     }
 }
 
-/// Whether Valkey is installed. Debian has it in backports only, so only CI insists on it.
+/// Whether Valkey is installed. Debian has it only in backports, so only CI requires it.
 pub(crate) fn has_valkey() -> bool {
     let is_there = Command::new("valkey-server").arg("--version").output().is_ok();
     if !is_there {
@@ -100,7 +101,7 @@ pub(crate) fn has_valkey() -> bool {
     is_there
 }
 
-/// Whether it is this process that answers at an address.
+/// Whether the given process answers at an address.
 async fn listens(addr: &str, process: u32) -> bool {
     let Ok(stream) = TcpStream::connect(addr).await else { return false };
     let mut client = Client(BufReader::new(stream));
@@ -142,7 +143,7 @@ pub(crate) async fn wait_for_blocked(server: &Server, count: usize) {
     timeout(PATIENCE, waiting).await.expect(&expected);
 }
 
-/// A client that sees every byte.
+/// A client that reads raw bytes.
 pub(crate) struct Client(BufReader<TcpStream>);
 
 impl Client {
@@ -167,12 +168,12 @@ impl Client {
         self.0.write_all(bytes).await.unwrap();
     }
 
-    /// Sends nothing more.
+    /// Closes the sending side.
     pub(crate) async fn end(&mut self) {
         self.0.shutdown().await.unwrap();
     }
 
-    /// The next line without its end; empty when the connection ended.
+    /// The next line without its line ending; empty if the connection was closed.
     pub(crate) async fn line(&mut self) -> String {
         let mut line = Vec::new();
         let reading = self.0.read_until(b'\n', &mut line);
@@ -186,7 +187,8 @@ impl Client {
         self.line().await
     }
 
-    /// Reads lines and compares them with these, separated by spaces. Of errors only the first word counts.
+    /// Reads lines and compares them with `lines`, which are separated by spaces. For errors, only
+    /// the first word is compared.
     #[track_caller]
     pub(crate) fn expect<'a>(&'a mut self, lines: &'a str) -> impl Future<Output = ()> + 'a {
         let caller = std::panic::Location::caller();
@@ -201,7 +203,7 @@ impl Client {
     }
 }
 
-/// A master, its replica, and a front before them.
+/// A master, its replica, and a front for them.
 pub(crate) struct Rig {
     pub(crate) master: Server,
     pub(crate) replica: Server,
@@ -252,7 +254,7 @@ impl Rig {
         timeout(PATIENCE, waiting).await.expect("the replica follows");
     }
 
-    /// The first half of a planned change: writes wait from here on.
+    /// The first half of a planned change, which pauses writes.
     pub(crate) async fn pause(&self) {
         self.route.send_modify(|route| route.is_changing = true);
         self.pause_unannounced().await;
@@ -296,7 +298,7 @@ impl Rig {
         }
     }
 
-    /// What happens after the death of the master.
+    /// Performs the failover after the master has died.
     pub(crate) async fn fail_over(&mut self) {
         assert_eq!(self.replica.ask("REPLICAOF NO ONE").await, "+OK");
         std::mem::swap(&mut self.master, &mut self.replica);

@@ -1,4 +1,4 @@
-//! Bytes pass as they are, whatever their number.
+//! Any number of bytes passes through unchanged.
 
 use failover_front::Settings;
 

@@ -1,6 +1,6 @@
-// Servers that only answer questions, so that a thousand groups fit on a small machine. Masters are 127.1.x.y, the only
-// replica of each is 127.2.x.y, and all have one port. They tell one consistent story of idle groups. They are a process of
-// their own, `node crowd.js GROUPS PORT`, until it is killed.
+// Fake servers that only answer probes, so that a thousand groups fit on a small machine. Masters are 127.1.x.y, the only
+// replica of each is 127.2.x.y, and all share one port. They report consistent idle groups. They run as a separate process,
+// `node crowd.js GROUPS PORT`, until it is killed.
 
 import { createServer } from 'node:net';
 import { fileURLToPath } from 'node:url';

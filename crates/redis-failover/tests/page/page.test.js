@@ -7,7 +7,7 @@ import { after, before, test } from 'node:test';
 import { masters } from './crowd.js';
 import { Rig, api, until } from './rig.js';
 
-/** A name that would be markup, if anything took it for that. */
+/** A name that would run as markup if it were not escaped. */
 const NASTY = `<script>document.title='taken'</script>"'><img src=x onerror="document.title='taken'">`;
 const GROUPS = 1_000;
 const QUICK = ['-check_interval=100', '-max_down_time=1'];
@@ -42,7 +42,7 @@ test('a new master is shown within a second', async () => {
   const isShown = (addrs) => addrs.some((addr) => document.querySelector('.server .addr')?.textContent.startsWith(addr));
   let took = Infinity;
   let replaced;
-  // Where others use the processors too, one of them may be late.
+  // On a busy machine one failover may be slow, so try several groups.
   for (const [name, { master, replicas }] of Object.entries(groups)) {
     if (took < 1_000) break;
     await page.goto(`${node.url}#/groups/${name}`);
@@ -56,11 +56,11 @@ test('a new master is shown within a second', async () => {
   }
   assert.ok(took < 1_000, `${took} ms`);
   await first.getByText(await masterOf(node, replaced)).waitFor();
-  // The time line has what the record has.
+  // The timeline matches the record.
   const { history } = await api(node, `v1/history?group=${replaced}&limit=1`);
   const promoted = history[0].steps.find((step) => step.name === 'promoted');
   await page.getByRole('row', { name: `${promoted.at_ms.toFixed(3)} promoted` }).waitFor();
-  // It stands first in the list now, because its old master is down.
+  // The group is now first in the list, because its old master is down.
   await page.keyboard.press('Escape');
   await page.locator('.groups li').first().getByText('one replica down').waitFor();
   assert.deepEqual(page.faults, []);
@@ -131,7 +131,7 @@ test('a pause and its end, and texts that stay texts', async () => {
   await page.keyboard.press('Escape');
   await page.locator('.verdict').getByText('healthy').waitFor();
 
-  // What the node says of a wrong address has the address in it.
+  // The node's error for a wrong address contains that address.
   await page.goto(`${node.url}#/groups/${encodeURIComponent(NASTY)}`);
   await page.getByText(`There is no group ${NASTY}`).waitFor();
   assert.equal(await page.locator('main script, main img, main b').count(), 0);
@@ -145,7 +145,8 @@ test('the browser asks for a login where it is needed', async () => {
   await writeFile(tokens, 'alice t0ken-a\n');
   const node = await rig.program([`-masters=${master.addr}`, `-operate_tokens_file=${tokens}`, ...QUICK]);
   await until('the node knows all servers', async () => (await api(node, 'v1/groups')).groups[0]?.successor);
-  // Reading needs none, so that it is asked for at the first change. Here it answers by itself.
+  // Reading needs no token, so the browser is asked for one at the first change. Here it answers
+  // automatically.
   const page = await rig.window({ httpCredentials: { username: 'alice', password: 't0ken-a' } });
   await page.goto(node.url);
   await row(page, master.addr).getByRole('link').click();
@@ -198,7 +199,7 @@ test('the first master is added on the page', async () => {
 test('a thousand groups are quick', async () => {
   const port = await rig.freePort();
   await rig.crowd(GROUPS, port);
-  // What is measured is the page, not how a debug build of the program watches so many servers.
+  // This measures the page, not how a debug build of the program watches so many servers.
   const node = await rig.program([`-masters=${masters(GROUPS, port).join(',')}`, '-check_interval=10000', '-max_down_time=60']);
   const isWell = ({ groups, problems }) => groups === GROUPS && problems.length === 0;
   await until('the node knows all servers', async () => isWell(await api(node, 'v1/health')), 40_000);

@@ -14,7 +14,7 @@ export const PATIENCE_MS = 15_000;
 /** Below the ports that the kernel picks for outgoing connections, and above those of the other tests. */
 const [FIRST_PORT, LAST_PORT] = [32_000, 32_767];
 
-/** Waits for a fact, and says which one when it does not come. */
+/** Waits for a condition, and names it if the wait times out. */
 export async function until(what, holds, limitMs = PATIENCE_MS) {
   const end = Date.now() + limitMs;
   for (;;) {
@@ -46,7 +46,7 @@ export class Rig {
   }
 
   start(command, args, options = {}) {
-    // The kernel ends it when this process is gone, however that came.
+    // The kernel kills the child when this process ends, for any reason.
     const all = { cwd: this.#dir, stdio: ['ignore', 'pipe', 'pipe'], ...options };
     const child = spawn('setpriv', ['--pdeathsig', 'KILL', '--', command, ...args], all);
     child.log = '';
@@ -61,7 +61,7 @@ export class Rig {
     return child;
   }
 
-  /** A port on which nobody listens, another one each time. */
+  /** A free port, a different one each time. */
   async freePort() {
     for (;;) {
       this.#port = this.#port < LAST_PORT ? this.#port + 1 : FIRST_PORT;
@@ -76,7 +76,7 @@ export class Rig {
     }
   }
 
-  /** A Redis server. A port that somebody else takes meanwhile is left to them. */
+  /** A Redis server. If another process takes the port meanwhile, another port is used. */
   async redis(...options) {
     for (;;) {
       const server = await this.redisAt(await this.freePort(), ...options);
@@ -87,7 +87,7 @@ export class Rig {
   async redisAt(port, ...options) {
     const quick = ['--save', '', '--appendonly', 'no', '--repl-diskless-sync-delay', '0'];
     const child = this.start('redis-server', ['--bind', '127.0.0.1', '--port', port, ...quick, ...options].map(String));
-    // It says so when it has the port, and ends when somebody else has it.
+    // The server logs this when it has the port, and exits if the port is taken.
     await until(`a Redis server on ${port}`, () => child.hasEnded || child.log.includes('Ready to accept connections'));
     return child.hasEnded ? null : { port, addr: `127.0.0.1:${port}`, kill: () => end(child) };
   }
@@ -120,11 +120,11 @@ export class Rig {
     return { addr: listens, url: `http://${listens}/`, child, kill: () => end(child) };
   }
 
-  /** A window of a new browser that has seen nothing. */
+  /** A browser window without any stored state. */
   async window(options = {}) {
     this.browser ??= await chromium.launch({
       executablePath: execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim(),
-      // It is to ask nobody else.
+      // The browser must not contact any other host.
       args: ['background-networking', 'component-update', 'gpu', 'quic', 'sync'].map((what) => `--disable-${what}`),
     });
     const context = await this.browser.newContext(options);
@@ -141,7 +141,7 @@ export async function api(node, path, options) {
   return response.json();
 }
 
-/** What a Redis server answers; nothing when there is none. */
+/** The reply of a Redis server; nothing if there is no server. */
 export function ask(port, command) {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1');
@@ -154,7 +154,7 @@ export function ask(port, command) {
   });
 }
 
-/** What was built from this tree. */
+/** The program that was built from this tree. */
 function program() {
   const metadata = execFileSync('cargo', ['metadata', '--format-version=1', '--no-deps'], { maxBuffer: 1 << 26 });
   return join(JSON.parse(metadata).target_directory, 'debug/redis-failover');

@@ -1,11 +1,12 @@
-//! Servers that let the program do some things and not others.
+//! Servers that allow the program only some commands.
 
 use crate::common;
 
 use common::scenario::{guard_with, on_each_kind, wait_for_failover};
 use common::{Daemon, Group, Options, PATIENCE};
 
-/// Many who come from Sentinel gave its user the rights that the documentation of Sentinel lists, `SLAVEOF` among them.
+/// Many Sentinel users gave its user the rights that Sentinel's documentation lists, including
+/// `SLAVEOF`.
 #[test]
 fn the_rights_of_sentinels_documentation_are_enough_for_a_failover() {
     on_each_kind(|kind| {
@@ -29,9 +30,9 @@ fn the_rights_of_sentinels_documentation_are_enough_for_a_failover() {
     });
 }
 
-/// Everything works until the night in which the master dies, unless somebody says so before.
+/// Without an early warning, the problem would only show when the master dies.
 #[test]
-fn whoever_adds_a_group_is_told_what_would_make_its_first_failover_fail() {
+fn adding_a_group_reports_what_would_make_its_first_failover_fail() {
     on_each_kind(|kind| {
         let renamed = Options::new()
             .set("rename-command", "REPLICAOF \"\"")

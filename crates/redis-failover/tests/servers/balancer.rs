@@ -92,7 +92,7 @@ fn haproxy_follows_the_master_with_the_documented_configuration() {
 }
 
 #[test]
-fn whoever_listens_hears_of_a_failover_after_a_picture_of_all_groups() {
+fn a_subscriber_gets_a_snapshot_of_all_groups_and_then_the_failover() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let daemon = guard(&group, &[]);
     let mut events = events(daemon.http(), "/v1/events", PATIENCE);

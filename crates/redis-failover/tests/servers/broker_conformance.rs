@@ -1,5 +1,6 @@
-//! One contract, whatever the nodes agree through: what was agreed is there for everyone and stays, one node leads at a
-//! time, what a leader decided counts only while it leads, and a broker that is away is waited for.
+//! The contract of every broker. Committed changes are visible to all nodes and are durable. One
+//! node leads at a time. A leader's decisions count only while it leads. Nodes wait for a broker
+//! that is unavailable.
 
 use crate::common;
 
@@ -24,17 +25,18 @@ const STOPPED: Duration = Duration::from_secs(4);
 /// Ten times what a clean handover takes, and less than the sessions of the stores in that test.
 const HANDOVER_MAX: Duration = Duration::from_secs(5);
 const LONG_SESSIONS: [&str; 2] = ["-zk_session_timeout_ms=10000", "-etcd_lease_ttl_ms=10000"];
-/// What three nodes that wait for their broker may use of a processor, as a part of the time.
+/// The share of a processor that three nodes may use while they wait for their broker.
 const WAITING_CPU_MAX: f64 = 0.25;
 
-/// Addresses where nobody listens, held so that nobody does.
+/// Reserved addresses on which nothing listens.
 fn nobodies(count: usize) -> (Vec<Port>, Vec<String>) {
     let ports: Vec<Port> = (0..count).map(|_| Port::take()).collect();
     let addrs = ports.iter().map(|port| format!("127.0.0.1:{}", port.number())).collect();
     (ports, addrs)
 }
 
-/// Three nodes, of which each is a member that the leader reaches: one that came late is taken in first.
+/// Starts three nodes, and waits until each is a member that the leader reaches. A node that starts
+/// late must join first.
 fn start_three(agree: Agree) -> Cluster {
     start_three_with(agree, &[])
 }
@@ -64,8 +66,8 @@ fn wait_for_all_masters(cluster: &Cluster, addrs: &[&String]) {
     cluster.wait_masters(&addrs, PATIENCE);
 }
 
-/// A 200 is an answer after the commit, whichever node was asked, and several at once end as if one had come after the
-/// other. It outlasts the end of every node.
+/// Any node answers 200 only after the commit, and concurrent requests behave as if they were
+/// sequential. The result survives a restart of every node.
 #[test]
 fn what_was_agreed_is_read_on_every_node_and_stays() {
     on_each_broker(|agree| {
@@ -108,7 +110,7 @@ fn what_was_agreed_is_read_on_every_node_and_stays() {
     });
 }
 
-/// A node without a broker agrees with itself, and remembers until it ends.
+/// A node without a broker decides alone, and keeps its state until it exits.
 #[test]
 fn a_node_that_is_alone_keeps_the_part_of_it_that_has_a_meaning() {
     let (_ports, addrs) = nobodies(2);
@@ -123,7 +125,8 @@ fn a_node_that_is_alone_keeps_the_part_of_it_that_has_a_meaning() {
     assert_eq!(health["leader"], health["node"], "{health:#}");
 }
 
-/// Who stops cleanly hands over at once, who dies when its lease has ended; each leadership has a later token.
+/// A leader that stops cleanly hands over at once. A leader that dies is replaced when its lease
+/// expires. Each leadership has a higher token.
 #[test]
 fn leadership_is_handed_over_and_tokens_grow() {
     on_each_broker(|agree| {
@@ -150,8 +153,8 @@ fn leadership_is_handed_over_and_tokens_grow() {
     });
 }
 
-/// A leader stands still with a request in its socket, and wakes when another one leads. Whatever it answers is true:
-/// either it was done by the one that leads, or it was refused and is not done.
+/// A leader is paused with a request in its socket, and resumes when another node leads. Its answer
+/// must be true: either the new leader executed the request, or it was refused and not executed.
 #[test]
 fn a_leader_that_was_deposed_while_it_stood_still_writes_nothing() {
     on_each_broker(|agree| {
@@ -174,7 +177,7 @@ fn a_leader_that_was_deposed_while_it_stood_still_writes_nothing() {
         match answer.status {
             200 => wait_for_all_masters(&cluster, &[asked, meanwhile]),
             503 => wait_for_all_masters(&cluster, &[meanwhile]),
-            // It says itself that it does not know.
+            // The node reports that the outcome is unknown.
             504 => {}
             other => panic!("{agree:?}: {other} {}", answer.body),
         }
@@ -183,7 +186,8 @@ fn a_leader_that_was_deposed_while_it_stood_still_writes_nothing() {
     });
 }
 
-/// A follower's session ends while it stands still. Awake it begins another one, and is told what it missed.
+/// A follower's session expires while it is paused. When it resumes, it starts a new session and
+/// receives what it missed.
 #[test]
 fn a_follower_that_lost_its_session_comes_back() {
     on_each_broker(|agree| {
@@ -207,8 +211,8 @@ fn a_follower_that_lost_its_session_comes_back() {
     });
 }
 
-/// Without its broker nobody acts: reads are answered and marked, writes are refused and not kept for later, and a
-/// master that dies meanwhile is replaced when the broker is back, once.
+/// No node acts without the broker. Reads are answered and marked, and writes are refused and not
+/// queued. A master that dies meanwhile is replaced once, when the broker is back.
 #[test]
 fn a_broker_that_is_away_is_waited_for() {
     on_each_outer(|agree| {
@@ -259,13 +263,13 @@ fn a_broker_that_is_away_is_waited_for() {
     });
 }
 
-/// The servers of the store come back within a session: nobody lost anything, and nobody else leads.
+/// The store's servers restart within a session, so nothing is lost and the leader stays the same.
 #[test]
 fn a_broker_that_restarts_quickly_costs_nobody_its_place() {
     on_each_outer(|agree| {
         let mut store = Store::start(agree, 1);
         let mut cluster = Cluster::plan_through(&store, 3);
-        // A busy machine takes its time to start a server.
+        // A busy machine is slow to start a server.
         cluster.set_for_all("-zk_session_timeout_ms=40000");
         cluster.set_for_all("-etcd_lease_ttl_ms=40000");
         cluster.start_all();
@@ -282,7 +286,8 @@ fn a_broker_that_restarts_quickly_costs_nobody_its_place() {
     });
 }
 
-/// Of three servers one after the other is killed, and then hangs: nodes go to those that are left, and go on.
+/// Each of three servers in turn is killed, and later hangs. The nodes use the remaining servers
+/// and continue.
 #[test]
 fn an_ensemble_that_loses_one_server_goes_on() {
     on_each_outer(|agree| {
@@ -322,9 +327,9 @@ fn an_ensemble_that_loses_one_server_goes_on() {
     });
 }
 
-/// The way from the leader to the store is cut, and no other: it goes on seeing the servers and the other nodes. It stops
-/// to lead before another one begins, so that a master which dies then is replaced by one of them and not by both; and
-/// it is told of that when it is back.
+/// Only the path from the leader to the store is cut, so it still sees the servers and the other
+/// nodes. It stops leading before another node starts, so that only one of them replaces a master
+/// that dies then. It learns of the failover when it is back.
 #[test]
 fn a_leader_that_is_cut_off_from_the_store_stops_before_another_one_leads() {
     on_each_outer(|agree| {
@@ -340,7 +345,7 @@ fn a_leader_that_is_cut_off_from_the_store_stops_before_another_one_leads() {
         wire.cut();
         let heir = wait_until("another one leads", PATIENCE, || {
             let heir = (1..3).find(|node| cluster.named_by(*node) == Some(*node));
-            // Whoever begins to lead is looked at first: the old one must have ended before.
+            // Check the new leader first: the old leadership must have ended before.
             let is_over = cluster.named_by(0) != Some(0);
             assert!(heir.is_none() || is_over, "{agree:?}: two nodes lead");
             heir
@@ -369,8 +374,8 @@ fn a_leader_that_is_cut_off_from_the_store_stops_before_another_one_leads() {
     });
 }
 
-/// A store in another town answers each question after 60 ms. Everything takes its time then, and nothing is left out: the
-/// nodes hear of each other and of the group, and the leader's decisions are agreed.
+/// A remote store answers each request after 60 ms. Everything is slower but still works: the nodes
+/// learn of each other and of the group, and the leader's decisions are committed.
 #[test]
 fn a_store_that_is_far_away_is_heard_all_the_same() {
     on_each_outer(|agree| {
@@ -394,8 +399,8 @@ fn a_store_that_is_far_away_is_heard_all_the_same() {
     });
 }
 
-/// Whoever is left of three leads in the store, because somebody has to, and is no majority all the same: the members
-/// stay until they are taken out.
+/// The last of three nodes becomes the leader in the store, but is not a majority: dead nodes stay
+/// members until they are removed.
 #[test]
 fn two_dead_nodes_never_make_a_majority_of_the_third() {
     on_each_outer(|agree| {
@@ -417,7 +422,8 @@ fn two_dead_nodes_never_make_a_majority_of_the_third() {
         holds_quiet(&cluster, &name, &name, 0, 0);
         assert_eq!(cluster.member_addrs(survivor).len(), 3, "{agree:?}");
 
-        // One that is gone for ever is taken out, which leaves two of which one is there: still no majority.
+        // One dead node is removed. That leaves two members of which one is alive, which is still
+        // no majority.
         let gone = cluster.id(dead[0]).to_owned();
         let answer = cluster.node(survivor).delete(&format!("/v1/cluster/members/{gone}"));
         assert_eq!(answer.status, 200, "{}", answer.body);
@@ -429,13 +435,13 @@ fn two_dead_nodes_never_make_a_majority_of_the_third() {
         let entry = cluster.wait_for_failover(&name);
         assert_complete(&entry, (&name, &replica, 1), "nobody");
 
-        // It was taken out while it was dead; started again it takes its place again.
+        // The node was removed while it was dead. It rejoins when it restarts.
         cluster.set_member(dead[0], true);
         cluster.start(dead[0]);
         wait_until("it is a member again", PATIENCE, || {
             (cluster.member_addrs(survivor).len() == 3).then_some(())
         });
-        // A member that is taken out while it runs stays out until somebody wants it.
+        // A member that is removed while it runs stays out until it is added again.
         let out = cluster.id(dead[0]).to_owned();
         let asked = cluster.leader_of_all();
         let answer = cluster.node(asked).delete(&format!("/v1/cluster/members/{out}"));
@@ -453,8 +459,8 @@ fn two_dead_nodes_never_make_a_majority_of_the_third() {
     });
 }
 
-/// The original's command line: no address between the nodes is given, each takes a free port beside its HTTP, and they
-/// find each other through the store and share a secret there.
+/// The original's command line gives no address for traffic between nodes. Each node takes a free
+/// port on its HTTP host. The nodes find each other and share a secret through the store.
 #[test]
 fn nodes_without_an_address_find_each_other_through_the_store() {
     on_each_outer(|agree| {
@@ -511,7 +517,8 @@ fn a_file_chooses_the_store() {
     });
 }
 
-/// The history is the same on all nodes, whoever led when it was written, and no restart of anybody doubles it.
+/// The history is the same on all nodes, regardless of which node wrote it, and no restart
+/// duplicates an entry.
 #[test]
 fn history_is_one_for_all_and_nothing_is_in_it_twice() {
     on_each_outer(|agree| {

@@ -1,5 +1,5 @@
-//! What others find in a ZooKeeper or an etcd that nodes agree through, who may change it, and moving from one broker to
-//! another.
+//! What other programs find in the ZooKeeper or etcd that nodes use, who may change it, and how to
+//! move from one broker to another.
 
 use crate::common;
 
@@ -60,7 +60,7 @@ impl Zk {
     }
 }
 
-/// A node whose first session ends before it has its place among the members takes that place in the next one.
+/// A node whose first session ends before it has joined the members joins in the next session.
 #[test]
 fn a_node_that_could_not_join_at_first_joins_later() {
     if !Agree::Zk.is_there() {
@@ -88,8 +88,8 @@ fn a_node_that_could_not_join_at_first_joins_later() {
     wait_until("both vote", PATIENCE, || (cluster.member_addrs(0).len() == 2).then_some(()));
 }
 
-/// Tools of the original read the list of masters, who leads and who would: they go on reading them. And what it
-/// guarded is guarded on, without being named again.
+/// The original's tools can still read the list of masters, the leader and the candidates. The
+/// groups that the original guarded stay guarded without being registered again.
 #[test]
 fn zookeeper_has_what_the_original_had_and_its_masters_are_taken_over() {
     if !Agree::Zk.is_there() {
@@ -129,9 +129,10 @@ fn zookeeper_has_what_the_original_had_and_its_masters_are_taken_over() {
     assert!(!zk.children(&format!("{base}/groups/{name}")).is_empty(), "its history is below it");
 }
 
-/// With a login everyone reads and only whoever has it writes; what the nodes share is read by none but them.
+/// With a login, all clients can read, but only clients with the login can write. Only the nodes
+/// can read their shared secret.
 #[test]
-fn zookeeper_lets_only_whoever_has_the_login_change_anything() {
+fn zookeeper_allows_changes_only_with_the_login() {
     if !Agree::Zk.is_there() {
         return;
     }
@@ -198,7 +199,8 @@ fn a_login_that_protects_nothing_and_a_replaced_secret_are_reported() {
     node.wait_for_log("was replaced in the store: restart this node", PATIENCE);
 }
 
-/// The first server that is named may hang: then another one is asked, also in a session that only begins.
+/// If the first listed server hangs, the node uses another one, even when it is starting its
+/// session.
 #[test]
 fn a_node_begins_while_the_first_etcd_server_hangs() {
     if !Agree::Etcd.is_there() {
@@ -212,7 +214,8 @@ fn a_node_begins_while_the_first_etcd_server_hangs() {
     cluster.wait_masters(&[&server.addr()], PATIENCE);
 }
 
-/// Two installations with one place in a store are one cluster. Both are told, and how to part them.
+/// Two installations with the same location in a store form one cluster. Both report that, and how
+/// to separate them.
 #[test]
 fn a_second_installation_in_the_same_place_is_told_so_and_can_be_parted() {
     on_each_outer(|agree| {
@@ -239,8 +242,8 @@ fn a_second_installation_in_the_same_place_is_told_so_and_can_be_parted() {
     });
 }
 
-/// What a node did not hear while it had no connection is told from where it was; and when etcd does not keep that any
-/// more, everything is read anew. Its session goes on all the while.
+/// After a disconnection, a node receives the changes since its last position. If etcd has
+/// compacted them, the node reads everything again. Its session continues all the time.
 #[test]
 fn a_node_of_etcd_catches_up_with_what_it_missed_also_when_that_was_compacted() {
     if !Agree::Etcd.is_there() {
@@ -296,8 +299,8 @@ fn migrate(from: &str, to: &str) -> (i32, String) {
     (code, format!("{}{}", ended.stdout, ended.stderr))
 }
 
-/// From a store to Raft and back to a store: what is known of a group goes along, with its epochs and its history, and
-/// what would lose something is refused.
+/// Moves the record from a store to Raft and back. Each group keeps its state, epochs and history.
+/// A move that would lose something is refused.
 #[test]
 fn a_record_moves_from_broker_to_broker_while_groups_are_paused() {
     on_each_outer(|agree| {
@@ -332,13 +335,13 @@ fn a_record_moves_from_broker_to_broker_while_groups_are_paused() {
         let resumed = new.node(2).post("/v1/resume", "");
         assert_eq!(resumed.status, 200, "{}", resumed.body);
 
-        // It goes on where it was: the next failover has the next epoch.
+        // The epochs continue: the next failover has the next epoch.
         group.server_mut(&master).process().kill9();
         let entry = new.wait_for_failovers(&name, 2);
         assert_eq!((&entry["outcome"], &entry["epoch"]), (&"done".into(), &2.into()), "{entry:#}");
         let master = entry["new_master"].as_str().expect("there is one").to_owned();
 
-        // And back, into a place where nothing is; the one before still has groups.
+        // Move back to an empty location, because the previous one still has groups.
         let paused = new.node(0).post("/v1/pause", "{}");
         assert_eq!(paused.status, 200, "{}", paused.body);
         let leader = new.leader_of_all();
@@ -382,13 +385,13 @@ fn what_is_no_broker_is_no_place_to_move_to() {
     assert!(code == 1 && said.contains("there is no record in /no/such/directory"), "{said}");
 }
 
-/// Groups by the hundred are more than one write takes, and more than one value would hold.
+/// Hundreds of groups do not fit into one write, or into one value.
 #[test]
 fn many_groups_are_registered_at_once() {
     on_each_outer(|agree| {
         let server = Server::start(ServerKind::Redis, &common::Options::new());
         let mut cluster = Cluster::plan_by(agree, 1);
-        // They are not there, and nobody hurries to find that out.
+        // These servers do not exist, and the nodes need not detect that quickly.
         let config: Vec<String> =
             (0..300).map(|at| format!("no-such-host-{at}.invalid:6379")).collect();
         cluster.set_for_all(&format!("-masters={},{}", server.addr(), config.join(",")));
@@ -413,8 +416,8 @@ fn many_groups_are_registered_at_once() {
     });
 }
 
-/// A leader of the store that is not the one nodes believe in writes nothing: a tool that takes the place of a
-/// candidate away ends its leadership.
+/// A node that is no longer the leader in the store writes nothing. A tool that deletes its
+/// candidate entry ends its leadership.
 #[test]
 fn a_candidate_that_is_taken_away_does_not_lead() {
     if !Agree::Zk.is_there() {

@@ -54,7 +54,7 @@ fn fresh_dir(parent: &Path) -> PathBuf {
     dir
 }
 
-/// The settings of whoever runs the tests are not the test's.
+/// Do not inherit settings from the environment of the user who runs the tests.
 fn without_our_settings(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("REDIS_FAILOVER_") {
@@ -75,7 +75,7 @@ fn the_command_of_the_original_guards_a_master_and_its_replica() {
     let port = Port::take();
     let addr = format!("-addr=127.0.0.1:{}", port.number());
     let masters = format!("-masters={}", group.master.addr());
-    // Nothing but the two flags of the original's documents.
+    // Only the two flags from the original's documentation.
     let mut daemon = Daemon::start(&[&addr, &masters]);
     assert_eq!(daemon.http(), SocketAddr::from(([127, 0, 0, 1], port.number())));
     let view = daemon.wait_until_healthy(&group.master.addr(), &group.addrs());
@@ -108,7 +108,7 @@ fn help_and_version_are_output() {
         (&["-help"], "-check_interval"),
         (&["--version"], concat!("redis-failover ", env!("CARGO_PKG_VERSION"))),
         (&["-V"], env!("CARGO_PKG_VERSION")),
-        // Whoever asks for help gets it, whatever else is on the line.
+        // A request for help works regardless of the other arguments.
         (&["-masters=127.0.0.1:1", "-help"], "Usage: redis-failover"),
     ] {
         let ended = Daemon::run(args, &[]);
@@ -154,7 +154,7 @@ fn nobody_reading_the_help_is_no_failure() {
     assert_eq!(status.code(), Some(0));
 }
 
-/// Runs it with a master that would hear of it if anything were started.
+/// Runs the program with a master that would notice if anything were started.
 #[track_caller]
 fn refused(args: &[&str], env: &[(&str, &str)], words: &[&str]) -> Ended {
     let master = TcpListener::bind("127.0.0.1:0").expect("a port is free");
@@ -308,10 +308,10 @@ fn every_signal_to_stop_stops_cleanly() {
     let masters = format!("-masters={}", group.master.addr());
     for signal in [Signal::INT, Signal::TERM, Signal::QUIT, Signal::HUP] {
         let mut daemon = Daemon::start(&[&masters]);
-        // A client that stays connected holds nothing up.
+        // A connected client does not delay the exit.
         let mut client = Client::new(daemon.http());
         client.request("GET", "/v1/health", "").expect("it listens");
-        // The first one may come the moment it says that it listens.
+        // The first signal may arrive as soon as the program says that it listens.
         let status = daemon.end_by(signal);
         assert_eq!(status.code(), Some(0), "{signal:?}: {status:?}");
         assert!(daemon.log().contains("stopped; the servers stay as they are"), "{}", daemon.log());
@@ -341,15 +341,15 @@ fn flags_win_over_the_environment_and_that_over_the_file() {
         ("REDIS_FAILOVER_ADDR", "127.0.0.1:2"),
         ("REDIS_FAILOVER_MASTERS", "127.0.0.1:2"),
         ("REDIS_FAILOVER_LOG_FORMAT", ""),
-        // Kubernetes sets such ones for a service of this name.
+        // Kubernetes sets such variables for a service with this name.
         ("REDIS_FAILOVER_SERVICE_HOST", "10.0.0.1"),
     ];
     let args = ["-addr=127.0.0.1:0", "--masters", "127.0.0.1:3"];
     let daemon = Daemon::start_with(&Daemon::binary(), &args, &env);
-    // Nobody listens there; they are guarded all the same.
+    // Nothing listens at these addresses, but they are still guarded.
     assert_eq!(daemon.get("/master").body, "127.0.0.1:3,127.0.0.1:4");
     assert!(daemon.log().starts_with('{'), "{}", daemon.log());
-    // The environment's word holds where no flag is.
+    // The environment applies where there is no flag.
     let env = [env[0], env[2]];
     let daemon = Daemon::start_with(&Daemon::binary(), &args[..1], &env);
     assert_eq!(daemon.get("/master").body, "127.0.0.1:2,127.0.0.1:4");

@@ -1,4 +1,4 @@
-//! Several nodes with one memory: how they come together, what they remember, and who may change it.
+//! Several nodes with one record: how they form a cluster, what they store, and who may change it.
 
 use crate::common;
 
@@ -10,23 +10,23 @@ use common::scenario::{holds, holds_for, wait_until_guarded};
 use common::together::{guard, holds_quiet, register};
 use common::{Cluster, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
-/// Long after every election of a cluster that could elect somebody.
+/// Much longer than an election in a cluster that can elect a leader.
 const NO_LEADER: Duration = Duration::from_secs(2);
 
 fn masters(count: usize) -> Vec<Server> {
     (0..count).map(|_| Server::start(ServerKind::Redis, &Options::new())).collect()
 }
 
-/// The codes that mean: nothing was done, and nothing will be.
+/// Asserts an error code which means that the request was not executed and never will be.
 fn assert_refused(answer: &common::http::Response) {
     assert_eq!(answer.status, 503, "{}", answer.body);
     let code = answer.error_code().expect("an error has a code");
     assert!(["no_leader", "no_quorum"].contains(&code), "{}", answer.body);
 }
 
-/// The original's three commands are typed by hand or started by three machines that boot: in any
-/// order and seconds apart. One of three decides nothing, because it cannot know of the others'
-/// decisions; two are a majority and go on; the third is told what it missed.
+/// The original's three commands are typed by hand, or run by three machines as they boot, in any
+/// order and seconds apart. One node of three decides nothing, because it cannot know the others'
+/// decisions. Two are a majority and proceed. The third receives what it missed.
 #[test]
 fn nodes_that_are_started_seconds_apart_form_a_cluster() {
     let server = &masters(1)[0];
@@ -76,9 +76,9 @@ fn nodes_that_are_started_seconds_apart_form_a_cluster() {
     }
 }
 
-/// A 200 is an answer after the commit: a majority has it on disk. So it is there at once for whoever
-/// was answered, a moment later on all, and again after every one of them was killed; `masters` of
-/// the command line is not given the second time, and the order of the starts does not matter.
+/// A 200 is sent after the commit, when a majority has the change on disk. The change is visible at
+/// once on the node that answered, a moment later on all nodes, and again after all were killed.
+/// The second start has no `masters` argument, and the order of the starts does not matter.
 #[test]
 fn what_any_node_was_told_all_remember_also_after_all_were_killed() {
     let servers = masters(4);
@@ -107,8 +107,8 @@ fn what_any_node_was_told_all_remember_also_after_all_were_killed() {
     cluster.wait_masters(&[&addrs[0], &addrs[2], &addrs[3]], PATIENCE);
 }
 
-/// A write that no majority can confirm is refused and not kept for later, whether the one that was
-/// left over led before or not: after the others are back, nothing has happened that was refused.
+/// A write that no majority can confirm is refused and not queued, whether or not the remaining
+/// node was the leader. The refused write has no effect after the others return.
 #[test]
 fn without_a_leader_a_write_is_refused_and_never_done() {
     let servers = masters(2);
@@ -146,7 +146,8 @@ fn without_a_leader_a_write_is_refused_and_never_done() {
     }
 }
 
-/// With one address the node is its own majority. It remembers like three, also the failovers.
+/// With one address, the node is its own majority. It stores the same state as three nodes,
+/// including the failovers.
 #[test]
 fn one_address_is_a_single_node_that_remembers() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -166,7 +167,7 @@ fn one_address_is_a_single_node_that_remembers() {
     let before = cluster.wait_for_failover(&name);
     assert_eq!((&before["outcome"], &before["epoch"]), (&"done".into(), &1.into()), "{before:#}");
     cluster.kill9(0);
-    // Yesterday's command line does not undo it: the record knows this address.
+    // The old command line does not undo the failover, because the record knows this address.
     cluster.set_for_all(&format!("-masters={name}"));
     cluster.start(0);
     cluster.wait_masters(&[&replica], PATIENCE);
@@ -174,9 +175,9 @@ fn one_address_is_a_single_node_that_remembers() {
     holds_quiet(&cluster, &name, &replica, 1, 1);
 }
 
-/// `masters_state=new` makes the list of the command line the whole truth about *what* is guarded.
-/// What is known *about* a group that stays is not in that list and is kept: its master, which is
-/// another one since, the epoch, which must never be taken twice, and the history.
+/// With `masters_state=new`, the list on the command line alone decides *which* groups are guarded.
+/// A group that stays keeps its state: its current master, its history, and its epoch, which must
+/// never be used twice.
 #[test]
 fn masters_state_new_replaces_the_list_and_keeps_what_is_known_of_groups_that_stay() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -208,7 +209,7 @@ fn masters_state_new_replaces_the_list_and_keeps_what_is_known_of_groups_that_st
     new.wait_for_role("master");
     group.master.wait_for_link(new);
 
-    // It is done once per start, and not again by whoever leads next.
+    // The list is applied once per start, and not again by the next leader.
     register(&cluster, 1, &dropped);
     cluster.wait_masters(&[&replica, &added, &dropped], PATIENCE);
     let leader = cluster.leader();
@@ -219,7 +220,7 @@ fn masters_state_new_replaces_the_list_and_keeps_what_is_known_of_groups_that_st
     });
 }
 
-/// The group of a list of several stays as it is.
+/// Asserts that one of several groups stays unchanged.
 fn holds_quiet_of(cluster: &Cluster, name: &str, master: &str) {
     for node in cluster.answering() {
         let view = cluster.node(node).group(name).expect("it is kept");
@@ -228,7 +229,7 @@ fn holds_quiet_of(cluster: &Cluster, name: &str, master: &str) {
     holds_quiet(cluster, name, master, 1, 1);
 }
 
-/// `existing`, the default, adds what is new in the list and leaves all else alone.
+/// `existing`, the default, adds the new entries of the list and changes nothing else.
 #[test]
 fn masters_of_the_command_line_are_added_to_what_is_remembered() {
     let group = Group::start(ServerKind::Redis, 1);
@@ -236,7 +237,7 @@ fn masters_of_the_command_line_are_added_to_what_is_remembered() {
     let [first, second] = [0, 1].map(|at: usize| servers[at].addr());
     let mut cluster = guard(&group, &[]);
     register(&cluster, 2, &first);
-    // Each node of a fleet may be given a list of its own while it is rolled over.
+    // During a rolling restart, each node may have a different list.
     cluster.set_for(1, &format!("-masters={second}"));
     cluster.stop(1);
     cluster.leader();

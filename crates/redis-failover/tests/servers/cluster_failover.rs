@@ -1,4 +1,4 @@
-//! A master dies under the eyes of three nodes, alone or together with some of them.
+//! A master that three nodes watch dies, alone or together with some of the nodes.
 
 use crate::common;
 
@@ -17,23 +17,24 @@ use common::together::{
 };
 use common::{Agree, Group, PATIENCE, Server, ServerKind, Told, Writer, wait_until};
 
-/// Far more than is promised, and less than any time-out: three stores and a promoted server that
-/// writes its configuration share one disk here, which may take half a second for it.
+/// Far above the target, but below any timeout. Three stores and a promoted server that writes its
+/// configuration share one disk here, which may take half a second.
 const GAP_MAX: Duration = Duration::from_millis(900);
-/// The same while strangers take part of the machine: an election may come between.
+/// The same while other clients use part of the machine, which may cause an election.
 const FLOODED_GAP_MAX: Duration = Duration::from_secs(5);
-/// A node tells of a new master a network's round trip and a look at the disk after the leader; ten
-/// times what is promised would be 100 ms, and a busy disk adds to it.
+/// A node reports a new master one round trip and one disk access after the leader. Ten times the
+/// target would be 100 ms, and a busy disk adds to that.
 const TOLD_AFTER_MAX: Duration = Duration::from_millis(500);
 
-/// Three nodes that agree cost a round trip and a commit more than one, and every one of them tells
-/// the same: who asks any of them must not be sent to the old master.
+/// Three nodes need one more round trip and commit than a single node. All of them must report the
+/// new master, so that no client is sent to the old one.
 #[test]
 fn a_killed_master_is_replaced_and_every_node_says_so() {
     on_each_kind(|kind| play(|| is_replaced_at_once(kind)));
 }
 
-/// Returns whether it was in time, by one leader: a busy machine may cost that one its term.
+/// Returns whether one leader replaced the master in time. On a busy machine, it may lose its
+/// leadership.
 fn is_replaced_at_once(kind: ServerKind) -> bool {
     let mut group = Group::start(kind, 2);
     let name = group.master.addr();
@@ -67,9 +68,9 @@ fn is_replaced_at_once(kind: ServerKind) -> bool {
     true
 }
 
-/// The leader may have begun a failover before it died, or not; the record says which. Either way
-/// the next leader has seen the master die by itself, knows the replicas from the record, and ends
-/// with one failover, which names who took it over only if there was something to take over.
+/// The record shows whether the leader began a failover before it died. In both cases, the next
+/// leader has seen the master die and knows the replicas from the record. There is exactly one
+/// failover, which names a node that resumed it only if it was resumed.
 #[test]
 fn a_leader_and_a_master_that_die_together_are_both_replaced() {
     common::store::on_each_broker(leader_and_master_die_together);
@@ -107,7 +108,7 @@ fn leader_and_master_die_together(agree: Agree) {
         let alive: Vec<&Server> = group.servers().filter(|s| s.addr() != old).collect();
         wait_until_settled(&cluster, &name, &alive, &gap.addr);
 
-        // Both come back, and are what is left to do by now: a follower and a replica.
+        // Both return, now as a follower and a replica.
         cluster.start(leader);
         group.server_mut(&old).restart();
         let all: Vec<&Server> = group.servers().collect();
@@ -129,8 +130,8 @@ fn group_in_step(group: &Group, master: &str) {
     });
 }
 
-/// One of three cannot tell whether it is the others that died or the way to them, and what they do
-/// over there: it acts on nothing, says why, and goes on answering from what it knows.
+/// One node of three cannot tell whether the others are dead or unreachable, or what they are
+/// doing. It does not act, reports why, and keeps answering from its own state.
 #[test]
 fn with_two_of_three_nodes_dead_nothing_is_done_until_one_is_back() {
     one_of_three_is_left(true);
@@ -175,8 +176,8 @@ fn one_of_three_is_left(survivor_led: bool) {
     holds_quiet(&cluster, &name, &replica, 1, 1);
 }
 
-/// Nobody watched when the master died. The record knows the group and its replicas, and each node
-/// sees for itself that nobody listens there and that the replicas' links are down.
+/// No node was running when the master died. The record has the group and its replicas. Each node
+/// sees for itself that the master refuses connections, and that the replicas' links are down.
 #[test]
 fn a_master_that_dies_while_all_nodes_are_dead_is_replaced_when_they_are_back() {
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -198,7 +199,8 @@ fn a_master_that_dies_while_all_nodes_are_dead_is_replaced_when_they_are_back() 
     assert_promoted_once(&replicas, &new);
 }
 
-/// A quorum of all asks for more than a majority: with one node missing, nothing is done.
+/// A quorum of all nodes requires more than a majority, so nothing is done while one node is
+/// missing.
 #[test]
 fn a_quorum_of_three_needs_three() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -225,8 +227,8 @@ fn a_quorum_of_three_needs_three() {
     assert_eq!(entry["outcome"], "done", "{entry:#}");
 }
 
-/// The port between the nodes is open to whoever reaches it. What strangers say there, and however
-/// much of it, is not a word of the cluster: it costs them their connection, and nobody else anything.
+/// Any client can connect to the port between the nodes. Its data is never treated as a cluster
+/// message, however much it sends. The client loses its connection, and nothing else is affected.
 #[test]
 fn strangers_at_the_port_between_the_nodes_disturb_nothing() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -248,7 +250,7 @@ fn strangers_at_the_port_between_the_nodes_disturb_nothing() {
     }
 }
 
-/// Strangers who talk until the value is dropped.
+/// Unknown clients that send data until the value is dropped.
 struct Flood {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
@@ -280,8 +282,8 @@ impl Drop for Flood {
     }
 }
 
-/// Connects again and again, and says the same for as long as it is listened to: hundreds of times in a
-/// second, which is not all that the machine can bear.
+/// Connects repeatedly, and sends the same data until the connection is closed. It does so hundreds
+/// of times a second, which does not saturate the machine.
 fn shout(addr: &str, talk: &[u8], stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) {
         std::thread::sleep(Duration::from_millis(5));

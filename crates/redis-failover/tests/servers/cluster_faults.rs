@@ -1,10 +1,9 @@
-//! The leader breaks at every step of a failover that is written down, by its end or by a stop.
+//! The leader exits or is stopped at each recorded step of a failover.
 //!
-//! The record is the memory of the cluster, and each step is in it before it is done. So the next
-//! leader knows exactly how far the last one can have come: it asks the candidate for its role and
-//! goes on. It promotes nobody else, because the epoch is taken by *this* candidate; and a leader
-//! that wakes up finds by its own clock that nobody has confirmed it for longer than its lease, so
-//! it sends nothing, however far it was.
+//! Each step is in the record before it is carried out, so the next leader knows exactly how far
+//! the last one can have come. It asks the candidate for its role, and continues. It promotes no
+//! other server, because the epoch belongs to *this* candidate. A leader that resumes sees by its
+//! own clock that its lease has expired, so it sends nothing, regardless of its progress.
 
 use crate::common;
 
@@ -15,7 +14,7 @@ use common::together::{
 };
 use common::{Agree, Cluster, Group, PATIENCE, Server, ServerKind};
 
-/// What is played at one point.
+/// The scenario for one fault point.
 struct Scene {
     point: &'static str,
     group: Group,
@@ -24,7 +23,7 @@ struct Scene {
     broken: usize,
 }
 
-/// A master was killed, and the leader has come to this point.
+/// Kills a master, and waits until the leader reaches this point.
 fn break_at(agree: Agree, point: &'static str, how: &str) -> Scene {
     let scenes = (0..SCENES_MAX).map(|_| set(agree, point, how));
     scenes.into_iter().find(Scene::has_broken).expect("the faulty node leads when the master dies")
@@ -41,7 +40,8 @@ fn set(agree: Agree, point: &'static str, how: &str) -> Scene {
 }
 
 impl Scene {
-    /// Whether it was the faulty node that came to its point, and not another that led by then.
+    /// Whether the faulty node reached its fault point, and no other node had become the leader
+    /// before.
     fn has_broken(&self) -> bool {
         came_to_fault(&self.cluster, self.broken, self.point, &self.name)
     }
@@ -50,12 +50,13 @@ impl Scene {
         self.group.replicas.iter().collect()
     }
 
-    /// The others end what was begun, or begin it if nothing was. Gives the new master.
+    /// Waits until the other nodes have finished the failover, or run a new one if none was begun.
+    /// Returns the new master.
     fn wait_until_the_heir_has_ended_it(&self) -> String {
         let entry = self.cluster.wait_for_failover(&self.name);
         let new = entry["new_master"].as_str().expect("there is one").to_owned();
         assert_complete(&entry, (&self.name, &new, 1), self.cluster.id(self.broken));
-        // Before the decision is committed there is nothing to go on with; after that there is.
+        // A failover can only be resumed after its decision was committed.
         let decided_by = self.cluster.number_of(entry["leader"].as_str().expect("there is one"));
         let is_decided = self.point != "before-decision-commit";
         assert_eq!(decided_by == Some(self.broken), is_decided, "{entry:#}");
@@ -64,7 +65,7 @@ impl Scene {
         new
     }
 
-    /// With everything and everybody back it stays what it is.
+    /// Checks that nothing changes when all nodes and servers are back.
     fn end(mut self, new: &str) {
         self.group.master.restart();
         let all: Vec<&Server> = self.group.servers().collect();
@@ -92,7 +93,7 @@ fn stops_at(agree: Agree, point: &'static str) {
     let new = scene.wait_until_the_heir_has_ended_it();
     let told: Vec<u64> = scene.replicas().into_iter().map(times_told).collect();
     scene.cluster.thaw(scene.broken);
-    // It was between two steps. What it meant to do next is not its business any more.
+    // The old leader was between two steps, and must not carry out the next one.
     let replicas = scene.replicas();
     holds("it tells nobody anything", || {
         replicas.iter().zip(&told).all(|(replica, told)| times_told(replica) == *told)
@@ -101,7 +102,7 @@ fn stops_at(agree: Agree, point: &'static str) {
     scene.end(&new);
 }
 
-/// The outer brokers at the same time: each takes its own lease's time and little else.
+/// Runs the external brokers in parallel, because each run mostly waits for its lease.
 fn on_each_outer(play: fn(Agree, &'static str), point: &'static str) {
     common::store::on_each_outer(|agree| play(agree, point));
 }

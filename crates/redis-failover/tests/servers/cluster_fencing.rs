@@ -1,4 +1,5 @@
-//! Fencing by three nodes: what one leader decided, the next one carries out, and one node's word opens nobody.
+//! Fencing with three nodes. The next leader carries out the decisions of the previous one, and one
+//! node's view alone never lifts a fence.
 
 use crate::common;
 
@@ -12,8 +13,8 @@ use common::{
 
 const ON: [&str; 2] = ["-fencing=min-replicas", "-max_down_time=1"];
 const MAX_LAG: Duration = Duration::from_secs(2);
-/// A server looks at its replicas once a second and counts in whole seconds; the rest is for a machine that does much
-/// else.
+/// A server checks its replicas once a second, and counts whole seconds. The rest is a margin for a
+/// busy machine.
 const COUNTING: Duration = Duration::from_secs(8);
 /// Far longer than a master that is cut off takes writes.
 const CUT: Duration = Duration::from_secs(20);
@@ -31,7 +32,7 @@ fn wait_for_setting<'a>(servers: impl Iterator<Item = &'a Server>, wanted: &str)
     }
 }
 
-/// The setting is in the file, so that it outlasts the server's restart.
+/// Waits until the setting is in the file, so that it survives a restart of the server.
 #[track_caller]
 fn wait_until_fenced(group: &Group) {
     wait_for_setting(group.servers(), "1");
@@ -41,7 +42,8 @@ fn wait_until_fenced(group: &Group) {
     });
 }
 
-/// The leader dies with the master, and the next one with the failover; the old master takes no write all the same.
+/// The leader dies with the master, and the next leader dies during the failover. The old master
+/// still accepts no write.
 #[test]
 fn a_fence_outlasts_the_leaders_that_set_it() {
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -63,7 +65,7 @@ fn a_fence_outlasts_the_leaders_that_set_it() {
     assert_eq!(writer.acknowledged_after(&name, dead_at).len(), 0);
     assert!(!writer.acknowledged_after(&gap.addr, restarted_at).is_empty());
 
-    // Whoever leads knows what it was before.
+    // Any leader knows the servers' original setting.
     let leader = cluster.leader();
     cluster.kill9(leader);
     let survivor = (leader + 1) % 3;
@@ -80,7 +82,8 @@ fn a_fence_outlasts_the_leaders_that_set_it() {
     });
 }
 
-/// The one replica is lost while its leader is: the next one opens the master, and closes it again.
+/// The only replica and the leader are lost together. The next leader lifts the master's fence, and
+/// later sets it again.
 #[test]
 fn the_next_leader_opens_a_master_whose_last_replica_is_lost() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -108,8 +111,8 @@ fn the_next_leader_opens_a_master_whose_last_replica_is_lost() {
     writer.stop();
 }
 
-/// Cut off from the program and from its replicas, and not from its clients, a master stops by itself; and when it is
-/// back it takes no write before it is a replica.
+/// A master that is cut off from the program and its replicas, but not from its clients, stops
+/// accepting writes by itself. When it is back, it accepts no write before it becomes a replica.
 #[test]
 fn a_master_that_is_cut_off_stops_by_itself_and_does_not_begin_again() {
     let Some(network) = Network::start(4) else { return };

@@ -1,4 +1,4 @@
-//! What three nodes run when something happens: one of them runs it, and when that one dies the next one does.
+//! Hooks with three nodes. One node runs them, and the next one takes over when it dies.
 
 use crate::common;
 
@@ -12,7 +12,8 @@ use common::{Cluster, Group, PATIENCE, ServerKind, Writer, wait_until};
 
 const OK: Answer = Answer::Status(200, "thanks");
 const DOWN: Answer = Answer::Status(503, "");
-/// A twentieth of what a hook that hangs takes until it is killed, and room for an election on a busy machine.
+/// A twentieth of the time until a hanging hook is killed, with a margin for an election on a busy
+/// machine.
 const GAP_MAX: Duration = Duration::from_secs(3);
 
 /// A config file that names this webhook, and the flag for it.
@@ -25,7 +26,7 @@ fn config_with(webhook: &Webhook) -> (tempfile::TempDir, String) {
     (dir, flag)
 }
 
-/// What the node with this number shows of the webhook.
+/// The number of deliveries that this node reports for the webhook.
 fn delivered(cluster: &Cluster, node: usize) -> u64 {
     let hooks = cluster.node(node).get("/v1/hooks").json["hooks"].clone();
     hooks[0]["delivered"].as_u64().unwrap_or_else(|| panic!("no count in {hooks}"))
@@ -55,7 +56,7 @@ fn one_node_runs_the_hooks_and_the_others_observe() {
     scripts[leader].0.wait_for_event("after_failover", 1);
     group.master.restart();
     scripts[leader].0.wait_for_event("master_returned", 1);
-    // Whatever else was to be run has been by now: the last thing that happened was told.
+    // The last event was delivered, so all earlier hooks have run.
     for (node, (notify, reconfig)) in scripts.iter().enumerate() {
         let told = notify.of_event("after_failover").len();
         assert_eq!(told, usize::from(node == leader), "node {node}: {:?}", notify.args());
@@ -63,7 +64,7 @@ fn one_node_runs_the_hooks_and_the_others_observe() {
     }
 }
 
-/// What the old leader could not deliver, the next one does, in the same words.
+/// The next leader delivers what the old leader could not, with the same content.
 #[test]
 fn a_leader_that_dies_before_a_delivery_leaves_it_to_the_next() {
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -88,7 +89,7 @@ fn a_leader_that_dies_before_a_delivery_leaves_it_to_the_next() {
     assert!(told.iter().all(|one| one.body == tried.body), "{told:#?}");
     assert_eq!(tried.json["history_id"], entry["id"]);
     assert_eq!(tried.json["new_master"], entry["new_master"]);
-    // It is told, and nobody tells it again: neither this leader nor the one after it.
+    // The event is delivered, and neither this leader nor the next one repeats it.
     cluster.start(leader);
     cluster.wait_until_guarded(&name, &group.replicas.iter().map(|r| r.addr()).collect::<Vec<_>>());
     let count = pager.of_event("after_failover").len();
@@ -104,7 +105,7 @@ fn a_leader_that_dies_before_a_delivery_leaves_it_to_the_next() {
     assert_eq!(pager.of_event("after_failover").len(), count);
 }
 
-/// The narrowest gap: the promotion is committed, and nobody was told yet.
+/// The shortest window: the promotion is committed, but no hook was notified yet.
 #[test]
 fn a_leader_that_dies_with_its_commit_leaves_everything_to_the_next() {
     play(leader_dies_with_its_commit);
@@ -161,7 +162,7 @@ fn hooks_that_hang_hold_up_no_failover_of_three_nodes() {
     let name = group.master.addr();
     let pager = Webhook::start(Answer::Nothing);
     let (_dir, config) = config_with(&pager);
-    // It ends with its node, which is killed at the end and cannot stop it.
+    // The script exits with its node, which is killed at the end and so cannot stop it.
     let hangs = Script::new("while kill -0 $PPID; do sleep 1; done");
     let args = [
         config,
@@ -181,9 +182,10 @@ fn hooks_that_hang_hold_up_no_failover_of_three_nodes() {
     pager.wait_for("after_failover", 1);
 }
 
-/// The leader that would have told it died with the master, and nobody can take over.
+/// The leader that would have reported the event died with the master, and no replica can take
+/// over.
 #[test]
-fn whoever_begins_to_lead_tells_of_a_master_that_is_down() {
+fn a_new_leader_reports_a_master_that_is_down() {
     let mut group = Group::start(ServerKind::Redis, 0);
     let name = group.master.addr();
     let pager = Webhook::start(OK);

@@ -1,8 +1,8 @@
-//! Nodes that come and go at run time, and data directories that are not what they should be.
+//! Nodes that join and leave at run time, and data directories that are missing or wrong.
 //!
-//! A member has promised things to the others: it voted, and it said that entries are on its disk.
-//! So it never begins anew in silence. Either it has what it promised, or it is taken in again by the
-//! others as somebody who knows nothing, or it says what is wrong and does not start.
+//! The other nodes rely on a member's votes and on the entries that it confirmed, so it must never
+//! start over silently. Either it has its data, or the others add it again as an empty member, or
+//! it reports the problem and does not start.
 
 use crate::common;
 
@@ -18,7 +18,7 @@ use common::scenario::{holds, wait_for_failover};
 use common::together::{QUIET, guard, holds_quiet, register, wait_until_settled};
 use common::{Cluster, Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
-/// The member at this node's address, as another shows it.
+/// The member at this node's address, as another node reports it.
 fn member(cluster: &Cluster, shown_by: usize, node: usize) -> Option<Value> {
     let members = cluster.members(shown_by);
     members.into_iter().find(|member| member["addr"] == cluster.id(node))
@@ -53,7 +53,7 @@ fn add(cluster: &mut Cluster, asked: usize, body: &str, node: usize) {
     cluster.set_member(node, true);
 }
 
-/// A group with a failover behind it, so that there is something to remember.
+/// A group that has had a failover, so that the record has some history.
 fn with_history(group: &mut Group, cluster: &Cluster) -> String {
     let name = group.master.addr();
     group.master.kill9();
@@ -64,8 +64,8 @@ fn with_history(group: &mut Group, cluster: &Cluster) -> String {
     new
 }
 
-/// The new node is told of the others and waits for them to take it in. It then knows what they
-/// know, votes like them, and is one of the majority when others die.
+/// The new node is given the others' addresses, and waits until they add it. It then has their
+/// record, votes, and counts towards the majority when others die.
 #[test]
 fn a_node_that_is_added_catches_up_and_counts() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -96,14 +96,14 @@ fn a_node_that_is_added_catches_up_and_counts() {
     cluster.wait_masters(&[&name], PATIENCE);
 }
 
-/// A wish that holds already is confirmed, by the leader, after a look at the record.
+/// Registers a known master, which the leader confirms after checking the record.
 fn register_known(cluster: &Cluster, node: usize, master: &str) {
     register(cluster, node, master);
     assert_eq!(cluster.masters(node), [master]);
 }
 
-/// A node that was removed has no say: it does not lead, it acts on nothing, and what it is asked to
-/// change it refuses. The others are two of two.
+/// A removed node does not lead, does not act, and refuses all changes. The others form a cluster
+/// of two.
 #[test]
 fn a_node_that_is_removed_stops_acting() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -135,7 +135,7 @@ fn a_node_that_is_removed_stops_acting() {
     let health = cluster.node(removed).get("/v1/health");
     assert_eq!(health.status, 503, "{}", health.body);
 
-    // Its end, and its start with its old data, change nothing.
+    // Killing it and restarting it with its old data changes nothing.
     cluster.kill9(removed);
     cluster.start(removed);
     holds("it stays removed", || {
@@ -152,8 +152,8 @@ fn wait_for_members_of(cluster: &Cluster, nodes: &[usize]) {
     });
 }
 
-/// A machine is gone for good, and another takes its place in one request: there is never a moment
-/// in which fewer nodes may fail than before.
+/// One request replaces a permanently dead node with a new one. The number of nodes that may fail
+/// never drops.
 #[test]
 fn a_dead_node_is_replaced_by_a_new_one() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -175,7 +175,7 @@ fn a_dead_node_is_replaced_by_a_new_one() {
     cluster.wait_masters(&[&new], PATIENCE);
     cluster.wait_for_failover(&name);
 
-    // With the new one the cluster bears one more death.
+    // With the new node, the cluster tolerates one more failure.
     let leader = cluster.leader();
     cluster.kill9(leader);
     let next = cluster.leader_of_all();
@@ -183,8 +183,8 @@ fn a_dead_node_is_replaced_by_a_new_one() {
     holds_quiet(&cluster, &name, &new, 1, 1);
 }
 
-/// What cannot be is refused with a reason: nobody is added twice, a stranger is not removed, and an
-/// address at which no node answers does not become a voter that every majority has to do without.
+/// Invalid changes are refused with a reason: adding a member twice, removing an unknown node, and
+/// adding an address at which no node answers. Such a voter would be missing from every majority.
 #[test]
 fn changes_of_the_members_that_make_no_sense_are_refused() {
     let mut cluster = Cluster::plan(3);
@@ -215,8 +215,8 @@ fn changes_of_the_members_that_make_no_sense_are_refused() {
     register(&cluster, leader, "127.0.0.1:1");
 }
 
-/// Its disk was replaced: it has nothing of what it promised. The others still have a majority and
-/// all that was committed, and take it in again with its old name.
+/// The node's disk was replaced, so it has lost its data. The others still have a majority and all
+/// commits, and add it again under its old name.
 #[test]
 fn a_member_that_lost_its_data_is_taken_in_again() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -237,28 +237,28 @@ fn a_member_that_lost_its_data_is_taken_in_again() {
         assert_eq!(cluster.wait_for_failover(&name), before, "the record is complete");
     }
 
-    // It counts again: with it alone beside one other there is a majority.
+    // The node counts again: it forms a majority with one other node.
     let leader = cluster.leader_of_all();
     cluster.kill9(leader);
     cluster.leader_of_all();
     holds_quiet(&cluster, &name, &new, 1, 1);
 }
 
-/// The first words are the log's; the last line says why it ended.
+/// The last line of the output, which says why the node exited. The earlier lines are its log.
 fn last_line(ended: &Ended) -> String {
     assert_eq!(ended.code(), 1, "{}", ended.stderr);
     let line = ended.stderr.lines().rfind(|line| !line.trim().is_empty());
     line.unwrap_or_else(|| panic!("it said nothing")).to_owned()
 }
 
-/// Every file of the directory and what is below it.
+/// Every file in the directory and its subdirectories.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).expect("the directory is ours").flatten();
     let paths = entries.map(|entry| entry.path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// Two nodes with one identity would count for two and be one. The directory says whose it is.
+/// Two nodes with one identity would be counted twice. The directory records its owner.
 #[test]
 fn the_data_directory_of_another_node_is_refused() {
     let mut cluster = Cluster::plan(3);
@@ -272,7 +272,7 @@ fn the_data_directory_of_another_node_is_refused() {
     for part in [cluster.id(0), cluster.id(1), &data.display().to_string()] {
         assert!(line.contains(part), "{part} in: {line}");
     }
-    // It was not touched: its owner starts as if nothing had been.
+    // The directory was not changed, so its owner starts normally.
     cluster.start(1);
     cluster.leader();
 }
@@ -292,8 +292,8 @@ fn a_data_directory_in_use_is_refused() {
     assert!(line.contains(&data.display().to_string()), "{line}");
 }
 
-/// What was promised is not there any more, and nobody knows what exactly: a sentence that names the
-/// file, and no start. The others go on; who deletes the directory is taken in again.
+/// The node has lost an unknown part of its data. It prints an error that names the file, and does
+/// not start. The others continue. After its directory is deleted, the node is added again.
 #[test]
 fn a_truncated_store_is_refused_with_its_name() {
     let group = Group::start(ServerKind::Redis, 1);
@@ -321,14 +321,14 @@ fn a_truncated_store_is_refused_with_its_name() {
     cluster.wait_masters(&[&name], PATIENCE);
 }
 
-/// Without a disk nothing can be promised.
+/// A node that cannot write to its disk cannot confirm anything.
 #[test]
 fn a_directory_that_cannot_be_written_is_refused() {
     let dir = common::temporary_dir();
     let mode = |path: &Path, mode| {
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("it is ours");
     };
-    // Somebody without rights must be able to read the program, wherever it was built.
+    // An unprivileged user must be able to read the program, wherever it was built.
     let program = dir.path().join("redis-failover");
     fs::copy(Daemon::binary(), &program).expect("there is room for it");
     let data = dir.path().join("data");
@@ -347,8 +347,9 @@ fn a_directory_that_cannot_be_written_is_refused() {
     assert!(line.to_lowercase().contains("permission denied"), "{line}");
 }
 
-/// What cannot be written down cannot be promised: the node says so and stops taking part, and the
-/// others are a majority. With room again it goes on, with what it has or as somebody who has nothing.
+/// A node with a full disk cannot confirm entries, so it reports that and stops taking part. The
+/// others are a majority. When it has space again, it continues with its data or as an empty
+/// member.
 #[test]
 fn a_full_disk_is_said_and_the_others_go_on() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -363,11 +364,11 @@ fn a_full_disk_is_said_and_the_others_go_on() {
     cluster.start(full);
     wait_until_caught_up(&cluster, full);
     cluster.leader_of_all();
-    // The rest of the disk is filled; what is left to the store it has taken already.
+    // Fill the rest of the disk. The store keeps only the space that it has already allocated.
     let mut hog = fs::File::create(cluster.inside(full).join("hog")).expect("there is room");
     while hog.write_all(&[1; 4096]).is_ok() {}
     let others: Vec<usize> = (0..3).filter(|node| *node != full).collect();
-    // Lists that come and go, so that the store needs more room than it has.
+    // Add and remove lists of masters, so that the store needs more space than it has.
     let strangers: Vec<String> = (1..50).map(|number| format!("127.0.0.1:{number}")).collect();
     let body = format!("masters={}", strangers.join(","));
     let log = wait_until("it runs out of room, and says so", PATIENCE * 9, || {
@@ -389,8 +390,8 @@ fn a_full_disk_is_said_and_the_others_go_on() {
         });
     }
     drop(hog);
-    assert_eq!(cluster.wait_for_end(full).code(), Some(1), "whoever watches over it is told");
-    // Its disk is gone with it; another is there.
+    assert_eq!(cluster.wait_for_end(full).code(), Some(1), "its supervisor sees the failure");
+    // Its disk disappeared with its process, so it starts on a new one.
     cluster.start(full);
     wait_until_caught_up(&cluster, full);
     wait_until("it knows what happened", PATIENCE, || {
@@ -398,9 +399,9 @@ fn a_full_disk_is_said_and_the_others_go_on() {
     });
 }
 
-/// The majority is lost permanently, and the one that is left has the record. Told that it is alone, it
-/// keeps what it knows, says whom it has cut off, and guards by itself. The same setting may stay: a
-/// list that is equal to the membership changes nothing.
+/// The majority is lost permanently, and the remaining node has the record. When it is configured
+/// to be alone, it keeps the record, logs the members that it removed, and guards by itself. The
+/// setting may stay, because a list that equals the membership changes nothing.
 #[test]
 fn with_raft_cluster_state_new_a_survivor_goes_on_alone() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -436,15 +437,15 @@ fn with_raft_cluster_state_new_a_survivor_goes_on_alone() {
     assert_eq!((&entry["outcome"], &entry["epoch"]), (&"done".into(), &2.into()), "{entry:#}");
     cluster.wait_masters(&[&name], PATIENCE);
 
-    // What it cut off may not come back with what it knew: it is not a member any more.
+    // A removed node must not return with its old state, because it is no longer a member.
     cluster.start(1);
     common::scenario::holds_for(QUIET, "the cut off one leads nobody", || {
-        // A node that is late with its answer names nobody.
+        // A node that answers late counts as reporting no leader.
         cluster.named_by(1) != Some(1) && cluster.named_by(0).is_none_or(|leader| leader == 0)
     });
 }
 
-/// The same with two of three that survived: the list is what was left, and they are two of two.
+/// The same with two survivors of three. The list names both, and they form a cluster of two.
 #[test]
 fn servers_that_were_registered_are_in_the_record_of_who_survives() {
     let server = Server::start(ServerKind::Redis, &Options::new());

@@ -1,8 +1,8 @@
-//! Networks that come apart, for real: every node and every server on a host of its own, and packets
-//! that are thrown away between any two of them.
+//! Real network partitions. Every node and every server has its own host, and packets can be
+//! dropped between any two of them.
 //!
-//! From inside a cut looks like silence, never like a refusal. So every cause here is `unreachable`
-//! or `silent`, and each needs `max_down_time` (1 s) and the agreement of a majority.
+//! A cut looks like silence, never like a refusal. So every cause here is `unreachable` or
+//! `silent`, and each needs `max_down_time` (1 s) and the agreement of a majority.
 
 use crate::common;
 
@@ -26,30 +26,30 @@ use common::{
 /// Much longer than `max_down_time`, an election and a failover together.
 const CUT: Duration = Duration::from_secs(3);
 
-/// Longer than a replica's last news of an idle master counts: the period of its pings, here a second,
-/// two seconds more, and `max_down_time`.
+/// Longer than a replica's last contact with an idle master counts: the ping period (one second
+/// here), plus two seconds, plus `max_down_time`.
 const NO_NEWS: Duration = Duration::from_secs(6);
 
 /// The hosts of a network: first the nodes', then the master's, then the replicas'.
 struct Stage {
-    // Dropped in this order: what runs in the network before the network.
+    // Fields are dropped in this order, so the processes end before their network.
     cluster: Cluster,
     group: Group,
     network: Network,
     nodes: usize,
     name: String,
-    /// The nodes' way to a store outside.
+    /// The nodes' connection to an external store.
     _wire: Option<Wire>,
 }
 
 impl Stage {
-    /// `None` where there are no networks.
+    /// Returns `None` if network namespaces are not available.
     fn set(nodes: usize, replicas: usize) -> Option<Self> {
         Self::set_by(Agree::Raft, nodes, replicas)
     }
 
     fn set_by(agree: Agree, nodes: usize, replicas: usize) -> Option<Self> {
-        // A master that has nothing to tell pings its replicas each second, so that their silence says something within the
+        // An idle master pings its replicas every second, so that they notice silence within the
         // time of a test.
         Self::set_pinging(agree, nodes, replicas, "1")
     }
@@ -126,7 +126,7 @@ impl Stage {
         }
     }
 
-    /// Whether this node marks what it shows as old, or of unknown age.
+    /// Whether this node marks its answers as stale, or as of unknown age.
     fn is_stale(&self, node: usize) -> bool {
         let answer = self.cluster.node(node).get("/v1/groups").json;
         answer["stale_ms"].as_u64().is_none_or(|ms| ms > 1000)
@@ -141,8 +141,8 @@ impl Stage {
     }
 }
 
-/// Its host has lost its power: its replicas would believe in their links for a minute, and an idle master may be silent for
-/// ten seconds. They are told to connect anew instead.
+/// The master's host has lost power. Its replicas would report their links as up for a minute, and
+/// an idle master may be silent for ten seconds. So the replicas are told to reconnect.
 #[test]
 fn a_master_whose_host_is_gone_is_replaced_long_before_its_next_ping_is_due() {
     let Some(stage) = Stage::set_pinging(Agree::Raft, 3, 2, "10") else { return };
@@ -156,9 +156,9 @@ fn a_master_whose_host_is_gone_is_replaced_long_before_its_next_ping_is_due() {
     assert!(gap < 8_000.0, "{entry:#}");
 }
 
-/// Who cannot confirm its leadership may have been replaced already, and has been: so it acts on
-/// nothing, although it sees the master die as well as the others. The group itself is whole at
-/// first, and nothing is done to it by anybody.
+/// A leader that cannot confirm its leadership may have been replaced, as it is here. It does not
+/// act, although it sees the master die like the others. The group is healthy at first, and no node
+/// changes it.
 #[test]
 fn a_leader_that_is_cut_from_its_peers_but_not_from_redis_acts_on_nothing() {
     let Some(mut stage) = Stage::set(3, 2) else { return };
@@ -191,8 +191,8 @@ fn a_leader_that_is_cut_from_its_peers_but_not_from_redis_acts_on_nothing() {
     holds_quiet(&stage.cluster, &stage.name, &new, 1, 1);
 }
 
-/// It hears the others and is not heard: its followers miss it and elect another, and what it sends
-/// does not count, because no acknowledgement of it ever comes.
+/// The leader receives messages, but its own are lost. Its followers elect another leader. Its
+/// proposals do not count, because they are never acknowledged.
 #[test]
 fn a_leader_that_hears_and_is_not_heard_is_replaced() {
     let Some(stage) = Stage::set(3, 1) else { return };
@@ -202,7 +202,7 @@ fn a_leader_that_hears_and_is_not_heard_is_replaced() {
         stage.network.cut_one_way(stage.node_host(old), other);
     }
     stage.wait_for_leader_among(&others);
-    // It may have heard who leads now, and cannot reach that one any more than the other.
+    // It may have learned of the new leader, but cannot reach that node either.
     wait_until("it does not lead", PATIENCE, || {
         (stage.cluster.named_by(old) != Some(old)).then_some(())
     });
@@ -222,8 +222,8 @@ fn a_leader_that_hears_and_is_not_heard_is_replaced() {
     );
 }
 
-/// One of three sees nothing of the master, and be it the leader: two voters see it well, so nothing
-/// is dead but a cable. The blind one asks, is told, and does nothing.
+/// One node of three, even the leader, cannot reach the master. Two voters see it healthy, so only
+/// the path is broken. That node asks the others, and does nothing.
 #[test]
 fn a_master_that_one_node_does_not_reach_stays_master() {
     let Some(stage) = Stage::set(3, 1) else { return };
@@ -242,9 +242,9 @@ fn a_master_that_one_node_does_not_reach_stays_master() {
     wait_for_diagnosis_at(&stage.cluster, leader, &stage.name, "Healthy");
 }
 
-/// The leader does not reach the master, and its replica does not, either: nobody on this side has
-/// news of it, so no veto holds the leader back. But the two other voters reach the master, and so do
-/// clients: it is not dead for the majority, and the way to it is what is broken.
+/// Neither the leader nor the replica reaches the master, so no replica vetoes a failover. But the
+/// two other voters and the clients reach it. The majority does not consider it dead; only the path
+/// to it is broken.
 #[test]
 fn a_master_that_the_leader_and_the_replica_miss_stays_master() {
     let Some(stage) = Stage::set(3, 1) else { return };
@@ -260,10 +260,10 @@ fn a_master_that_the_leader_and_the_replica_miss_stays_master() {
     wait_for_diagnosis_at(&stage.cluster, leader, &stage.name, "Healthy");
 }
 
-/// A follower saw the master silent when it was stopped. Since then the way to the master is whole
-/// again for it, and gone for the leader and the replica: its old word and the leader's would be a
-/// majority, nobody's news would speak against it, and the master has never been down for two of three
-/// at the same time.
+/// A follower saw the master silent, and was then stopped. Since then its path to the master was
+/// restored, and the paths of the leader and the replica were cut. Its old vote and the leader's
+/// would be a majority, and no replica would contradict them. But the master was never down for two
+/// nodes at the same time.
 #[test]
 fn a_follower_does_not_testify_with_what_it_saw_before_it_was_stopped() {
     let Some(mut stage) = Stage::set(3, 1) else { return };
@@ -287,10 +287,10 @@ fn a_follower_does_not_testify_with_what_it_saw_before_it_was_stopped() {
     wait_for_diagnosis_at(&stage.cluster, stage.cluster.leader(), &master, "Healthy");
 }
 
-/// All nodes are on the wrong side: clients and replicas reach the master, which goes on taking
-/// writes. A replica that hears from it has a veto, so nobody makes a second master; the diagnosis
-/// says what is the matter. When it dies behind the cut, the replicas' links end: there is no news
-/// any more, and nothing is left to wait for.
+/// No node reaches the master, but clients and replicas do, and it keeps accepting writes. A
+/// replica that hears from it has a veto, so no second master is created, and the diagnosis
+/// explains why. When the master dies behind the cut, the replicas' links end, and the failover
+/// proceeds.
 #[test]
 fn a_master_that_only_its_replicas_reach_stays_master_until_they_miss_it_too() {
     let Some(mut stage) = Stage::set(3, 2) else { return };
@@ -312,7 +312,7 @@ fn a_master_that_only_its_replicas_reach_stays_master_until_they_miss_it_too() {
     wait_until_settled(&stage.cluster, &stage.name, &stage.replicas(), &gap.addr);
     assert_promoted_once(&stage.replicas(), &gap.addr);
 
-    // It is started again behind the cut, and demoted as soon as somebody reaches it.
+    // It restarts behind the cut, and is demoted as soon as a node reaches it.
     stage.group.master.restart();
     stage.network.join(&stage.node_hosts(&[0, 1, 2]), &[stage.master_host()]);
     let all: Vec<&Server> = stage.group.servers().collect();
@@ -320,8 +320,8 @@ fn a_master_that_only_its_replicas_reach_stays_master_until_they_miss_it_too() {
     holds_quiet(&stage.cluster, &stage.name, &gap.addr, 1, 1);
 }
 
-/// A replica that nobody reaches is not needed for anything: the master is well, so nothing is
-/// decided. A failover happens without it, and it is told of the new master when it is seen again.
+/// An unreachable replica causes no decision while the master is healthy. A failover happens
+/// without it, and it is pointed at the new master when it is reachable again.
 #[test]
 fn a_replica_that_is_cut_off_comes_back() {
     let Some(mut stage) = Stage::set(3, 2) else { return };
@@ -355,8 +355,8 @@ fn a_replica_that_is_cut_off_comes_back() {
     holds_quiet(&stage.cluster, &stage.name, &new, 1, 1);
 }
 
-/// The only candidate is on a host that the leader does not reach, and its peers do. It goes by what
-/// they see, and sends the command through one of them, which checks the term against its own.
+/// The leader cannot reach the only candidate, but its peers can. It uses their reports, and sends
+/// the command through one of them, which checks the term against its own.
 #[test]
 fn a_leader_that_does_not_reach_the_candidate_promotes_it_through_a_peer() {
     common::store::on_each_broker(promotes_through_a_peer);
@@ -379,8 +379,8 @@ fn promotes_through_a_peer(agree: Agree) {
     holds_quiet(&stage.cluster, &stage.name, &candidate, 1, 1);
 }
 
-/// Three of five are a majority and two are not, whoever led before. The master dies with everybody
-/// watching: only one side may replace it, or there would be two masters.
+/// Three of five nodes are a majority and two are not, regardless of the previous leader. All nodes
+/// see the master die. Only one side may replace it, or there would be two masters.
 #[test]
 fn of_two_halves_of_five_nodes_only_the_larger_one_acts() {
     for leader_is_with_the_larger in [true, false] {
@@ -393,8 +393,8 @@ fn of_two_halves_of_five_nodes_only_the_larger_one_acts() {
         stage.network.split(&stage.node_hosts(&smaller), &stage.node_hosts(&larger));
         let heir = stage.wait_for_leader_among(&larger);
         for node in &smaller {
-            // A follower may go on hearing the old leader, and neither can know what is going on over
-            // there; it must say so.
+            // A follower may still hear the old leader, but neither knows the state of the other
+            // side. The node must report that.
             wait_until(&format!("node {node} says that it is behind"), PATIENCE, || {
                 stage.is_stale(*node).then_some(())
             });

@@ -1,5 +1,6 @@
-//! A pause is the cluster's and not a leader's: it holds over elections and over the end of every node, whoever is asked
-//! begins and ends it, and what was needed meanwhile is done when it ends.
+//! A pause belongs to the cluster, not to a leader. It survives elections and restarts of all
+//! nodes, and any node can begin or end it. Work that became necessary meanwhile is done when it
+//! ends.
 
 use crate::common;
 
@@ -102,7 +103,7 @@ fn a_pause_outlasts_the_end_of_every_node() {
     assert_eq!((&entry["outcome"], &entry["epoch"]), (&"done".into(), &1.into()), "{entry:#}");
 }
 
-/// The time of its end passes while nobody leads. Whoever leads next ends it, and does what is to be done.
+/// The pause expires while there is no leader. The next leader ends it, and does the pending work.
 #[test]
 fn a_pause_that_ends_while_nobody_leads_is_over_for_the_next_leader() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -135,7 +136,7 @@ fn a_pause_that_ends_while_nobody_leads_is_over_for_the_next_leader() {
     holds_quiet(&cluster, &name, &group.replicas[0].addr(), 1, 1);
 }
 
-/// The leader dies right after it took the wish to resume, which is in the record by then.
+/// The leader dies right after it has committed the request to resume.
 #[test]
 fn a_pause_that_was_ended_under_one_leader_stays_ended_under_the_next() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -156,8 +157,8 @@ fn a_pause_that_was_ended_under_one_leader_stays_ended_under_the_next() {
     wait_for_status(&cluster, &name, "active");
 }
 
-/// What people did by hand during the pause is adopted by whoever leads at its end, and an old master that returned
-/// meanwhile was not touched before.
+/// The leader at the end of the pause adopts the manual changes. An old master that returned during
+/// the pause is not changed before that.
 #[test]
 fn a_master_that_was_made_by_hand_is_adopted_by_the_next_leader() {
     let mut group = Group::start(ServerKind::Redis, 2);

@@ -1,5 +1,5 @@
-//! An old master comes back under the eyes of three nodes, and whoever leads by then makes it a replica: once, and only
-//! when the recorded master answers.
+//! An old master returns while three nodes watch. The current leader makes it a replica, exactly
+//! once, and only if the recorded master answers.
 
 use crate::common;
 
@@ -18,7 +18,8 @@ use common::{
     Cluster, Group, Network, Options, PATIENCE, Server, ServerKind, Writer, now, wait_until,
 };
 
-/// Kills the master, waits until it is replaced on every node, and gives the new one's address.
+/// Kills the master, waits until every node reports its replacement, and returns the new master's
+/// address.
 #[track_caller]
 fn replaced(group: &mut Group, cluster: &Cluster) -> String {
     let name = group.master.addr();
@@ -27,7 +28,7 @@ fn replaced(group: &mut Group, cluster: &Cluster) -> String {
     entry["new_master"].as_str().expect("there is one").to_owned()
 }
 
-/// Waits until every node that answers has the same demotion, the only one, and gives it.
+/// Waits until every node that answers reports the same single demotion, and returns it.
 #[track_caller]
 fn wait_for_demotion(cluster: &Cluster, name: &str) -> Value {
     wait_until("one demotion is in the history of every node", PATIENCE, || {
@@ -65,7 +66,7 @@ fn one_that_is_restarted_follows_and_every_node_tells_what_it_took() {
     });
 }
 
-/// Nobody leads when it comes back. The next leader does.
+/// There is no leader when the old master returns. The next leader demotes it.
 #[test]
 fn one_that_comes_back_between_two_leaders_is_demoted_by_the_next() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -84,7 +85,7 @@ fn one_that_comes_back_between_two_leaders_is_demoted_by_the_next() {
     holds_quiet(&cluster, &name, &new, 1, 1);
 }
 
-/// The leader stands still from before the old master wakes until after it was demoted by another.
+/// The leader is paused from before the old master resumes until another leader has demoted it.
 #[test]
 fn one_that_was_stopped_is_demoted_while_the_leader_stands_still() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -113,11 +114,11 @@ fn one_that_was_stopped_is_demoted_while_the_leader_stands_still() {
     assert_promoted_once(&group.replicas.iter().collect::<Vec<_>>(), &new);
 }
 
-/// The leader ends with the demotion decided and not carried out, or carried out and not recorded.
+/// The leader exits with the demotion decided but not carried out, or carried out but not recorded.
 fn leader_ends_at(point: &str) {
     play(|| {
         let mut group = Group::start(ServerKind::Redis, 1);
-        // With one replica the failover itself repoints nobody.
+        // With one replica, the failover itself repoints no server.
         let fault = format!("{point}=exit");
         let (mut cluster, broken) = guard_with_faulty_leader(&group, &[], &fault);
         let new = replaced(&mut group, &cluster);
@@ -157,7 +158,8 @@ fn the_next_leader_records_a_demotion_that_was_carried_out() {
     leader_ends_at("after-first-repoint");
 }
 
-/// It went on taking writes behind the cut. The leader that replaced it is gone when it is reached again.
+/// The old master kept accepting writes behind the cut. The leader that replaced it is gone when it
+/// is reachable again.
 #[test]
 fn one_that_was_cut_off_is_demoted_by_the_next_leader() {
     let Some(network) = Network::start(5) else { return };

@@ -1,7 +1,8 @@
-//! Nodes and servers that stand still for a while and go on as if nothing had happened.
+//! Nodes and servers that are paused for a while, and then continue as if nothing had happened.
 //!
-//! A process that was stopped does not know it. A follower must not testify with what it saw before;
-//! a leader must not act on what it was before; and a server executes what lies in its socket.
+//! A stopped process does not know that it was stopped. A follower must not vote with its old view,
+//! and a leader must not act on its old leadership. A server executes the commands that wait in its
+//! socket.
 
 use crate::common;
 
@@ -18,12 +19,12 @@ use common::{Agree, Group, Options, PATIENCE, Server, ServerKind, Writer};
 
 /// Longer than `max_down_time`, the lease and any election.
 const STOPPED: Duration = Duration::from_secs(5);
-/// What a client may see of two masters: one look of the program takes a fiftieth of it, and a machine that does much else
-/// may not let anybody look for a second.
+/// How long a client may see two masters. One probe cycle takes a fiftieth of this, but a busy
+/// machine may stall for a second.
 const BOTH_MAX: Duration = Duration::from_secs(5);
 
-/// Nothing happens to the group, so nothing may happen to it: a node that stood still has seen
-/// nothing of the servers for five seconds, and discards this silence instead of taking it for theirs.
+/// The group is healthy, so nothing may be done to it. A paused node has had no answer from the
+/// servers for five seconds, and must not count that as their silence.
 #[test]
 fn nodes_that_stand_still_between_failovers_begin_none() {
     common::store::on_each_broker(stand_still_between_failovers);
@@ -49,7 +50,7 @@ fn stand_still_between_failovers(agree: Agree) {
     cluster.leader_of_all();
     assert!(group.servers().all(|server| times_told(server) == 0), "nobody was told anything");
 
-    // And they can still do what they are there for.
+    // The nodes can still perform a failover.
     group.master.kill9();
     let entry = cluster.wait_for_failover(&name);
     let new = entry["new_master"].as_str().expect("there is one").to_owned();
@@ -57,15 +58,16 @@ fn stand_still_between_failovers(agree: Agree) {
     holds_quiet(&cluster, &name, &new, 1, 1);
 }
 
-/// The failover goes through every step while a follower stands still, and this one wakes up in a
-/// world with another master. It learns that from the others; what it saw before counts for nobody.
+/// The whole failover happens while a follower is paused. The follower learns of the new master
+/// from the others, and its old view is ignored.
 #[test]
 fn a_follower_that_stands_still_during_a_failover_learns_of_it() {
     play(follower_stands_still);
 }
 
 fn follower_stands_still() -> bool {
-    // Not before the promotion is sent: it may take only a little more than that before it counts as unknown.
+    // No delay before the promotion is sent, because the promotion would then come close to its
+    // timeout.
     let slowly = [
         "before-decision-commit",
         "after-decision-commit",
@@ -103,8 +105,9 @@ fn follower_stands_still() -> bool {
     true
 }
 
-/// The leader stands still from the moment in which the master dies: the others have not heard of it
-/// and agree on a new leader first. What the old one was about to do, it may not do when it wakes.
+/// The leader is paused from the moment when the master dies. The others no longer hear from it,
+/// and first elect a new leader. When the old leader resumes, it must not carry out its pending
+/// actions.
 #[test]
 fn a_leader_that_stands_still_when_the_master_dies_is_replaced_and_stays_quiet() {
     common::store::on_each_broker(stand_still_when_the_master_dies);
@@ -138,8 +141,8 @@ fn stand_still_when_the_master_dies(agree: Agree) {
     holds_quiet(&cluster, &name, &new, 1, 1);
 }
 
-/// A follower stops, and the master dies before it is back: two of three are a majority. It wakes up
-/// while the failover may still be going on, and its word is asked for anew.
+/// A follower is paused, and the master dies before it resumes. The other two nodes are a majority.
+/// The follower resumes while the failover may still be running, and is asked for a new vote.
 #[test]
 fn a_follower_that_wakes_up_right_after_the_master_died_disturbs_nothing() {
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -159,16 +162,16 @@ fn a_follower_that_wakes_up_right_after_the_master_died_disturbs_nothing() {
     holds_quiet(&cluster, &name, &new, 1, 1);
 }
 
-/// The command is on its way (the pause before it is shorter than the time it may take), and the candidate does not answer
-/// any more: it may be promoted or not, now or later, and nobody can tell. So after `promote_timeout` it is given up by a
-/// decision of its own, with which the next one gets a new epoch; and when it executes the old command after all, it is
-/// demoted at the next look, because the record names another.
+/// The candidate stops answering while its promotion is in flight (the delay before the command is
+/// shorter than its timeout). It may be promoted now, later or never. After `promote_timeout`, a
+/// separate decision abandons it, and gives the next candidate a new epoch. If it executes the old
+/// command later, it is demoted at the next probe, because the record names another master.
 #[test]
 fn a_candidate_that_stops_under_its_promotion_is_given_up_and_demoted_when_it_wakes() {
     play(stops_under_its_promotion);
 }
 
-/// Returns whether the candidate stopped between the last look at it and its promotion.
+/// Returns whether the candidate stopped between its last probe and its promotion.
 fn stops_under_its_promotion() -> bool {
     let options = ["1", "100", "100"].map(|at| Options::new().set("replica-priority", at));
     let mut group = Group::start_each(ServerKind::Redis, &Options::new(), &options);
@@ -201,7 +204,7 @@ fn stops_under_its_promotion() -> bool {
     let woken_at = group.replicas[0].cont();
     wait_until_settled(&cluster, &name, &group.replicas.iter().collect::<Vec<_>>(), &new);
     if group.replicas[0].times_promoted() == 0 {
-        // The leader woke after the deadline of the command, and rightly did not send it.
+        // The leader resumed after the command's deadline, and correctly did not send it.
         return false;
     }
     wait_for_entry(cluster.node(cluster.leader()), &name, ("demotion", &lost, "done"));

@@ -1,4 +1,5 @@
-//! codis: its dashboard is told of every new master of a group that it is to be told of, until it has it.
+//! codis: the dashboard is notified of each new master of the configured groups, with retries until
+//! it accepts the change.
 
 use crate::common;
 
@@ -25,7 +26,7 @@ fn wait_for_order(dashboard: &Dashboard, servers: &[String]) {
 }
 
 #[test]
-fn the_dashboard_promotes_whoever_is_promoted_and_nobody_twice() {
+fn the_dashboard_promotes_each_new_master_once() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let (old, new) = (group.master.addr(), group.replicas[0].addr());
     let dashboard = Dashboard::start(7, &[old.clone(), new.clone()]);
@@ -43,7 +44,7 @@ fn the_dashboard_promotes_whoever_is_promoted_and_nobody_twice() {
     assert_eq!((&shown["kind"], &shown["name"]), (&"codis".into(), &"codis".into()));
     assert_eq!(shown["events"], serde_json::json!(["after_failover", "switchover"]));
 
-    // And back, by request.
+    // Switch back on request.
     group.master.restart();
     group.master.wait_for_link(&group.replicas[0]);
     common::scenario::wait_until_guarded(&daemon, &old, &group.addrs());
@@ -109,7 +110,7 @@ fn a_dashboard_that_is_not_to_be_told_is_not() {
     let daemon = guard_with(&group, &dashboard, "some-other-group");
     group.master.kill9();
     assert_eq!(wait_for_failover(&daemon, &addrs[0])["outcome"], "done");
-    let shown = wait_until("the failover was told to whoever is", PATIENCE, || {
+    let shown = wait_until("no notification is queued", PATIENCE, || {
         let shown = hook(&daemon);
         (shown["queued"] == 0).then_some(shown)
     });

@@ -1,4 +1,5 @@
-//! The commands for people on call, before real servers and nodes: what they say, what they change, how they end.
+//! The operator commands, with real servers and nodes: their output, their effects and their exit
+//! status.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
@@ -13,13 +14,13 @@ use crate::common::daemon::Ended;
 use crate::common::ports::Port;
 use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
 
-/// Runs a command at these nodes, without a terminal.
+/// Runs a command against these nodes, without a terminal.
 #[track_caller]
 fn run(nodes: &str, args: &[&str]) -> Ended {
     Daemon::run(args, &[("REDIS_FAILOVER_NODES", nodes)])
 }
 
-/// The same, and it ends with this status.
+/// The same, and asserts the exit status.
 #[track_caller]
 fn ends(nodes: &str, args: &[&str], code: i32) -> Ended {
     let ended = run(nodes, args);
@@ -135,7 +136,7 @@ fn a_group_is_paused_and_ruled_and_its_history_told() {
     let daemon = guard(&group, &[]);
     let (nodes, name) = (daemon.http().to_string(), group.master.addr());
     let replica = group.replicas[0].addr();
-    // No terminal obeys what somebody wrote into a reason.
+    // Escape sequences in a reason must not reach the terminal.
     let reason = "new\u{1b}[2Jswitch";
     ends(&nodes, &["pause", &name, "--for", "2h", "--reason", reason, "--yes"], 0);
     let said = ends(&nodes, &["status", &name], 0).stdout;
@@ -152,7 +153,7 @@ fn a_group_is_paused_and_ruled_and_its_history_told() {
     ends(&nodes, &["rule", &name, &replica, "none", "--yes"], 0);
     assert!(!ends(&nodes, &["status", &name], 0).stdout.contains("RULE"));
 
-    // It is attached, and a healthy master is no matter for a failover.
+    // Both are refused: the replica is attached, and the master is healthy.
     let refused = json_of(&nodes, &["forget", &name, &replica, "--yes"], 3);
     assert_eq!(refused["error"]["code"], "refused");
     assert_eq!(json_of(&nodes, &["failover", &name, "--yes"], 3)["error"]["code"], "refused");
@@ -175,7 +176,7 @@ fn a_group_is_paused_and_ruled_and_its_history_told() {
     ends(&nodes, &["forget", &name, &name, "--yes"], 0);
 }
 
-/// Answers one request after the other with these, and gives back what was asked.
+/// Answers successive requests with `answers`, and returns the requests.
 fn pretend(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let addr = listener.local_addr().expect("it is bound").to_string();
@@ -211,7 +212,8 @@ fn what_is_not_known_is_never_called_a_failure() {
     };
     let error = |code: &str, leader: Option<&str>| json!({ "error": { "code": code, "message": "a sentence", "leader": leader } });
     for (answer, code, words) in [
-        // The connection ends without an answer: the other node must not be asked, too.
+        // The connection ends without an answer, so the request must not be repeated on the other
+        // node.
         (String::new(), 4, "it may have been done, or may still be"),
         (http("504 Gateway Timeout", &error("unknown_outcome", None)), 4, "a sentence"),
         (
@@ -233,7 +235,7 @@ fn what_is_not_known_is_never_called_a_failure() {
         assert_eq!(asked.join().expect("it answered").len(), 1);
         assert!(other.accept().is_err(), "{words}: another node was asked");
     }
-    // Who surely did nothing names the leader, which is asked next.
+    // A node that certainly did nothing names the leader, which is asked next.
     let (leader, asked) = pretend(vec![http("200 OK", &replaced("done"))]);
     let (node, _) =
         pretend(vec![http("503 Service Unavailable", &error("no_leader", Some(&leader)))]);
@@ -349,7 +351,7 @@ fn top_shows_what_happens_and_gives_the_terminal_back() {
     assert!(refused.stderr.contains("top needs a terminal"), "{}", refused.stderr);
 }
 
-/// What bash offers behind these words.
+/// The completions that bash offers after these words.
 fn completed(words: &[&str]) -> Vec<String> {
     let script = Daemon::run(&["completions", "bash"], &[]).stdout;
     let last = words.len() - 1;

@@ -1,5 +1,5 @@
-//! What the README, the pages under `docs/` and the shipped file say, done: their commands run on real servers, with the
-//! addresses that they name replaced by free ones. What cannot be run is checked.
+//! Tests the README, the pages under `docs/` and the shipped file. Their commands run on real
+//! servers, with free addresses instead of the documented ones. Text that cannot be run is checked.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,7 +25,7 @@ fn file(name: &str) -> String {
     fs::read_to_string(format!("{ROOT}/{name}")).expect("the repository has it")
 }
 
-/// The README and every page under `docs/`: where it is, and its text.
+/// The path and the text of the README and of every page under `docs/`.
 fn pages() -> Vec<(String, String)> {
     let pages = fs::read_dir(format!("{ROOT}/docs")).expect("the repository has pages");
     let mut names: Vec<String> = pages
@@ -37,7 +37,7 @@ fn pages() -> Vec<(String, String)> {
     names.into_iter().map(|name| (name.clone(), file(&name))).collect()
 }
 
-/// The blocks of a page, those in a list included: the language of each, and its lines.
+/// The code blocks of a page, including those in lists: the language and the lines of each.
 fn blocks(text: &str) -> Vec<(String, Vec<String>)> {
     let (mut blocks, mut inside) = (Vec::new(), false);
     for line in text.lines() {
@@ -72,18 +72,18 @@ fn commands(name: &str) -> Vec<String> {
     found
 }
 
-/// The words of a line as a shell would see them, as far as these lines need it.
+/// Splits a line into words like a shell, as far as these lines need.
 fn words(line: &str) -> Vec<String> {
     line.split(' ').map(|word| word.trim_matches('\'').to_owned()).collect()
 }
 
-/// Starts the program with what stands behind its name in a line.
+/// Starts the program with the arguments that follow its name in a line.
 fn start(line: &str) -> Daemon {
     let words = words(line);
     Daemon::start(&words.iter().skip(1).map(String::as_str).collect::<Vec<_>>())
 }
 
-/// Whatever the addresses of the pages stand for.
+/// Replaces the documented addresses with those of this test.
 fn with_ours(line: &str, group: &Group, http: &str) -> String {
     let port = http.rsplit(':').next().expect("an address has a port");
     line.replace("127.0.0.1:6379", &group.master.addr())
@@ -114,7 +114,7 @@ fn every_block_is_run_or_checked() {
                         "lib.rs does not compile the examples of {page}"
                     );
                 }
-                // What programs print; `balancer.rs` and `monitoring.rs` run the others.
+                // Program output. `balancer.rs` and `monitoring.rs` run the other two kinds.
                 "text" | "haproxy" | "yaml" => {}
                 other => panic!("{page} has a block of {other:?}, which no test understands"),
             }
@@ -122,7 +122,7 @@ fn every_block_is_run_or_checked() {
     }
 }
 
-/// Settings of an example, with scripts and certificates that exist.
+/// Checks the settings of an example, using scripts and certificates that exist.
 fn check_settings(page: &str, text: &str) {
     let dir = common::temporary_dir();
     let path = dir.path().join("example.toml");
@@ -145,7 +145,7 @@ fn check_settings(page: &str, text: &str) {
 #[test]
 fn the_commands_that_start_it_start_it() {
     let group = Group::start(ServerKind::Redis, 1);
-    // sentinel/handover.rs starts what has to do with Sentinels.
+    // sentinel/handover.rs runs the commands that involve Sentinels.
     let others = ["-raft_addr", "-zk_addr", "-etcd_addr", "--sentinel "];
     let starts = |line: &&String| {
         line.starts_with("redis-failover -") && !others.iter().any(|other| line.contains(other))
@@ -198,7 +198,7 @@ fn the_commands_with_raft_make_a_cluster_of_three_and_one_of_one() {
     }
 }
 
-/// Nodes through a ZooKeeper and an etcd, and the way from one to the other.
+/// Nodes that use ZooKeeper and etcd, and the move from one to the other.
 #[test]
 fn nodes_agree_through_a_store_and_move_to_another() {
     if Agree::outer().len() < 2 {
@@ -235,7 +235,7 @@ fn nodes_agree_through_a_store_and_move_to_another() {
     new.wait_for(&group.master.addr(), PATIENCE, |view| view["status"] == "paused");
 }
 
-/// Each page's commands one after the other, as a reader would type them who agrees with every plan.
+/// Runs each page's commands in order, like a reader who confirms every plan.
 #[test]
 fn the_commands_do_what_the_pages_say() {
     let mut done = BTreeSet::new();
@@ -259,7 +259,7 @@ fn the_commands_do_what_the_pages_say() {
                 view["diagnosis"]["name"] == "Healthy"
             });
             let ours = with_ours(&line, &group, &http);
-            // Where the shell puts it is not the program's matter.
+            // The shell's redirection is not part of the command.
             let words = words(ours.split(" > ").next().unwrap_or_default());
             let mut args: Vec<&str> = words.iter().skip(1).map(String::as_str).collect();
             let command = args[0].to_owned();
@@ -281,14 +281,16 @@ fn the_commands_do_what_the_pages_say() {
     }
 }
 
-/// The rights of the program's own user, as words behind `redis-cli`: for newer servers, and for Redis 6.0.
+/// The rights of the program's user, as arguments of `redis-cli`: for newer servers, and for Redis
+/// 6.0.
 fn acl_rules() -> [Vec<String>; 2] {
     let lines = commands("redis-cli").into_iter().filter(|line| line.contains("ACL SETUSER"));
     let rules: Vec<Vec<String>> = lines.map(|line| words(&line)[1..].to_vec()).collect();
     rules.try_into().expect("there are two")
 }
 
-/// A master and two replicas on which the program may do exactly this, and nobody else anything without a password.
+/// A master and two replicas on which the program has exactly these rights, and all other clients
+/// need a password.
 fn group_with(kind: ServerKind, rule: &[String]) -> Group {
     assert_eq!(rule[..3], ["ACL", "SETUSER", "failover"]);
     let options = Options::new().requirepass("admin").masterauth("admin");
@@ -368,7 +370,7 @@ fn the_acl_rule_is_enough_and_no_more() {
     }
 }
 
-/// Redis 6.0 knows neither a pause of writes alone nor rights for channels; newer servers stand in for it.
+/// Redis 6.0 supports neither a write-only pause nor channel rights. Newer servers stand in for it.
 #[test]
 fn the_acl_rule_of_redis_6_0_is_enough_without_what_it_lacks() {
     let [newer, rule] = acl_rules();
@@ -386,14 +388,15 @@ fn the_acl_rule_of_redis_6_0_is_enough_without_what_it_lacks() {
     }
 }
 
-/// Listens to what Sentinels announce, as each of them does.
+/// Subscribes to the Sentinels' announcements, as a Sentinel does.
 fn listen_as_sentinel(server: &Server) -> TcpStream {
     let mut stream = TcpStream::connect(server.addr()).expect("it is open");
     stream.write_all(b"AUTH admin\r\nSUBSCRIBE __sentinel__:hello\r\n").expect("it reads");
     stream
 }
 
-/// Announces the old master, as a Sentinel does that was not told, and the new one as soon as the program has told it.
+/// Announces the old master like an outdated Sentinel, and the new master once the program has
+/// announced it.
 fn announce_until_told(daemon: &Daemon, group: &Group) {
     let name = group.master.addr();
     let view = daemon.group(&name).expect("it is guarded");
@@ -420,13 +423,13 @@ fn announce_until_told(daemon: &Daemon, group: &Group) {
     });
 }
 
-/// The commands that a server was sent since its start, in its own writing.
+/// The commands that a server has received since its start, in its own spelling.
 fn commands_seen(server: &Server) -> BTreeSet<String> {
     let stats = server.info("commandstats");
     stats.keys().filter_map(|key| key.strip_prefix("cmdstat_").map(str::to_owned)).collect()
 }
 
-/// What somebody types who knows Sentinel, one after the other.
+/// Runs the documented Sentinel commands in order.
 #[test]
 fn the_sentinel_commands_are_answered() {
     let group = Group::start(ServerKind::Redis, 1);
@@ -449,7 +452,7 @@ fn the_sentinel_commands_are_answered() {
     assert!(asked >= 5, "{asked}");
 }
 
-/// httpie and curl: one after the other, as a reader of each page would type them.
+/// Runs the httpie and curl commands in order, as a reader of each page would.
 #[test]
 fn the_http_calls_are_answered() {
     for (page, text) in pages() {
@@ -460,7 +463,8 @@ fn the_http_calls_are_answered() {
         }
         let group = Group::start(ServerKind::Redis, 1);
         let masters = format!("-masters={}", group.master.addr());
-        // The README has its reader add the master. All others have one, and type slower than replicas are found.
+        // In the README, the reader adds the master. The other pages assume a master, and that its
+        // replicas are already found.
         let daemon = if page == README { Daemon::start(&[]) } else { Daemon::start(&[&masters]) };
         if page != README {
             daemon.wait_until_healthy(&group.master.addr(), &group.addrs());
@@ -490,7 +494,7 @@ fn answer(page: &str, call: &str, group: &Group, daemon: &Daemon) {
     let path = url.strip_prefix(&format!("http://{http}")).expect("it goes to the program");
     let response = daemon.request(method, path, body);
     if method != "GET" && path.starts_with("/v1/cluster/members") {
-        // Understood, and refused by a node that has no other ones.
+        // A single node understands the request, but refuses it.
         assert_eq!(response.error_code(), Some("refused"), "{page}: {call}: {}", response.body);
         return;
     }
@@ -504,7 +508,7 @@ fn answer(page: &str, call: &str, group: &Group, daemon: &Daemon) {
     }
 }
 
-/// The table of routes and the tables of fields against what is served.
+/// Compares the table of routes and the tables of fields with what is served.
 #[test]
 fn the_http_reference_has_every_field_and_no_route_that_is_not_served() {
     let text = file("docs/http.md");
@@ -541,10 +545,10 @@ fn the_http_reference_has_every_field_and_no_route_that_is_not_served() {
             let path = path.replace("{group}", &name).replace("{addr}", "127.0.0.1:1");
             for method in methods.drain(..) {
                 if path == "/v1/events" {
-                    // The answer has no end; `balancer.rs` reads it.
+                    // This response is an endless stream; `balancer.rs` reads it.
                     continue;
                 }
-                // Nothing that anybody wants.
+                // An invalid body, so that the request changes nothing.
                 let body = if method == "GET" { "" } else { "[" };
                 let answer = daemon.request(method, &path, body);
                 let unserved = ["not_found", "method_not_allowed"];
@@ -609,7 +613,7 @@ fn every_flag_that_is_named_exists() {
     }
 }
 
-/// Each key of the shipped file is a flag, and stands in the reference with its default.
+/// Each key of the shipped file is a flag, and is in the reference with its default.
 #[test]
 fn every_key_of_the_file_is_a_flag_and_in_the_reference() {
     let help = Daemon::run(&["--help"], &[]).stdout;
@@ -636,7 +640,7 @@ fn every_key_of_the_file_is_a_flag_and_in_the_reference() {
     }
 }
 
-/// What a heading is called in an address, as sites that show Markdown make it.
+/// The anchor of a heading, as sites that render Markdown generate it.
 fn anchor(heading: &str) -> String {
     let kept = |c: &char| c.is_alphanumeric() || "-_ ".contains(*c);
     heading.trim().to_lowercase().chars().filter(kept).collect::<String>().replace(' ', "-")
@@ -649,7 +653,7 @@ fn the_links_and_the_targets_of_make_exist() {
     for (page, text) in pages().into_iter().chain(others) {
         for target in text.split("make ").skip(1) {
             let Some((before, _)) = text.split_once(&format!("make {target}")) else { continue };
-            // In prose, `make` is a verb as well. A variable may stand before it.
+            // In prose, `make` is also a verb. A variable assignment may precede the command.
             let is_command = before.ends_with(['`', '\n']) || before.ends_with("=ledisdb ");
             if !is_command {
                 continue;
@@ -686,7 +690,7 @@ fn the_links_and_the_targets_of_make_exist() {
     }
 }
 
-/// The README shows a few of the measured figures, and none of its own.
+/// Every figure in the README is one of the measured figures.
 #[test]
 fn the_figures_of_the_readme_are_the_measured_ones() {
     let measured = file("docs/performance.md");

@@ -1,4 +1,4 @@
-//! The doctor: each finding provoked on real servers, and none where all is well.
+//! The doctor: each finding is provoked on real servers, and a healthy group has none.
 
 use crate::common;
 
@@ -17,7 +17,7 @@ use common::{
 };
 use serde_json::Value;
 
-/// The node promises 2.5 s; a debug build on a machine that does much else may take longer.
+/// The node's limit is 2.5 s. A debug build on a busy machine may take longer.
 const HUNG_MAX: Duration = Duration::from_secs(10);
 
 fn findings(daemon: &Daemon, name: &str) -> Vec<Value> {
@@ -44,7 +44,7 @@ fn entry(code: &str, severity: &str, addr: Option<&str>) -> (String, String, Opt
     (code.to_owned(), severity.to_owned(), addr.map(str::to_owned))
 }
 
-/// Asks until this is found, since the picture of the group may lag behind by a probe.
+/// Polls until the finding appears, because the view of the group may be one probe behind.
 #[track_caller]
 fn wait_for_finding(daemon: &Daemon, name: &str, code: &str, addr: Option<&str>) -> Value {
     let mut last = Vec::new();
@@ -126,7 +126,7 @@ fn a_small_group_on_one_node_is_told_what_it_lacks() {
     assert_eq!(daemon.get("/v1/groups/nobody/doctor").error_code(), Some("unknown_group"));
     assert_eq!(daemon.post(&format!("/v1/groups/{name}/doctor"), "").status, 405);
 
-    // The command says the same to people: of the group that was asked for, or of all.
+    // The command prints the same findings, for the requested group or for all groups.
     let at = url(&daemon);
     for args in [&["doctor", "--addr", &at, &name][..], &["doctor", "-addr", &at]] {
         let ended = Daemon::run(args, &[]);
@@ -153,7 +153,8 @@ fn what_goes_wrong_in_asking_is_a_sentence_and_a_status() {
     assert_eq!(ended.code(), 0, "{}", ended.stderr);
     assert!(ended.stdout.contains("guards no group"), "{}", ended.stdout);
 
-    // Nobody listens; somebody else does; somebody takes the connection and says something else.
+    // Three cases: nothing listens; another process listens; a process accepts the connection and
+    // sends something else.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let closed = silent.local_addr().expect("it is bound").to_string();
     drop(silent);
@@ -217,7 +218,7 @@ fn settings_of_servers_are_found_and_gone_when_set_right() {
         ] {
             let get = || server.cmd(&["CONFIG", "GET", setting]);
             let before = get().lines().nth(1).unwrap_or_default().to_owned();
-            // With so few clients the rig itself may be one too many.
+            // With such a low limit, the rig's own connection may exceed it.
             let value = if setting == "maxclients" { "6" } else { value };
             let crowd = if setting == "maxclients" { crowd(master, 20) } else { Vec::new() };
             server.cmd(&["CONFIG", "SET", setting, value]);
@@ -229,7 +230,7 @@ fn settings_of_servers_are_found_and_gone_when_set_right() {
             server.cmd(&["CONFIG", "SET", setting, &before]);
             drop(crowd);
         }
-        // A rewrite of the AOF may be on its way.
+        // An AOF rewrite may still be running.
         let well = (0..20).any(|_| brief(&findings(&daemon, &name)) == only);
         assert!(well, "{:#?}", findings(&daemon, &name));
     });
@@ -280,7 +281,7 @@ fn nobody_who_may_be_promoted_is_an_error() {
     assert_eq!(daemon.post("/master", &format!("masters={other}")).status, 200);
     let found = wait_for_finding(&daemon, &other, "no_replica", None);
     assert_eq!(found["severity"], "error");
-    // Both groups are told by the command.
+    // The command reports both groups.
     let ended = Daemon::run(&["doctor", "--addr", &url(&daemon)], &[]);
     assert_eq!(ended.code(), 3);
     for name in [&name, &other] {
@@ -362,7 +363,7 @@ fn a_real_sentinel_is_found_on_every_server_that_it_watches() {
 fn passwords_that_differ_are_found_and_not_shown() {
     on_each_kind(|kind| {
         const SECRET: &str = "correct-horse-42";
-        // The classic: the first master was never told how to follow.
+        // A common mistake: the first master lacks the settings that it needs as a replica.
         let master = saved().requirepass(SECRET);
         let replica = saved().requirepass(SECRET).masterauth(SECRET);
         let group = Group::start_each(kind, &master, &[replica.clone(), replica]);
@@ -459,7 +460,7 @@ fn what_could_not_be_asked_is_one_note_and_no_finding() {
 #[test]
 fn a_command_that_was_renamed_is_found() {
     on_each_kind(|kind| {
-        // Either name will do.
+        // Either command name is enough, so rename both.
         let renamed = saved()
             .set("rename-command", "REPLICAOF HIDDEN")
             .set("rename-command", "SLAVEOF HIDDENTOO");
@@ -541,7 +542,7 @@ fn a_hung_instance_does_not_hold_the_answer() {
     let hung = group.replicas[0].addr();
     let brief = brief(&found);
     assert!(brief.contains(&entry("no_answer", "warning", Some(&hung))), "{found:#?}");
-    // The others were asked everything, the second look at the master included.
+    // All checks ran on the other servers, including the second check of the master.
     assert!(brief.contains(&entry("slow_ping", "warning", Some(&name))), "{found:#?}");
     assert!(!brief.iter().any(|(code, ..)| code == "not_asked"), "{found:#?}");
     group.replicas[0].kill9();
@@ -586,7 +587,7 @@ fn a_server_in_protected_mode_turns_other_machines_away() {
     let name = group.master.addr();
     let daemon = guard(&group, &[]);
     let replica = &group.replicas[1];
-    // The connections that there are stay; the next one is turned away.
+    // Existing connections stay open, but the next one is refused.
     replica.cmd(&["CONFIG", "SET", "protected-mode", "yes"]);
     let found = wait_for_finding(&daemon, &name, "protected_mode", Some(&replica.addr()));
     assert_eq!(found["severity"], "error");
@@ -600,7 +601,7 @@ fn a_chained_replica_is_found() {
     let group = Group::start_with(ServerKind::Redis, 2, &saved());
     let name = group.master.addr();
     let daemon = guard(&group, &[]);
-    // So that nobody sets it right meanwhile.
+    // Pause the group, so that the program does not repair it meanwhile.
     assert_eq!(daemon.post(&format!("/v1/groups/{name}/pause"), "").status, 200);
     let (middle, last) = (&group.replicas[0], &group.replicas[1]);
     last.replica_of(middle);
@@ -631,7 +632,8 @@ fn what_fencing_sets_is_no_finding() {
     let name = group.master.addr();
     let daemon = guard(&group, &["-fencing=min-replicas"]);
     daemon.wait_for(&name, PATIENCE, |view| view["fencing"]["min_replicas"] == 1);
-    // The replica alone could not fulfil it, if the program did not open it with its promotion.
+    // The replica alone could not satisfy the setting, but the program lifts the fence when it
+    // promotes it.
     let replica = &group.replicas[0];
     wait_until("the replica is fenced too", PATIENCE, || {
         let set = replica.cmd(&["CONFIG", "GET", "min-replicas-to-write"]);

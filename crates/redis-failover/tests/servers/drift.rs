@@ -1,4 +1,5 @@
-//! Roles that somebody changes by hand on real servers: undone, adopted, or left alone, on one node and on three.
+//! Manual role changes on real servers, which are undone, adopted or left alone, with one node and
+//! with three.
 
 use crate::common;
 
@@ -9,7 +10,7 @@ use serde_json::Value;
 use common::scenario::{guard, holds_for, on_each_kind, wait_for_entry, wait_until_follows};
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, together, wait_until};
 
-/// Ten seconds, and what a probe, a question and a decision take.
+/// Ten seconds, plus the time for a probe, a request and a decision.
 const DRIFT_LIMIT: Duration = Duration::from_secs(30);
 
 fn epoch(view: &Value) -> u64 {
@@ -61,7 +62,7 @@ fn a_master_that_was_demoted_by_hand_is_a_master_again_or_its_heir_is_adopted() 
         let group = Group::start(kind, 2);
         let name = group.master.addr();
         let daemon = guard(&group, &["-check_interval=100"]);
-        // A ring: nobody takes writes.
+        // A ring, in which no server accepts writes.
         group.master.replica_of(&group.replicas[0]);
         daemon.wait_for(&name, PATIENCE, |view| view["diagnosis"]["name"] == "MasterBecameReplica");
         wait_until("it is a master again", DRIFT_LIMIT, || {
@@ -104,7 +105,8 @@ fn an_address_that_another_groups_server_was_given_is_left_alone() {
     given.restart_as_replica_of(&other.master);
     given.wait_for_link(&other.master);
     wait_until_said(&daemon, &name, "forget it in this group");
-    // Also in a failover of the one group, and when it is made a master there.
+    // The same holds during a failover of the first group, and when the server is promoted in the
+    // other group.
     group.master.kill9();
     daemon.wait_for_master(&group.replicas[0].addr(), PATIENCE);
     let what = "it stays where it is";

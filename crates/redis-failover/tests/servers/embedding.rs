@@ -24,7 +24,7 @@ fn addr(text: &str) -> Addr {
     text.parse().expect("an address")
 }
 
-/// Quick to look, no HTTP.
+/// A short probe interval, and no HTTP.
 fn config(masters: &[&Server]) -> Config {
     Config {
         addr: None,
@@ -47,7 +47,7 @@ fn for_switchovers(master: &Server) -> Config {
     config
 }
 
-/// Asks until the group is as wanted.
+/// Polls until the group has the wanted state.
 #[track_caller]
 fn wait_for(
     guard: &Guard,
@@ -113,7 +113,7 @@ async fn masters_come_and_go_and_are_seen() {
 
     let (first, second) = (addr(&one.master.addr()), addr(&two.master.addr()));
     guard.add_masters(vec![first.clone()]).await.expect("it is added");
-    // What was answered is seen at once.
+    // A confirmed change is visible at once.
     assert_eq!(guard.masters(), std::slice::from_ref(&first));
     let notice = next(&mut told, |notice| notice.what == What::GroupAdded).await;
     assert_eq!(notice.group.to_string(), first.to_string());
@@ -126,7 +126,7 @@ async fn masters_come_and_go_and_are_seen() {
     let instance = view.instances.iter().find(|i| i.addr == replica).expect("it is known");
     assert_eq!((instance.role, instance.link, instance.eligible), ("replica", Some("up"), true));
 
-    // Known ones, in whatever role, add nothing.
+    // Known addresses add nothing, regardless of their role.
     guard.add_masters(vec![second.clone(), first.clone(), replica.clone()]).await.expect("added");
     let mut both = vec![first.clone(), second.clone()];
     both.sort_by_key(Addr::to_string);
@@ -202,7 +202,7 @@ async fn handlers_are_asked_in_order_and_each_is_told_what_changed() {
         assert_eq!(change.new_master, plan.candidate);
         assert_eq!(change.epoch, before.epoch + 1);
     }
-    // Whoever was told finds the new master when it asks.
+    // A notified handler finds the new master when it asks.
     assert_eq!(guard.masters(), std::slice::from_ref(&plan.candidate));
     assert_eq!(*order.lock().expect("nobody panics with it"), [1, 2, 3]);
     let new_master = plan.candidate.clone();
@@ -280,7 +280,8 @@ async fn a_handler_that_breaks_is_passed_over() {
         let mut group = Group::start(ServerKind::Redis, 1);
         let (asked, mut questions) = mpsc::unbounded_channel();
         let mut settings = config(&[&group.master]);
-        // Generous where it must not run out: a panic takes its time to print where it came from.
+        // The limit is generous where it must not expire, because a panic takes time to print its
+        // backtrace.
         let limit = Duration::from_millis(if how == "too late" { 300 } else { 10_000 });
         settings.policy.before_failover_timeout = limit;
         let guard = Guard::builder(settings)
@@ -308,7 +309,7 @@ async fn a_handler_that_breaks_is_passed_over() {
         let took = killed_at.elapsed();
         assert_eq!(view.master.to_string(), group.replicas[0].addr(), "{how}");
         assert!(failovers(&view, Outcome::Vetoed).is_empty(), "{how}");
-        // The late one has used up the time of all.
+        // The late handler has used up the time limit that all handlers share.
         assert_eq!(
             questions.try_recv().is_ok(),
             how != "too late",
@@ -333,7 +334,7 @@ async fn two_guards_live_in_one_process() {
     };
     let second = Guard::builder(settings).start().await.expect("it starts");
     assert_ne!(first.http_addr().expect("HTTP").port(), second.http_addr().expect("HTTP").port());
-    // What is configured is guarded when `start` returns.
+    // The configured groups are guarded when `start` returns.
     assert_eq!(first.masters(), [addr(&one.master.addr())]);
     wait_until_healthy(&first, &one);
     wait_until_healthy(&second, &two);
@@ -343,15 +344,16 @@ async fn two_guards_live_in_one_process() {
     let new = one.replicas[0].addr();
     wait_for(&first, &new, |view| view.master.to_string() == new);
     assert_eq!(second.masters(), [addr(&two.master.addr())]);
-    // The end of one is not the end of the other.
+    // Stopping one guard does not stop the other.
     first.stop().await;
     second.add_masters(vec![addr(&new)]).await.expect("the other one goes on");
     wait_for(&second, &new, |view| view.diagnosis.name != "NotYetSeen");
     second.stop().await;
 }
 
-/// Whether a socket of this process listens at a port. A connection would not tell: what another test starts just now has all
-/// sockets of this process until it runs its own program.
+/// Whether a socket of this process listens on a port. Connecting would not show that, because a
+/// child that another test has just forked holds all sockets of this process until it executes its
+/// program.
 fn this_process_listens(port: u16) -> bool {
     const LISTEN: &str = "0A";
     let sockets = std::fs::read_to_string("/proc/self/net/tcp").expect("Linux has it");
@@ -377,7 +379,7 @@ async fn stop_leaves_no_connection_and_the_servers_as_they_are() {
     assert!(this_process_listens(http.port()));
     let mut told = guard.subscribe();
     guard.stop().await;
-    // It has ended when `stop` returns, not some time later; the server reads the end a moment after.
+    // Everything is closed when `stop` returns. The server notices that a moment later.
     assert!(!this_process_listens(http.port()), "it still listens");
     wait_until("the connections are closed", PATIENCE, || {
         group.servers().all(|server| guards_of(server) == 0).then_some(())
@@ -387,7 +389,7 @@ async fn stop_leaves_no_connection_and_the_servers_as_they_are() {
     assert_eq!(group.replicas[0].master_link(), Some((group.master.addr(), true)));
 }
 
-/// On a runtime that runs only while it is asked to, what `stop` leaves behind is never cleaned up.
+/// This runtime only runs on demand, so anything that `stop` leaves behind is never cleaned up.
 #[test]
 fn stop_has_closed_everything_when_it_returns() {
     let group = Group::start(ServerKind::Redis, 1);
@@ -544,7 +546,7 @@ async fn a_host_replaces_a_healthy_master_and_everyone_is_told() {
     guard.stop().await;
 }
 
-/// The API in a server of the host's own, with an address before it.
+/// The API is mounted in the host's own server, under a path prefix.
 #[cfg(feature = "http")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_router_is_mounted_where_the_host_wants_it() {
@@ -577,7 +579,7 @@ async fn nothing_global_is_touched() {
     let script = common::script::Script::new("");
     let mut settings = config(&[&group.master]);
     settings.scripts.notification = Some(script.path());
-    // Nobody is there, and TLS is set up all the same.
+    // Nothing listens there, but TLS is still set up.
     settings.webhooks = vec![WebhookConfig::new("nobody", "https://127.0.0.1:1/")];
     let guard = Guard::builder(settings).start().await.expect("it starts");
     wait_until_healthy(&guard, &group);

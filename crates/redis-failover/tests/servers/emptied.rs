@@ -1,4 +1,5 @@
-//! A supervisor brings a crashed master back at once, and it has lost its data: nobody may be wiped for that.
+//! A supervisor restarts a crashed master at once, without its data. No replica may be wiped
+//! because of that.
 
 use crate::common;
 
@@ -11,9 +12,9 @@ use common::scenario::{
 };
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, together, wait_until};
 
-/// What a supervisor takes to start a server again.
+/// How long a supervisor takes to restart a server.
 const SUPERVISOR: Duration = Duration::from_millis(50);
-/// What a group holds; one key is of the rig.
+/// The number of keys in a group. One key belongs to the rig.
 const KEYS: &str = "1001";
 const FILL: &str = "for i = 1, 1000 do redis.call('SET', 'key' .. i, i) end return 1000";
 
@@ -31,7 +32,7 @@ fn fill(group: &Group) {
     }
 }
 
-/// `kill -9`, and the start by a supervisor.
+/// Kills the server and restarts it, like a supervisor.
 fn crash(server: &mut Server) {
     server.kill9();
     std::thread::sleep(SUPERVISOR);
@@ -53,8 +54,8 @@ fn wait_until_whole(daemon: &Daemon, name: &str, group: &Group) -> Value {
     view
 }
 
-/// Replicas try to connect once a second. If that falls into the milliseconds after the restart, and the master sends its copy
-/// without a delay, nobody can be in time.
+/// Replicas try to connect once a second. If one connects right after the restart, and the master
+/// sends its copy without a delay, no monitor can act in time.
 fn was_copied_at_once(restarted: &Server) -> bool {
     restarted.info("stats")["sync_full"] != "0"
 }
@@ -137,7 +138,7 @@ fn a_master_that_restarts_with_its_data_keeps_its_role() {
             });
             wait_until_whole(&daemon, &addr, &group);
             assert_eq!(failovers(&daemon, &addr), Vec::<Value>::new(), "{name}");
-            // Its next death is as any other.
+            // Its next death is handled as usual.
             group.master.kill9();
             let entry = wait_for_failover(&daemon, &addr);
             assert_eq!(entry["cause"], "MasterCrashed", "{entry:#}");
@@ -177,7 +178,7 @@ fn three_nodes_agree_on_it_before_it_is_too_late() {
 
 #[test]
 fn when_everybody_was_wiped_already_the_history_says_so() {
-    // The guard is away while it happens: nobody could have saved it.
+    // The guard is stopped while this happens, so it cannot save the data.
     let kind = ServerKind::Redis;
     let mut group = filled(kind, 1, &Options::new().set("repl-diskless-sync-delay", "0"));
     let name = group.master.addr();

@@ -1,4 +1,4 @@
-//! An etcd with users: logins that end, and servers that cannot serve.
+//! An etcd with users: logins that expire, and servers that cannot serve.
 
 use crate::common;
 
@@ -12,7 +12,7 @@ use common::{Agree, Daemon, Group, PATIENCE, Server, ServerKind, Store, wait_unt
 /// The password of the user `guard`.
 pub(crate) const PASSWORD: [(&str, &str); 1] = [("REDIS_FAILOVER_ETCD_PASSWORD", "horse battery")];
 
-/// Has etcd ask for a login. The user `guard` may use `prefix`.
+/// Makes etcd require a login. The user `guard` may use `prefix`.
 pub(crate) fn enable_users(prefix: &str, call: impl Fn(&str, Value)) {
     call("/v3/auth/user/add", json!({ "name": "root", "password": "top" }));
     call("/v3/auth/role/add", json!({ "name": "root" }));
@@ -30,7 +30,8 @@ pub(crate) fn enable_users(prefix: &str, call: impl Fn(&str, Value)) {
     call("/v3/auth/enable", json!({}));
 }
 
-/// An etcd that asks for a login gets it, also again after a token has run out, and without one says so.
+/// A node logs in to an etcd that requires it, and again after its token has expired. Without a
+/// login, it reports the error.
 #[test]
 fn etcd_with_users_is_logged_in_to() {
     if !Agree::Etcd.is_there() {
@@ -66,7 +67,8 @@ fn etcd_with_users_is_logged_in_to() {
     assert!(!node.log().contains("stapler"));
 }
 
-/// Whoever only listens is not told that its login ended until it has to listen anew.
+/// A node that only watches does not learn that its login has expired until it has to start a new
+/// watch.
 fn a_login_that_ended_is_renewed(addrs: &str, flags: &[&str], leader: &Daemon) {
     let wire = Wire::to(addrs);
     let through = format!("-etcd_addr={}", wire.addr());
@@ -75,7 +77,7 @@ fn a_login_that_ended_is_renewed(addrs: &str, flags: &[&str], leader: &Daemon) {
     let follower = Daemon::start_with(&Daemon::binary(), &flags, &PASSWORD);
     let masters = || follower.get("/master").body;
     wait_until("it listens", PATIENCE, || (!masters().is_empty()).then_some(()));
-    // Asking whether a login has ended would renew it.
+    // Checking whether the login has expired would renew it.
     std::thread::sleep(LOGIN_TTL * 2);
     wire.break_off();
     wait_until("its connections end", PATIENCE, || {
@@ -89,7 +91,8 @@ fn a_login_that_ended_is_renewed(addrs: &str, flags: &[&str], leader: &Daemon) {
     wait_until("it hears on", PATIENCE, || masters().contains(&added).then_some(()));
 }
 
-/// The first address has lost its leader, the second is a learner, and of the three others one after the other hangs.
+/// The first address has lost its leader, the second is a learner, and the other three hang in
+/// turn.
 #[test]
 fn a_node_with_a_login_finds_a_server_that_can_serve() {
     if !Agree::Etcd.is_there() {

@@ -1,4 +1,4 @@
-//! The examples are programs that work: each is built and run on real servers.
+//! Builds each example, and runs it on real servers.
 
 use crate::common;
 
@@ -21,7 +21,8 @@ fn example(name: &str) -> PathBuf {
         cargo.args(["build", "--quiet", "--offline", "--examples", "--target-dir"]);
         cargo.arg(profile.parent().expect("a profile is in the target directory"));
         cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
-        // What cargo tells its tests of this package would have build scripts of others run again.
+        // The variables that cargo sets for this package's tests would make the build scripts of
+        // other packages run again.
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("CARGO_PKG_")) {
             cargo.env_remove(name);
         }
@@ -65,7 +66,7 @@ impl Running {
         })
     }
 
-    /// Ctrl-C ends it well.
+    /// Checks that Ctrl-C ends the example cleanly.
     #[track_caller]
     fn stop(mut self) {
         self.process.signal(Signal::INT);
@@ -100,7 +101,7 @@ fn the_proxy_leads_to_the_master_before_and_after_a_failover() {
     assert_eq!(group.master.cmd(&["GET", "key"]), "before");
     group.wait_in_step();
     group.master.kill9();
-    // The same connection leads to the new master.
+    // The same connection reaches the new master.
     assert_eq!(set(&mut connection, "after").expect("the new master takes it"), "OK");
     assert_eq!(group.server(&new).cmd(&["GET", "key"]), "after");
     proxy.stop();
@@ -115,7 +116,7 @@ fn the_external_store_learns_of_the_new_master_once_it_answers() {
     let example = Running::start("external_store", &[&store.addr(), &old]);
     example.wait_for("stored in");
     assert_eq!(stored(&store), old);
-    // The store is away just then: the handler is told again.
+    // The store is down at that moment, so the handler is called again.
     store.kill9();
     group.master.kill9();
     group.replicas[0].wait_for_role("master");

@@ -1,4 +1,5 @@
-//! A master that is gone for certain is replaced, by the right replica, and everybody follows.
+//! A master that is certainly dead is replaced by the right replica, and all other replicas follow
+//! it.
 
 use crate::common;
 
@@ -96,7 +97,7 @@ fn a_master_that_is_shut_down_is_replaced() {
 #[test]
 fn a_master_that_is_restarted_within_crash_down_time_stays_master() {
     on_each_kind(|kind| {
-        // What is restarted here has its data still: one without is another case.
+        // Restarted servers keep their data here. A restart without data is a different case.
         let mut group = Group::start_with(kind, 1, &Options::durable());
         group.wait_until_durable();
         let name = group.master.addr();
@@ -197,8 +198,9 @@ fn the_most_advanced_replica_wins_over_a_better_priority() {
             let [behind, ahead] = [0, 1].map(|at: usize| group.replicas[at].addr());
             let mut daemon = guard(&group, &[]);
 
-            // More than the kernel keeps for a stopped reader: what is left dies with the master. The program must not
-            // look until the one that is behind has read what did reach it.
+            // Write more than the kernel buffers for a stopped reader, so that the rest is lost
+            // with the master. The program must not probe until the lagging replica has read what
+            // did reach it.
             daemon.freeze();
             group.replicas[0].stop();
             let fill =
@@ -294,7 +296,7 @@ fn one_replica_that_refuses_to_be_repointed_does_not_lose_the_group() {
         wait_for_entry(&daemon, &name, ("repair", &refusing, "failed"));
         assert_no_other_failover(&daemon, &name, &new);
 
-        // Its owner relents, and it is brought along without being asked.
+        // The user gets its rights back, and the replica is repointed without a request.
         group.replicas[1].cmd(&["ACL", "SETUSER", "guard", "+@all"]);
         wait_until_follows(&daemon, &name, &group.replicas[1], group.server(&new));
     });
@@ -370,7 +372,7 @@ fn a_second_failure_is_a_second_failover() {
         let entry = wait_for_failover(&daemon, &name);
         assert_whole(&entry, (&second_master, &last, "MasterCrashed"), 0);
         assert_eq!((entry["epoch"].as_u64(), failovers(&daemon, &name).len()), (Some(2), 2));
-        // The first one comes back and finds its new master in spite of two changes.
+        // The first master returns, and is pointed at the current master after two failovers.
         group.master.restart();
         wait_until_follows(&daemon, &name, &group.master, group.server(&last));
         holds("there is no third", || failovers(&daemon, &name).len() == 2);

@@ -17,15 +17,17 @@ use common::{
 };
 
 const ON: [&str; 2] = ["-fencing=min-replicas", "-max_down_time=1"];
-/// What these make of a server: one replica, and the shortest max-lag.
+/// The setting that results on a server: one replica, and the shortest max-lag.
 const FENCED: (u32, u32) = (1, 2);
 const OPEN: (u32, u32) = (0, 2);
-/// A fenced master without a replica is opened after its max-lag, whoever it is.
+/// The fence of any master without a replica is lifted after its max-lag.
 const OPENS_BY_ITSELF: Duration = Duration::from_secs(2);
-/// An old master is seen, and demoted, within milliseconds; a write that it takes would be seen before.
+/// An old master is seen and demoted within milliseconds. Any write that it accepts would be seen
+/// before that.
 const RESTART_AFTER: Duration = Duration::from_secs(2);
 
-/// What its writes depend on: how many replicas, and how old their acknowledgement may be.
+/// The server's setting: the required number of replicas, and the maximum age of their
+/// acknowledgements.
 fn setting(server: &Server) -> (u32, u32) {
     let read = |name: &str| {
         let reply = server.try_cmd(&["CONFIG", "GET", name]).unwrap_or_default();
@@ -52,7 +54,7 @@ fn wait_until_fenced(daemon: &Daemon, name: &str, group: &Group) -> Value {
     daemon.wait_for(name, PATIENCE, |view| view["fencing"]["min_replicas"] == 1)
 }
 
-/// The reasons of what was done to the fence of a master, newest first.
+/// The reasons for the changes of a master's fence, newest first.
 fn fence_entries(daemon: &Daemon, name: &str) -> Vec<String> {
     let history = daemon.history(name).into_iter();
     let reasons = history.filter_map(|entry| Some(entry["reason"].as_str()?.to_owned()));
@@ -129,7 +131,8 @@ fn an_old_master_that_restarts_takes_not_one_write() {
     });
 }
 
-/// Its only replica is gone: it stops, and goes on when that is sure. The next one is heard, and it is fenced again.
+/// The master loses its only replica and refuses writes, until the loss is confirmed. It is fenced
+/// again when the next replica connects.
 #[test]
 fn the_last_replica_that_is_lost_opens_the_master_and_the_next_one_closes_it() {
     on_each_kind(|kind| {
@@ -176,7 +179,8 @@ fn the_last_replica_that_is_lost_opens_the_master_and_the_next_one_closes_it() {
     });
 }
 
-/// With one replica nobody is left to acknowledge after a failover: the new master is open until the old one is back.
+/// With one replica, none is left to acknowledge writes after a failover. The new master is not
+/// fenced until the old one is back.
 #[test]
 fn the_only_replica_takes_writes_at_once_when_it_is_promoted() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -247,7 +251,8 @@ fn a_server_that_cannot_write_its_file_is_fenced_until_it_restarts_and_said_to_b
     }
 }
 
-/// Whoever sets it by hand is told whose it is; one who opens a master that waits for replicas is in the right.
+/// A manual change of the setting is reported and undone, unless it unblocks a master that waits
+/// for replicas.
 #[test]
 fn what_is_changed_by_hand_is_set_again_unless_it_opens_a_master_without_replicas() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -271,7 +276,7 @@ fn a_removed_group_leaves_what_cannot_be_reached_and_can_be_added_again() {
     let name = group.master.addr();
     let daemon = guard(&group, &ON);
     wait_until_fenced(&daemon, &name, &group);
-    // A server that hangs keeps the removal waiting until that is sure.
+    // A hung server delays the removal until it is confirmed to be down.
     let hung = group.replicas[0].addr();
     group.replicas[0].stop();
     let path = format!("/master?masters={name}");
@@ -297,7 +302,7 @@ fn fencing_that_is_turned_off_gives_every_server_its_setting_back() {
     let options = Options::new().set("min-replicas-max-lag", "7");
     let group = Group::start_with(ServerKind::Redis, 2, &options);
     let name = group.master.addr();
-    // A node that remembers.
+    // A node with a persistent record.
     let mut cluster = common::together::start_guard(Cluster::plan(1), &group, &ON);
     wait_until_fenced(cluster.node(0), &name, &group);
     cluster.stop(0);

@@ -1,4 +1,4 @@
-//! What failovers of a moment ago hold back, and that it is said.
+//! The delays after recent failovers, and how they are reported.
 
 use crate::common;
 
@@ -30,7 +30,7 @@ fn after_three_failovers_a_crash_has_to_last_and_after_one_a_hang_is_not_acted_o
         let why = view["diagnosis"]["not_acting_because"].as_str().expect("a sentence");
         assert!(why.contains("3 failovers within 60 s"), "{why}");
 
-        // Somebody hangs, some minutes too early.
+        // The master hangs a few minutes before the next failover is allowed.
         let master = view["master"].as_str().expect("an address").to_owned();
         group.server_mut(&master).stop();
         daemon.wait_for(&name, PATIENCE, |view| {

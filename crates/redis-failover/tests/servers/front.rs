@@ -1,4 +1,4 @@
-//! Clients behind a front notice nothing of a change of master, and every write of theirs is counted.
+//! Clients behind a front do not notice a change of master, and all their writes are accounted for.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::common::scenario::{guard_by_file, switch_over, wait_until_guarded};
 use crate::common::webhook::{Answer, Webhook};
 use crate::common::{self, Daemon, Group, PATIENCE, Server, ServerKind, wait_until};
 
-/// How many changes of master there are, and as many seconds for hundreds of them: `FRONT_ROUNDS=300`.
+/// The number of changes of master. Set `FRONT_ROUNDS=300` for a long run.
 fn rounds() -> usize {
     std::env::var("FRONT_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(8)
 }
@@ -21,7 +21,7 @@ const CLIENTS: usize = 8;
 /// The group of all tests here.
 const GROUP: &str = "shop";
 
-/// What became of one write.
+/// The outcome of one write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Told {
     Done,
@@ -29,10 +29,10 @@ enum Told {
     Unknown,
 }
 
-/// Everything that one client was told.
+/// All replies that one client received.
 #[derive(Debug, Default)]
 struct Ledger {
-    /// Of the numbers that it appended to its list, from 0.
+    /// The outcomes of the numbers that it appended to its list, from 0.
     writes: Vec<Told>,
     /// The last value of its counter, and how many increments since may have been done.
     counter: (i64, i64),
@@ -93,7 +93,7 @@ impl Ledger {
             Err(error) => {
                 assert!(!error.is_io_error(), "client {client} lost its connection: {error}");
                 self.errors.push(error.to_string());
-                // Of several requests another one may have had the error.
+                // If several requests were sent together, the error may belong to another one.
                 let is_sure = client % 4 == 2 && error.code() != Some("UNKNOWN");
                 self.counter.1 += i64::from(!is_sure);
                 if is_sure { Told::NotDone } else { Told::Unknown }
@@ -102,7 +102,7 @@ impl Ledger {
         self.writes.push(told);
     }
 
-    /// Compares what it was told with what there is.
+    /// Compares the client's replies with the data on the server.
     fn check(&self, client: usize, group: &Group, master: &str) {
         let master = group.server(master);
         let listed = master.cmd(&["LRANGE", &format!("list:{client}"), "0", "-1"]);
@@ -154,7 +154,8 @@ fn master_of(daemon: &Daemon) -> String {
     view["master"].as_str().expect("an address").to_owned()
 }
 
-/// Kills the master while writes of all clients are on their way to it. What it acknowledged is on its replicas before.
+/// Kills the master while writes of all clients are in flight to it. Its replicas already have
+/// every write that it acknowledged.
 fn kill_in_mid_write(daemon: &Daemon, group: &mut Group) {
     let addr = master_of(daemon);
     let master = group.server(&addr);
@@ -165,7 +166,7 @@ fn kill_in_mid_write(daemon: &Daemon, group: &mut Group) {
     });
     let old = group.server_mut(&addr);
     old.kill9();
-    // Without its data it would be the master again for a moment.
+    // If it restarted now, it would briefly be the master again, without its data.
     wait_until("it has a successor", PATIENCE, || (master_of(daemon) != addr).then_some(()));
     group.server_mut(&addr).restart();
 }
@@ -206,13 +207,13 @@ fn every_write_is_told_as_it_is_through_switchovers_and_kills() {
     let master = master_of(&daemon);
     for (client, ledger) in ledgers.iter().enumerate() {
         ledger.check(client, &group, &master);
-        // Only a kill leaves a doubt, and one about each client's last request at most.
+        // Only a kill leaves an outcome unknown, and at most for each client's last request.
         assert!(ledger.errors.len() <= kills, "client {client}: {:?}", ledger.errors);
     }
     let count = |told| ledgers.iter().map(|ledger| ledger.count(told)).sum::<usize>();
     let (done, not_done, unknown) = (count(Told::Done), count(Told::NotDone), count(Told::Unknown));
     eprintln!("{done} writes done, {not_done} refused, {unknown} unknown, in {} changes", rounds());
-    // How many there are depends on what else the machine does.
+    // The number of writes depends on the load of the machine.
     assert!(done > 0, "nothing was written");
 }
 
@@ -235,7 +236,7 @@ fn reads_are_led_to_a_replica_and_to_the_master_when_there_is_none() {
     assert_eq!(written.expect_err("it is for reads").code(), Some("READONLY"));
 }
 
-/// The command of the page, with addresses of this test.
+/// Runs the documented command with the addresses of this test.
 #[test]
 fn the_command_follows_any_node_and_goes_on_without_them() {
     let group = Group::start(ServerKind::Redis, 1);
@@ -269,7 +270,7 @@ fn the_command_follows_any_node_and_goes_on_without_them() {
     increment();
     switch_over(cluster.node(0), &name, "{}");
     increment();
-    // Also the one that it follows goes.
+    // The node that the front follows dies too.
     cluster.kill9(0);
     increment();
     switch_over(cluster.node(1), &name, "{}");
@@ -282,7 +283,7 @@ fn the_command_follows_any_node_and_goes_on_without_them() {
     assert_eq!(front.wait(PATIENCE).code(), Some(0));
 }
 
-/// The test plays the node, because a real one has a leader again before the front has asked it.
+/// The test simulates the node, because a real one has a leader again before the front asks it.
 #[test]
 fn the_command_does_not_return_to_the_master_of_a_node_that_is_cut_off() {
     let start = || Server::start(ServerKind::Redis, &common::Options::default());

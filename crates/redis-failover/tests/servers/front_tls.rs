@@ -1,4 +1,4 @@
-//! Fronts before servers that have no port without TLS.
+//! Fronts for servers that only have a TLS port.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -66,7 +66,7 @@ fn connect(port: u16) -> Connection {
     wait_until("the front accepts connections", PATIENCE, || client.get_connection().ok())
 }
 
-/// A front as a program of its own, whose log is kept.
+/// Starts a front as a separate process, and keeps its log.
 fn front(port: &Port, node: &str, flags: &[String]) -> (Owned, PathBuf, tempfile::TempDir) {
     let dir = temporary_dir();
     let log = dir.path().join("log");
@@ -81,11 +81,11 @@ fn front(port: &Port, node: &str, flags: &[String]) -> (Owned, PathBuf, tempfile
 
 /// A master, its replica, and a guard in this process.
 struct Stage {
-    /// Ends first: its fronts have threads of the runtime, which waits for them.
+    /// Dropped first, because its fronts use threads of the runtime, which waits for them.
     guard: Arc<Guard>,
     runtime: Runtime,
     servers: [Server; 2],
-    /// How servers are reached, as flags.
+    /// The flags for connecting to the servers.
     flags: Vec<String>,
 }
 

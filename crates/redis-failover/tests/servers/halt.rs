@@ -1,4 +1,5 @@
-//! A failover that fails: what is tried again, what is halted until somebody resumes it, and what a late command does.
+//! Failovers that fail: what is retried, what is halted until an operator resumes it, and what a
+//! late command does.
 
 use crate::common;
 
@@ -12,11 +13,13 @@ use common::scenario::{
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
 const FAULT: &str = "REDIS_FAILOVER_FAULT";
-/// Between the last look at the candidate and the command: time to stop it. The second point logs that it was sent.
+/// A delay between the candidate's last probe and the command, in which the test stops it. The
+/// second fault point logs that the command was sent.
 const PAUSE: &str = "before-promote-send=sleep:150,after-promote-send=sleep:1";
 
-/// Kills the master and stops the candidate before the command reaches it: the command lies in its socket. Returns whether
-/// it came in time, once the candidate was given up or somebody was promoted.
+/// Kills the master, and stops the candidate before the command reaches it, so that the command
+/// waits in its socket. Waits until the candidate is abandoned or a server is promoted. Returns
+/// whether the stop came in time.
 fn lose_the_promotion(group: &mut Group, daemon: &Daemon, candidate: &str) -> bool {
     let name = group.master.addr();
     group.master.kill9();
@@ -27,7 +30,7 @@ fn lose_the_promotion(group: &mut Group, daemon: &Daemon, candidate: &str) -> bo
         let steps = entry["steps"].as_array()?;
         let failed = steps.iter().find(|step| step["name"] == "failed");
         let unknown = |why: &str| why.contains("it did not confirm within");
-        // A node that wakes after the deadline of the command rightly keeps it.
+        // A node that resumes after the command's deadline correctly does not send it.
         let log = daemon.log();
         let was_sent = log.split("fault at before-promote-send").nth(1)?.contains("fault at after");
         match failed {
@@ -37,7 +40,7 @@ fn lose_the_promotion(group: &mut Group, daemon: &Daemon, candidate: &str) -> bo
     })
 }
 
-/// The instances with which something failed, in order.
+/// The instances of the failed attempts, in order.
 fn attempts(entry: &Value) -> Vec<&str> {
     let steps = entry["steps"].as_array().expect("a list");
     let failed = steps.iter().filter(|step| step["name"] == "failed");
@@ -71,7 +74,7 @@ fn a_candidate_whose_promotion_stays_unknown_is_given_up_for_the_next_and_demote
             daemon.wait_for_log("was abandoned", PATIENCE);
             assert_eq!(daemon.group(&name).expect("it is guarded")["status"], "active");
 
-            // It executes what it was told a while ago, and is put right within one look.
+            // The candidate executes the old command, and is corrected after one probe.
             group.replicas[0].cont();
             let demotion = wait_for_entry(&daemon, &name, ("demotion", &lost, "done"));
             let reason = demotion["reason"].as_str().expect("a sentence");
@@ -89,11 +92,11 @@ fn a_candidate_whose_promotion_stays_unknown_is_given_up_for_the_next_and_demote
     });
 }
 
-/// A group whose only candidate was stopped under its promotion.
+/// A group whose only candidate was stopped during its promotion.
 fn halted(kind: ServerKind) -> (Group, String, Daemon) {
     let mut scene = None;
     play(|| {
-        // What is restarted here has its data still: one without is another case.
+        // Restarted servers keep their data here. A restart without data is a different case.
         let mut group = Group::start_with(kind, 1, &Options::durable());
         group.wait_until_durable();
         let name = group.master.addr();
@@ -133,7 +136,8 @@ fn a_failover_that_failed_halts_the_group_until_it_is_resumed() {
         assert!(problems.contains("halted") && problems.contains(&name), "{problems}");
         daemon.wait_for_log("the group is halted", PATIENCE);
 
-        // It wakes, executes what it was told, and is a master. Nobody says anything to it.
+        // The candidate resumes, executes the command, and becomes a master. It gets no further
+        // command.
         group.replicas[0].cont();
         group.replicas[0].wait_for_role("master");
         let told = times_told(&group.replicas[0]);
@@ -170,7 +174,7 @@ fn a_resumed_group_goes_on_as_soon_as_it_can() {
         daemon.wait_for_master(&candidate, PATIENCE);
         assert_eq!(wait_for_failover(&daemon, &name)["outcome"], "done");
         group.replicas[0].wait_for_role("master");
-        // To resume a group that is not halted changes nothing.
+        // Resuming a group that is not halted changes nothing.
         resume(&daemon, &name);
         assert_eq!(failovers(&daemon, &name).len(), 2);
     });

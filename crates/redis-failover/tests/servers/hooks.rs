@@ -1,4 +1,5 @@
-//! What one node runs when something happens: scripts and webhooks on real servers, and what they must never cost.
+//! Scripts and webhooks of one node, with real servers, and the limit on how much they may delay a
+//! failover.
 
 use crate::common;
 
@@ -13,7 +14,8 @@ use common::webhook::{Answer, Webhook};
 use common::{Daemon, Group, PATIENCE, ServerKind, Writer, now, wait_until};
 use serde_json::Value;
 
-/// Beside the bound of what is asked: a two-hundredth of what a hook that hangs would take.
+/// The allowed gap in addition to the timeout for hooks that are asked. It is a two-hundredth of
+/// the time that a hanging hook would take.
 const GAP_MAX: Duration = Duration::from_secs(3);
 
 /// One hook as `GET /v1/hooks` shows it.
@@ -25,7 +27,7 @@ fn hook(daemon: &Daemon, name: &str) -> Value {
     found.unwrap_or_else(|| panic!("no hook {name} in {}", answer.body))
 }
 
-/// `host port` of `host:port`.
+/// Converts `host:port` to `host port`.
 fn apart(addr: &str) -> String {
     addr.replace(':', " ")
 }
@@ -112,7 +114,7 @@ fn a_before_failover_script_vetoes_with_its_words() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let before = Script::new("[ ! -e no ] || { echo a backup runs >&2; exit 3; }");
     fs::write(before.file("no"), "").expect("the directory is ours");
-    // A veto that comes too late would be passed over.
+    // A late veto would be ignored, so use a long timeout.
     let args = [
         before.flag("before_failover_script"),
         "-before_failover_timeout_ms=10000".to_owned(),
@@ -133,7 +135,7 @@ fn a_before_failover_script_vetoes_with_its_words() {
     assert!(hook(&daemon, "before_failover_script")["delivered"].as_u64() >= Some(2));
 }
 
-/// The promise to whoever writes hooks in a hurry: at worst, the bound of what is asked is added.
+/// Even badly written hooks delay a failover by at most the timeout for hooks that are asked.
 #[test]
 fn hooks_that_hang_cost_a_failover_no_more_than_the_bound() {
     let bound = Duration::from_millis(300);
@@ -161,7 +163,7 @@ fn hooks_that_hang_cost_a_failover_no_more_than_the_bound() {
     assert_eq!(entry["outcome"], "done", "{entry:#}");
     let shown = hook(&daemon, "before_failover_script");
     assert!(shown["last_error"].as_str().is_some_and(|why| why.contains("too long")), "{shown}");
-    // They are killed and run again, and the next failover is as quick while they hang.
+    // The hooks are killed and run again, and the next failover is just as fast while they hang.
     wait_until("the script is run again", PATIENCE, || (reconfig.args().len() > 1).then_some(()));
     let second = gap.addr;
     let mut writer = Writer::start_on(group.servers());
@@ -170,7 +172,7 @@ fn hooks_that_hang_cost_a_failover_no_more_than_the_bound() {
     let gap = writer.wait_for_gap(killed_at, &second, PATIENCE);
     writer.stop();
     assert!(gap.length < bound + GAP_MAX, "{gap:?}");
-    // The end waits for scripts, within a bound, and leaves none behind.
+    // Shutdown waits for scripts for a limited time, and leaves none running.
     let stopped_at = now();
     assert!(daemon.stop().success());
     let took = stopped_at.elapsed();
@@ -283,14 +285,15 @@ fn a_webhook_vetoes_and_one_that_hangs_does_not() {
     assert_eq!(asked.json["new_master"], new, "the candidate");
     no.answer(OK);
     daemon.wait_for_master(&new, PATIENCE);
-    // Its first word may have been asked for twice.
+    // The hook may have been asked twice before its first veto.
     let asked = no.of_event("before_failover");
     assert!(asked.len() > 1, "a veto holds until the next time");
     let took = asked[asked.len() - 1].at.elapsed();
     assert!(took < bound + GAP_MAX, "{took:?}");
     hangs.wait_for("after_failover", 1);
     let shown = hook(&daemon, "hangs");
-    // When it was asked: what it is told has time yet.
+    // The error is from the `before_failover` request. The later notification has not timed out
+    // yet.
     assert!(shown["last_error"].as_str().is_some_and(|why| why.contains("in time")), "{shown}");
 }
 
@@ -345,7 +348,7 @@ fn a_webhook_over_tls_is_told_when_its_certificate_is_trusted() {
     assert_eq!(hook(&daemon, "stranger")["delivered"], 0);
 }
 
-/// Nothing is decided when nobody can take over, and somebody has to know all the same.
+/// If no replica can take over, nothing is decided, but hooks must still be notified.
 #[test]
 fn a_master_that_nobody_replaces_is_told_of_when_it_goes_and_comes() {
     let mut group = Group::start(ServerKind::Redis, 0);
@@ -365,7 +368,7 @@ fn a_master_that_nobody_replaces_is_told_of_when_it_goes_and_comes() {
     assert!(down["history_id"].is_null() && down["old_master"].is_null(), "{down}");
     group.master.restart();
     notify.wait_for(&format!("-sdown master {name} {}", apart(&name)));
-    // It came back without its data, which is worth a call of its own.
+    // The master returned without its data, which causes a separate notification.
     notify.wait_for_event("failover_failed", 1);
     drop(daemon);
     let kinds: Vec<Value> =

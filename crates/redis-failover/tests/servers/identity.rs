@@ -1,4 +1,4 @@
-//! Real servers that have an address of the group and nothing else in common with it.
+//! Real servers that have one of the group's addresses, but are otherwise unrelated to it.
 
 use crate::common;
 
@@ -9,7 +9,7 @@ use common::netns::Network;
 use common::scenario::{guard, holds_for, on_each_kind, wait_for_failover};
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind};
 
-/// Longer than a repair waits that is not sure, and than a full copy takes.
+/// Longer than the delay of an uncertain repair, and than a full sync.
 const LONG: Duration = Duration::from_secs(5);
 
 #[test]
@@ -40,7 +40,7 @@ fn another_teams_replica_at_the_address_of_a_dead_one_keeps_its_data() {
 
 const PORT: u16 = 6379;
 
-/// Scripts that are told of a new master often move a name to it.
+/// Scripts that are notified of a new master often point a host name at it.
 #[test]
 fn an_old_master_whose_name_was_moved_to_the_new_one_is_brought_back() {
     let Some(network) = Network::start(3) else { return };

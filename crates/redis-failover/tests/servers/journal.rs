@@ -1,4 +1,4 @@
-//! What a node writes down leads the core to the same decisions again.
+//! Replaying a node's journal makes the core repeat the same decisions.
 
 use crate::common;
 
@@ -9,7 +9,7 @@ use common::scenario::{wait_for_failover, wait_until_guarded};
 use common::{Daemon, Group, PATIENCE, ServerKind, temporary_dir, wait_until};
 use failover_sim::recording::{Replayed, replay};
 
-/// Goes through a journal, and gives its readable lines.
+/// Replays a journal, and returns its readable lines.
 fn gone_through(path: &std::path::Path) -> (Replayed, Vec<String>) {
     let file = BufReader::new(File::open(path).expect("there is a journal"));
     let mut lines = Vec::new();
@@ -44,7 +44,7 @@ fn a_failover_is_gone_through_again() {
     let promoted = |line: &&String| line.contains("promote") && line.contains(&format!("-> {new}"));
     assert_eq!(lines.iter().filter(promoted).count(), 1, "{}", lines.join("\n"));
 
-    // The next run goes on in the same file, behind what the killed one left.
+    // The next run appends to the same file, after the lines of the killed run.
     let masters = format!("-masters={new}");
     let args = ["-check_interval=100", &masters, &journal];
     let mut node = Daemon::start_with(&Daemon::binary(), &args, &[]);

@@ -14,7 +14,7 @@ use common::secure::Secure;
 use common::{Daemon, Group, PATIENCE, ServerKind, wait_until};
 
 const HERE: &str = "127.0.0.1";
-/// More than the processors of most machines. Their part of the work is in this process.
+/// More than the processors of most machines. The clients run in this process.
 const FLOOD_CLIENTS: usize = 8;
 /// A failover takes 10 ms when nothing else runs, and here the clients need the processors, too.
 const FLOOD_GAP_MAX_MS: f64 = 1000.0;
@@ -45,7 +45,7 @@ fn every_listener_speaks_tls_if_its_address_says_so() {
     let clients = Secure::new(sentinel, &authority.file(), None);
     assert_eq!(clients.command("PING").expect("a reply"), "+PONG");
 
-    // Whoever forgets it is told.
+    // A client that does not use TLS gets an error that says so.
     let told = Client::new(daemon.http()).request("GET", "/master", "").expect("an answer");
     assert_eq!(told.status, 400);
     assert!(told.json["error"]["message"].as_str().expect("a text").contains("https://"));
@@ -56,7 +56,7 @@ fn every_listener_speaks_tls_if_its_address_says_so() {
     plain.read_to_string(&mut told).expect("it closes");
     assert!(told.starts_with("-ERR") && told.contains("TLS"), "{told}");
 
-    // Clients that say nothing keep nobody waiting.
+    // Silent clients do not block other clients.
     let silent: Vec<TcpStream> =
         (0..20).map(|_| TcpStream::connect(daemon.http()).expect("it listens")).collect();
     assert_eq!(http.get("/master").expect("an answer").status, 200);
@@ -143,7 +143,7 @@ fn a_token_replaces_a_certificate_and_a_password_does_not() {
     assert_eq!(stranger.get("/v1/live").expect("an answer").status, 200);
 }
 
-/// Commands follow what nodes say of each other.
+/// Commands use the addresses that nodes report for each other.
 #[test]
 fn nodes_name_each_other_with_the_right_scheme() {
     let authority = Authority::new();
@@ -172,7 +172,7 @@ fn nodes_name_each_other_with_the_right_scheme() {
     }
 }
 
-/// To agree on keys takes more time than any request.
+/// A key exchange takes more time than any request.
 #[test]
 fn a_flood_of_clients_with_tls_does_not_hold_up_a_failover() {
     let authority = Authority::new();
@@ -193,7 +193,7 @@ fn a_flood_of_clients_with_tls_does_not_hold_up_a_failover() {
         for _ in 0..FLOOD_CLIENTS {
             scope.spawn(|| {
                 while !ends.is_cancelled() {
-                    // Whoever has to make room for others is cut off.
+                    // A client may be disconnected to make room for others.
                     let _ = client.get("/v1/live");
                 }
             });

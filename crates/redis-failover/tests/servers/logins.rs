@@ -73,7 +73,7 @@ fn a_change_takes_a_token_and_the_history_has_its_name() {
     assert!(!daemon.log().contains("t0ken"), "{}", daemon.log());
     drop(daemon);
 
-    // With tokens for readers nobody else reads, and checks go on.
+    // With read tokens, other clients cannot read, but health checks still work.
     let daemon = Daemon::start(&[&format!("-read_tokens_file={read}")]);
     assert_eq!(daemon.get("/master").status, 401);
     assert_eq!(daemon.get("/v1/live").status, 200);
@@ -86,7 +86,7 @@ fn a_change_takes_a_token_and_the_history_has_its_name() {
 }
 
 #[test]
-fn whoever_lets_everybody_in_is_told_at_the_start() {
+fn a_node_that_lets_everybody_in_warns_at_the_start() {
     let open = Daemon::start(&["-addr=:0"]);
     open.wait_for_log("everybody who reaches :0 (addr) can replace masters", PATIENCE);
     let here = Daemon::start(&[]);

@@ -1,7 +1,7 @@
-//! The program and the library before real servers, real brokers and real networks.
+//! Tests of the program and the library with real servers, real brokers and real networks.
 //!
-//! One program for all of them, since most of its building time is the rig, `common`. Each file is a topic. The tests run
-//! side by side: they wait far more than they work.
+//! All tests are one program, because the rig, `common`, takes most of the build time. Each file
+//! covers one topic. The tests run in parallel, because they mostly wait.
 
 mod access;
 mod balancer;

@@ -1,5 +1,5 @@
-//! The alert rules and the dashboard that people load: tested with Prometheus's own tool, and with a Prometheus that reads a
-//! real node.
+//! The shipped alert rules and dashboard, tested with Prometheus's own tool, and with a Prometheus
+//! that scrapes a real node.
 
 use crate::common;
 
@@ -118,7 +118,7 @@ fn groupings(expression: &str) -> BTreeSet<String> {
     labels.map(str::to_owned).collect()
 }
 
-/// Every value of a key, wherever it stands.
+/// All values of a key, at any depth.
 fn values_of<'a>(json: &'a Value, key: &str, found: &mut Vec<&'a str>) {
     match json {
         Value::Object(object) => {
@@ -130,8 +130,8 @@ fn values_of<'a>(json: &'a Value, key: &str, found: &mut Vec<&'a str>) {
     }
 }
 
-/// A node after a failover, and after a return in which the old master took a write that is lost. `None`: a busy machine was too
-/// slow to count what was lost.
+/// A node after a failover, and after the old master returned and accepted a write that was lost.
+/// Returns `None` if a busy machine was too slow to count the loss.
 fn after_a_loss() -> Option<(Group, Daemon)> {
     let mut group = Group::start(ServerKind::Redis, 1);
     let mut daemon = guard(&group, &["-max_down_time=1", "-notification_script=/bin/true"]);
@@ -188,7 +188,7 @@ fn a_real_node_has_every_metric_and_label_of_the_rules_and_the_dashboard() {
         let expression = ["$job", "$group"]
             .iter()
             .fold(expression.to_owned(), |text, variable| text.replace(variable, ".*"));
-        // What increased is known after two readings.
+        // An increase is only known after two scrapes.
         wait_until(&format!("the panel shows something: {expression}"), PATIENCE, || {
             let found = prometheus.query(&expression.replace("$__range", "5m"));
             (!found.is_empty()).then_some(())

@@ -1,4 +1,4 @@
-//! The OpenAPI document against what a real node sends.
+//! Compares the OpenAPI document with the responses of a real node.
 
 use crate::common;
 
@@ -26,7 +26,7 @@ impl Document {
         Self { json, seen: BTreeSet::new() }
     }
 
-    /// Compares an answer with what stands at the path of the operation.
+    /// Compares a response with the documented one for the operation.
     #[track_caller]
     fn check(&mut self, (method, path): (&str, &str), answer: &Response) {
         let what = format!("{method} {path}: {}", answer.status);
@@ -102,7 +102,7 @@ fn allow_no_other_keys(value: &mut Value) {
     }
 }
 
-/// Every operation of a node that is one of a cluster, before and after a failover, with what it refuses.
+/// Tests every operation of a cluster node, before and after a failover, including refusals.
 #[test]
 fn every_answer_is_as_documented() {
     let mut group = Group::start(ServerKind::Redis, 2);

@@ -1,4 +1,4 @@
-//! The faults of the program that this one succeeds, each with a test that it is not one any more.
+//! The known bugs of the original program, each with a test that this program does not have it.
 
 use crate::common;
 
@@ -18,7 +18,7 @@ fn fault_1_its_role_check_never_fires() {
         let mut group = Group::start(kind, 1);
         let master = group.master.addr();
         let replica = group.replicas[0].addr();
-        // A replica that is registered as a master is seen for what it is.
+        // A replica that is registered as a master is recognized as a replica.
         let daemon = Daemon::start(&[&format!("-masters={replica}"), "-check_interval=100"]);
         daemon.wait_for_master(&master, PATIENCE);
         wait_until_guarded(&daemon, &master, &group.addrs());
@@ -61,7 +61,7 @@ fn fault_2_priority_is_inverted_and_0_is_electable() {
 #[test]
 fn fault_3_a_master_is_forgotten_when_its_failover_is_aborted() {
     on_each_kind(|kind| {
-        // What is restarted here has its data still: one without is another case.
+        // Restarted servers keep their data here. A restart without data is a different case.
         let mut group = Group::start_with(kind, 1, &Options::durable());
         group.wait_until_durable();
         let name = group.master.addr();
@@ -92,7 +92,7 @@ fn fault_4_replicas_are_known_only_while_the_master_lives() {
         group.master.kill9();
         let view = wait_for_diagnosis(&daemon, &name, "WholeGroupUnreachable");
         assert!(instance(&view, &replica).is_some(), "{view}");
-        // There is no master to ask any more when it wakes.
+        // When the replica resumes, there is no master to ask.
         group.replicas[0].cont();
         daemon.wait_for_master(&replica, PATIENCE);
         group.replicas[0].wait_for_role("master");
@@ -103,7 +103,7 @@ fn fault_4_replicas_are_known_only_while_the_master_lives() {
 fn fault_5_one_replica_that_refuses_to_be_repointed_loses_the_group() {
     on_each_kind(|kind| {
         let first = Options::new().set("replica-priority", "1");
-        // Its own configuration made it a replica; nobody can make it another one's.
+        // Its own configuration made it a replica, and it refuses to be pointed at another master.
         let refuses = Options::new()
             .set("rename-command", "REPLICAOF \"\"")
             .set("rename-command", "SLAVEOF \"\"");
@@ -163,7 +163,7 @@ fn fault_7_a_master_that_comes_back_as_a_replica_is_dropped() {
         let view = daemon.group(&name).expect("it is guarded");
         assert_eq!(instance(&view, &name).expect("it is watched")["state"], "up");
 
-        // It is guarded so well that it can take over again.
+        // It is fully guarded, and can take over again.
         group.replicas[0].kill9();
         daemon.wait_for_master(&name, PATIENCE);
         group.master.wait_for_role("master");
@@ -177,7 +177,8 @@ fn fault_8_a_replica_of_another_history_can_be_promoted() {
         let mut group = Group::start(kind, 1);
         let master = group.master.addr();
         let replica = group.replicas[0].addr();
-        // A stranger's replica with a better priority and a longer history, which somebody listed by mistake.
+        // A replica of another group, with a better priority and a longer history, which was listed
+        // by mistake.
         let first = Options::new().set("replica-priority", "1");
         let strangers = Group::start_each(kind, &Options::new(), &[first]);
         for number in 0..100 {
@@ -204,7 +205,7 @@ fn fault_8_a_replica_of_another_history_can_be_promoted() {
             ranking[1].2.is_some_and(|why| why.contains("another replication history")),
             "{ranking:?}"
         );
-        // It stays with its own: a mistake in a list does not cost anybody data.
+        // It stays with its own master, so a mistake in a list loses no data.
         holds("it follows whom it followed", || {
             strangers.replicas[0].master_link() == Some((strangers.master.addr(), true))
         });
@@ -215,7 +216,7 @@ fn fault_8_a_replica_of_another_history_can_be_promoted() {
 #[test]
 fn fault_9_a_group_that_was_down_for_3_s_is_forgotten() {
     on_each_kind(|kind| {
-        // What is restarted here has its data still: one without is another case.
+        // Restarted servers keep their data here. A restart without data is a different case.
         let mut group = Group::start_with(kind, 1, &Options::durable());
         group.wait_until_durable();
         let name = group.master.addr();

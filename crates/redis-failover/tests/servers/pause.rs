@@ -1,4 +1,5 @@
-//! A pause: everything is seen and nothing is done, whoever is killed meanwhile, and what was changed by hand is adopted.
+//! During a pause, the program keeps watching but does nothing, even if servers are killed. Manual
+//! changes are adopted.
 
 use crate::common;
 

@@ -1,5 +1,5 @@
-//! The power fails for everything at once: all servers and all nodes end by `kill -9` in the same instant, and come back in
-//! any order. The record is what is left of the program, and each server's disk what is left of the data.
+//! A total power failure: all servers and nodes get `kill -9` at the same instant, and return in
+//! any order. Only the record and each server's disk survive.
 
 use crate::common;
 
@@ -12,15 +12,15 @@ use common::{Cluster, Daemon, Group, Options, PATIENCE, Server, ServerKind, wait
 
 /// How many keys there are before the power fails.
 const KEYS: usize = 100;
-/// Long enough for replicas to find their master by themselves, and for a decision that must not be taken.
+/// Long enough for replicas to reconnect by themselves, and for a wrong decision to show.
 const WATCHED: Duration = Duration::from_secs(2);
 
-/// What is left of a server's data.
+/// The data that a server keeps across a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Disk {
     /// Every write.
     Aof,
-    /// What was there when it was saved last.
+    /// The data of the last save.
     Rdb,
     Nothing,
 }
@@ -36,10 +36,10 @@ impl Disk {
     }
 }
 
-/// In which order everything comes back.
-/// Nobody hangs here, and a server that a busy machine does not let run is not to be taken for one that does.
+/// No server hangs here, so a server that is stalled by a busy machine must not count as hung.
 const PATIENT: [&str; 1] = ["-max_down_time=10"];
 
+/// The order in which servers and nodes return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Order {
     ServersFirst,
@@ -56,8 +56,7 @@ const ORDERS: [Order; 4] = [
     Order::WithoutOneReplica,
 ];
 
-/// Three servers that are guarded, and have been through a failover: the recorded master is another than the one that
-/// everything began with.
+/// Three guarded servers that have had a failover, so the recorded master is not the initial one.
 struct Stage {
     group: Group,
     cluster: Cluster,
@@ -89,7 +88,7 @@ impl Stage {
         self.group.addrs().into_iter().filter(|addr| *addr != self.master).collect()
     }
 
-    /// Writes the keys, and waits until everybody has them, also on disk.
+    /// Writes the keys, and waits until all servers have them, also on disk.
     fn fill(&self, disk: Disk) {
         if disk == Disk::Aof {
             for server in self.group.servers() {
@@ -100,7 +99,8 @@ impl Stage {
         self.master().cmd(&["EVAL", &fill, "0"]);
         self.in_step();
         if disk == Disk::Rdb {
-            // The master last: it pings its replicas now and then, which counts as if they had more.
+            // Save the master last. Its pings advance the offset, so replicas that saved later
+            // would seem to have more data.
             for addr in self.others() {
                 save(self.group.server(&addr));
             }
@@ -115,7 +115,8 @@ impl Stage {
         });
     }
 
-    /// From their next start on, servers begin to send copies later than a busy machine needs to save what their replicas have.
+    /// From their next start on, servers delay full syncs for longer than a busy machine needs to
+    /// rescue the replicas' data.
     fn delay_copies(&self) {
         for server in self.group.servers() {
             server.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "3"]);
@@ -131,7 +132,7 @@ impl Stage {
         for node in self.cluster.answering() {
             self.cluster.bury(node);
         }
-        // They come back with what they know, and not with what their command line says.
+        // The nodes restart with their record, and without masters on their command line.
         self.cluster.unset("-masters");
     }
 
@@ -148,7 +149,7 @@ impl Stage {
         }
     }
 
-    /// Waits until this one is master, and all others that run follow it, for everybody.
+    /// Waits until all nodes report this master, and all other running servers follow it.
     #[track_caller]
     fn settles(&self, master: &str) {
         let all: Vec<&Server> = self.group.servers().collect();
@@ -172,13 +173,13 @@ fn assert_has_all(server: &Server) {
     });
 }
 
-/// A copy for a replica may be on its way still.
+/// Saves the data. Retries, because a save for a replica may still be running.
 #[track_caller]
 fn save(server: &Server) {
     wait_until("it saves its data", PATIENCE, || server.try_cmd(&["SAVE"]).ok());
 }
 
-/// Everything comes back, and is what it was.
+/// All servers and nodes return with their previous state.
 fn comes_back(kind: ServerKind, nodes: usize, disk: Disk, order: Order) {
     let mut stage = Stage::set(kind, nodes, disk);
     stage.fill(disk);
@@ -277,7 +278,8 @@ fn three_nodes_come_back_with_nothing() {
     }
 }
 
-/// The power fails right after a failover: the old master had no time to learn of it, comes back first, and has less.
+/// The power fails right after a failover, before the old master was demoted. It returns first,
+/// with less data.
 fn old_master_first(kind: ServerKind, nodes: usize) {
     let mut group = Group::start_with(kind, 1, &Options::durable());
     let name = group.master.addr();
@@ -313,7 +315,8 @@ fn an_old_master_that_comes_back_first_follows_the_recorded_one() {
     old_master_first(ServerKind::Redis, 3);
 }
 
-/// Its last snapshot is older than that of a replica, which has more: the replica is what is left of the group's data.
+/// The master's last snapshot is older than a replica's, so the replica has the most of the group's
+/// data.
 fn older_snapshot(kind: ServerKind, nodes: usize) {
     let mut stage = Stage::set(kind, nodes, Disk::Rdb);
     save(stage.master());
@@ -344,7 +347,8 @@ fn a_replica_with_a_newer_snapshot_than_its_master_is_promoted() {
     older_snapshot(ServerKind::Redis, 3);
 }
 
-/// The master keeps nothing, and a replica everything: what is there after a power cut is the replica's.
+/// The master persists nothing and a replica persists everything, so only the replica has data
+/// after a power failure.
 fn only_a_replica_keeps_data(kind: ServerKind, nodes: usize) {
     let keeps = Options::durable();
     let nothing = Disk::Nothing.options();
@@ -372,7 +376,8 @@ fn the_only_one_that_kept_the_data_is_promoted() {
     only_a_replica_keeps_data(ServerKind::Redis, 3);
 }
 
-/// The master's machine stays dark. What it had, and its replicas may lack, nobody knows but people.
+/// The master's machine stays down. Only an operator can know whether it had data that its replicas
+/// lack.
 #[test]
 fn without_its_master_a_group_waits_for_a_person() {
     on_each_kind(|kind| {
@@ -402,7 +407,8 @@ fn without_its_master_a_group_waits_for_a_person() {
     });
 }
 
-/// A node without a store knows what it is started with, the first master: that one, now a replica, leads to its own.
+/// A node without a store only knows the first master from its command line. That server is now a
+/// replica, and leads the node to the current master.
 #[test]
 fn a_node_without_a_record_finds_the_master_that_its_servers_know() {
     on_each_kind(|kind| {

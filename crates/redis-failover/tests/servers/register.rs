@@ -1,4 +1,4 @@
-//! Registering, and registering again: an address that is known changes nothing, and nothing is ever undone by it.
+//! Registering a known address again changes nothing, and never undoes anything.
 
 use crate::common;
 
@@ -31,7 +31,8 @@ fn instances(daemon: &Daemon, name: &str) -> BTreeSet<String> {
     all.iter().map(|seen| seen["addr"].as_str().unwrap_or_default().to_owned()).collect()
 }
 
-/// A group whose master was replaced by a program that has ended since: the dead one, the new one, and one more.
+/// A group whose master was replaced by a program that has since exited. It has the dead master,
+/// the new master, and one more server.
 fn failed_over(kind: ServerKind) -> (Group, String, String) {
     let mut group = Group::start(kind, 2);
     let old = group.master.addr();
@@ -62,7 +63,7 @@ fn the_old_address_while_that_server_is_dead_undoes_nothing() {
         holds("nobody is told anything", || {
             times_told(group.server(&new)) == told && names(&daemon) == [&*old]
         });
-        // It comes back as a replica of the new master, as its owner has it.
+        // It returns as a replica of the new master, as its owner configured it.
         restart_as_replica(&mut group, &new);
         daemon.wait_for_master(&new, PATIENCE);
         wait_until_guarded(&daemon, &old, &group.addrs());
@@ -207,7 +208,7 @@ fn masters_are_added_replaced_and_removed_over_http() {
         assert_eq!(daemon.delete(&format!("/master?masters={replica}")).status, 200);
         is(&BTreeSet::from([second.clone()]), "neither an unknown one nor a replica removes it");
 
-        // What is not guarded any more is left alone, and what is guarded is not.
+        // The removed group is left alone, and the guarded group is still acted on.
         one.master.kill9();
         two.wait_in_step();
         two.master.kill9();
@@ -218,7 +219,7 @@ fn masters_are_added_replaced_and_removed_over_http() {
         assert_eq!(daemon.delete(&format!("/master?masters={replica}")).status, 200);
         is(&BTreeSet::new(), "removed by its new master's address");
 
-        // A group that comes back is a new one, also while its master is dead.
+        // A group that is added again is a new group, even while its master is dead.
         assert_eq!(daemon.post(&format!("/master?masters={first}"), "").status, 200);
         is(&BTreeSet::from([first.clone()]), "added while it is dead");
         one.master.restart();
@@ -242,7 +243,7 @@ fn a_master_that_is_registered_by_its_host_name_is_one_instance() {
             (daemon.get("/master").body, names(&daemon)),
             (name.clone(), vec![name.clone()])
         );
-        // The other way to write it is known by now.
+        // The other spelling of the address is known by now.
         assert_eq!(daemon.post(&format!("/master?masters={addr}"), "").status, 200);
         assert_eq!(names(&daemon), [&*name]);
         let all: BTreeSet<String> = wanted.iter().cloned().collect();
@@ -301,7 +302,8 @@ fn a_group_on_ipv6_is_guarded() {
     });
 }
 
-/// It says neither Redis nor Valkey, and answers as they do: it is told the oldest words.
+/// A server that reports neither Redis nor Valkey, but answers like them, gets the oldest form of
+/// each command.
 #[test]
 fn a_server_of_another_name_is_guarded_by_what_it_answers() {
     let server = Server::start(ServerKind::Redis, &Options::new());
@@ -312,8 +314,8 @@ fn a_server_of_another_name_is_guarded_by_what_it_answers() {
     let view = wait_for_diagnosis(&daemon, &name, "NoReplicas");
     let seen = instance(&view, &name).expect("it is known");
     assert_eq!((&view["flavor"], &seen["version"]), (&"redis".into(), &"unknown".into()));
-    // What somebody did to its role by hand is undone.
-    // It never reaches the other, and so has its data still.
+    // A manual change of its role is undone. It never reaches the other server, so it keeps its
+    // data.
     other.kill9();
     server.replica_of(&other);
     wait_for_diagnosis(&daemon, &name, "MasterBecameReplica");
@@ -322,7 +324,7 @@ fn a_server_of_another_name_is_guarded_by_what_it_answers() {
     assert!(stats.contains_key("cmdstat_slaveof"), "{stats:?}");
 }
 
-/// The program with so many descriptors, which it cannot raise.
+/// Starts the program with a descriptor limit that it cannot raise.
 fn start_below(limit: u32, masters: &str) -> Result<Daemon, Ended> {
     let (binary, limit) = (Daemon::binary(), format!("--nofile={limit}:{limit}"));
     let masters = format!("-masters={masters}");
@@ -332,12 +334,12 @@ fn start_below(limit: u32, masters: &str) -> Result<Daemon, Ended> {
 
 #[test]
 fn groups_that_need_more_descriptors_than_there_are_are_refused_in_words() {
-    // Nobody listens at any of them, which does not matter here.
+    // Nothing listens at these addresses, which does not matter here.
     let masters = |count: u8| {
         let all: Vec<String> = (1..=count).map(|last| format!("127.9.9.{last}:9")).collect();
         all.join(",")
     };
-    // 64 are kept, and each group takes two connections.
+    // 64 descriptors are reserved, and each group takes two connections.
     let daemon = start_below(256, &masters(95)).expect("they fit");
     assert_eq!(daemon.post("/master", &format!("masters={}", masters(96))).status, 200);
     let refused = daemon.post("/master", "masters=127.9.9.97:9");

@@ -1,4 +1,5 @@
-//! Reading the settings again while the program runs: what changes, what waits for a restart, and what a mistake does.
+//! Reloading the settings at run time: what changes, what needs a restart, and what happens after a
+//! mistake.
 
 use crate::common;
 
@@ -134,7 +135,7 @@ fn a_password_that_was_changed_is_taken_over() {
     assert_eq!(node.program.post("/v1/reload", "").status, 200);
     for server in std::iter::once(&mut group.master).chain(&mut group.replicas) {
         server.change_password("new");
-        // Whoever is connected stays so. Everybody else has to log in.
+        // Existing connections would stay logged in, so close them to force a new login.
         server.cmd(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
     }
     node.program.wait_until_healthy("one", &group.addrs());

@@ -1,4 +1,5 @@
-//! What becomes of replicas: going away and coming back are in the history, and one that is gone for good is forgotten.
+//! The history records when replicas leave and return, and a replica that is permanently gone is
+//! forgotten.
 
 use crate::common;
 
@@ -8,7 +9,7 @@ use common::daemon::instance;
 use common::scenario::{guard, on_each_kind, wait_until_guarded};
 use common::{Daemon, Group, PATIENCE, wait_until};
 
-/// The reasons of what the history has of a replica, oldest first.
+/// The reasons in the history entries of a replica, oldest first.
 fn events(daemon: &Daemon, name: &str, addr: &str) -> Vec<String> {
     let history = daemon.history(name).into_iter().rev();
     let events = history.filter(|entry| {

@@ -1,5 +1,5 @@
-//! An old master comes back and still believes to be one: it follows the recorded master at once, and only when that one
-//! answers. What it took meanwhile is in the history.
+//! An old master returns, still as a master. It is made to follow the recorded master at once, but
+//! only if that master answers. The history records the writes that it accepted meanwhile.
 
 use crate::common;
 
@@ -19,14 +19,14 @@ use common::{
     Cluster, Daemon, Group, Network, Options, PATIENCE, ServerKind, Writer, now, wait_until,
 };
 
-/// Ten times what is promised from the first connection to the demotion.
+/// Ten times the target for the time from the first connection to the demotion.
 const TENURE_MAX: Duration = Duration::from_millis(500);
-/// Less than whoever waited for a silent one would need, and far more than a busy machine takes.
+/// Less than a wait for a silent server would take, and far more than a busy machine needs.
 const HELD_UP: Duration = Duration::from_secs(5);
-/// Longer than `max_down_time` 1 and whatever follows from it.
+/// Longer than `max_down_time` 1 plus the actions that it causes.
 const LONGER_THAN_DOWN: Duration = Duration::from_millis(1500);
 
-/// The master dies and is replaced; gives the new one's address.
+/// Kills the master, waits until it is replaced, and returns the new master's address.
 #[track_caller]
 fn replaced(group: &mut Group, daemon: &Daemon) -> String {
     let name = group.master.addr();
@@ -35,7 +35,8 @@ fn replaced(group: &mut Group, daemon: &Daemon) -> String {
     entry["new_master"].as_str().expect("there is one").to_owned()
 }
 
-/// The longest that a restarted master can have taken writes, by the history.
+/// The longest time for which a restarted master can have accepted writes, according to the
+/// history.
 fn told_at_most(entry: &Value) -> Duration {
     let note = entry["steps"][2]["note"].as_str().expect("the window is told");
     let (before, _) = note.split_once(" ms at most").expect("a restarted one has a bound");
@@ -48,7 +49,7 @@ fn one_that_is_restarted_follows_at_once_and_the_history_says_what_it_took() {
     on_each_kind(|kind| play(|| follows_at_once(kind)));
 }
 
-/// Returns whether it was in time, and all that it took is told.
+/// Returns whether the demotion was in time, and all accepted writes are reported.
 fn follows_at_once(kind: ServerKind) -> bool {
     let mut group = Group::start(kind, 2);
     let name = group.master.addr();
@@ -79,7 +80,7 @@ fn clients_that_found_it_before_the_program_did_are_cut_off() {
         let name = group.master.addr();
         let mut daemon = guard(&group, &[]);
         let new = replaced(&mut group, &daemon);
-        // The program stands still while it comes back.
+        // The program is paused while the old master returns.
         daemon.freeze();
         let started_at = now();
         group.master.restart();
@@ -127,7 +128,8 @@ fn one_that_was_stopped_follows_when_it_wakes_and_its_clients_are_cut_off() {
     });
 }
 
-/// Another replica hangs, and is waited for before the failover is finished. Whoever takes writes is not.
+/// The failover waits for another replica that hangs. A returned master, which accepts writes, is
+/// demoted without that wait.
 #[test]
 fn one_that_comes_back_while_others_are_repointed_waits_for_nobody() {
     on_each_kind(|kind| {
@@ -150,7 +152,8 @@ fn one_that_comes_back_while_others_are_repointed_waits_for_nobody() {
         group.replicas[0].cont();
         wait_until_follows(&daemon, &name, &group.master, &group.replicas[1]);
         wait_until_follows(&daemon, &name, &group.replicas[0], &group.replicas[1]);
-        // It is told where it happened: within the failover, or after it.
+        // The writes are reported in the failover's entry or in a later one, depending on the
+        // timing.
         wait_until("the history says what it took", PATIENCE, || {
             let history = daemon.history(&name);
             let steps = history.iter().filter_map(|entry| entry["steps"].as_array()).flatten();
@@ -205,7 +208,7 @@ fn one_that_cannot_write_its_file_is_demoted_each_time() {
     });
 }
 
-/// A died, B was promoted and wrote something, and B died too. A is back with what it had.
+/// A died, B was promoted and accepted writes, and then B died too. A is back with its old data.
 fn without_the_recorded_master(kind: ServerKind, other: &Options) -> (Group, Daemon, String) {
     let mut group = Group::start_each(kind, &Options::durable(), std::slice::from_ref(other));
     let name = group.master.addr();
@@ -225,7 +228,7 @@ fn without_the_recorded_master(kind: ServerKind, other: &Options) -> (Group, Dae
     (group, daemon, name)
 }
 
-/// It is what it was, and nobody told it anything.
+/// Asserts that the old master is unchanged, and got no command.
 #[track_caller]
 fn assert_untouched(group: &Group, daemon: &Daemon, name: &str) {
     holds_for(LONGER_THAN_DOWN, "it is left alone", || {
@@ -241,13 +244,14 @@ fn while_the_recorded_master_is_gone_it_is_left_alone_until_somebody_decides() {
     on_each_kind(|kind| {
         let (group, daemon, name) = without_the_recorded_master(kind, &Options::new());
         assert_untouched(&group, &daemon, &name);
-        // For a moment it was loading its data; what is said now is what whoever is on call reads.
+        // It was briefly loading its data. The diagnosis after that is the one that an operator
+        // reads.
         let view = wait_for_diagnosis(&daemon, &name, "NoEligibleReplica");
         let why = view["diagnosis"]["not_acting_because"].as_str().expect("a sentence");
         for word in [&*name, "history", "force", &format!("/v1/groups/{name}/failover")] {
             assert!(why.contains(word), "{word} in {why}");
         }
-        // Without a word from somebody who knows better it is not promoted.
+        // It is promoted only on an operator's explicit request.
         let path = format!("/v1/groups/{name}/failover");
         let answer = daemon.post(&path, &format!(r#"{{"to":"{name}"}}"#));
         assert_eq!((answer.status, answer.error_code()), (409, Some("refused")), "{}", answer.body);
@@ -299,7 +303,7 @@ fn it_is_not_wiped_when_the_recorded_master_is_back_with_nothing() {
 #[test]
 fn while_the_recorded_master_hangs_it_is_left_alone() {
     on_each_kind(|kind| {
-        // For a moment, in which the recorded one is not down, and for longer.
+        // The recorded master hangs briefly, so that it is not down, and then for longer.
         for (max_down_time, for_long) in [("-max_down_time=10", false), ("-max_down_time=1", true)]
         {
             let mut group = Group::start_with(kind, 1, &Options::durable());
@@ -328,7 +332,7 @@ fn while_the_recorded_master_hangs_it_is_left_alone() {
     });
 }
 
-/// It never stopped, and whoever was on its side of the cut went on writing to it.
+/// The old master never stopped, and clients on its side of the cut kept writing to it.
 #[test]
 fn one_that_was_cut_off_follows_when_it_is_reached_again() {
     let Some(network) = Network::start(3) else { return };

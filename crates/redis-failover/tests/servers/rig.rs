@@ -1,4 +1,4 @@
-//! The rig itself: a measurement is worth no more than what measures it.
+//! Tests of the rig itself, because all measurements depend on it.
 
 use crate::common;
 
@@ -15,7 +15,7 @@ use common::{
     Daemon, Group, Network, Options, PATIENCE, Server, ServerKind, Told, Writer, now, wait_until,
 };
 
-/// Long enough for a second master to show, had somebody promoted it.
+/// Long enough to see a second master, if one had been promoted.
 const WATCHED: Duration = Duration::from_millis(300);
 
 #[test]
@@ -219,7 +219,8 @@ fn the_http_client_reads_whole_answers_and_told_sees_each_change() {
 #[test]
 fn a_server_with_data_can_be_seen_loading() {
     for kind in ServerKind::all() {
-        // Half a millisecond for each key, and a look at its clients after each kilobyte.
+        // Loading takes half a millisecond per key, and the server handles its clients after each
+        // kilobyte.
         let options = Options::new()
             .set("key-load-delay", "500")
             .set("loading-process-events-interval-bytes", "1024");
@@ -250,7 +251,7 @@ fn a_cut_stops_what_passes_between_two_hosts_and_healing_restores_it() {
 
     network.cut(one, other);
     master.cmd(&["SET", "during", "1"]);
-    // Both are reached from here, and from everybody else; only what passes between them is gone.
+    // This process and all other hosts reach both. Only the traffic between the two is dropped.
     holds("nothing reaches the replica", || replica.cmd(&["GET", "during"]) == "(nil)");
     let port = master.port().to_string();
     let ping = |from: &common::netns::Host| {
@@ -260,7 +261,7 @@ fn a_cut_stops_what_passes_between_two_hosts_and_healing_restores_it() {
     };
     let answer = ping(third);
     assert_eq!(String::from_utf8_lossy(&answer.stdout), "PONG\n", "{answer:?}");
-    // It ran into the time-out: nobody said no.
+    // The command timed out, so the connection was not refused.
     assert_eq!(ping(other).status.code(), Some(124));
 
     network.heal(one, other);
@@ -289,7 +290,7 @@ fn a_cut_of_one_direction_leaves_the_other() {
     wait_until("the write reaches the replica", PATIENCE, || {
         (replica.cmd(&["GET", "during"]) == "1").then_some(())
     });
-    // It is told each second how far the replica is.
+    // The replica reports its offset to the master every second.
     let second = Duration::from_millis(1500);
     common::scenario::holds_for(second, "no word comes back", || acknowledged() == before);
     network.heal_one_way(other, one);

@@ -1,4 +1,4 @@
-//! Rules on candidates: whom people want promoted, or not.
+//! Rules that say which candidates may be promoted.
 
 use crate::common;
 

@@ -1,5 +1,5 @@
-//! Clients, tools and playbooks of Redis Sentinel before the program: the same dialogue with a real Sentinel and with a
-//! node, and a real client whose master is killed.
+//! Clients, tools and playbooks of Redis Sentinel. The same dialogue runs against a real Sentinel
+//! and a node, and a real client's master is killed.
 
 mod handover;
 mod talk;
@@ -20,19 +20,20 @@ use common::{
 };
 use talk::{Said, Talk};
 
-/// What a client may take to write again after `kill -9` of the master: it has to notice, ask and connect.
+/// How long a client may take to write again after `kill -9` of the master. It has to notice the
+/// failure, ask for the master and connect.
 const CLIENT_GAP_MAX: Duration = Duration::from_secs(5);
 
-/// Clients that want more than they can get, at the same time.
+/// The number of concurrent clients that flood the node.
 const FLOOD_CLIENTS: usize = 20;
 /// A failover takes 10 ms when nothing else runs, and here the clients need the processors, too.
 const FLOOD_GAP_MAX_MS: f64 = 1000.0;
 
-/// Longer than a removed group waits for being added again.
+/// Longer than a removed group waits to be added again.
 const AFTER_REMOVAL: Duration = Duration::from_secs(7);
 
-/// What is asked of both, when they have looked at the servers. Numbers, ids and versions may differ in the answers, and
-/// nothing else.
+/// The requests that both get after they have probed the servers. Only numbers, ids and versions
+/// may differ in the answers.
 const SAME: &[&str] = &[
     "PING",
     "PING hello",
@@ -114,8 +115,8 @@ const SAME: &[&str] = &[
     "SUBSCRIBE",
 ];
 
-/// What StackExchange.Redis says to a Sentinel, in its order, but for its name, which Redis 7.0 does not take. The library is in
-/// no registry that the tests can use.
+/// The commands that StackExchange.Redis sends to a Sentinel, in order, except for its name, which
+/// Redis 7.0 does not accept. The library is in no registry that the tests can use.
 const STACK_EXCHANGE: &[&str] = &[
     "CLIENT ID",
     "PING",
@@ -128,7 +129,7 @@ const STACK_EXCHANGE: &[&str] = &[
     "PING",
 ];
 
-/// A real Sentinel over a group that it calls `cache`.
+/// A real Sentinel that monitors a group as `cache`.
 struct RealSentinel {
     _process: Owned,
     _dir: tempfile::TempDir,
@@ -177,7 +178,7 @@ fn node_with(group: &Group, setting: &str) -> (Daemon, String) {
     (daemon, addr)
 }
 
-/// Waits until it knows the replica and what that says of itself.
+/// Waits until it knows the replica, and the replica's own report.
 fn wait_until_informed(addr: &str) {
     let mut talk = Talk::to(addr);
     wait_until("the Sentinel knows the replica and its link", PATIENCE, || {
@@ -205,7 +206,7 @@ fn a_node_answers_what_a_real_sentinel_answers() {
         }
         for hello in ["HELLO 2 SETNAME app", "HELLO 3 SETNAME app"] {
             let (mut ours, mut real) = (Talk::to(&ours), Talk::to(&real.addr));
-            // By this it tells a Sentinel from a server.
+            // Clients use this field to distinguish a Sentinel from a server.
             let mode = ours.ask("INFO server").text();
             assert!(mode.contains("redis_mode:sentinel\r\n"), "{mode}");
             for request in [hello].iter().chain(STACK_EXCHANGE) {
@@ -239,7 +240,7 @@ fn a_replica_that_is_not_announced_is_counted_and_not_listed() {
     }
 }
 
-/// What a client hears that has to log in, and what it may do then.
+/// The replies to a client that has to log in, and what it may do afterwards.
 #[test]
 fn a_password_is_asked_for_as_by_a_real_sentinel_and_allows_to_read() {
     let group = Group::start(ServerKind::Redis, 1);
@@ -257,7 +258,7 @@ fn a_password_is_asked_for_as_by_a_real_sentinel_and_allows_to_read() {
         let (mut ours, mut real) = (Talk::to(&ours_addr), Talk::to(&real.addr));
         let after = [login, "PING", "SENTINEL GET-MASTER-ADDR-BY-NAME cache", "CLIENT GETNAME"];
         for request in before.iter().chain(&wrong).chain(&after) {
-            // The end of the answers is an error, too, until somebody has logged in.
+            // Before the login, even the end marker of `ask_all` would get an error.
             let (ours, real) = (ours.ask(request).alike(), real.ask(request).alike());
             assert_eq!(ours, real, "{login}: {request}");
         }
@@ -273,7 +274,7 @@ fn a_password_is_asked_for_as_by_a_real_sentinel_and_allows_to_read() {
     }
 }
 
-/// What programs read in `INFO`: the same lines of the section that only a Sentinel has.
+/// Checks that the Sentinel section of `INFO`, which programs read, has the same lines.
 fn sections_have_sentinels_fields(ours: &str, real: &str) {
     let info = |addr: &str| Talk::to(addr).ask("INFO sentinel").text();
     let names = |text: &str| -> Vec<String> {
@@ -284,7 +285,8 @@ fn sections_have_sentinels_fields(ours: &str, real: &str) {
     assert_eq!(ours.lines().last(), real.lines().last());
 }
 
-/// Clients hear of the new master when the node names it, so that nobody who asks then is sent to the old one.
+/// Subscribers are notified of the new master only once the node reports it, so that no client is
+/// then sent to the old one.
 #[test]
 fn subscribers_hear_of_a_new_master_when_every_answer_names_it() {
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -313,7 +315,7 @@ fn a_real_client_writes_again_after_its_master_was_killed() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let (_daemon, addr) = node(&group);
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/servers/sentinel/client.py");
-    // Debian's own, which has the package: another one may come first in the path.
+    // Use Debian's Python, which has the package. Another one may come first in the path.
     let mut command = child::command("/usr/bin/python3");
     command.arg(script).args(["cache", &addr]).stdout(Stdio::piped());
     let mut client = Owned::start(command).expect("python3 can be started");
@@ -329,7 +331,7 @@ fn a_real_client_writes_again_after_its_master_was_killed() {
     assert!(gap < CLIENT_GAP_MAX, "{gap:?}");
 }
 
-/// Clients that ask without end, or read nothing of what they are sent, hold up themselves alone.
+/// Clients that send endless requests, or never read their replies, only delay themselves.
 #[test]
 fn a_flood_of_clients_does_not_hold_up_a_failover() {
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -374,7 +376,7 @@ fn an_address_that_is_taken_is_tried_again_and_stops_nothing() {
     assert_eq!(talk.ask("PING"), Said::Line("+PONG".to_owned()));
 }
 
-/// Three nodes that guard nothing yet, and where each answers Sentinel clients.
+/// Three nodes that guard nothing yet, and the Sentinel address of each.
 fn three_nodes(agree: Agree) -> (Cluster, [String; 3], [Port; 3]) {
     let ports = [Port::take(), Port::take(), Port::take()];
     let addrs = ports.each_ref().map(|port| format!("127.0.0.1:{}", port.number()));
@@ -387,7 +389,8 @@ fn three_nodes(agree: Agree) -> (Cluster, [String; 3], [Port; 3]) {
     (cluster, addrs, ports)
 }
 
-/// What a dashboard of codis 3 says to every Sentinel at the same time, as it was recorded. It gives up at the first error.
+/// The recorded commands that a codis 3 dashboard sends to all Sentinels at the same time. It gives
+/// up at the first error.
 fn resync(addrs: &[String], master: &str) {
     let ok = Said::Line("+OK".to_owned());
     let (host, port) = master.split_once(':').expect("an address");
@@ -427,7 +430,7 @@ fn codis_drives_three_nodes_as_it_drives_sentinels() {
         ("2000", "10000")
     );
     cluster.wait_until_guarded("demo-1", &group.addrs());
-    // The same again changes nothing: the group never left, and its history is still there.
+    // Repeating this changes nothing: the group was never removed, and still has its history.
     let leader = cluster.leader();
     assert_eq!(cluster.node(leader).history("demo-1").len(), 0);
     resync(&addrs, &group.master.addr());
@@ -443,7 +446,8 @@ fn codis_drives_three_nodes_as_it_drives_sentinels() {
     assert!(addrs.iter().all(|addr| named(addr).as_ref() == Some(&new)));
     cluster.wait_for_failover("demo-1");
 
-    // Somebody promotes a server with codis: it removes the group, changes the roles by itself, and adds it again.
+    // An operator promotes a server with codis, which removes the group, changes the roles itself,
+    // and adds the group again.
     for addr in &addrs {
         assert_eq!(Talk::to(addr).ask("SENTINEL remove demo-1"), Said::Line("+OK".to_owned()));
         assert_eq!(named(addr), None);
@@ -463,7 +467,8 @@ fn codis_drives_three_nodes_as_it_drives_sentinels() {
     });
 }
 
-/// Every node names the others with the address that clients reach, answers like them, and takes changes for all.
+/// Every node lists the others by their client address, gives the same answers, and accepts changes
+/// for the whole cluster.
 #[test]
 fn nodes_of_a_cluster_are_each_others_sentinels() {
     Agree::all().into_iter().for_each(are_each_others_sentinels);
@@ -475,7 +480,7 @@ fn are_each_others_sentinels(agree: Agree) {
     let follower = cluster.follower();
     let mut talk = Talk::to(&addrs[follower]);
     let monitor = format!("SENTINEL MONITOR cache 127.0.0.1 {} 2", group.master.port());
-    // A playbook says the same to every node.
+    // A playbook sends the same commands to every node.
     for addr in &addrs {
         assert_eq!(Talk::to(addr).ask(&monitor), Said::Line("+OK".to_owned()));
     }
@@ -494,7 +499,7 @@ fn are_each_others_sentinels(agree: Agree) {
     wait_until("the three are enough", PATIENCE, || {
         (talk.ask("SENTINEL CKQUORUM cache") == Said::Line(quorum.to_owned())).then_some(())
     });
-    // A follower is asked, the leader acts, and the events come everywhere.
+    // A follower gets the request, the leader acts, and all nodes publish the events.
     let mut events = addrs.each_ref().map(|addr| Talk::to(addr));
     events.iter_mut().for_each(|events| drop(events.ask("SUBSCRIBE +switch-master")));
     assert_eq!(talk.ask("SENTINEL FAILOVER cache"), Said::Line("+OK".to_owned()));
@@ -506,7 +511,7 @@ fn are_each_others_sentinels(agree: Agree) {
     assert_eq!(unknown, Said::Nothing);
 }
 
-/// Most clients take the first answer, so a node that knows the master of yesterday has to be silent.
+/// Most clients use the first answer, so a node with an outdated master must not report it.
 #[test]
 fn a_node_that_missed_a_failover_never_names_the_old_master() {
     for agree in Agree::all() {

@@ -12,7 +12,7 @@ fn a_setting_that_was_changed_at_one_node_counts_at_all_and_outlasts_them() {
     let path = format!("/v1/groups/{}/settings", group.master.addr());
     let follower = cluster.follower();
     let set = |body: &str| cluster.node(follower).request("PATCH", &path, body);
-    // It has to hear first that all others keep it.
+    // The node must first learn that all other nodes can store the setting.
     let changed = wait_until("the settings can be changed", PATIENCE, || {
         let answer = set(r#"{"max_down_time_ms":1200,"quorum":2}"#);
         (answer.status == 200).then_some(answer)

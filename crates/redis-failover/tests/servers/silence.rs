@@ -1,4 +1,5 @@
-//! A master that hangs is replaced after `max_down_time` and no sooner; whoever else hangs holds nobody up.
+//! A hung master is replaced after `max_down_time`, and no sooner. Other hung servers delay
+//! nothing.
 
 use crate::common;
 
@@ -29,7 +30,7 @@ fn a_hung_master_is_replaced_and_demoted_when_it_wakes() {
         let entry = wait_for_failover(&daemon, &name);
         assert_whole(&entry, (&name, &gap.addr, "MasterHung"), 1);
 
-        // It wakes up, still sure of being master.
+        // The old master resumes, still as a master.
         let woken_at = group.master.cont();
         let new = group.server(&gap.addr);
         wait_until_follows(&daemon, &name, &group.master, new);
@@ -63,7 +64,7 @@ fn a_master_that_stops_for_less_than_max_down_time_stays_master() {
                 eprintln!("SKIPPED: this machine is too busy to stop a server for 2 s");
                 return;
             }
-            // Its last reply is younger than the stop.
+            // Wait for a reply that is newer than the stop.
             daemon.wait_for(&name, PATIENCE, |view| {
                 let seen = instance(view, &name).expect("it is known");
                 seen["views"][0]["age_ms"].as_u64().is_some_and(|age| age < 400)
@@ -87,7 +88,7 @@ fn a_replica_that_hangs_does_not_hold_up_the_failover() {
         group.replicas[0].stop();
         let killed_at = group.master.kill9();
         let gap = writer.wait_for_gap(killed_at, &name, PATIENCE);
-        // It is given a fifth of a second to say what it knows of the master.
+        // The hung replica gets a fifth of a second to report what it knows of the master.
         assert!(gap.length < Duration::from_millis(200) + CRASH_GAP_MAX, "{gap:?}");
         assert_ne!(gap.addr, hanging);
         let other = group.replicas[1..].iter().find(|replica| replica.addr() != gap.addr);
@@ -134,7 +135,7 @@ fn a_group_that_hangs_does_not_delay_another() {
         wait_until_guarded(&daemon, &first, &hanging.addrs());
         wait_until_guarded(&daemon, &second, &killed.addrs());
         let writer = Writer::start(&killed);
-        // All of it hangs, and questions to it are on their way when the other master dies.
+        // The whole group hangs, and probes to it are in flight when the other master dies.
         hanging.master.stop();
         hanging.replicas[0].stop();
         wait_until("a question is open", PATIENCE, || {
@@ -170,7 +171,7 @@ fn a_hung_group_is_kept_and_goes_on_where_it_was() {
         group.master.stop();
         let view = wait_for_diagnosis(&daemon, &name, "WholeGroupUnreachable");
         assert_eq!(view["master"], name);
-        // A replica that wakes before its master is a reason to act.
+        // Resume the master first, because a replica that resumes before it would cause a failover.
         group.master.cont();
         daemon.wait_for(&name, PATIENCE, |view| {
             instance(view, &name).is_some_and(|seen| seen["state"] == "up")

@@ -1,4 +1,4 @@
-//! What is slow, or never answers, holds up nobody but itself.
+//! A service that is slow or never answers delays nothing else.
 
 use crate::common;
 
@@ -17,7 +17,8 @@ use rustix::process::Signal;
 /// Less than the name server takes, and far more than a failover does.
 const GAP_MAX: Duration = Duration::from_secs(4);
 
-/// Kills the master of the group, which three nodes guard besides everything else, and waits for its replacement.
+/// Kills the group's master, and waits until the three nodes have replaced it despite their other
+/// work.
 #[track_caller]
 fn is_replaced_at_once(group: &mut Group, cluster: &Cluster) {
     let name = group.master.addr();
@@ -68,7 +69,7 @@ fn a_peer_that_accepts_and_never_answers() {
     is_replaced_at_once(&mut group, &cluster);
 }
 
-/// A terminal that was stopped, or a collector of logs that hangs.
+/// This happens with a stopped terminal, or a log collector that hangs.
 #[test]
 fn a_log_that_nobody_reads() {
     let mut group = Group::start(ServerKind::Redis, 1);

@@ -1,4 +1,4 @@
-//! A healthy master is replaced on request, and nobody who was told "OK" is told a lie.
+//! A healthy master is replaced on request, and no acknowledged write is lost.
 
 use crate::common;
 
@@ -12,7 +12,7 @@ use common::scenario::{
 use common::together::{guard_with_faulty_leader, wait_until_settled};
 use common::{Daemon, Group, PATIENCE, Server, ServerKind, Writer, now, wait_until};
 
-/// Ten times the promise, for a debug build on a machine that does much else.
+/// Ten times the target, for a debug build on a busy machine.
 const GAP_MAX: Duration = Duration::from_millis(150);
 
 fn newest(daemon: &Daemon, name: &str, kind: &str) -> Option<Value> {
@@ -28,11 +28,11 @@ fn wait_for_writes(writer: &Writer, addr: &str) {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_and_nobody_is_copied_anew() {
+fn nothing_acknowledged_is_lost_and_no_replica_needs_a_full_sync() {
     on_each_kind(|kind| play(|| is_switched_at_once(kind)));
 }
 
-/// Returns whether writes waited no longer than they may.
+/// Returns whether the write pause stayed within its limit.
 fn is_switched_at_once(kind: ServerKind) -> bool {
     let group = Group::start(kind, 2);
     let name = group.master.addr();
@@ -79,7 +79,7 @@ fn is_switched_at_once(kind: ServerKind) -> bool {
     ] {
         assert!(steps.contains(&step), "{step} in {entry:#}");
     }
-    // And back, as often as one likes.
+    // Switching back works too, any number of times.
     let back = switch_over(&daemon, &name, &format!(r#"{{"to":"{name}"}}"#));
     assert_eq!(back["outcome"], "done", "{back:#}");
     assert!(back["epoch"].as_u64() > answer["epoch"].as_u64(), "{back:#}");
@@ -127,7 +127,8 @@ fn a_candidate_that_hangs_is_given_up_and_writes_go_on() {
             let asking = scope.spawn(|| switch_over(&daemon, &name, r#"{"dry_run":true}"#));
             assert_eq!(asking.join().expect("an answer")["dry_run"], true);
         });
-        // It hangs while it is waited for: a stopped replica has an established link for long.
+        // The replica hangs while the switchover waits for it. The link of a stopped replica stays
+        // up for a long time.
         group.replicas[0].stop();
         let path = format!("/v1/groups/{name}/switchover");
         let answer = daemon.post(&path, r#"{"timeout_ms":1000}"#);
@@ -192,7 +193,7 @@ fn a_dead_master_is_replaced_by_hand_before_its_down_time() {
     });
 }
 
-/// The leader ends at a point; the next one finishes the switchover, or undoes it.
+/// The leader exits at a fault point. The next leader finishes or undoes the switchover.
 fn ends_at(point: &'static str) {
     play(|| was_ended_at(point));
 }
@@ -205,7 +206,7 @@ fn was_ended_at(point: &'static str) -> bool {
     let mut writer = Writer::start(&group);
     let asked_at = now();
     let other = (broken + 1) % 3;
-    // Any node takes it; nobody is left who could answer.
+    // Any node accepts the request, but the leader exits before it can answer.
     let answer = cluster.node(other).post(&format!("/v1/groups/{name}/switchover"), "{}");
     if matches!(answer.status, 200 | 409 | 503) {
         return false;

@@ -1,4 +1,4 @@
-//! What systemd and its journal are told, with a socket and a file in their places.
+//! The messages to systemd and its journal, which a socket and a file stand in for.
 
 use crate::common;
 
@@ -11,7 +11,7 @@ use common::child::{self, Owned};
 use common::{Daemon, Group, PATIENCE, ServerKind, temporary_dir, wait_until};
 use rustix::process::Signal;
 
-/// What listens in the place of systemd.
+/// A socket that stands in for systemd.
 struct Listener {
     socket: UnixDatagram,
     dir: tempfile::TempDir,
@@ -25,14 +25,14 @@ impl Listener {
         Self { socket, dir }
     }
 
-    /// The variables that a program of its own would get, with a watchdog of 800 ms.
+    /// The variables that systemd would give a service, with a watchdog of 800 ms.
     fn env(&self) -> [(&'static str, String); 2] {
         let path = self.dir.path().join("notify");
         let path = path.to_str().expect("a path in UTF-8").to_owned();
         [("NOTIFY_SOCKET", path), ("WATCHDOG_USEC", "800000".to_owned())]
     }
 
-    /// Starts a program that tells it how it is.
+    /// Starts a program that reports its state to this socket.
     fn start_program(&self, args: &[&str], more: &[(&str, &str)]) -> Daemon {
         let env = self.env();
         let env: Vec<_> = env.iter().map(|(name, value)| (*name, value.as_str())).collect();
@@ -46,7 +46,7 @@ impl Listener {
         String::from_utf8(message[..length].to_vec()).expect("it is text")
     }
 
-    /// The first message for which this is so.
+    /// The first message for which `holds` is true.
     fn hear_until(&self, what: &str, holds: impl Fn(&str) -> bool) -> String {
         wait_until(what, PATIENCE, || Some(self.hear()).filter(|message| holds(message)))
     }
@@ -80,7 +80,7 @@ fn the_watchdog_hears_nothing_while_the_loop_that_decides_stands_still() {
     let systemd = Listener::start();
     let mut group = Group::start(ServerKind::Redis, 1);
     let masters = format!("-masters={}", group.master.addr());
-    // The loop itself waits at this point, and everything else goes on.
+    // Only the loop blocks at this point; everything else keeps running.
     let fault = ("REDIS_FAILOVER_FAULT", "before-decision-commit=sleep:60000");
     let program = systemd.start_program(&[&masters], &[fault]);
     program.wait_until_healthy(&group.master.addr(), &group.addrs());
@@ -95,8 +95,9 @@ fn the_watchdog_hears_nothing_while_the_loop_that_decides_stands_still() {
     });
 }
 
-/// Runs the program until it has said these words to standard error, which is a file that the environment calls the journal, or
-/// calls something else. Returns all that it said.
+/// Runs the program until it has written `words` to standard error, and returns all its output.
+/// Standard error is a file, which the environment declares to be the journal if `is_journal` is
+/// true.
 fn logged(args: &[&str], is_journal: bool, words: &str) -> String {
     let dir = temporary_dir();
     let path = dir.path().join("stderr");

@@ -1,4 +1,4 @@
-//! Servers that speak TLS. They keep a plain port here, which the rig alone uses.
+//! Servers that use TLS. They also have a plain port here, which only the rig uses.
 
 use std::fs;
 use std::path::Path;
@@ -66,7 +66,7 @@ fn a_master_that_speaks_tls_is_replaced_and_brought_back() {
     });
 }
 
-/// Nobody is let in by a mistake, and nobody is dead because of it.
+/// A TLS mistake neither lets a connection through nor makes a server count as dead.
 #[test]
 fn what_is_wrong_with_tls_is_named_and_kills_nobody() {
     let authority = Authority::new();
@@ -91,7 +91,7 @@ fn what_is_wrong_with_tls_is_named_and_kills_nobody() {
     let without_tls = Daemon::start(&["-check_interval=100", &format!("-masters={}", addrs[0])]);
     without_tls.wait_for(&addrs[0], PATIENCE, |view| view.to_string().contains("TLS"));
     assert_left_alone(&without_tls, &addrs[0]);
-    // With the name that they have they are guarded, and with any name, too.
+    // The servers are guarded if the expected name is their own, or if any name is accepted.
     for name in ["db.internal", "*"] {
         let name = format!("-redis_server_name={name}");
         let daemon = guard(&addrs[0], &authority, &[&cert, &key, &name]);
@@ -116,7 +116,7 @@ fn a_renewed_certificate_is_shown_to_the_servers_without_a_restart() {
     wait_until_guarded(&daemon, &addrs[0], &addrs);
 }
 
-/// While a group is moved some of its servers are reached with TLS and some without.
+/// During a migration, some of a group's servers are reached with TLS and some without.
 #[test]
 fn servers_with_and_without_tls_are_guarded_together() {
     let authority = Authority::new();
@@ -135,7 +135,7 @@ fn servers_with_and_without_tls_are_guarded_together() {
     wait_until("the old master copies from it", PATIENCE, || {
         (group.group.master.info("replication").get("master_link_status")? == "up").then_some(())
     });
-    // The new master lists it by its TLS port, and it is one server all the same.
+    // The new master lists it by its TLS port, but it still counts as one server.
     wait_for_instances(&daemon, &name, &group.addrs());
 }
 
@@ -243,7 +243,8 @@ fn nodes_agree_through_an_etcd_that_wants_certificates() {
     let name = group.master.addr();
     wait_until_guarded(&daemon, &name, &group.addrs());
 
-    // With users, etcd wants another certificate. The node says so, and uses it without a restart.
+    // With users, etcd requires a different certificate. The node reports that, and uses the new
+    // one without a restart.
     let nameless = authority.sign_without_cn("nameless");
     let addr = ([127, 0, 0, 1], ports[0].number()).into();
     let admin = Secure::new(addr, &authority.file(), Some(&nameless));
@@ -264,7 +265,7 @@ fn nodes_agree_through_an_etcd_that_wants_certificates() {
     assert_eq!(wait_for_failover(&daemon, &name)["outcome"], "done");
 }
 
-/// What Debian's ZooKeeper needs for TLS, beside what it names itself.
+/// The jars that Debian's ZooKeeper needs for TLS, in addition to those that it lists itself.
 const ZOOKEEPER_JARS: &str = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar:\
                               /usr/share/java/netty-codec.jar:/usr/share/java/netty-resolver.jar";
 

@@ -1,4 +1,5 @@
-//! A master that answers, but not as it should: told apart, shown by name, and replaced only when that helps.
+//! A master that answers with errors. Each case is recognized and reported by name, and the master
+//! is replaced only if that helps.
 
 use crate::common;
 
@@ -14,7 +15,7 @@ use common::scenario::{
 };
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
-/// Longer than `max_down_time` 1: had it counted as silence, something would have been done.
+/// Longer than `max_down_time` 1, so that the program would have acted if this counted as silence.
 const LONGER_THAN_DOWN: Duration = Duration::from_millis(1500);
 
 #[test]
@@ -46,8 +47,9 @@ fn a_wrong_password_is_shown_and_the_group_is_kept_until_it_fits() {
     });
 }
 
-/// Servers and file are changed one after the other. The program notices at the next connection, and needs no restart: an old
-/// master that comes back with the new password would stay a second one otherwise.
+/// The servers and the file are changed one after the other. The program notices that at the next
+/// connection, without a restart. Otherwise an old master that returns with the new password would
+/// stay a second master.
 #[test]
 fn a_password_that_was_changed_is_read_again() {
     on_each_kind(|kind| {
@@ -150,14 +152,15 @@ fn a_master_that_loads_for_too_long_is_replaced() {
     });
 }
 
-/// A master whose file takes more than half a minute to load, at half a millisecond for each key; it looks at its
-/// clients after each kilobyte.
+/// A master whose file takes more than half a minute to load, at half a millisecond per key. It
+/// handles its clients after each kilobyte.
 fn group_with_much_to_load(kind: ServerKind) -> (Group, String) {
     let options = Options::new()
         .set("key-load-delay", "500")
         .set("loading-process-events-interval-bytes", "1024");
     let group = Group::start_each(kind, &options, &[Options::new()]);
-    // It is not replicated, and whoever holds thousands of keys is not told to follow one that has none.
+    // Fill both servers, because this command is not replicated, and a server with thousands of
+    // keys is not told to follow an empty one.
     for server in [&group.master, &group.replicas[0]] {
         server.cmd(&["DEBUG", "POPULATE", "50000"]);
     }
@@ -200,7 +203,7 @@ fn a_master_that_executes_an_endless_script_is_busy_and_not_dead() {
         let name = group.master.addr();
         let daemon = guard(&group, &["-max_down_time=1"]);
         std::thread::scope(|scope| {
-            // It ends with an error: by our patience, or by SCRIPT KILL.
+            // The script ends with an error, by our timeout or by SCRIPT KILL.
             scope.spawn(|| group.master.try_cmd(&["EVAL", "while true do end", "0"]));
             let view = wait_for_diagnosis(&daemon, &name, "MasterBusy");
             let seen = instance(&view, &name).expect("it is known");
@@ -220,9 +223,10 @@ fn a_master_that_turns_clients_away_is_busy_and_not_dead() {
     on_each_kind(|kind| {
         let group = Group::start(kind, 1);
         let name = group.master.addr();
-        // One place is the replica's, and the program finds the other one taken, too.
+        // The replica uses one client slot, and the program finds the other one taken too.
         group.master.cmd(&["CONFIG", "SET", "maxclients", "2"]);
-        // The connection that set the limit may not be gone yet, so ours is a place only once it is answered.
+        // The connection that set the limit may still be open, so ours holds a slot only once it
+        // gets an answer.
         let taken = wait_until("the other place is taken", PATIENCE, || {
             let mut taken = std::net::TcpStream::connect(&*name).ok()?;
             taken.set_read_timeout(Some(PATIENCE)).ok()?;
@@ -239,7 +243,7 @@ fn a_master_that_turns_clients_away_is_busy_and_not_dead() {
         wait_for_diagnosis(&daemon, &name, "MasterBusy");
         assert_left_alone(&daemon, &name);
         drop(taken);
-        // One place is enough for a guard.
+        // One slot is enough for a guard.
         wait_for_diagnosis(&daemon, &name, "Healthy");
     });
 }
@@ -301,12 +305,12 @@ fn no_answer_whatsoever_ends_the_program_or_fills_its_memory() {
     holds("the program goes on", || daemon.get("/v1/health").status == 200);
 }
 
-/// What a stranger says to everyone who connects.
+/// What an unrelated service sends to every client.
 #[derive(Clone, Copy)]
 enum Talk {
-    /// This, once it is spoken to.
+    /// These bytes, once the client has sent something.
     Once(&'static [u8]),
-    /// The first, and then the second for ever.
+    /// The first bytes once, and then the second bytes forever.
     Endless(&'static [u8], &'static [u8]),
 }
 
@@ -327,7 +331,7 @@ fn answer(listener: TcpListener, talk: Talk) {
                 while said.is_ok() && !then.is_empty() {
                     said = stream.write_all(then);
                 }
-                // It is left open: silence after nonsense.
+                // The connection stays open, and is silent after the invalid data.
                 while stream.read(&mut request).is_ok_and(|n| n > 0) {}
             });
         }

@@ -1,4 +1,5 @@
-//! xcodis: its proxies are led to the new master through a real ZooKeeper, and a group that it does not know is left alone.
+//! xcodis: its proxies are pointed at the new master through a real ZooKeeper, and a group that it
+//! does not know is left alone.
 
 use crate::common;
 
@@ -18,14 +19,14 @@ use zookeeper_client::CreateMode;
 /// Ten times what it takes on a quiet machine from the promotion to the last acknowledgement.
 const FOLLOWED_MAX: Duration = Duration::from_secs(1);
 
-/// The same of the question before it, half of the times: clients wait for it.
+/// The limit for the check before the failover, which clients wait for.
 const ASKED_MAX_MS: f64 = 100.0;
 
 fn flags(flags: &[String]) -> Vec<&str> {
     flags.iter().map(String::as_str).collect()
 }
 
-/// A tree whose group 1 has these servers, the first of them the master, or nothing where ZooKeeper is not installed.
+/// A tree whose group 1 has these servers. The first one is the master.
 fn laid_out(store: &Store, group: &Group) -> Tree {
     let addrs = group.addrs();
     let kind = |index: usize| if index == 0 { "master" } else { "slave" };
@@ -51,7 +52,7 @@ fn wait_for_error(daemon: &Daemon, words: &str) -> String {
     })
 }
 
-/// Nothing waits, and everything was told.
+/// Waits until no notification is queued, and all were delivered.
 #[track_caller]
 fn wait_until_told(daemon: &Daemon) {
     wait_until("xcodis was told everything", PATIENCE, || {
@@ -71,7 +72,7 @@ fn proxies_follow_a_failover_and_the_old_master_stays_offline() {
         .map(|id| Proxy::start(&tree, id, "online", Manner::Follows))
         .collect();
     let _offline = Proxy::start(&tree, "proxy_3", "offline", Manner::Deaf);
-    // What is no proxy is no reason to lead none.
+    // An entry that is not a proxy does not prevent the update of the proxies.
     tree.create("proxy/notes", &json!("who may restart them"), CreateMode::Persistent);
     let daemon = guard(&group, &flags(&tree.flags("all")));
     let old = group.master.addr();
@@ -88,7 +89,7 @@ fn proxies_follow_a_failover_and_the_old_master_stays_offline() {
     let other = other.expect("there are two");
     assert_eq!(tree.kind(1, &other).as_deref(), Some("slave"));
 
-    // As its own programs write it.
+    // The same format as xcodis writes.
     assert_eq!(name, "action_0000000000");
     assert_eq!((&action["type"], &action["target"]["id"]), (&json!("group_changed"), &json!(1)));
     assert_eq!(action["target"]["product_name"], tree.product());
@@ -105,7 +106,7 @@ fn proxies_follow_a_failover_and_the_old_master_stays_offline() {
     assert_eq!((&shown["kind"], &shown["failed"]), (&json!("xcodis"), &json!(0)), "{shown}");
     assert_eq!(shown["last_error"], Value::Null);
 
-    // What comes back has to be added by a person, who is told how.
+    // An operator has to add a server that returns, and is told how.
     group.master.restart();
     wait_for_demotion(&daemon, &old);
     let advice = format!("run xcodis-config server add 1 {old} slave");
@@ -114,7 +115,8 @@ fn proxies_follow_a_failover_and_the_old_master_stays_offline() {
     assert_eq!(tree.actions().len(), 1, "proxies are told of masters only");
 }
 
-/// The time that is promised, from the verified promotion to the last acknowledgement, by the clocks of one machine.
+/// Measures the time from the verified promotion to the last acknowledgement, with the clocks of
+/// one machine.
 #[test]
 fn proxies_follow_soon_after_the_promotion() {
     if !Agree::Zk.is_there() {
@@ -151,7 +153,8 @@ fn proxies_follow_soon_after_the_promotion() {
     }
     took_ms.sort_by(f64::total_cmp);
     asked_ms.sort_by(f64::total_cmp);
-    // What is slow here was slow by itself: the best says whether something is waited for.
+    // A busy machine can slow down any run, so the fastest run shows whether the program waits for
+    // something.
     eprintln!("from the promotion to the last acknowledgement, in ms: {took_ms:.0?}");
     eprintln!("xcodis asked before the failover, in ms: {asked_ms:.1?}");
     assert!(asked_ms[0] < ASKED_MAX_MS, "{asked_ms:?}");
@@ -169,7 +172,7 @@ fn a_group_that_xcodis_does_not_know_is_left_alone_until_it_does() {
     let mut args = tree.flags("all");
     args.push("-failover_timeout=1".to_owned());
     let daemon = guard(&group, &flags(&args));
-    // Said by day, before it matters.
+    // The problem is reported before a failover is needed.
     wait_for_error(&daemon, &format!("a failover of {old} would be vetoed: {old} is in no group"));
     group.master.kill9();
     let words = format!("{old} is in no group of xcodis (/zk/codis/db_{}/servers)", tree.product());
@@ -184,7 +187,8 @@ fn a_group_that_xcodis_does_not_know_is_left_alone_until_it_does() {
     assert_eq!((group.replicas[0].role(), group.replicas[0].times_promoted()), ("slave".into(), 0));
     assert_eq!((tree.actions().len(), tree.children("LOCK").len()), (0, 0));
 
-    // Somebody adds it, and the next time it is asked there is nothing to say against it. The new master is added with it.
+    // An operator adds the server, and the next check raises no veto. The new master is added with
+    // it.
     tree.make("servers/group_2");
     tree.add_server(2, &old, "master");
     daemon.wait_for_master(&new, PATIENCE);
@@ -194,7 +198,8 @@ fn a_group_that_xcodis_does_not_know_is_left_alone_until_it_does() {
     wait_until_told(&daemon);
 }
 
-/// As after a failover before the integration was turned on, or by a node that keeps nothing and died in between.
+/// This happens after a failover before the integration was enabled, or if a node without a store
+/// died in the middle of one.
 #[test]
 fn another_master_in_xcodis_is_said_by_day() {
     if !Agree::Zk.is_there() {
@@ -303,7 +308,7 @@ fn a_proxy_that_does_not_follow_is_told_to_exit() {
     tree.wait_until_unlocked();
 }
 
-/// It read the tree before it changed, and was not among those that were told.
+/// The proxy read the tree before the change, and was not among the receivers of the action.
 #[test]
 fn a_proxy_that_takes_part_meanwhile_is_told_as_well() {
     if !Agree::Zk.is_there() {
@@ -325,7 +330,7 @@ fn a_proxy_that_takes_part_meanwhile_is_told_as_well() {
     tree.wait_until_unlocked();
 }
 
-/// One after the other, since all of them need the same lock.
+/// The groups are updated one at a time, because all need the same lock.
 #[test]
 fn groups_that_fail_together_are_all_followed() {
     if !Agree::Zk.is_there() {
@@ -358,7 +363,7 @@ fn groups_that_fail_together_are_all_followed() {
     tree.wait_until_unlocked();
 }
 
-/// The same for a host: nothing of it is the program's alone.
+/// The same works in a host that embeds the library.
 #[test]
 fn a_host_that_embeds_it_leads_proxies_too() {
     if !Agree::Zk.is_there() {
@@ -407,7 +412,7 @@ fn somebody_who_has_the_lock_and_lives_is_waited_for() {
     assert_eq!(wait_for_failover(&daemon, &old)["outcome"], "done", "Redis waits for nobody");
     wait_for_error(&daemon, "other.example-4711 (\"slot range-set\") has the lock of xcodis");
     assert_eq!(tree.kind(1, &old).as_deref(), Some("master"), "nothing is done without the lock");
-    // One place in the queue at a time, and none that is left over.
+    // The program holds one place in the lock's queue at a time, and leaves none behind.
     assert!(tree.children("LOCK").len() <= 2);
     tree.delete(&lock);
     tree.delete(&living);
@@ -452,7 +457,8 @@ fn a_node_that_stops_gives_its_lock_back() {
     assert_eq!(tree.children("LOCK"), Vec::<String>::new());
 }
 
-/// Whoever is asked and does not answer has no say: a group without master is worse than proxies that follow late.
+/// A hook that does not answer is ignored, because a group without a master is worse than proxies
+/// that follow late.
 #[test]
 fn failovers_go_on_while_zookeeper_is_away_and_proxies_follow_when_it_is_back() {
     if !Agree::Zk.is_there() {
@@ -466,7 +472,7 @@ fn failovers_go_on_while_zookeeper_is_away_and_proxies_follow_when_it_is_back() 
     let mut args = tree.flags("all");
     args.push(format!("-before_failover_timeout_ms={}", bound.as_millis()));
     let daemon = guard(&group, &flags(&args));
-    // It hangs: asked, and waited for within the bound.
+    // ZooKeeper hangs. It is asked, and the wait is limited.
     store.freeze(0);
     let killed_at = group.master.kill9();
     let second = wait_for_failover(&daemon, &first);
@@ -480,7 +486,7 @@ fn failovers_go_on_while_zookeeper_is_away_and_proxies_follow_when_it_is_back() 
     wait_until_told(&daemon);
     tree.wait_until_unlocked();
 
-    // It is gone, over two changes: only the last one counts when it is back.
+    // ZooKeeper is down during two changes. Only the last one counts when it is back.
     group.master.restart();
     wait_for_demotion(&daemon, &first);
     wait_until_guarded(&daemon, &first, &group.addrs());
@@ -542,11 +548,12 @@ fn a_leader_that_dies_before_the_proxies_follow_leaves_the_rest_to_the_next() {
     let (_, action) = tree.wait_for_acknowledged(1);
     assert_eq!(strings(&action["receivers"]), ["proxy_1"]);
     assert_eq!(tree.kind(1, &old).as_deref(), Some("offline"));
-    // What the dead one had left of the lock is gone as well.
+    // The lock entries of the dead owner are gone too.
     tree.wait_until_unlocked();
 }
 
-/// It waits for the lock while it loses the others, and gets it when they have led the proxies elsewhere.
+/// The leader waits for the lock while it loses contact with the other nodes, and gets it after
+/// they have pointed the proxies at another master.
 #[test]
 fn a_leader_that_wakes_up_too_late_leads_nobody_back() {
     if !Agree::Zk.is_there() {
@@ -558,7 +565,7 @@ fn a_leader_that_wakes_up_too_late_leads_nobody_back() {
     let proxy = Proxy::start(&tree, "proxy_1", "online", Manner::Follows);
     let (lock, living) = tree.locked_by(4711, true);
     let mut args = tree.flags("all");
-    // Its place in the queue outlasts its sleep.
+    // Its place in the queue survives its pause.
     args.push("-xcodis_session_timeout_ms=10000".to_owned());
     let mut cluster = together::guard(&group, &flags(&args));
     let leader = cluster.leader_of_all();

@@ -51,7 +51,8 @@ fn groups_of_every_kind_are_guarded_side_by_side() {
     }
 }
 
-/// The leader ends at a point of a switchover; the next one finishes it, or undoes it, and nobody stays read-only.
+/// The leader exits at one point of a switchover. The next leader finishes or undoes it, and no
+/// server stays read-only.
 fn ends_at(point: &'static str) {
     play(|| was_ended_at(point));
 }
@@ -128,7 +129,8 @@ fn a_leader_that_dies_while_a_copy_is_on_its_way_leaves_nothing_undone() {
     wait_until_settled(&cluster, &name, &servers, &new);
 }
 
-/// A node, a master and two slaves, each on a host of its own. `None` where there are no networks.
+/// A node, a master and two slaves, each on its own host. Returns `None` if network namespaces are
+/// not available.
 fn apart() -> Option<(Cluster, Group, Network)> {
     let network = Network::start(4)?;
     let servers: Vec<Options> =

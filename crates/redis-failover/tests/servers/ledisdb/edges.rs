@@ -1,4 +1,4 @@
-//! What LedisDB cannot do, and what is said about it.
+//! The limits of LedisDB, and how they are reported.
 
 use serde_json::Value;
 
@@ -32,12 +32,12 @@ fn a_master_on_a_port_that_nobody_can_follow_is_refused_with_a_sentence() {
         }
     }
     assert_eq!(daemon.get("/master").body, "");
-    // A master of the flags is guarded, and the diagnosis says the same.
+    // A master from the flags is guarded, and the diagnosis reports the same problem.
     let daemon = Daemon::start(&["-check_interval=100", &format!("-masters={addr}")]);
     let view = wait_for_diagnosis(&daemon, &addr, "MasterMisconfigured");
     let why = view["diagnosis"]["reason"].as_str().expect("a sentence");
     assert!(why.contains("above 32767"), "{why}");
-    // Redis listens wherever it likes.
+    // Redis has no such limit on its port.
     let redis = Server::start(ServerKind::Redis, &Options::new().high_port());
     let answer = daemon.post(&format!("/master?masters={}", redis.addr()), "");
     assert_eq!(answer.status, 200, "{}", answer.body);
@@ -96,7 +96,7 @@ fn a_password_lets_us_in_and_a_wrong_one_is_told() {
     for (env, words) in [
         (&[][..], "not authenticated"),
         (&[("REDIS_FAILOVER_REDIS_PASSWORD", "wrong")], "authentication failure"),
-        // It knows no users.
+        // LedisDB has no users.
         (&users, "invalid command param"),
     ] {
         let daemon = guard_by_file_with(&config, env);
@@ -117,7 +117,7 @@ fn the_doctor_says_what_is_true_and_what_it_cannot_know() {
     assert_eq!(codes, ["single_node", "not_asked"], "{}", answer.body);
     let not_asked = findings[1]["message"].as_str().expect("a sentence");
     assert!(not_asked.contains("LedisDB"), "{not_asked}");
-    // Nothing that it does not know was sent to it in vain: it would be in no log of ours, and every one is asked again.
+    // The group is still guarded after the doctor has run.
     wait_until_guarded(&daemon, &name, &group.addrs());
     let alone = Server::start(KIND, &Options::new().high_port());
     let daemon = Daemon::start(&["-check_interval=100", &format!("-masters={}", alone.addr())]);

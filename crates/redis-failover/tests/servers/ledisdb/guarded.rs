@@ -16,10 +16,11 @@ use crate::common::{
 };
 
 const KIND: ServerKind = ServerKind::Ledisdb;
-/// Longer than the program's own pauses in bringing an instance back: nothing is repaired twice.
+/// Longer than the program's delays while it restores an instance, so that a repeated repair would
+/// be seen.
 const QUIET: Duration = Duration::from_secs(5);
 
-/// How it got to its data: kinds of entries about an instance, oldest first.
+/// The kinds and outcomes of the history entries about an instance, oldest first.
 fn repairs(daemon: &Daemon, name: &str, addr: &str) -> Vec<(String, String)> {
     let text = |entry: &Value, key: &str| entry[key].as_str().unwrap_or_default().to_owned();
     let entries = daemon.history(name).into_iter().rev();
@@ -29,7 +30,7 @@ fn repairs(daemon: &Daemon, name: &str, addr: &str) -> Vec<(String, String)> {
     about.map(|entry| (text(&entry, "kind"), text(&entry, "outcome"))).collect()
 }
 
-/// Whether a slave has forgotten an order for a full copy is only seen when its link is lost.
+/// Checks that no slave still has an order for a full copy. That only shows when its link is lost.
 #[track_caller]
 fn knows_no_order(daemon: &Daemon, name: &str, group: &mut Group, master: &str) {
     let answer = daemon.post(&format!("/v1/groups/{name}/pause"), "");
@@ -50,10 +51,10 @@ fn knows_no_order(daemon: &Daemon, name: &str, group: &mut Group, master: &str) 
     assert_eq!(full_copies(master), copies, "somebody copied everything again");
 }
 
-/// Waits until an instance that had to copy everything is a replica like any other.
+/// Waits until an instance that needed a full copy is a normal replica again.
 #[track_caller]
 fn wait_until_back(daemon: &Daemon, name: &str, slave: &Server, master: &Server) {
-    // The view is shown when it does not come to that.
+    // This prints the view if the wait times out.
     daemon.wait_for(name, PATIENCE, |_| {
         repairs(daemon, name, &slave.addr()).contains(&("repair".to_owned(), "done".to_owned()))
     });
@@ -81,7 +82,8 @@ fn same_data(master: &Server, others: &[&Server], keys: &[&str]) {
 fn a_killed_master_is_replaced_and_comes_back_with_a_copy_that_is_forgotten() {
     let mut group = Group::start(KIND, 2);
     let name = group.master.addr();
-    // Whoever owes an answer for as long as this counts as away, and would have to copy as well.
+    // A server that does not answer within this interval counts as away, and would need a full copy
+    // too.
     let daemon = guard(&group, &["-check_interval=1000"]);
     let mut writer = Writer::start(&group);
     let killed_at = group.master.kill9();
@@ -98,7 +100,7 @@ fn a_killed_master_is_replaced_and_comes_back_with_a_copy_that_is_forgotten() {
     let other = group.replicas.iter().find(|replica| replica.addr() != gap.addr).expect("one");
     assert!(repairs(&daemon, &name, &other.addr()).is_empty(), "it kept what it had");
     writer.stop();
-    // It comes back with a write that nobody else has, and as many log entries.
+    // It returns with a write that no other server has, and the same number of log entries.
     group.master.restart();
     let new_addr = gap.addr.clone();
     wait_for_entry(&daemon, &name, ("demotion", &name, "done"));
@@ -126,7 +128,7 @@ fn a_killed_master_is_replaced_and_comes_back_with_a_copy_that_is_forgotten() {
     knows_no_order(&daemon, &name, &mut group, &new_addr);
 }
 
-/// A master gives an old copy to whoever comes back, unless it is told to make a new one.
+/// A master sends an old snapshot to a returning server, unless it is told to make a new one.
 #[test]
 fn after_five_failovers_in_a_row_everyone_holds_every_key() {
     let mut group = Group::start(KIND, 2);
@@ -230,7 +232,7 @@ fn one_that_is_ahead_of_the_chosen_one_copies_everything() {
     );
     let daemon = guard_by_file(&config);
     wait_until_guarded(&daemon, &name, &group.addrs());
-    // What is written now only the barred one gets.
+    // Only the replica that must not be promoted gets the next writes.
     group.replicas[1].stop();
     for _ in 0..50 {
         group.master.cmd(&["INCR", "n"]);
@@ -261,7 +263,7 @@ fn one_that_is_ahead_of_the_chosen_one_copies_everything() {
 fn a_promoted_slave_that_restarts_with_its_old_flags_is_the_master_again() {
     let mut group = Group::start(KIND, 1);
     let name = group.master.addr();
-    // The first failover leaves nobody else.
+    // After the first failover, the group has no other running server.
     let daemon = guard(&group, &[]);
     group.master.kill9();
     let new = group.replicas[0].addr();
@@ -275,7 +277,7 @@ fn a_promoted_slave_that_restarts_with_its_old_flags_is_the_master_again() {
     assert!(step_names(&entry).contains(&"promoted"), "{entry:#}");
     assert_eq!(group.replicas[0].role(), "master");
     group.replicas[0].cmd(&["SET", "k2", "again"]);
-    // Its old master comes back beside it, and copies.
+    // The old master also returns, and takes a full copy.
     group.master.restart();
     wait_until_back(&daemon, &name, &group.master, &group.replicas[0]);
     same_data(&group.replicas[0], &[&group.master], &["k", "k2"]);

@@ -1,5 +1,5 @@
-//! The simulator's model of LedisDB, compared with the stand-in: the same is done to both, and after each step, when it has
-//! settled, both say the same of themselves.
+//! Compares the simulator's model of LedisDB with the stand-in. Both get the same steps, and must
+//! report the same state once each step has settled.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -14,7 +14,8 @@ use failover_sim::stage::{Fate, Stage};
 
 use crate::common::{Options, PATIENCE, Server, ServerKind, now, wait_until};
 
-/// What the model needs to settle: one attempt to find a master that could not be reached, and what it leads to.
+/// The time that the model needs to settle: one attempt to reconnect to an unreachable master, and
+/// its effects.
 const SETTLES_IN: Duration = Duration::from_millis(4_500);
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -55,7 +56,7 @@ impl Both {
         assert_eq!(self.model.order(who, &Command::Part), Some(Ok(())));
     }
 
-    /// What it gives to whoever takes over a full copy is of now.
+    /// Makes a new snapshot for the next full copy.
     fn make_copy(&mut self, who: usize) {
         assert!(self.real[who].try_cmd(&["FULLSYNC", "NEW"]).is_ok());
         assert_eq!(self.model.order(who, &Command::Snapshot), Some(Ok(())));
@@ -66,7 +67,7 @@ impl Both {
         self.model.flush(who);
     }
 
-    /// Writes so often, and wants both to take it, or to refuse it.
+    /// Writes `times` times, and requires that both accept or both refuse each write.
     #[track_caller]
     fn write(&mut self, who: usize, times: usize) {
         for _ in 0..times {
@@ -87,7 +88,7 @@ impl Both {
         self.model.start(who, Disk::Log, Duration::ZERO);
     }
 
-    /// Waits until the servers say what the models do.
+    /// Waits until the servers report the same state as the models.
     #[track_caller]
     fn agree(&mut self, after: &str) {
         self.model.pass(SETTLES_IN);
@@ -194,7 +195,7 @@ fn a_replica_goes_on_from_its_own_place_and_a_copy_is_repeated_until_it_is_parte
 }
 
 #[test]
-fn whoever_connects_to_a_master_that_hangs_is_told_something_in_vain_until_it_wakes() {
+fn a_slave_that_connects_to_a_hung_master_executes_no_order_until_it_wakes() {
     let mut both = Both::start(2);
     both.real[0].stop();
     both.model.hang(0);
@@ -212,7 +213,8 @@ fn whoever_connects_to_a_master_that_hangs_is_told_something_in_vain_until_it_wa
     both.real[0].cont();
     both.model.wake(0);
     both.agree("its promotion came late");
-    // Not before: whether a server takes over what is there already, in the instant before it is promoted, is left to chance.
+    // Write only now, because it is random whether a server replicates existing writes just before
+    // it is promoted.
     both.write(0, 2);
     both.agree("it follows nobody");
 }

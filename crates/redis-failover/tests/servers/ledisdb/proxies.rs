@@ -1,4 +1,4 @@
-//! LedisDB behind the proxies of xcodis, which were made for it, and those of codis, which cannot lead to it.
+//! LedisDB behind the proxies of xcodis, which support it, and those of codis, which do not.
 
 use serde_json::Value;
 
@@ -37,7 +37,7 @@ fn proxies_of_xcodis_follow() {
     tree.wait_until_unlocked();
 }
 
-/// Its dashboard would send what LedisDB does not understand.
+/// The codis dashboard would send commands that LedisDB does not support.
 #[test]
 fn codis_is_refused_in_words() {
     let mut group = Group::start(KIND, 1);

@@ -1,4 +1,4 @@
-//! The stand-in itself, against what was recorded of the stock server.
+//! Compares the stand-in with recordings of the stock server.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ use crate::common::{Group, Options, PATIENCE, Server, ServerKind, now, wait_unti
 
 const KIND: ServerKind = ServerKind::Ledisdb;
 
-/// A client that sees bytes.
+/// A client that reads raw bytes.
 struct Client(TcpStream);
 
 impl Client {
@@ -28,14 +28,14 @@ impl Client {
         self.0.write_all(request.as_bytes()).expect("it takes commands");
     }
 
-    /// Sends a command of words without spaces, and wants exactly these bytes back.
+    /// Sends a command whose words contain no spaces, and expects exactly these bytes.
     #[track_caller]
     fn expect(&mut self, line: &str, reply: &str) {
         self.send(line);
         let mut bytes = vec![0; reply.len()];
         self.0.read_exact(&mut bytes).expect("it answers");
         assert_eq!(String::from_utf8_lossy(&bytes), reply, "{line}");
-        // Nothing comes behind it.
+        // No further bytes follow the reply.
         self.send("PING");
         let mut pong = [0; 7];
         self.0.read_exact(&mut pong).expect("it answers");
@@ -175,7 +175,7 @@ fn a_group_says_what_was_recorded() {
     client.expect("SLAVEOF NO ONE", "+OK\r\n");
     client.expect("ROLE", "*3\r\n$6\r\nmaster\r\n:1\r\n*0\r\n");
     client.expect("SET k v", "+OK\r\n");
-    // Roles are those of the flags again, and data stay.
+    // The roles come from the flags again, and the data is kept.
     group.replicas[0].kill9();
     group.replicas[0].restart();
     assert_eq!(group.replicas[0].role(), "slave");
@@ -203,7 +203,8 @@ fn a_password_is_wanted_before_anything_else() {
     client.expect("ROLE", "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
 }
 
-/// Tells slaves what they do already until their master has forgotten them, which is the case four times out of five.
+/// Repeats the slaves' current `SLAVEOF` until their master no longer lists them, which happens
+/// four times out of five.
 pub(crate) fn make_forgotten(master: &Server, slaves: &[&Server]) {
     let listed = || master.info("replication").get("slaves").cloned().unwrap_or_default();
     wait_until("the master has forgotten its slaves", PATIENCE, || {
@@ -233,7 +234,8 @@ fn slaves_vanish_when_they_are_told_twice_and_come_back_after_a_pause() {
         (slave.cmd(&["GET", "k"]) == "v").then_some(())
     });
     slave.cmd(&["SLAVEOF", "NO", "ONE", "READONLY"]);
-    // The master strikes off whoever registered on a connection when it notices that this one has ended.
+    // When the master notices that a connection has ended, it removes the slave that registered on
+    // it.
     wait_until("the master is alone with us", PATIENCE, || {
         (group.master.info("server")["resp_client_num"] == "1").then_some(())
     });
@@ -254,7 +256,7 @@ fn nobody_looks_whether_two_have_the_same_beginning() {
     new.promote_by_hand();
     new.cmd(&["SET", "d", "new"]);
     group.master.restart();
-    // As many writes, and others: it goes on from there.
+    // The server has the same number of writes, but different ones, and continues from that offset.
     group.master.cmd(&["SET", "d", "old"]);
     group.master.replica_of(new);
     new.cmd(&["SET", "later", "1"]);
@@ -262,7 +264,7 @@ fn nobody_looks_whether_two_have_the_same_beginning() {
         (group.master.cmd(&["GET", "later"]) == "1").then_some(())
     });
     assert_eq!(group.master.cmd(&["GET", "d"]), "old", "silently diverged");
-    // One that is ahead never follows, and says so only in passing.
+    // A server that is ahead never syncs, and its state shows that only briefly.
     let ahead = Server::start(KIND, &Options::new());
     for _ in 0..20 {
         ahead.cmd(&["INCR", "n"]);
@@ -275,7 +277,7 @@ fn nobody_looks_whether_two_have_the_same_beginning() {
     });
     new.cmd(&["SET", "later", "2"]);
     assert_eq!(ahead.cmd(&["GET", "later"]), "(nil)");
-    // A full copy is the cure, and is taken again whenever the link is lost.
+    // A full copy fixes that, and is repeated whenever the link is lost.
     ahead.cmd(&["SLAVEOF", &new.ip(), &new.port().to_string(), "RESTART"]);
     wait_until("it has everything", PATIENCE, || {
         (ahead.cmd(&["GET", "later"]) == "2" && ahead.cmd(&["GET", "n"]) == "(nil)").then_some(())
@@ -315,7 +317,7 @@ fn a_promotion_that_waits_for_a_hung_master_happens_when_that_wakes() {
     let mut group = Group::start(KIND, 1);
     group.replicas[0].kill9();
     group.master.stop();
-    // It connects to a master that accepts and says nothing.
+    // It connects to a master that accepts the connection and does not answer.
     let restarted = std::thread::scope(|scope| {
         let replica = &mut group.replicas[0];
         scope.spawn(|| replica.restart()).join()
@@ -340,7 +342,8 @@ fn a_full_copy_takes_its_time_and_shows_nothing_meanwhile() {
     let group = Group::start_each(KIND, &Options::new(), &[options]);
     let slave = &group.replicas[0];
     slave.cmd(&["SLAVEOF", &group.master.ip(), &group.master.port().to_string(), "RESTART"]);
-    // It calls that `sync` already while the copy is on its way, and keeps what it has until then.
+    // The slave reports `sync` while the copy is still in transit, and keeps its data until the
+    // copy arrives.
     wait_until("it reads the copy", PATIENCE, || (slave.offset() == 0).then_some(()));
     assert_eq!(role(slave)[3], "sync");
     let info = slave.info("replication");
@@ -356,7 +359,7 @@ fn a_full_copy_takes_its_time_and_shows_nothing_meanwhile() {
     assert_eq!(slave.cmd(&["GET", "rig:ready"]), "1");
 }
 
-/// Up to which write what a master gives to whoever wants a full copy goes.
+/// The id of the last write in the snapshot that a master sends for a full copy.
 fn copied_up_to(master: &Server, command: &str) -> u64 {
     let mut client = Client::of(master);
     client.send(command);
@@ -381,7 +384,7 @@ fn a_copy_is_an_old_one_unless_a_new_one_is_wanted() {
     assert_eq!(copied_up_to(master, "FULLSYNC"), 1);
     let replica = &group.replicas[0];
     wait_until("its slave has it", PATIENCE, || (replica.cmd(&["GET", "k"]) == "v").then_some(()));
-    // What it keeps outlasts its process, and also its own data.
+    // The snapshot survives a restart, and even the loss of the server's own data.
     let (ip, port) = (group.replicas[0].ip(), group.replicas[0].port().to_string());
     group.master.kill9();
     group.master.restart();
@@ -433,7 +436,7 @@ fn an_order_ends_the_process_of_a_slave_that_reads_a_copy() {
         let slave = &group.replicas[0];
         slave.cmd(&["SLAVEOF", &group.master.ip(), &group.master.port().to_string(), "RESTART"]);
         wait_for_state(slave, "sync");
-        // It keeps what it has until all of the copy has come.
+        // It keeps its data until the whole copy has arrived.
         wait_until("it has begun", PATIENCE, || {
             (slave.offset() == i64::from(is_sent)).then_some(())
         });
@@ -446,7 +449,7 @@ fn an_order_ends_the_process_of_a_slave_that_reads_a_copy() {
 }
 
 #[test]
-fn whoever_flushes_a_master_begins_its_log_anew() {
+fn flushing_a_master_restarts_its_log() {
     let group = Group::start(KIND, 1);
     let process = || group.master.info("server")["process_id"].clone();
     let before = process();
@@ -464,7 +467,7 @@ fn high_ports_are_shown_by_info_alone() {
     let of = format!("{} {}", master.ip(), master.port());
     let slave = Server::start(KIND, &Options::new().high_port().set("replicaof", &of));
     assert!(slave.port() > 32_767);
-    // It calls itself connected before it has registered.
+    // The slave reports itself as connected before it has registered.
     wait_until("the master lists it", PATIENCE, || {
         (master.info("replication").get("slaves") == Some(&slave.addr())).then_some(())
     });

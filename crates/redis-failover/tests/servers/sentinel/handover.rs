@@ -1,4 +1,5 @@
-//! From Sentinels to nodes and back: with the file of a Sentinel, and with `import` and `takeover`.
+//! Moving from Sentinels to nodes and back: with a Sentinel's file, and with `import` and
+//! `takeover`.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -15,7 +16,7 @@ use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
 /// Longer than a Sentinel needs to replace a master.
 const ACTS_WITHIN: Duration = Duration::from_secs(5);
 
-/// A Sentinel wrote its own file, and a node goes on from it at the same port.
+/// A Sentinel wrote its own file, and a node continues from that file on the same port.
 #[test]
 fn a_node_starts_from_the_file_of_a_sentinel_and_its_clients_follow() {
     for kind in ServerKind::all() {
@@ -43,23 +44,24 @@ fn a_node_starts_from_the_file_of_a_sentinel_and_its_clients_follow() {
     }
 }
 
-/// redis-py, which tells when it writes.
+/// A redis-py client that reports its writes.
 fn client(addr: &str) -> impl Iterator<Item = String> + use<> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/servers/sentinel/client.py");
-    // Debian's own, which has the package: another one may come first in the path.
+    // Use Debian's Python, which has the package. Another one may come first in the path.
     let mut command = child::command("/usr/bin/python3");
     command.arg(script).args(["cache", addr]).stdout(Stdio::piped());
     let mut client = Owned::start(command).expect("python3 can be started");
     let stdout = client.child().stdout.take().expect("it is piped");
     let mut lines = BufReader::new(stdout).lines();
     std::iter::from_fn(move || {
-        // It lives as long as somebody reads.
+        // The client lives as long as its output is read.
         let _client = &client;
         lines.next()?.ok()
     })
 }
 
-/// Each node takes the file and the port of a Sentinel. Two of three act, whoever they are.
+/// Each node takes over the file and the port of a Sentinel. The kind that has two of the three
+/// acts.
 #[test]
 fn sentinels_are_replaced_one_by_one_and_never_do_both_act() {
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -97,7 +99,7 @@ fn sentinels_are_replaced_one_by_one_and_never_do_both_act() {
     assert_eq!(promoted, 2, "one for each master that died");
 }
 
-/// Waits until a paused group could be acted on.
+/// Waits until a paused group is ready for a failover.
 fn wait_until_in_step(daemon: &Daemon, group: &Group) {
     daemon.wait_for("cache", PATIENCE, |view| {
         let is_ready = |addr: &String| {
@@ -128,7 +130,7 @@ fn assert_ends(ended: &Ended, code: i32, words: &str) {
     assert!(ended.code() == code && said.contains(words), "{}: {said}", ended.code());
 }
 
-/// Whoever guards replaces each master that dies, alone, and nothing that was written is lost.
+/// Only the current monitor replaces each master that dies, and no write is lost.
 #[test]
 fn a_group_is_taken_over_from_sentinels_and_given_back() {
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -149,7 +151,7 @@ fn a_group_is_taken_over_from_sentinels_and_given_back() {
     bring_back(&mut group, &first, &second);
     wait_until_in_step(cluster.node(0), &group);
 
-    // One that cannot be asked may still act.
+    // A Sentinel that cannot be reached may still act.
     sentinels[2].stop();
     assert_ends(&run(&sentinels[0], &cluster, &["takeover", "cache"]), 3, "may still act");
     assert_eq!(sentinels[0].field("quorum").as_deref(), Some("2"));
@@ -173,7 +175,8 @@ fn a_group_is_taken_over_from_sentinels_and_given_back() {
     group.server_mut(&second).restart();
     cluster.wait_until_guarded("cache", &group.addrs());
 
-    // And back, from an ordinary pause, during which the node would not follow the Sentinels.
+    // Hand the group back, starting from an ordinary pause, during which the node would not follow
+    // the Sentinels.
     wait_until("the group is paused", PATIENCE, || {
         (cluster.node(0).post("/v1/groups/cache/pause", "{}").status == 200).then_some(())
     });
@@ -244,7 +247,7 @@ fn a_sentinel_is_told_after_a_pause_and_with_a_new_password() {
     wait_until("the group is paused", PATIENCE, || {
         (node.post("/v1/groups/cache/pause", "{}").status == 200).then_some(())
     });
-    // Longer than the node waits before it tells Sentinels.
+    // Longer than the node waits before it notifies Sentinels.
     std::thread::sleep(Duration::from_millis(1500));
     assert_eq!(node.post("/v1/groups/cache/resume", "{}").status, 200);
     wait_until("the Sentinel is told", PATIENCE, || {
@@ -272,7 +275,7 @@ fn users_of_the_file_do_not_lift_the_need_for_a_token() {
     }
 }
 
-/// The master dies while the guardian changes.
+/// The master dies during the takeover.
 #[test]
 fn a_master_that_dies_during_a_takeover_is_replaced_once() {
     let mut group = Group::start(ServerKind::Redis, 2);

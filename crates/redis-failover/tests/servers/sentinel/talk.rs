@@ -1,4 +1,4 @@
-//! A connection to a Sentinel, as somebody has it who types: a line in, and what comes back as it is.
+//! A raw connection to a Sentinel: it sends a line, and returns the reply unchanged.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -15,7 +15,7 @@ pub(super) enum Said {
     Number(String),
     Text(String),
     Nothing,
-    /// A list, set, map or push, by its character.
+    /// A list, set, map or push, with its type character.
     List(char, Vec<Self>),
 }
 
@@ -41,9 +41,9 @@ impl Talk {
         self.next()
     }
 
-    /// Everything that comes back, with what may differ from one Sentinel to the next made equal.
+    /// All replies to a request, with the parts that may differ between Sentinels normalized.
     pub(super) fn ask_all(&mut self, request: &str) -> Vec<String> {
-        // It comes back after everything else, in whatever state the connection is.
+        // This marker is returned after all other replies, in any state of the connection.
         const END: &str = "end-of-the-answers";
         self.send(request);
         self.send(&format!("PING {END}"));
@@ -56,14 +56,14 @@ impl Talk {
         self.stream.get_mut().write_all(format!("{request}\r\n").as_bytes()).expect("it listens");
     }
 
-    /// Sends as much of it as fits while nobody reads the answers.
+    /// Sends as many requests as fit, without reading the replies.
     pub(super) fn pour(&mut self, requests: &str) {
         let stream = self.stream.get_mut();
         stream.set_write_timeout(Some(Duration::from_millis(10))).expect("it is no zero");
         let _ = stream.write(requests.as_bytes());
     }
 
-    /// What comes next, whether it was asked for or not.
+    /// The next reply or pushed message.
     pub(super) fn next(&mut self) -> Said {
         let mut line = String::new();
         self.stream.read_line(&mut line).expect("an answer comes");
@@ -101,7 +101,7 @@ impl Said {
         text.clone()
     }
 
-    /// As text, without what is another number, id or version for each Sentinel.
+    /// The reply as text, without the numbers, ids and versions that differ between Sentinels.
     pub(super) fn alike(&self) -> String {
         match self {
             Self::Line(line) => format!("{line:?}"),

@@ -15,9 +15,10 @@ use crate::common::ports::Port;
 use crate::common::server::Server;
 use crate::common::{Group, PATIENCE, ServerKind, temporary_dir, wait_until};
 
-/// A Sentinel connects to a new master again after up to 1 s, and must not take that for its death.
+/// A Sentinel takes up to 1 s to reconnect to a new master, and must not consider it dead
+/// meanwhile.
 pub(super) const DOWN_AFTER_MS: u64 = 3000;
-/// What a client waits for an answer.
+/// The client's timeout for a reply.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The list of all numbers.
 const KEY: &str = "numbers";
@@ -118,7 +119,7 @@ pub(super) struct Numbers {
 }
 
 impl Numbers {
-    /// `addrs`: of Sentinels or nodes, the first that answers is believed.
+    /// `addrs` are Sentinels or nodes. The client uses the first answer.
     pub(super) fn start(addrs: &[String]) -> Self {
         let (ends, written, count) =
             (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<u64>>>::default(), Arc::default());
@@ -148,7 +149,7 @@ impl Numbers {
     /// Waits until it writes again.
     #[track_caller]
     pub(super) fn wait_for_more(&self) {
-        // One may be on its way to the master of a moment ago.
+        // One write may still be in flight to the previous master.
         let enough = self.count.load(Ordering::Relaxed) + 3;
         wait_until("the client writes", PATIENCE, || {
             (self.count.load(Ordering::Relaxed) >= enough).then_some(())
