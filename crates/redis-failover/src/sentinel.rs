@@ -5,8 +5,8 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `session`, `request`, `reply` | one connection; what it reads; what it writes |
-//! | `commands` | the table of all commands |
+//! | `serve`, `session`, `request`, `reply` | the loop of one connection; its state; what it reads; what it writes |
+//! | `command_table`, `commands` | the table of all commands; calls the function for each |
 //! | `groups`, `change`, `settings`, `node` | `SENTINEL` commands that read groups, that change them, `SENTINEL SET`, and commands that concern only this node |
 //! | `connection`, `info`, `acl`, `describe` | all other commands |
 //! | `maps`, `lists` | instances with the fields of Sentinel; the kept answer to `SENTINEL MASTERS` |
@@ -18,6 +18,7 @@
 mod acl;
 mod change;
 mod clients;
+mod command_table;
 mod commands;
 mod connection;
 mod describe;
@@ -31,6 +32,7 @@ mod node;
 mod removals;
 mod reply;
 pub(crate) mod request;
+mod serve;
 mod session;
 mod settings;
 #[cfg(test)]
@@ -319,7 +321,7 @@ async fn accept(place: ListenPlace, context: &Arc<SentinelState>, connections_ma
                         let counted = Arc::clone(&context.published.connections().sentinel);
                         connections.spawn(async move {
                             let _counted = counted;
-                            session::hold(arrival, context).await;
+                            serve::client(arrival, context).await;
                         })
                     }
                     false => connections.spawn(arrival.refuse()),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::commands::{COMMANDS, CommandSpec};
+use super::command_table::{COMMANDS, CommandSpec};
 use super::reply::ClientReply;
 use super::request::text;
 

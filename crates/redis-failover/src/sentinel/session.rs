@@ -1,38 +1,23 @@
-//! One connection: reads requests, and writes replies and events.
-//!
-//! One task does all of it, and reads no further request until the client has taken the reply. A slow client therefore delays
-//! only itself, and needs no more memory than one request and one reply.
+//! The state of one connection: its login, its protocol version and its subscriptions.
 
 use std::collections::BTreeSet;
-use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::broadcast;
-use tokio_io_timeout::TimeoutStream;
 
+use super::SentinelState;
 use super::clients::{Registration, SentinelClient};
 use super::events::ChannelEvent;
 use super::login::DEFAULT_USER;
 use super::reply::{ClientReply, Proto};
-use super::{SentinelState, commands, request};
 use crate::auth::{Caller, Peer};
 use crate::glob;
-use crate::listen::{Arrival, Stream, WITHOUT_TLS};
 
-/// Maximum time in which a client reads nothing of what it is sent.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Replies to pipelined requests are written together, up to this size.
-const GATHERED_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of channels and patterns of a connection.
 const SUBSCRIPTIONS_MAX: usize = 1024;
 /// Maximum length of a channel or pattern in bytes. The longest channel of Sentinel has 40.
 const CHANNEL_BYTES_MAX: usize = 256;
-/// After this many pipelined requests other connections get the thread.
-const REQUESTS_AT_ONCE_MAX: u32 = 8;
 
 /// One connection.
 pub(super) struct Session {
@@ -47,112 +32,41 @@ pub(super) struct Session {
     patterns: BTreeSet<Bytes>,
     /// `None` without a subscription.
     events: Option<broadcast::Receiver<Arc<ChannelEvent>>>,
-    out: BytesMut,
+    /// Replies and events that were not written yet.
+    pub(super) out: BytesMut,
 }
-
-/// Serves a client until it disconnects, breaks the protocol, is too slow, or is killed by `CLIENT KILL`.
-pub(super) async fn hold(arrival: Arrival, context: Arc<SentinelState>) {
-    let socket = &arrival.socket;
-    let (Ok(addr), Ok(local_addr)) = (socket.peer_addr(), socket.local_addr()) else { return };
-    let Ok(stream) = arrival.begin(WITHOUT_TLS).await else { return };
-    let peer = Peer::of(&stream);
-    let place = context.clients.enter(addr, local_addr, context.now());
-    let client = Arc::clone(&place.client);
-    let session = Session {
-        caller: Caller {
-            name: DEFAULT_USER.into(),
-            rights: context.client_logins.of_stranger(peer),
-        },
-        peer,
-        context,
-        proto: Proto::default(),
-        ends: false,
-        place,
-        channels: BTreeSet::new(),
-        patterns: BTreeSet::new(),
-        events: None,
-        out: BytesMut::new(),
-    };
-    let mut stream = TimeoutStream::new(stream);
-    stream.set_write_timeout(Some(WRITE_TIMEOUT));
-    let mut stream = Box::pin(stream);
-    tokio::select! {
-        _ = session.run(stream.as_mut()) => {}
-        () = client.killed.notified() => {}
-    }
-    // With TLS, this sends `close_notify` to the client.
-    let _ = stream.shutdown().await;
-}
-
-type Timed<'a> = Pin<&'a mut TimeoutStream<Stream>>;
 
 impl Session {
-    async fn run(mut self, mut stream: Timed<'_>) -> io::Result<()> {
-        let mut input = BytesMut::new();
-        let mut at_once = 0;
-        loop {
-            match request::take(&mut input) {
-                Ok(Some(words)) => {
-                    self.answer(&words, &mut stream).await?;
-                    if self.ends {
-                        return self.flush(&mut stream).await;
-                    }
-                    at_once += 1;
-                    if at_once == REQUESTS_AT_ONCE_MAX {
-                        at_once = 0;
-                        tokio::task::yield_now().await;
-                    }
-                    continue;
-                }
-                Ok(None) => {}
-                Err(broken) => {
-                    self.push(&ClientReply::error(broken.to_string()));
-                    return self.flush(&mut stream).await;
-                }
-            }
-            self.flush(&mut stream).await?;
-            tokio::select! {
-                read = stream.read_buf(&mut input) => {
-                    if read? == 0 {
-                        return Ok(());
-                    }
-                }
-                event = next(&mut self.events) => match event {
-                    Some(event) => self.tell(&event),
-                    // Events were lost. The client has to connect again, and then reads the current master.
-                    None => return Ok(()),
-                },
-            }
+    /// A connection that has not logged in.
+    pub(super) fn new(context: Arc<SentinelState>, peer: Peer, place: Registration) -> Self {
+        Self {
+            caller: Caller {
+                name: DEFAULT_USER.into(),
+                rights: context.client_logins.of_stranger(peer),
+            },
+            peer,
+            context,
+            proto: Proto::default(),
+            ends: false,
+            place,
+            channels: BTreeSet::new(),
+            patterns: BTreeSet::new(),
+            events: None,
+            out: BytesMut::new(),
         }
     }
 
-    async fn answer(&mut self, words: &[Bytes], stream: &mut Timed<'_>) -> io::Result<()> {
-        let reply = commands::answer(self, words).await;
-        if let ClientReply::Written(bytes) = reply {
-            // Connections share long answers, so they are not copied.
-            self.flush(stream).await?;
-            stream.write_all(&bytes).await?;
-            return stream.flush().await;
-        }
-        self.push(&reply);
-        match self.out.len() > GATHERED_BYTES_MAX {
-            true => self.flush(stream).await,
-            false => Ok(()),
-        }
-    }
-
-    fn push(&mut self, reply: &ClientReply) {
+    /// Appends a reply to the output.
+    pub(super) fn push(&mut self, reply: &ClientReply) {
         reply.write(self.proto, &mut self.out);
     }
 
-    async fn flush(&mut self, stream: &mut Timed<'_>) -> io::Result<()> {
-        if !self.out.is_empty() {
-            stream.write_all(&self.out).await?;
-            // Otherwise TLS may keep part of the data in its buffer.
-            stream.flush().await?;
-            self.out.clear();
+    /// The next event; `None` if some were lost. Waits for ever without a subscription.
+    pub(super) async fn next_event(&mut self) -> Option<Arc<ChannelEvent>> {
+        match &mut self.events {
+            None => std::future::pending().await,
+            Some(events) => events.recv().await.ok(),
         }
-        Ok(())
     }
 
     /// The entry of this connection in the list.
@@ -175,7 +89,8 @@ impl Session {
         self.channels.len() + self.patterns.len()
     }
 
-    fn tell(&mut self, event: &ChannelEvent) {
+    /// Appends an event to the output, once for each subscription that matches.
+    pub(super) fn push_event(&mut self, event: &ChannelEvent) {
         let (channel, text) = (event.channel.as_bytes(), ClientReply::text(&*event.text));
         let name = ClientReply::text(event.channel);
         if self.channels.contains(channel) {
@@ -254,15 +169,5 @@ impl Session {
     fn note(&self) {
         let mut said = self.client().said();
         (said.channels, said.patterns) = (self.channels.len(), self.patterns.len());
-    }
-}
-
-/// The next event; `None` if some were lost. Waits for ever without a subscription.
-async fn next(
-    events: &mut Option<broadcast::Receiver<Arc<ChannelEvent>>>,
-) -> Option<Arc<ChannelEvent>> {
-    match events {
-        None => std::future::pending().await,
-        Some(events) => events.recv().await.ok(),
     }
 }
