@@ -1,17 +1,21 @@
 //! Messages between members, and from nodes that want to become members.
 
 use failover_core::addr::Addr;
+use openraft::error::InstallSnapshotError;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
+    VoteResponse,
+};
 use serde::{Deserialize, Serialize};
 
-use super::network::{self, RaftReply};
 use super::store::StoredCluster;
-use super::types::MemberId;
+use super::types::{MemberId, SnapshotMeta, Types, Vote, VoteRequest};
 
 /// A message to another node.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum MemberCall {
     /// A message of openraft.
-    Raft(network::RaftCall),
+    Raft(RaftCall),
     /// Asks for the state of the node.
     Hello,
     /// From the leader: join this cluster.
@@ -55,4 +59,104 @@ pub(crate) struct About {
     pub(crate) cluster: StoredCluster,
     /// The members that it knows. A founder may not know any yet.
     pub(crate) members: Vec<(MemberId, Addr)>,
+}
+
+/// A message of Raft.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RaftCall {
+    pub(super) from: MemberId,
+    pub(super) to: MemberId,
+    pub(super) cluster: u64,
+    /// Whether a majority has acknowledged the sender as the leader a moment ago. A leader that is cut off with a
+    /// minority keeps sending to it.
+    pub(super) leads: bool,
+    pub(super) rpc: Rpc,
+}
+
+#[cfg(test)]
+impl RaftCall {
+    /// A message from a candidate.
+    pub(super) fn candidate(
+        from: MemberId,
+        to: MemberId,
+        cluster: u64,
+        request: VoteRequest,
+    ) -> Self {
+        Self { from, to, cluster, leads: false, rpc: Rpc::Vote(request) }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum Rpc {
+    Append(AppendEntriesRequest<Types>),
+    Vote(VoteRequest),
+    Snapshot(Chunk),
+}
+
+/// The reply to a Raft message.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum RaftReply {
+    Append {
+        reply: AppendEntriesResponse<MemberId>,
+        /// How long the member will not vote for another node, if it follows the sender.
+        keeps_ms: u64,
+    },
+    Vote(VoteResponse<MemberId>),
+    Snapshot(Result<InstallSnapshotResponse<MemberId>, InstallSnapshotError>),
+    /// The message was for another recipient, or the recipient cannot answer; contains the reason.
+    Refused(String),
+}
+
+/// A part of a snapshot: openraft's own, but with its bytes as digits and not as a list of numbers.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Chunk {
+    vote: Vote,
+    meta: SnapshotMeta,
+    offset: u64,
+    data: String,
+    done: bool,
+}
+
+impl From<InstallSnapshotRequest<Types>> for Chunk {
+    fn from(request: InstallSnapshotRequest<Types>) -> Self {
+        let InstallSnapshotRequest { vote, meta, offset, data, done } = request;
+        Self { vote, meta, offset, data: to_digits(&data), done }
+    }
+}
+
+impl TryFrom<Chunk> for InstallSnapshotRequest<Types> {
+    type Error = String;
+
+    fn try_from(chunk: Chunk) -> Result<Self, String> {
+        let Chunk { vote, meta, offset, data, done } = chunk;
+        let data = from_digits(&data).ok_or("a part of a snapshot is not written in digits")?;
+        Ok(Self { vote, meta, offset, data, done })
+    }
+}
+
+const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
+fn to_digits(bytes: &[u8]) -> String {
+    let digit = |nibble: u8| char::from(DIGITS[usize::from(nibble & 15)]);
+    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]).collect()
+}
+
+fn from_digits(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
+    let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
+    pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn digits_are_bytes_again() {
+        let bytes: Vec<u8> = (0..=255).collect();
+        assert_eq!(from_digits(&to_digits(&bytes)), Some(bytes));
+        for wrong in ["0", "0g", "é"] {
+            assert_eq!(from_digits(wrong), None, "{wrong}");
+        }
+    }
 }

@@ -15,8 +15,8 @@ use openraft::raft::{
 };
 use tokio::task::JoinHandle;
 
-use super::{Network, RaftCall, RaftReply, Rpc, accepted};
-use crate::broker::raft::message::{self, MemberAnswer};
+use super::{Network, accepted};
+use crate::broker::raft::message::{MemberAnswer, MemberCall, RaftCall, RaftReply, Rpc};
 use crate::broker::raft::types::{LogId, MemberId, RaftMember, Types, Vote, VoteRequest};
 use crate::peers::Lane;
 
@@ -96,7 +96,7 @@ impl MemberLink {
             Rpc::Vote(_) | Rpc::Snapshot(_) => false,
         };
         let (from, to, cluster) = (*own, self.to, *cluster);
-        let ask = message::MemberCall::Raft(RaftCall { from, to, cluster, leads, rpc });
+        let ask = MemberCall::Raft(RaftCall { from, to, cluster, leads, rpc });
         let body = serde_json::to_vec(&ask).map_err(|error| refused(error.to_string()))?;
         let answer = peers
             .call(&self.addr, Lane::Raft, body, limit)

@@ -1,6 +1,6 @@
 //! Candidates that ask for votes while there is a leader.
 
-use super::super::network;
+use super::super::message;
 use super::super::types::{Vote, VoteRequest};
 use super::*;
 
@@ -13,8 +13,8 @@ async fn ask_for_vote(of: &Node, candidate: MemberId) -> bool {
     let term = of.broker.term().expect("has a term") + 1;
     let last_log_id = *running.applied.last().borrow();
     let request = VoteRequest { vote: Vote::new(term, candidate), last_log_id };
-    let ask = network::RaftCall::candidate(candidate, of.id(), running.network.cluster, request);
-    let network::RaftReply::Vote(reply) = running.network.answer(&running.raft, ask).await else {
+    let ask = message::RaftCall::candidate(candidate, of.id(), running.network.cluster, request);
+    let message::RaftReply::Vote(reply) = running.network.answer(&running.raft, ask).await else {
         panic!("another answer")
     };
     reply.vote_granted
