@@ -34,7 +34,7 @@ pub(super) fn read(
         let title = format!("forget {instance} of {group}");
         let plan = Preview { title, steps: vec![step], warnings: Vec::new() };
         let answer = operator.change(&change, &plan, output).await?;
-        output.answer(&answer, || clean(&format!("{group} has no replica {instance} any more.")));
+        answer.print(output, || clean(&format!("{group} has no replica {instance} any more.")));
         Ok(Exit::Done)
     })))
 }

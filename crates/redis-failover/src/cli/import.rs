@@ -111,7 +111,7 @@ impl Import {
             }
         }
         if self.output.json {
-            self.output.say_json(&self.nodes.get("/v1/groups").await?);
+            self.nodes.get("/v1/groups").await?.print_json(&self.output);
         }
         Ok(exit)
     }

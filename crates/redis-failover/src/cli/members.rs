@@ -58,7 +58,7 @@ pub(super) fn read(
             None => nodes.get("/v1/cluster").await?,
         };
         let ShownCluster { members } = answer.read()?;
-        output.answer(&answer, || table(&members).lines(output).join("\n"));
+        answer.print(output, || table(&members).lines(output).join("\n"));
         Ok(Exit::Done)
     })))
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
+use super::output::Output;
 use super::{Exit, Failure};
 use crate::http_addr::HttpAddr;
 
@@ -24,6 +25,20 @@ impl NodeAnswer {
     /// The answer as text.
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// Prints the answer as it is.
+    pub(super) fn print_json(&self, output: &Output) {
+        output.say(&self.text());
+    }
+
+    /// Prints the answer, as readable text or as raw JSON.
+    pub(super) fn print(&self, output: &Output, in_words: impl FnOnce() -> String) {
+        if output.json {
+            self.print_json(output);
+        } else {
+            output.say(&in_words());
+        }
     }
 
     /// The content of the answer.

@@ -12,7 +12,6 @@ use clap::{Arg, ArgMatches};
 use failover_core::time::Time;
 
 use super::Environment;
-use super::node_answer::NodeAnswer;
 
 const FORMAT: &str = "format";
 /// Clears the terminal and moves the cursor to the first line.
@@ -85,20 +84,6 @@ impl Output {
     pub(super) fn say_instead(&self, text: &str) -> bool {
         let clear = if self.width.is_some() && !self.json { CLEAR } else { "" };
         self.say(&format!("{clear}{text}\n"))
-    }
-
-    /// Prints the answer of a node as it is.
-    pub(super) fn say_json(&self, answer: &NodeAnswer) {
-        self.say(&answer.text());
-    }
-
-    /// Prints the answer of a node, as readable text or as raw JSON.
-    pub(super) fn answer(&self, answer: &NodeAnswer, in_words: impl FnOnce() -> String) {
-        if self.json {
-            self.say_json(answer);
-        } else {
-            self.say(&in_words());
-        }
     }
 
     /// The text in the colour of its tone, where there are colours.

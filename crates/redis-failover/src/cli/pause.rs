@@ -66,6 +66,6 @@ async fn pause(
     let change = ChangeRequest { method: Method::POST, path, body: Some(body.into()) };
     let plan = Preview { title: format!("pause {which}"), steps, warnings };
     let answer = operator.change(&change, &plan, output).await?;
-    output.answer(&answer, || clean(&format!("Paused {which} {until}.")));
+    answer.print(output, || clean(&format!("Paused {which} {until}.")));
     Ok(Exit::Done)
 }

@@ -90,7 +90,7 @@ pub(super) fn read(
             let title = format!("{kind} of {group} from {old_master} to {new_master}");
             let plan = Preview { title, steps: planned.plan, warnings: planned.warnings };
             if is_dry_run {
-                output.answer(&answer, || plan.in_words(output));
+                answer.print(output, || plan.in_words(output));
                 return Ok(Exit::Done);
             }
             consent.ask(&plan, output)?;

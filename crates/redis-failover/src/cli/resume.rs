@@ -55,7 +55,7 @@ async fn resume(
     let answer = operator.change(&change, &plan, output).await?;
     let mut left = if named.is_none() { answer.read::<ShownGroups>()?.groups } else { Vec::new() };
     left.retain(|group| group.status == "paused");
-    output.answer(&answer, || match left.is_empty() {
+    answer.print(output, || match left.is_empty() {
         true => clean(&format!("Resumed {which}.")),
         false => clean(&format!(
             "Resumed all but {}: a group that another program acts on is resumed only by its name.",

@@ -60,7 +60,7 @@ pub(super) fn read(
         let title = format!("rule for {instance} in {group}");
         let plan = Preview { title, steps: vec![effect.clone()], warnings: Vec::new() };
         let answer = operator.change(&change, &plan, output).await?;
-        output.answer(&answer, || clean(&format!("{effect}.")));
+        answer.print(output, || clean(&format!("{effect}.")));
         Ok(Exit::Done)
     })))
 }

@@ -101,7 +101,7 @@ impl Takeover {
         let done =
             if self.matches.get_flag(BACK) { self.back().await? } else { self.forth().await? };
         match self.output.json {
-            true => self.output.say_json(&OurGroup::answer(&self.nodes, &self.group).await?),
+            true => OurGroup::answer(&self.nodes, &self.group).await?.print_json(&self.output),
             false => drop(self.output.say(&clean(&done))),
         }
         Ok(Exit::Done)
