@@ -11,13 +11,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::Shared;
-use crate::fate::Said;
+use crate::fate::FrontReply;
 use crate::places::ClientPlace;
 use crate::relay::{Relay, RelayEvent};
 use crate::requests::Lost;
 use crate::room::Share;
 use crate::route::{Role, Route};
-use crate::server::{self, Closed};
+use crate::server::{self, SetupError};
 
 /// Maximum time to wait for outstanding replies before leaving a server. A healthy server replies at once.
 const ANSWERS_TIMEOUT: Duration = Duration::from_millis(250);
@@ -136,7 +136,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
         let deadline =
             *self.held_since.get_or_insert_with(Instant::now) + self.front.settings.hold_max;
         if !self.relay.has_room() {
-            return self.give_up(Said::NoRoom);
+            return self.give_up(FrontReply::NoRoom);
         }
         let mut pause = RETRY_PAUSE;
         // Do not retry the previous server at once: the route will probably name its successor soon.
@@ -151,14 +151,14 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
                             self.place = Some(place);
                             return Ok(());
                         }
-                        Err(Closed::Rejected) => return Err(Lost),
-                        Err(Closed::NoTls) => return self.give_up(Said::NoTls),
-                        Err(Closed::NotNow) => {
+                        Err(SetupError::Rejected) => return Err(Lost),
+                        Err(SetupError::NoTls) => return self.give_up(FrontReply::NoTls),
+                        Err(SetupError::NotNow) => {
                             tried.push(Arc::clone(&place.server));
                             continue;
                         }
                     },
-                    () = sleep_until(deadline) => return self.give_up(Said::NotInTime),
+                    () = sleep_until(deadline) => return self.give_up(FrontReply::NotInTime),
                     Ok(()) = route.changed() => continue,
                 }
             }
@@ -166,7 +166,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
             tokio::select! {
                 // Drop the requests, because the client may send them again on another connection.
                 () = self.relay.client_gone() => return Err(Lost),
-                () = sleep_until(deadline) => return self.give_up(Said::NotInTime),
+                () = sleep_until(deadline) => return self.give_up(FrontReply::NotInTime),
                 () = sleep(pause) => pause = RETRY_PAUSE_MAX.min(pause * 2),
                 Ok(()) = route.changed() => {}
             }
@@ -182,7 +182,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
         self.front.places.take(servers, tried)
     }
 
-    fn give_up(&mut self, said: Said) -> Result<(), Lost> {
+    fn give_up(&mut self, said: FrontReply) -> Result<(), Lost> {
         self.held_since = None;
         if self.relay.session.listens() {
             // Without a server, the client would wait for messages that never arrive.

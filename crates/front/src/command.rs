@@ -87,7 +87,7 @@ impl CommandClass {
 
 /// The result of classifying a request by its name alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Named {
+pub(crate) enum NameClass {
     /// The name determines the kind.
     Kind(CommandClass),
     /// The kind depends on the arguments; see [`kind_of`].
@@ -98,12 +98,14 @@ pub(crate) enum Named {
 const NAME_BYTES_MAX: usize = 20;
 
 /// Classifies a request by its name, ignoring case.
-pub(crate) fn named(name: &[u8]) -> Named {
+pub(crate) fn named(name: &[u8]) -> NameClass {
     let mut upper = [0; NAME_BYTES_MAX];
-    let Some(upper) = upper.get_mut(..name.len()) else { return Named::Kind(CommandClass::Write) };
+    let Some(upper) = upper.get_mut(..name.len()) else {
+        return NameClass::Kind(CommandClass::Write);
+    };
     upper.copy_from_slice(name);
     upper.make_ascii_uppercase();
-    Named::Kind(match &*upper {
+    NameClass::Kind(match &*upper {
         b"GET" | b"MGET" | b"EXISTS" | b"TTL" | b"PTTL" | b"TYPE" | b"STRLEN" | b"GETRANGE"
         | b"SUBSTR" | b"GETBIT" | b"BITCOUNT" | b"BITPOS" | b"BITFIELD_RO" | b"LCS" | b"DIGEST" => {
             CommandClass::Read
@@ -148,7 +150,7 @@ pub(crate) fn named(name: &[u8]) -> Named {
             CommandClass::Replication
         }
         b"MONITOR" => CommandClass::Untraceable,
-        b"CLIENT" | b"CONFIG" | b"XREAD" | b"XREADGROUP" => return Named::Depends,
+        b"CLIENT" | b"CONFIG" | b"XREAD" | b"XREADGROUP" => return NameClass::Depends,
         _ => CommandClass::Write,
     })
 }
@@ -169,15 +171,15 @@ pub(crate) fn kind_of(words: &[&[u8]]) -> CommandClass {
         arguments.get(at).is_some_and(|argument| argument.eq_ignore_ascii_case(word.as_bytes()))
     };
     match named(name) {
-        Named::Kind(kind) => kind,
-        Named::Depends if name.eq_ignore_ascii_case(b"XREADGROUP") => {
+        NameClass::Kind(kind) => kind,
+        NameClass::Depends if name.eq_ignore_ascii_case(b"XREADGROUP") => {
             if has("BLOCK") {
                 CommandClass::Pop
             } else {
                 CommandClass::Write
             }
         }
-        Named::Depends if name.eq_ignore_ascii_case(b"XREAD") => {
+        NameClass::Depends if name.eq_ignore_ascii_case(b"XREAD") => {
             let is_new = arguments.iter().any(|argument| *argument == b"$");
             match (has("BLOCK"), is_new) {
                 (true, true) => CommandClass::FollowNew,
@@ -185,14 +187,14 @@ pub(crate) fn kind_of(words: &[&[u8]]) -> CommandClass {
                 (false, _) => CommandClass::Read,
             }
         }
-        Named::Depends if name.eq_ignore_ascii_case(b"CONFIG") => {
+        NameClass::Depends if name.eq_ignore_ascii_case(b"CONFIG") => {
             if is(0, "GET") {
                 CommandClass::Read
             } else {
                 CommandClass::Write
             }
         }
-        Named::Depends => {
+        NameClass::Depends => {
             match arguments.first().map(|word| word.to_ascii_uppercase()).as_deref() {
                 Some(b"SETNAME" | b"SETINFO" | b"NO-EVICT" | b"NO-TOUCH" | b"CAPA") => {
                     CommandClass::Setting

@@ -36,14 +36,14 @@ pub(crate) enum RequestFate {
     /// Send the request to the next server.
     Again,
     /// The front replies to the client itself.
-    Say(Said),
+    Say(FrontReply),
     /// Close the client's connection, because no reply would be correct.
     Cut,
 }
 
 /// A reply that the front generates itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Said {
+pub(crate) enum FrontReply {
     /// The request may have been executed.
     Unknown,
     /// The request was not executed: no server accepted it in time.
@@ -77,14 +77,14 @@ pub(crate) fn fate(kind: CommandClass, known: RequestState, scope: Scope) -> Req
             RequestState::Refused | RequestState::Silent,
             Scope::Transaction { exec_is_silent: true, .. },
         ) => RequestFate::Say(if kind == CommandClass::Exec {
-            Said::Unknown
+            FrontReply::Unknown
         } else if kind == CommandClass::Multi {
-            Said::Begun
+            FrontReply::Begun
         } else {
-            Said::Queued
+            FrontReply::Queued
         }),
         (RequestState::Refused, _) if kind == CommandClass::FollowNew => {
-            RequestFate::Say(Said::NewWhere)
+            RequestFate::Say(FrontReply::NewWhere)
         }
         (RequestState::Refused, _) => RequestFate::Again,
         (RequestState::Silent, Scope::Transaction { is_begun: true, .. }) => RequestFate::Again,
@@ -94,9 +94,9 @@ pub(crate) fn fate(kind: CommandClass, known: RequestState, scope: Scope) -> Req
         // If the server refused the `MULTI`, it executed this request immediately.
         (RequestState::Silent, Scope::Transaction { .. }) => RequestFate::Cut,
         (RequestState::Silent, Scope::Alone) => match kind {
-            CommandClass::FollowNew => RequestFate::Say(Said::NewWhere),
+            CommandClass::FollowNew => RequestFate::Say(FrontReply::NewWhere),
             CommandClass::Write | CommandClass::Script | CommandClass::Pop | CommandClass::Exec => {
-                RequestFate::Say(Said::Unknown)
+                RequestFate::Say(FrontReply::Unknown)
             }
             CommandClass::Read
             | CommandClass::Follow
@@ -126,27 +126,27 @@ pub(crate) struct ConnectionState {
     pub(crate) is_read_only: bool,
 }
 
-/// The reply that the front gives instead of the server. With [`Said::Changed`] the server discards the transaction.
-pub(crate) fn said_instead(
+/// The reply that the front gives instead of the server. With [`FrontReply::Changed`] the server discards the transaction.
+pub(crate) fn reply_instead(
     kind: CommandClass,
     in_transaction: bool,
     standing: ConnectionState,
-) -> Option<Said> {
+) -> Option<FrontReply> {
     let ConnectionState { wrote_elsewhere, watched_elsewhere, is_read_only } = standing;
     if kind == CommandClass::Replication {
-        Some(Said::Replication)
+        Some(FrontReply::Replication)
     } else if kind == CommandClass::Wait && wrote_elsewhere && !in_transaction {
-        Some(Said::WaitElsewhere)
+        Some(FrontReply::WaitElsewhere)
     } else if kind == CommandClass::Exec && watched_elsewhere && in_transaction {
-        Some(Said::Changed)
+        Some(FrontReply::Changed)
     } else if kind.may_write() && is_read_only {
-        Some(Said::ReadOnly)
+        Some(FrontReply::ReadOnly)
     } else {
         None
     }
 }
 
-impl Said {
+impl FrontReply {
     /// The reply in RESP.
     ///
     /// Client libraries retry after `TRYAGAIN`, `LOADING` and `READONLY`, so these prefixes are used only for requests that
@@ -227,7 +227,7 @@ mod tests {
         for known in [RequestState::Refused, RequestState::Silent] {
             assert_eq!(
                 fate(CommandClass::FollowNew, known, Scope::Alone),
-                RequestFate::Say(Said::NewWhere)
+                RequestFate::Say(FrontReply::NewWhere)
             );
         }
     }
@@ -254,7 +254,7 @@ mod tests {
         for kind in [CommandClass::Write, CommandClass::Pop, CommandClass::Exec] {
             assert_eq!(
                 fate(kind, RequestState::Silent, Scope::Alone),
-                RequestFate::Say(Said::Unknown),
+                RequestFate::Say(FrontReply::Unknown),
                 "{kind:?}"
             );
         }
@@ -264,10 +264,10 @@ mod tests {
     fn replicas_are_counted_for_writes_of_the_same_server_only() {
         let said = |wrote_elsewhere, in_transaction| {
             let standing = ConnectionState { wrote_elsewhere, ..ConnectionState::default() };
-            said_instead(CommandClass::Wait, in_transaction, standing)
+            reply_instead(CommandClass::Wait, in_transaction, standing)
         };
         assert_eq!(said(false, false), None);
-        assert_eq!(said(true, false), Some(Said::WaitElsewhere));
+        assert_eq!(said(true, false), Some(FrontReply::WaitElsewhere));
         // `WAIT` does not block inside a transaction.
         assert_eq!(said(true, true), None);
     }
@@ -275,18 +275,18 @@ mod tests {
     #[test]
     fn a_transaction_that_depends_on_keys_of_a_server_that_was_left_is_not_carried_out() {
         let standing = ConnectionState { watched_elsewhere: true, ..ConnectionState::default() };
-        assert_eq!(said_instead(CommandClass::Exec, true, standing), Some(Said::Changed));
-        assert_eq!(said_instead(CommandClass::Exec, true, ConnectionState::default()), None);
+        assert_eq!(reply_instead(CommandClass::Exec, true, standing), Some(FrontReply::Changed));
+        assert_eq!(reply_instead(CommandClass::Exec, true, ConnectionState::default()), None);
     }
 
     #[test]
     fn an_address_for_reads_takes_no_writes() {
         let standing = ConnectionState { is_read_only: true, ..ConnectionState::default() };
-        assert_eq!(said_instead(CommandClass::Write, false, standing), Some(Said::ReadOnly));
-        assert_eq!(said_instead(CommandClass::Read, false, standing), None);
+        assert_eq!(reply_instead(CommandClass::Write, false, standing), Some(FrontReply::ReadOnly));
+        assert_eq!(reply_instead(CommandClass::Read, false, standing), None);
         assert_eq!(
-            said_instead(CommandClass::Replication, false, standing),
-            Some(Said::Replication)
+            reply_instead(CommandClass::Replication, false, standing),
+            Some(FrontReply::Replication)
         );
     }
 
@@ -303,15 +303,15 @@ mod tests {
     fn a_transaction_whose_exec_has_no_answer_is_unknown_as_a_whole() {
         assert_eq!(
             fate(CommandClass::Multi, RequestState::Silent, SENT),
-            RequestFate::Say(Said::Begun)
+            RequestFate::Say(FrontReply::Begun)
         );
         assert_eq!(
             fate(CommandClass::Write, RequestState::Silent, SENT),
-            RequestFate::Say(Said::Queued)
+            RequestFate::Say(FrontReply::Queued)
         );
         assert_eq!(
             fate(CommandClass::Exec, RequestState::Silent, SENT),
-            RequestFate::Say(Said::Unknown)
+            RequestFate::Say(FrontReply::Unknown)
         );
     }
 
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn no_library_repeats_what_may_have_been_executed() {
-        for said in [Said::Unknown, Said::WaitElsewhere, Said::NewWhere] {
+        for said in [FrontReply::Unknown, FrontReply::WaitElsewhere, FrontReply::NewWhere] {
             let reply = said.reply(false);
             for repeated in ["TRYAGAIN", "LOADING", "READONLY", "CLUSTERDOWN", "MASTERDOWN", "BUSY"]
             {

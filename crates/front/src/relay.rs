@@ -19,7 +19,7 @@ use tokio_util::io::poll_read_buf;
 
 use crate::command::CommandClass;
 use crate::dial::Stream;
-use crate::fate::Said;
+use crate::fate::FrontReply;
 use crate::replies::{Refusal, Replies};
 use crate::requests::{Lost, OwedReply, PendingRequests};
 use crate::room::Share;
@@ -88,7 +88,7 @@ pub(crate) struct Relay<C> {
     /// The front routes to replicas, so the refusal of a write is forwarded to the client.
     is_for_reads: bool,
     /// Writing to the server failed, but replies may still be readable.
-    is_deaf: bool,
+    write_failed: bool,
     /// The client sends nothing more.
     client_ended: bool,
     /// The connection closes once all pending output is written to the client.
@@ -117,7 +117,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             refused_now: None,
             is_unsure: false,
             is_for_reads: role != Role::Master,
-            is_deaf: false,
+            write_failed: false,
             client_ended: false,
             ends: false,
             progress: false,
@@ -154,7 +154,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return Ok(());
         }
         // The client may already have part of a reply, or some of several confirmations.
-        let is_torn = !self.replies.is_between() && self.frame != FrameKind::Refused
+        let has_discarded_bytes = !self.replies.is_between() && self.frame != FrameKind::Refused
             || self.confirmed > 0
             || self.is_abandoned()
             || std::mem::take(&mut self.is_unsure);
@@ -163,9 +163,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         let refused = self.refused.take().unwrap_or_default();
         self.replies = Replies::default();
         self.received = Vec::new();
-        self.is_deaf = false;
+        self.write_failed = false;
         self.server_has_to_flush = false;
-        if is_torn {
+        if has_discarded_bytes {
             return Err(Lost);
         }
         self.requests.leave(refused, waited)
@@ -187,7 +187,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Answers the waiting requests with an error, because no server accepts them.
-    pub(crate) fn give_up(&mut self, said: Said) -> Result<(), Lost> {
+    pub(crate) fn give_up(&mut self, said: FrontReply) -> Result<(), Lost> {
         self.requests.give_up(said)
     }
 
@@ -268,7 +268,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         if is_outdated() {
             return Err(RelayEvent::Changed);
         }
-        if !leaves && !self.is_deaf {
+        if !leaves && !self.write_failed {
             moves |= self.write_server(cx, writes_wait)?;
         }
         self.flush_server(cx);
@@ -340,7 +340,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             }
             // An answer may still be there to be read.
             Poll::Ready(Err(_)) => {
-                self.is_deaf = true;
+                self.write_failed = true;
                 Ok(true)
             }
         }
@@ -350,7 +350,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         if let (true, Some(server)) = (self.server_has_to_flush, &mut self.server) {
             let flushed = Pin::new(server).poll_flush(cx);
             self.server_has_to_flush = flushed.is_pending();
-            self.is_deaf |= matches!(flushed, Poll::Ready(Err(_)));
+            self.write_failed |= matches!(flushed, Poll::Ready(Err(_)));
         }
         // Otherwise the server would give the next element of a list to a client that is gone.
         if self.is_abandoned()
@@ -441,7 +441,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
                 | FrameKind::Push
                 | FrameKind::Refused => {}
             }
-            if self.requests.next_is_said() {
+            if self.requests.front_answers_next() {
                 self.pass(cx, &bytes[from..at])?;
                 from = at;
                 self.say(cx)?;

@@ -139,7 +139,7 @@ pub(crate) fn has_refusal(results: &[u8]) -> bool {
 
 /// The kind of a frame that may be either a reply or a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Told<'a> {
+pub(crate) enum ReplyOrMessage<'a> {
     /// More bytes are needed to decide.
     More,
     /// The reply to a request.
@@ -156,7 +156,7 @@ pub(crate) enum Told<'a> {
 }
 
 /// Classifies a push or an array by its beginning. RESP2 subscribers receive messages as arrays.
-pub(crate) fn told(frame: &[u8]) -> Told<'_> {
+pub(crate) fn told(frame: &[u8]) -> ReplyOrMessage<'_> {
     fn string(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
         let (header, rest) = line(bytes)?;
         match header.strip_prefix(b"$").and_then(number) {
@@ -165,21 +165,23 @@ pub(crate) fn told(frame: &[u8]) -> Told<'_> {
         }
     }
     let is_push = frame.starts_with(b">");
-    let Some((header, rest)) = line(frame) else { return Told::More };
+    let Some((header, rest)) = line(frame) else { return ReplyOrMessage::More };
     let is_empty = matches!(header, b"*0" | b"*-1");
     if is_empty || !is_push && !rest.is_empty() && !rest.starts_with(b"$") {
-        return Told::Reply;
+        return ReplyOrMessage::Reply;
     }
-    let Some((word, rest)) = string(rest) else { return Told::More };
+    let Some((word, rest)) = string(rest) else { return ReplyOrMessage::More };
     match word.unwrap_or_default() {
         word @ (b"subscribe" | b"psubscribe" | b"ssubscribe" | b"unsubscribe" | b"punsubscribe"
         | b"sunsubscribe") => match string(rest) {
-            Some((channel, rest)) if line(rest).is_some() => Told::Subscription { word, channel },
-            _ => Told::More,
+            Some((channel, rest)) if line(rest).is_some() => {
+                ReplyOrMessage::Subscription { word, channel }
+            }
+            _ => ReplyOrMessage::More,
         },
-        b"message" | b"pmessage" | b"smessage" => Told::Push,
-        _ if is_push => Told::Push,
-        _ => Told::Reply,
+        b"message" | b"pmessage" | b"smessage" => ReplyOrMessage::Push,
+        _ if is_push => ReplyOrMessage::Push,
+        _ => ReplyOrMessage::Reply,
     }
 }
 
@@ -288,22 +290,22 @@ mod tests {
 
     #[test]
     fn subscribers_get_frames_that_answer_nothing() {
-        let subscription = |word, channel| Told::Subscription { word, channel };
+        let subscription = |word, channel| ReplyOrMessage::Subscription { word, channel };
         for (frame, expected) in [
-            (&b"*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n"[..], Told::Push),
+            (&b"*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n"[..], ReplyOrMessage::Push),
             (
                 b"*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1\r\n",
                 subscription(&b"subscribe"[..], Some(&b"a"[..])),
             ),
             (b">3\r\n$11\r\nunsubscribe\r\n$-1\r\n:0\r\n", subscription(b"unsubscribe", None)),
             (b">3\r\n$11\r\nunsubscribe\r\n_\r\n:0\r\n", subscription(b"unsubscribe", None)),
-            (b">2\r\n$10\r\ninvalidate\r\n_\r\n", Told::Push),
-            (b"*2\r\n$4\r\npong\r\n$0\r\n\r\n", Told::Reply),
-            (b"*3\r\n$9\r\nsubscri", Told::More),
-            (b"*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1", Told::More),
-            (b"*3", Told::More),
-            (b"*1\r\n:1\r\n", Told::Reply),
-            (b"*0\r\n", Told::Reply),
+            (b">2\r\n$10\r\ninvalidate\r\n_\r\n", ReplyOrMessage::Push),
+            (b"*2\r\n$4\r\npong\r\n$0\r\n\r\n", ReplyOrMessage::Reply),
+            (b"*3\r\n$9\r\nsubscri", ReplyOrMessage::More),
+            (b"*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1", ReplyOrMessage::More),
+            (b"*3", ReplyOrMessage::More),
+            (b"*1\r\n:1\r\n", ReplyOrMessage::Reply),
+            (b"*0\r\n", ReplyOrMessage::Reply),
         ] {
             assert_eq!(told(frame), expected, "{}", String::from_utf8_lossy(frame));
         }

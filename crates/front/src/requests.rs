@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
 
-use crate::command::{CommandClass, Named, is_http, kind_of, named};
-use crate::fate::{ConnectionState, Said, said_instead};
+use crate::command::{CommandClass, NameClass, is_http, kind_of, named};
+use crate::fate::{ConnectionState, FrontReply, reply_instead};
 use crate::words::{line_end, number, request, words};
 
 /// Maximum length of a line outside a bulk string, such as an inline request.
@@ -45,7 +45,7 @@ pub(crate) struct PendingRequests {
     /// The user of this connection is allowed transactions.
     may_begin: bool,
     /// Some bytes of unanswered requests were discarded.
-    is_torn: bool,
+    has_discarded_bytes: bool,
     /// A setting was discarded before it was recorded, so the session cannot be restored on another server.
     is_pinned: bool,
     /// Bytes are forwarded without being parsed.
@@ -70,9 +70,9 @@ pub(crate) enum OwedReply {
     /// None: the client already has a reply from a previous server.
     Given,
     /// This reply replaces the server's reply.
-    Instead(Said),
+    Instead(FrontReply),
     /// The front gives this reply, and no server gets the request.
-    Said(Said),
+    Said(FrontReply),
 }
 
 /// The request that is being received.
@@ -83,7 +83,7 @@ struct IncomingRequest {
     /// The parse position. It may be beyond the end of the buffer, because strings are skipped before they arrive.
     at: usize,
     arguments_left: usize,
-    name: Option<Named>,
+    name: Option<NameClass>,
     after_multi: bool,
 }
 
@@ -221,26 +221,26 @@ impl PendingRequests {
     }
 
     /// Whether a request has to be known in full before any of it is sent.
-    fn has_to_be_whole(&self, name: Named) -> bool {
+    fn has_to_be_whole(&self, name: NameClass) -> bool {
         match name {
-            Named::Depends => true,
-            Named::Kind(kind) => {
+            NameClass::Depends => true,
+            NameClass::Kind(kind) => {
                 let standing = ConnectionState {
                     wrote_elsewhere: true,
                     watched_elsewhere: true,
                     ..self.standing
                 };
-                said_instead(kind, kind == CommandClass::Exec, standing).is_some()
+                reply_instead(kind, kind == CommandClass::Exec, standing).is_some()
             }
         }
     }
 
     /// Adds a completely received request to the queue.
-    fn complete(&mut self, name: Named, bytes: usize) -> Result<(), Malformed> {
+    fn complete(&mut self, name: NameClass, bytes: usize) -> Result<(), Malformed> {
         let IncomingRequest { begin, at, .. } = self.next;
         let kind = match name {
-            Named::Kind(kind) => kind,
-            Named::Depends => words(&self.bytes[begin..at])
+            NameClass::Kind(kind) => kind,
+            NameClass::Depends => words(&self.bytes[begin..at])
                 .map_or(CommandClass::Untraceable, |words| kind_of(&words)),
         };
         // An inline request cannot be parsed reliably for replay.
@@ -285,7 +285,7 @@ impl PendingRequests {
     /// Checks a request before it is sent. Returns the bytes to send instead, if the request must be replaced.
     fn admit(&mut self, entry: &mut Entry) -> Option<Vec<u8>> {
         let Entry { kind, is_queued, .. } = *entry;
-        let said = said_instead(kind, is_queued, self.standing);
+        let said = reply_instead(kind, is_queued, self.standing);
         if kind == CommandClass::Exec || kind.may_write() && !is_queued {
             self.standing.wrote_elsewhere = false;
         }
@@ -293,7 +293,7 @@ impl PendingRequests {
             self.standing.watched_elsewhere = false;
         }
         let said = said?;
-        let other = if said == Said::Changed {
+        let other = if said == FrontReply::Changed {
             entry.reply = OwedReply::Instead(said);
             request(&[b"DISCARD"])
         } else if is_queued {
@@ -345,7 +345,7 @@ impl PendingRequests {
     }
 
     /// Whether the front answers the next request.
-    pub(crate) fn next_is_said(&self) -> bool {
+    pub(crate) fn front_answers_next(&self) -> bool {
         self.peek().is_some_and(|next| matches!(next.reply, OwedReply::Said(_)))
     }
 
@@ -401,7 +401,7 @@ impl PendingRequests {
             // Free the memory, because most clients are idle most of the time.
             self.bytes = BytesMut::new();
             self.entries.shrink_to(ENTRIES_KEPT_MAX);
-            self.is_torn = false;
+            self.has_discarded_bytes = false;
         }
     }
 
@@ -421,7 +421,7 @@ impl PendingRequests {
     }
 
     /// If the front answers the next request itself, removes that request and returns the reply.
-    pub(crate) fn take_said(&mut self) -> Option<Said> {
+    pub(crate) fn take_front_reply(&mut self) -> Option<FrontReply> {
         let OwedReply::Said(said) = self.peek()?.reply else { return None };
         self.entries.remove(self.answered);
         Some(said)
@@ -451,7 +451,7 @@ impl PendingRequests {
         self.cleared -= bytes;
         self.next.begin = self.next.begin.saturating_sub(bytes);
         self.next.at -= bytes;
-        self.is_torn = true;
+        self.has_discarded_bytes = true;
     }
 
     /// Stops parsing the client's bytes, starting with the next request.

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::dial::{Dial, NotOpened, Stream};
-use crate::replies::{Replies, Told, refusal, told};
+use crate::replies::{Replies, ReplyOrMessage, refusal, told};
 use crate::session::ClientSession;
 use crate::words::request;
 
@@ -25,7 +25,7 @@ pub(crate) struct Upstream {
 
 /// Why no connection could be set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Closed {
+pub(crate) enum SetupError {
     /// The server cannot be reached, or is not ready yet.
     NotNow,
     /// The server rejects the client's login, database, protocol, tracking or subscriptions.
@@ -34,7 +34,7 @@ pub(crate) enum Closed {
     NoTls,
 }
 
-impl From<NotOpened> for Closed {
+impl From<NotOpened> for SetupError {
     fn from(why: NotOpened) -> Self {
         match why {
             NotOpened::NotNow => Self::NotNow,
@@ -49,16 +49,16 @@ pub(crate) async fn open(
     dial: &Dial,
     session: &ClientSession,
     is_other: bool,
-) -> Result<Upstream, Closed> {
+) -> Result<Upstream, SetupError> {
     let mut server = Upstream { stream: dial.open(addr).await?, messages: Vec::new() };
     if is_other || !session.is_new() {
         let telling = introduce(&mut server, session);
-        timeout(TELL_TIMEOUT, telling).await.unwrap_or(Err(Closed::NotNow))?;
+        timeout(TELL_TIMEOUT, telling).await.unwrap_or(Err(SetupError::NotNow))?;
     }
     Ok(server)
 }
 
-async fn introduce(server: &mut Upstream, session: &ClientSession) -> Result<(), Closed> {
+async fn introduce(server: &mut Upstream, session: &ClientSession) -> Result<(), SetupError> {
     let mut requests = Vec::new();
     // For each request, whether an error reply means that the client cannot continue.
     let mut essential = Vec::new();
@@ -72,8 +72,8 @@ async fn introduce(server: &mut Upstream, session: &ClientSession) -> Result<(),
         requests.extend_from_slice(&subscription);
         essential.push(true);
     }
-    server.stream.write_all(&requests).await.map_err(|_| Closed::NotNow)?;
-    server.stream.flush().await.map_err(|_| Closed::NotNow)?;
+    server.stream.write_all(&requests).await.map_err(|_| SetupError::NotNow)?;
+    server.stream.flush().await.map_err(|_| SetupError::NotNow)?;
     let mut received = Vec::new();
     let mut essential = essential.into_iter();
     let mut next = essential.next();
@@ -81,31 +81,31 @@ async fn introduce(server: &mut Upstream, session: &ClientSession) -> Result<(),
         // These replies are short, so each is parsed from its beginning after every read.
         let (bytes, is_whole) = match received.as_slice() {
             [] => (0, false),
-            received => Replies::default().take(received).map_err(|_| Closed::NotNow)?,
+            received => Replies::default().take(received).map_err(|_| SetupError::NotNow)?,
         };
         if is_whole {
             let reply: Vec<u8> = received.drain(..bytes).collect();
             if reply.starts_with(b"-") {
                 if refusal(&reply).is_some() || reply.starts_with(b"-BUSY ") {
-                    return Err(Closed::NotNow);
+                    return Err(SetupError::NotNow);
                 }
                 // A server without a password answers `AUTH` with an error, but accepts every client.
                 let is_open = memmem::find(&reply, b"no password")
                     .or(memmem::find(&reply, b"without any password"));
                 if is_essential && is_open.is_none() {
-                    return Err(Closed::Rejected);
+                    return Err(SetupError::Rejected);
                 }
             }
-            if told(&reply) == Told::Push {
+            if told(&reply) == ReplyOrMessage::Push {
                 server.messages.extend_from_slice(&reply);
             } else {
                 next = essential.next();
             }
             continue;
         }
-        let read = server.stream.read_buf(&mut received).await.map_err(|_| Closed::NotNow)?;
+        let read = server.stream.read_buf(&mut received).await.map_err(|_| SetupError::NotNow)?;
         if read == 0 {
-            return Err(Closed::NotNow);
+            return Err(SetupError::NotNow);
         }
     }
     server.messages.append(&mut received);

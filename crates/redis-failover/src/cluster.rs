@@ -11,7 +11,7 @@ use failover_core::node::NodeId;
 use serde::Serialize;
 
 pub(crate) use self::listener::NodeListener;
-pub(crate) use self::several::Several;
+pub(crate) use self::several::MultiNodeCluster;
 use crate::broker::{MemberRole, MemberView, NotChanged};
 use crate::http_addr::HttpAddr;
 use crate::node_calls::MemberChange;
@@ -26,7 +26,7 @@ pub(crate) enum Cluster {
         http: Option<HttpAddr>,
     },
     /// One of several nodes, or a node that others can join.
-    Several(Several),
+    Several(MultiNodeCluster),
     /// The cluster of a test.
     #[cfg(test)]
     Pretended(std::sync::Arc<pretended::Pretended>),
@@ -49,7 +49,7 @@ pub(crate) struct Neighbour {
     /// The address for these clients.
     pub(crate) sentinel: Addr,
     /// Time since this node last heard from it.
-    pub(crate) heard: Duration,
+    pub(crate) since_contact: Duration,
 }
 
 impl Cluster {

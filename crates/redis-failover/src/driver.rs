@@ -22,7 +22,7 @@ use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::events::{Events, Lanes};
 use crate::fault;
-use crate::hooks::{Desk, FailoverPlan, Sights};
+use crate::hooks::{Dispatcher, FailoverPlan, LocalEvents};
 use crate::journal::Journal;
 use crate::node_calls::{Inbound, NodeCalls};
 use crate::notice_log::{NoticeLevel, NoticeLog};
@@ -50,14 +50,14 @@ pub(crate) struct Driver {
     pub(crate) lanes: Lanes,
     pub(crate) requests: mpsc::Receiver<Waiting>,
     /// Events of the broker. A single node has none.
-    pub(crate) heard: mpsc::Receiver<Event>,
+    pub(crate) broker_events: mpsc::Receiver<Event>,
     /// Questions of other nodes.
     pub(crate) inbound: mpsc::Receiver<Inbound>,
     /// Calls to other nodes; `None` for a single node.
     pub(crate) node_calls: Option<NodeCalls>,
     pub(crate) published: Arc<Published>,
-    pub(crate) hooks: Desk,
-    pub(crate) sights: Sights,
+    pub(crate) hooks: Dispatcher,
+    pub(crate) local_events: LocalEvents,
     pub(crate) log: NoticeLog,
     pub(crate) notices: broadcast::Sender<Notice>,
 }
@@ -80,7 +80,7 @@ struct Round {
     hints: BTreeMap<NodeId, Vec<GroupName>>,
     next_request: RequestId,
     refreshed: Option<GroupName>,
-    words: Vec<DeferredMessage>,
+    deferred: Vec<DeferredMessage>,
 }
 
 impl Driver {
@@ -99,7 +99,7 @@ impl Driver {
             hints: BTreeMap::new(),
             next_request: FIRST_REQUEST,
             refreshed: None,
-            words: Vec::new(),
+            deferred: Vec::new(),
         };
         let mut refresh = tokio::time::interval(REFRESH_INTERVAL);
         refresh.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -121,7 +121,7 @@ impl Driver {
                     biased;
                     () = stopped(&mut stop) => return,
                     // The broker's events come first, so that everything below is handled after them.
-                    Some(event) = self.heard.recv() => round.at_once.push_back(event),
+                    Some(event) = self.broker_events.recv() => round.at_once.push_back(event),
                     Some(event) = self.lanes.urgent.recv() => round.at_once.push_back(event),
                     Some(inbound) = self.inbound.recv() => self.serve(&mut round, inbound).await,
                     Some(waiting) = self.requests.recv() => self.request(&mut round, waiting),
@@ -149,9 +149,9 @@ impl Driver {
 
     /// Takes all other waiting events, urgent ones first. An answer that stayed unread would count as silence.
     fn gather(&mut self, round: &mut Round) {
-        let waiting = self.heard.len() + self.lanes.urgent.len() + self.lanes.routine.len();
+        let waiting = self.broker_events.len() + self.lanes.urgent.len() + self.lanes.routine.len();
         for _ in 0..waiting {
-            let next = self.heard.try_recv();
+            let next = self.broker_events.try_recv();
             let next = next.or_else(|_| self.lanes.urgent.try_recv());
             round.at_once.extend(next.or_else(|_| self.lanes.routine.try_recv()));
         }
@@ -183,11 +183,11 @@ impl Driver {
                 node_calls.hint(&leader, &groups);
             }
         }
-        self.sights.tell_quorum(&self.hooks, &self.fleet);
+        self.local_events.tell_quorum(&self.hooks, &self.fleet);
         // Clients that receive an answer or a notice must find the change published. The actions for it have already
         // been started.
         self.publish_changed();
-        for word in round.words.drain(..) {
+        for word in round.deferred.drain(..) {
             match word {
                 DeferredMessage::Occurrence(group, token, occurrence) => {
                     self.hooks.tell(group, token, occurrence);
@@ -214,7 +214,7 @@ impl Driver {
         }
         self.fleet.handle(self.clock.now(), event);
         if leads.is_some() {
-            self.sights.begin(&self.hooks, &self.fleet);
+            self.local_events.begin(&self.hooks, &self.fleet);
         }
         self.drain(round).await;
     }
@@ -365,11 +365,11 @@ impl Driver {
                     self.vet(round, id, plan, deadline);
                 }
                 Action::Tell { group, token, occurrence } => {
-                    round.words.push(DeferredMessage::Occurrence(group, token, occurrence));
+                    round.deferred.push(DeferredMessage::Occurrence(group, token, occurrence));
                 }
-                Action::Publish(notice) => round.words.push(DeferredMessage::Notice(*notice)),
+                Action::Publish(notice) => round.deferred.push(DeferredMessage::Notice(*notice)),
                 Action::Answer { id, answer } => {
-                    round.words.push(DeferredMessage::Answer(id, answer));
+                    round.deferred.push(DeferredMessage::Answer(id, answer));
                 }
             }
         }
@@ -419,7 +419,7 @@ impl Driver {
             NoticeLevel::Warn => tracing::warn!(%group, "{sentence}"),
             NoticeLevel::Error => tracing::error!(%group, "{sentence}"),
         }
-        self.sights.tell(&self.hooks, &self.fleet, &notice);
+        self.local_events.tell(&self.hooks, &self.fleet, &notice);
         // It fails if there are no subscribers.
         let _ = self.notices.send(notice);
     }

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use crate::config::{Config, FrontConfig};
 use crate::feed::Feed;
 use crate::front::{Front, Guide, to_group};
-use crate::hooks::{Desk, HookView, Hooks};
+use crate::hooks::{Dispatcher, HookView, Hooks};
 #[cfg(feature = "http")]
 use crate::http;
 use crate::published::Published;
@@ -40,7 +40,7 @@ pub struct Guard {
     reloader: Reloader,
     published: Arc<Published>,
     logins: Logins,
-    desk: Desk,
+    dispatcher: Dispatcher,
     notices: broadcast::Sender<Notice>,
     stop: Arc<watch::Sender<bool>>,
     tasks: Vec<JoinHandle<()>>,
@@ -112,7 +112,7 @@ impl Guard {
     /// All hooks of this node and their state: handlers in the order of their registration, then scripts and webhooks.
     /// The same as `GET /v1/hooks`.
     pub fn hooks(&self) -> Vec<HookView> {
-        self.desk.views().all()
+        self.dispatcher.views().all()
     }
 
     /// The routes that are served at [`Config::addr`], for a server of the host: the page, `/master` and everything
@@ -171,7 +171,7 @@ impl Guard {
     /// Stops the guard, and returns when everything has ended. The servers stay as they are. It waits for running
     /// hooks, and for those that have not run for an event yet, for at most 5 s.
     pub async fn stop(mut self) {
-        self.desk.finish(HOOKS_STOP_LIMIT).await;
+        self.dispatcher.finish(HOOKS_STOP_LIMIT).await;
         self.stop.send_replace(true);
         for task in self.tasks.drain(..) {
             let _ = task.await;

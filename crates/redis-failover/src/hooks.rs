@@ -2,24 +2,24 @@
 //! of xcodis and codis.
 //!
 //! Before a failover the leader asks the hooks ([`ask`]), within a time limit. Only an explicit veto counts. For all
-//! other events it calls them at least once ([`desk`]); the loop never waits for that. Events that were committed stay
+//! other events it calls them at least once ([`dispatcher`]); the loop never waits for that. Events that were committed stay
 //! in the record until all hooks have received them, so that the next leader can continue. Events that only one node
 //! sees are sent by that node.
 //!
-//! `call` has the data of an event, `tell` sends it, `line` is the queue of one hook, and `views` is their state as it
-//! is shown. `script` runs scripts with the arguments in `sentinel`, `webhook` sends requests, `sights` has the events
+//! `call` has the data of an event, `tell` sends it, `queue` is the queue of one hook, and `views` is their state as it
+//! is shown. `script` runs scripts with the arguments in `sentinel`, `webhook` sends requests, `local_events` has the events
 //! that a node sees itself, and `proxy` is the interface through which `xcodis` and `codis` get the new master.
 
 mod ask;
 mod call;
 mod codis;
 mod context;
-mod desk;
-mod line;
+mod dispatcher;
+mod local_events;
 mod proxy;
+mod queue;
 mod script;
 mod sentinel;
-mod sights;
 mod tell;
 mod views;
 mod webhook;
@@ -42,10 +42,10 @@ use crate::config::{Config, Scripts};
 pub use call::HookCall;
 use codis::Codis;
 pub(crate) use context::HookContext;
-pub(crate) use desk::Desk;
+pub(crate) use dispatcher::Dispatcher;
+pub(crate) use local_events::LocalEvents;
 pub use proxy::{Proxy, ProxyError, ProxyFuture, ProxyUpdate};
-use script::{Script, ScriptKind};
-pub(crate) use sights::Sights;
+use script::{ScriptHook, ScriptKind};
 pub use views::HookView;
 pub(crate) use views::HookViews;
 use webhook::Webhook;
@@ -111,7 +111,7 @@ enum Target {
     /// A handler of the host program for events.
     Handler(Handler),
     /// A configured script.
-    Script(Script),
+    Script(ScriptHook),
     /// A configured webhook.
     Webhook(Webhook),
     /// A proxy of the host program, or a configured one.
@@ -191,7 +191,7 @@ impl Hooks {
         for kind in
             [ScriptKind::BeforeFailover, ScriptKind::ClientReconfig, ScriptKind::Notification]
         {
-            let mut script = Script {
+            let mut script = ScriptHook {
                 kind,
                 default: of_kind(kind, &config.scripts),
                 by_group: BTreeMap::new(),

@@ -14,11 +14,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::broker::external::{self, EtcdPlace, ExternalBroker, Where, Who, ZkPlace};
+use crate::broker::external::{self, EtcdPlace, ExternalBroker, OwnNode, StorePlace, ZkPlace};
 use crate::broker::raft::{RaftBroker, RaftSettings, random};
 use crate::broker::{Broker, Ended};
 use crate::clock::Clock;
-use crate::cluster::{Cluster, NodeListener, Several};
+use crate::cluster::{Cluster, MultiNodeCluster, NodeListener};
 use crate::config::{BrokerKind, Config, ListenAddr, SavedState};
 use crate::events::Events;
 use crate::http_addr::HttpAddr;
@@ -39,7 +39,7 @@ const LOOPBACK: &str = "127.0.0.1";
 pub(crate) struct MemberParts {
     pub(crate) node: NodeId,
     pub(crate) broker: Broker,
-    pub(crate) heard: mpsc::Receiver<Event>,
+    pub(crate) broker_events: mpsc::Receiver<Event>,
     pub(crate) inbound: mpsc::Receiver<Inbound>,
     pub(crate) node_calls: Option<NodeCalls>,
     pub(crate) cluster: Cluster,
@@ -59,11 +59,11 @@ pub(crate) struct MemberContext {
 impl MemberParts {
     /// A single node. Its broker sends no events, and no other node calls it.
     pub(crate) fn alone(node: NodeId, http: Option<HttpAddr>) -> Self {
-        let (_, heard) = mpsc::channel(1);
+        let (_, broker_events) = mpsc::channel(1);
         let (_, inbound) = mpsc::channel(1);
         let cluster = Cluster::Alone { node: node.clone(), http };
         let broker = Broker::Solo { node: node.clone() };
-        Self { node, broker, heard, inbound, node_calls: None, cluster }
+        Self { node, broker, broker_events, inbound, node_calls: None, cluster }
     }
 
     /// A node of a cluster, and its tasks.
@@ -72,12 +72,12 @@ impl MemberParts {
     /// If its address is in use, or its store cannot be opened.
     pub(crate) async fn of_several(
         config: &Config,
-        around: &MemberContext,
+        context: &MemberContext,
         http: Option<HttpAddr>,
     ) -> Result<(Self, Vec<JoinHandle<()>>), StartError> {
         let place = NodeIdentity::take(config, http.as_ref().map(|http| &http.addr)).await?;
-        let sentinel = around.sentinel_port.and_then(|port| sentinel(config, &place.addr, port));
-        let (clock, resolver) = (around.clock, around.resolver.clone());
+        let sentinel = context.sentinel_port.and_then(|port| sentinel(config, &place.addr, port));
+        let (clock, resolver) = (context.clock, context.resolver.clone());
         let secret = Secret::default();
         let peers = Peers::sharing(place.addr.clone(), Arc::clone(&secret), resolver, clock);
         let is_raft = config.broker == BrokerKind::Raft;
@@ -86,44 +86,49 @@ impl MemberParts {
             let _ = secret.set(config.cluster_secret.clone());
         }
         let unusable = |fault: FileFault| StartError::Store(fault.message);
-        let (broker, heard) = match config.broker {
+        let (broker, broker_events) = match config.broker {
             BrokerKind::None | BrokerKind::Raft => {
                 let settings = settings(config, place.addr.clone());
                 let started = RaftBroker::start(settings, peers.clone(), clock).await;
-                let (raft, heard) = started.map_err(StartError::Store)?;
-                (Broker::Raft(raft), heard)
+                let (raft, broker_events) = started.map_err(StartError::Store)?;
+                (Broker::Raft(raft), broker_events)
             }
             BrokerKind::Zk => {
                 let zk = ZkPlace::of(&config.zk).map_err(unusable)?;
-                external(config, Where::Zk(zk), &place, http.clone(), clock)
+                external(config, StorePlace::Zk(zk), &place, http.clone(), clock)
             }
             BrokerKind::Etcd => {
                 let etcd = EtcdPlace::of(&config.etcd).map_err(unusable)?;
-                external(config, Where::Etcd(etcd), &place, http.clone(), clock)
+                external(config, StorePlace::Etcd(etcd), &place, http.clone(), clock)
             }
         };
         let (inbox, inbound) = node_calls::inbox();
-        let events = around.events.clone();
+        let events = context.events.clone();
         let node_calls = NodeCalls::new(peers, clock, events, broker.clone(), inbox.clone());
         let served = (http, sentinel);
-        let several =
-            Several::new(place.node.clone(), broker.clone(), node_calls.clone(), clock, served);
-        let requests = around.requests.clone();
+        let several = MultiNodeCluster::new(
+            place.node.clone(),
+            broker.clone(),
+            node_calls.clone(),
+            clock,
+            served,
+        );
+        let requests = context.requests.clone();
         let listener = NodeListener::new(inbox, requests, clock, broker.clone(), several.clone());
-        let stopped = around.stop.subscribe();
+        let stopped = context.stop.subscribe();
         let here = (place.listener, place.addr);
         let serve = tokio::spawn(serve(here, secret, broker.clone(), listener, stopped));
-        let end = end_with(broker.clone(), several.clone(), Arc::clone(&around.stop));
+        let end = stop_when_broker_ends(broker.clone(), several.clone(), Arc::clone(&context.stop));
         let mut tasks = vec![serve, tokio::spawn(end)];
         if let Broker::External(external) = &broker
             && config.masters_state == SavedState::Existing
         {
             let inherit =
-                inherit(external.clone(), around.requests.clone(), Arc::clone(&around.stop));
+                inherit(external.clone(), context.requests.clone(), Arc::clone(&context.stop));
             tasks.push(tokio::spawn(inherit));
         }
         let (node, node_calls, cluster) = (place.node, Some(node_calls), Cluster::Several(several));
-        Ok((Self { node, broker, heard, inbound, node_calls, cluster }, tasks))
+        Ok((Self { node, broker, broker_events, inbound, node_calls, cluster }, tasks))
     }
 }
 
@@ -193,17 +198,17 @@ fn host_name() -> String {
 
 fn external(
     config: &Config,
-    place: Where,
+    place: StorePlace,
     here: &NodeIdentity,
     http: Option<HttpAddr>,
     clock: Clock,
 ) -> (Broker, mpsc::Receiver<Event>) {
-    let who = Who { node: here.node.clone(), addr: here.addr.clone(), http, run: here.run };
+    let who = OwnNode { node: here.node.clone(), addr: here.addr.clone(), http, run: here.run };
     let needs_secret = config.cluster_secret.is_none() && !config.cluster_open;
     let masters = config.all_groups().map(|group| group.master).collect();
     let settings = external::StoreSettings { place, who, needs_secret, masters };
-    let (external, heard) = ExternalBroker::start(settings, clock);
-    (Broker::External(external), heard)
+    let (external, broker_events) = ExternalBroker::start(settings, clock);
+    (Broker::External(external), broker_events)
 }
 
 /// Answers other nodes, as soon as the shared secret is known.
@@ -232,7 +237,7 @@ async fn serve(
             match (lane, broker) {
                 (Lane::Raft, Broker::Raft(raft)) => raft.answer(&body).await,
                 (Lane::Raft, Broker::Solo { .. } | Broker::External(_)) => Vec::new(),
-                (Lane::Talk, _) => answer_talk(&listener, &body).await,
+                (Lane::Talk, _) => answer_node_call(&listener, &body).await,
             }
         }
     };
@@ -258,7 +263,7 @@ async fn inherit(broker: ExternalBroker, requests: Requests, stop: Arc<watch::Se
     register(requests, request, stop).await;
 }
 
-async fn answer_talk(listener: &NodeListener, body: &[u8]) -> Vec<u8> {
+async fn answer_node_call(listener: &NodeListener, body: &[u8]) -> Vec<u8> {
     let reply = match serde_json::from_slice::<Ask>(body) {
         Ok(ask) => listener.answer(ask).await,
         Err(error) => Reply::Refused(format!("the message cannot be read: {error}")),
@@ -267,7 +272,11 @@ async fn answer_talk(listener: &NodeListener, body: &[u8]) -> Vec<u8> {
 }
 
 /// Stops this node if its broker fails: it can neither act nor vote. A supervisor can start it again.
-async fn end_with(broker: Broker, cluster: Several, stop: Arc<watch::Sender<bool>>) {
+async fn stop_when_broker_ends(
+    broker: Broker,
+    cluster: MultiNodeCluster,
+    stop: Arc<watch::Sender<bool>>,
+) {
     let mut stopped = stop.subscribe();
     tokio::select! {
         end = broker.ended() => {

@@ -25,7 +25,7 @@ pub(crate) enum NoticeLevel {
 /// Which notices of the groups were logged.
 #[derive(Debug, Default)]
 pub(crate) struct NoticeLog {
-    unsaid: Unsaid,
+    leaderless_groups: LeaderlessGroups,
     repeats: Repeats,
 }
 
@@ -33,7 +33,7 @@ impl NoticeLog {
     /// The line of a notice in the log.
     pub(crate) fn line(&mut self, notice: &Notice, leaderless: bool) -> (NoticeLevel, String) {
         let sentence = notice.sentence.clone();
-        match (self.unsaid.level(notice, leaderless), self.repeats.note(notice)) {
+        match (self.leaderless_groups.level(notice, leaderless), self.repeats.note(notice)) {
             (NoticeLevel::Debug, _) | (_, None) => (NoticeLevel::Debug, sentence),
             (level, Some(0)) => (level, sentence),
             (level, Some(more)) => {
@@ -45,9 +45,9 @@ impl NoticeLog {
 
 /// Groups whose missing leader was not logged at a high level.
 #[derive(Debug, Default)]
-struct Unsaid(BTreeSet<GroupName>);
+struct LeaderlessGroups(BTreeSet<GroupName>);
 
-impl Unsaid {
+impl LeaderlessGroups {
     /// The level of a notice. `leaderless`: the missing leader was already logged for the whole node.
     fn level(&mut self, notice: &Notice, leaderless: bool) -> NoticeLevel {
         let level = match notice.what.weight() {
@@ -64,8 +64,8 @@ impl Unsaid {
             return NoticeLevel::Debug;
         }
         // The recovery of a group is logged only if its problem was.
-        let unsaid = self.0.remove(&notice.group);
-        if unsaid && *healthy { NoticeLevel::Debug } else { level }
+        let leaderless_groups = self.0.remove(&notice.group);
+        if leaderless_groups && *healthy { NoticeLevel::Debug } else { level }
     }
 }
 
@@ -86,17 +86,17 @@ mod tests {
 
     #[test]
     fn what_the_whole_node_lacks_is_not_said_of_each_group() {
-        let mut unsaid = Unsaid::default();
+        let mut leaderless_groups = LeaderlessGroups::default();
         let lost = |group| diagnosed(group, Diagnosis::QuorumLost, false);
         let well = |group| diagnosed(group, Diagnosis::Healthy, true);
         for group in ["a", "b"] {
-            assert_eq!(unsaid.level(&lost(group), true), NoticeLevel::Debug);
+            assert_eq!(leaderless_groups.level(&lost(group), true), NoticeLevel::Debug);
         }
-        assert_eq!(unsaid.level(&well("a"), false), NoticeLevel::Debug);
-        assert_eq!(unsaid.level(&well("a"), false), NoticeLevel::Info, "that is news");
+        assert_eq!(leaderless_groups.level(&well("a"), false), NoticeLevel::Debug);
+        assert_eq!(leaderless_groups.level(&well("a"), false), NoticeLevel::Info, "that is news");
         let dead = diagnosed("b", Diagnosis::MasterCrashed, false);
-        assert_eq!(unsaid.level(&dead, false), NoticeLevel::Warn);
-        assert_eq!(unsaid.level(&well("b"), false), NoticeLevel::Info, "it was unwell");
+        assert_eq!(leaderless_groups.level(&dead, false), NoticeLevel::Warn);
+        assert_eq!(leaderless_groups.level(&well("b"), false), NoticeLevel::Info, "it was unwell");
     }
 
     #[test]
@@ -116,6 +116,6 @@ mod tests {
     #[test]
     fn a_quorum_that_one_group_lacks_is_said_of_it() {
         let lost = diagnosed("a", Diagnosis::QuorumLost, false);
-        assert_eq!(Unsaid::default().level(&lost, false), NoticeLevel::Warn);
+        assert_eq!(LeaderlessGroups::default().level(&lost, false), NoticeLevel::Warn);
     }
 }

@@ -162,12 +162,12 @@ impl Published {
     }
 
     /// Time since the last round of the loop. There are several rounds in each second.
-    pub(crate) fn standing_still(&self) -> Duration {
+    pub(crate) fn since_last_round(&self) -> Duration {
         self.clock.now().since(Time::from_micros(self.beat.load(Ordering::Relaxed)))
     }
 
     /// Adds the reason why there is no leader. Only the broker knows it.
-    fn say_why_nobody_leads(&self, view: &mut GroupView) {
+    fn add_why_no_leader(&self, view: &mut GroupView) {
         let diagnosis = &mut view.diagnosis;
         if diagnosis.name == Diagnosis::QuorumLost.name()
             && self.leader().is_none()
@@ -178,7 +178,7 @@ impl Published {
     }
 
     /// Adds patterns in the history. The core only looks at the present state.
-    fn say_what_repeats(&self, view: &mut GroupView) {
+    fn add_repeated_problem(&self, view: &mut GroupView) {
         let diagnosis = &mut view.diagnosis;
         if diagnosis.name == Diagnosis::Flapping.name()
             && let Some(why) = restored(&view.history, self.now())
@@ -217,7 +217,7 @@ impl Published {
                         view.severity = Severity::Ok;
                     }
                 }
-                self.say_errors(&mut view);
+                self.add_errors(&mut view);
                 view
             });
         }
@@ -225,7 +225,7 @@ impl Published {
     }
 
     /// Adds these reasons to the diagnosis of a healthy group. The diagnosis keeps its name.
-    fn say_errors(&self, view: &mut GroupView) {
+    fn add_errors(&self, view: &mut GroupView) {
         if let Some(errors) = self.errors.load().get(&view.name) {
             let reason = &mut view.diagnosis.reason;
             reason.push_str(NEXT_WOULD_FAIL);
@@ -250,9 +250,9 @@ impl Published {
         let mut next: Option<BTreeMap<GroupName, Cell>> = None;
         for (name, mut view) in views {
             if let Some(view) = &mut view {
-                self.say_why_nobody_leads(view);
-                self.say_what_repeats(view);
-                self.say_errors(view);
+                self.add_why_no_leader(view);
+                self.add_repeated_problem(view);
+                self.add_errors(view);
             }
             let known = next.as_ref().unwrap_or(&directory).get(&name);
             match (known, view) {

@@ -36,7 +36,7 @@ pub(crate) use flavor::{ErrorKind, SLAVEOF, Version, Words, is_from};
 pub(crate) use info::replication;
 pub(crate) use info::{ServerInfo, fields};
 pub(crate) use instances::{Instances, Logins, LoginsByGroup};
-pub(crate) use interview::{Interview, Mute};
+pub(crate) use interview::{Interview, InterviewError};
 pub(crate) use login::Login;
 pub(crate) use order::{Order, OrderedBy};
 pub(crate) use resp::Frame;

@@ -43,7 +43,7 @@ impl Systemd {
         let published = guard.published();
         let started = thread::Builder::new()
             .name("systemd".to_owned())
-            .spawn(move || NotifySocket { is_deaf: false }.follow(&published, &changes));
+            .spawn(move || NotifySocket { is_failing: false }.follow(&published, &changes));
         if let Err(error) = &started {
             tracing::error!("systemd is not told that the program runs: {error}");
         }
@@ -75,7 +75,7 @@ impl Systemd {
 /// The socket of systemd.
 struct NotifySocket {
     /// Whether the last message failed, which was logged.
-    is_deaf: bool,
+    is_failing: bool,
 }
 
 impl NotifySocket {
@@ -95,7 +95,7 @@ impl NotifySocket {
                 Ok(ServiceChange::Stopping) => self.tell(&[NotifyState::Stopping]),
                 Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) => {
-                    if watchdog.is_some_and(|limit| published.standing_still() < limit / 2) {
+                    if watchdog.is_some_and(|limit| published.since_last_round() < limit / 2) {
                         self.tell(&[NotifyState::Watchdog]);
                     }
                     self.tell(&[NotifyState::Status(&status(published))]);
@@ -106,10 +106,10 @@ impl NotifySocket {
 
     fn tell(&mut self, states: &[NotifyState<'_>]) {
         let result = sd_notify::notify(states);
-        if let (Err(error), false) = (&result, self.is_deaf) {
+        if let (Err(error), false) = (&result, self.is_failing) {
             tracing::warn!("systemd cannot be told how the program is: {error}; trying again");
         }
-        self.is_deaf = result.is_err();
+        self.is_failing = result.is_err();
     }
 }
 

@@ -5,7 +5,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Relay, RelayEvent};
 use crate::command::CommandClass;
-use crate::replies::{Refusal, Replies, Told, has_refusal, refusal, told};
+use crate::replies::{Refusal, Replies, ReplyOrMessage, has_refusal, refusal, told};
 use crate::requests::{Entry, OwedReply};
 use crate::words::{line, words};
 
@@ -42,12 +42,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         let may_be_told = changes_subscriptions || self.session.is_subscribed();
         if frame[0] == b'>' || frame[0] == b'*' && may_be_told && !self.session.is_resp3() {
             match told(frame) {
-                Told::More => return Ok(None),
-                Told::Push => return Ok(Some(FrameKind::Push)),
-                Told::Subscription { word, channel } if self.refused.is_none() => {
+                ReplyOrMessage::More => return Ok(None),
+                ReplyOrMessage::Push => return Ok(Some(FrameKind::Push)),
+                ReplyOrMessage::Subscription { word, channel } if self.refused.is_none() => {
                     return Ok(Some(self.confirm(word, channel)));
                 }
-                Told::Subscription { .. } | Told::Reply => {}
+                ReplyOrMessage::Subscription { .. } | ReplyOrMessage::Reply => {}
             }
         }
         if kind == Some(CommandClass::Exec)

@@ -14,7 +14,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         let mut says = false;
         while self.refused.is_none()
             && self.replies.is_between()
-            && let Some(said) = self.requests.take_said()
+            && let Some(said) = self.requests.take_front_reply()
         {
             let reply = said.reply(self.session.is_resp3());
             self.pass(cx, reply)?;

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 
 use super::{Entry, IncomingRequest, Lost, OwedReply, PendingRequests};
 use crate::command::CommandClass;
-use crate::fate::{RequestFate, RequestState, Said, Scope, fate};
+use crate::fate::{FrontReply, RequestFate, RequestState, Scope, fate};
 use crate::words::with_less_time;
 
 impl PendingRequests {
@@ -16,7 +16,7 @@ impl PendingRequests {
     /// # Errors
     /// If no reply would be correct. The client's connection is closed then.
     pub(crate) fn leave(&mut self, refused: usize, waited: Duration) -> Result<(), Lost> {
-        if self.is_torn || self.is_pinned || self.is_untraced {
+        if self.has_discarded_bytes || self.is_pinned || self.is_untraced {
             return Err(Lost);
         }
         let old = std::mem::take(&mut self.bytes);
@@ -42,7 +42,7 @@ impl PendingRequests {
             .map(|index| match (known[index], scopes[index]) {
                 // The client already has the reply, and the transaction is not replayed.
                 (None, Scope::Transaction { exec_is_silent: true, .. }) => {
-                    RequestFate::Say(Said::Queued)
+                    RequestFate::Say(FrontReply::Queued)
                 }
                 (None, _) => RequestFate::Again,
                 (Some(known), scope) => {
@@ -54,7 +54,7 @@ impl PendingRequests {
                 }
             })
             .collect();
-        let is_unknown = |fate: &RequestFate| *fate == RequestFate::Say(Said::Unknown);
+        let is_unknown = |fate: &RequestFate| *fate == RequestFate::Say(FrontReply::Unknown);
         self.standing.wrote_elsewhere |=
             std::mem::take(&mut self.wrote) || fates.iter().any(is_unknown);
         let mut at = 0;
@@ -132,7 +132,7 @@ impl PendingRequests {
 
     /// Answers all waiting requests with `said`. Fails if they include a transaction or an incomplete request, or cannot
     /// be counted.
-    pub(crate) fn give_up(&mut self, said: Said) -> Result<(), Lost> {
+    pub(crate) fn give_up(&mut self, said: FrontReply) -> Result<(), Lost> {
         if self.is_untraced {
             return Err(Lost);
         }

@@ -168,7 +168,7 @@ fn a_transaction_that_watches_keys_of_another_server_is_dropped() {
     send(&mut requests, "MULTI|INCR a|EXEC|MULTI|EXEC");
     let replies: Vec<OwedReply> = requests.entries.iter().map(|entry| entry.reply).collect();
     let server = OwedReply::Servers;
-    assert_eq!(replies, [server, server, OwedReply::Instead(Said::Changed), server, server]);
+    assert_eq!(replies, [server, server, OwedReply::Instead(FrontReply::Changed), server, server]);
     assert!(requests.bytes.ends_with(&written("DISCARD|MULTI|EXEC")));
     // `DISCARD` was sent, so the transaction has no effect whether or not the server received it.
     requests.answered(false);
@@ -211,10 +211,10 @@ fn replicas_are_not_asked_for_writes_that_another_master_took() {
     let replies: Vec<OwedReply> = requests.entries.iter().map(|entry| entry.reply).collect();
     assert_eq!(
         replies,
-        [OwedReply::Said(Said::WaitElsewhere), OwedReply::Servers, OwedReply::Servers]
+        [OwedReply::Said(FrontReply::WaitElsewhere), OwedReply::Servers, OwedReply::Servers]
     );
-    assert_eq!(requests.take_said(), Some(Said::WaitElsewhere));
-    assert_eq!(requests.take_said(), None);
+    assert_eq!(requests.take_front_reply(), Some(FrontReply::WaitElsewhere));
+    assert_eq!(requests.take_front_reply(), None);
 }
 
 #[test]
@@ -240,12 +240,12 @@ fn what_is_too_much_to_be_kept_ends_with_its_server() {
 fn what_waited_too_long_is_answered() {
     let mut requests = PendingRequests::new(false);
     come(&mut requests, "INCR a|GET a");
-    assert_eq!(requests.give_up(Said::NotInTime), Ok(()));
-    assert_eq!(requests.take_said(), Some(Said::NotInTime));
-    assert_eq!(requests.take_said(), Some(Said::NotInTime));
+    assert_eq!(requests.give_up(FrontReply::NotInTime), Ok(()));
+    assert_eq!(requests.take_front_reply(), Some(FrontReply::NotInTime));
+    assert_eq!(requests.take_front_reply(), Some(FrontReply::NotInTime));
     assert!(requests.are_none() && requests.has_no_whole());
     come(&mut requests, "MULTI");
-    assert_eq!(requests.give_up(Said::NotInTime), Err(Lost));
+    assert_eq!(requests.give_up(FrontReply::NotInTime), Err(Lost));
 }
 
 #[test]

@@ -36,14 +36,14 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
 use self::session::StoreSession;
-use self::standing::Standing;
+use self::standing::ClusterState;
 use self::write::PendingProposal;
 use super::Ended;
 use crate::clock::Clock;
 use crate::http_addr::HttpAddr;
 
 pub(crate) use self::etcd::EtcdPlace;
-pub(crate) use self::migrate::Copy;
+pub(crate) use self::migrate::RecordStore;
 pub(crate) use self::zk_place::ZkPlace;
 
 /// Maximum number of events that wait for the driver.
@@ -59,12 +59,12 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Which store is used, and how to reach it.
 #[derive(Clone, Debug)]
-pub(crate) enum Where {
+pub(crate) enum StorePlace {
     Zk(ZkPlace),
     Etcd(EtcdPlace),
 }
 
-impl Where {
+impl StorePlace {
     /// The name of the broker.
     pub(crate) fn name(&self) -> &'static str {
         match self {
@@ -84,7 +84,7 @@ impl Where {
 
 /// This node.
 #[derive(Clone, Debug)]
-pub(crate) struct Who {
+pub(crate) struct OwnNode {
     /// Its name, which is the same after each start.
     pub(crate) node: NodeId,
     /// Where the other nodes reach it.
@@ -95,7 +95,7 @@ pub(crate) struct Who {
     pub(crate) run: u64,
 }
 
-impl Who {
+impl OwnNode {
     /// The address that tools of the original are shown.
     fn shown(&self) -> String {
         self.http.as_ref().map_or(&self.addr, |http| &http.addr).to_string()
@@ -105,8 +105,8 @@ impl Who {
 /// The settings of the broker.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreSettings {
-    pub(crate) place: Where,
-    pub(crate) who: Who,
+    pub(crate) place: StorePlace,
+    pub(crate) who: OwnNode,
     /// Whether the nodes share a secret that is kept in the store.
     pub(crate) needs_secret: bool,
     /// The masters that its configuration names.
@@ -122,7 +122,7 @@ struct ExternalInner {
     clock: Clock,
     told: mpsc::Sender<Event>,
     proposals: mpsc::Sender<PendingProposal>,
-    standing: Mutex<Standing>,
+    standing: Mutex<ClusterState>,
     /// The current session, if there is one.
     session: Mutex<Option<Arc<StoreSession>>>,
     /// Why there is no session, or what is wrong with it: a sentence.
@@ -223,7 +223,7 @@ impl ExternalBroker {
         if self.age().is_none_or(|age| age >= CONTACT_AGE_MAX) {
             return why.or_else(|| Some(format!("{} does not answer yet", self.name())));
         }
-        self.is_doubled().or_else(|| self.is_outside()).or(why)
+        self.duplicate_name_problem().or_else(|| self.not_member_problem()).or(why)
     }
 
     /// Whether this node leads under this token, with a session that cannot have expired.
@@ -287,7 +287,7 @@ impl ExternalBroker {
         lock(&self.0.session).clone()
     }
 
-    fn standing(&self) -> MutexGuard<'_, Standing> {
+    fn standing(&self) -> MutexGuard<'_, ClusterState> {
         lock(&self.0.standing)
     }
 }

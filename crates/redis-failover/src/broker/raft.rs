@@ -45,7 +45,7 @@ use self::lease::Lease;
 use self::machine::{Applied, Machine};
 use self::message::{About, Fresh, MemberAnswer, MemberCall};
 use self::network::{Contacts, Network};
-use self::propose::{Ours, Proposer};
+use self::propose::{OpenProposals, Proposer};
 use self::store::{Founder, Meta, Opened, Store, StoreThread, StoredCluster};
 pub(crate) use self::types::random;
 use self::types::{MemberId, ProcessRun, Raft};
@@ -196,7 +196,7 @@ impl RaftBroker {
         let cluster = meta.cluster.ok_or("this node has no cluster")?;
         let mut store = self.store().ok_or("the node is stopping")?;
         store.resign(meta.id).await?;
-        let ours = Ours::new(ProcessRun(random()?));
+        let ours = OpenProposals::new(ProcessRun(random()?));
         let (machine, applied) = Machine::restore(store.clone(), ours.clone(), told.clone())?;
         let network = Network {
             own: meta.id,
@@ -240,13 +240,13 @@ impl RaftBroker {
                 founding::write_first(&raft, &cluster.list).await?;
             }
             let this = self.clone();
-            self.spawn(async move { this.see_it_begin(running, cluster).await });
+            self.spawn(async move { this.ensure_started(running, cluster).await });
         }
         let this = self.clone();
         self.spawn(async move { this.tidy().await });
         if !first {
             let this = self.clone();
-            self.spawn(async move { this.ask_for_a_place().await });
+            self.spawn(async move { this.ask_to_join().await });
         }
         Ok(())
     }

@@ -79,13 +79,13 @@ pub(super) fn path(group: Option<&str>, limit: u64) -> String {
 
 async fn one(nodes: &Nodes, group: &str, id: &str, output: &Output) -> Result<Exit, Failure> {
     #[derive(Deserialize)]
-    struct Raw<'a> {
+    struct RawHistory<'a> {
         #[serde(borrow)]
         history: Vec<&'a RawValue>,
     }
     let answer = nodes.get(&path(Some(group), ALL)).await?;
     let unreadable = |_| answer.read::<ReadMetadata<ShownHistory>>().err();
-    let entries: Raw<'_> = match serde_json::from_slice(&answer.body).map_err(unreadable) {
+    let entries: RawHistory<'_> = match serde_json::from_slice(&answer.body).map_err(unreadable) {
         Ok(entries) => entries,
         Err(failure) => return Err(failure.expect("it cannot be read")),
     };

@@ -12,7 +12,7 @@ use failover_core::addr::Addr;
 use failover_core::record::{Record, Status};
 
 use super::{Environment, Parsed};
-use crate::broker::external::{Copy, EtcdPlace, Where, ZkPlace};
+use crate::broker::external::{EtcdPlace, RecordStore, StorePlace, ZkPlace};
 use crate::broker::raft;
 use crate::config::{ConfigError, EtcdConfig, Origin, Password, SecretString, TlsConfig, ZkConfig};
 
@@ -64,7 +64,7 @@ pub struct Migrate {
 
 #[derive(Clone, Debug)]
 enum BrokerUrl {
-    External { place: Where, base: String },
+    External { place: StorePlace, base: String },
     Raft { dir: PathBuf, addr: Addr },
 }
 
@@ -173,7 +173,7 @@ impl BrokerUrl {
                     let zk = ZkConfig { addr, tls, base_dir: base, user, password, ..rest };
                     zk.check().map_err(|problem| problem.message)?;
                     let place = ZkPlace::of(&zk).map_err(|fault| fault.message)?;
-                    (Where::Zk(place), zk.base())
+                    (StorePlace::Zk(place), zk.base())
                 } else {
                     let scheme = if is_tls { "https://" } else { "" };
                     let addr = addr.iter().map(|addr| format!("{scheme}{addr}")).collect();
@@ -187,7 +187,7 @@ impl BrokerUrl {
                     };
                     etcd.check().map_err(|problem| problem.message)?;
                     let place = EtcdPlace::of(&etcd).map_err(|fault| fault.message)?;
-                    (Where::Etcd(place), etcd.prefix())
+                    (StorePlace::Etcd(place), etcd.prefix())
                 };
                 Ok(Self::External { place: place.0, base: place.1 })
             }
@@ -199,7 +199,7 @@ impl BrokerUrl {
     async fn record(&self) -> Result<(Record, usize), String> {
         match self {
             Self::External { place, .. } => {
-                let found = Copy::open(place).await?.read().await?;
+                let found = RecordStore::open(place).await?.read().await?;
                 Ok((found.record, found.nodes.len()))
             }
             Self::Raft { dir, addr } => Ok((raft::read_record(dir, addr).await?, 0)),
@@ -209,7 +209,7 @@ impl BrokerUrl {
     async fn write(&self, record: &Record) -> Result<(), String> {
         match self {
             Self::External { place, base } => {
-                let mut copy = Copy::open(place).await?;
+                let mut copy = RecordStore::open(place).await?;
                 let found = copy.read().await?;
                 if !found.record.is_empty() {
                     let count = found.record.len();

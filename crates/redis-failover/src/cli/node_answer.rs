@@ -19,7 +19,7 @@ pub(super) struct NodeAnswer {
 
 impl NodeAnswer {
     pub(super) fn knows_leader(&self) -> bool {
-        serde_json::from_slice(&self.body).map_or(true, |Leader { leader }| leader.is_some())
+        serde_json::from_slice(&self.body).map_or(true, |LeaderField { leader }| leader.is_some())
     }
 
     /// The answer as text.
@@ -58,7 +58,7 @@ impl NodeAnswer {
 
 /// Whether the answering node knows a leader. Answers without this field count as if it does.
 #[derive(Deserialize)]
-struct Leader {
+struct LeaderField {
     #[serde(default = "some")]
     leader: Option<IgnoredAny>,
 }

@@ -46,7 +46,7 @@ pub(super) struct Nodes {
 }
 
 /// Why a node did not do what it was asked.
-enum No {
+enum NodeRefusal {
     /// It refused, and other nodes would do the same.
     Final(Failure),
     /// It did nothing, because it is not the leader. It may name the leader.
@@ -151,12 +151,12 @@ impl Nodes {
                     return Ok(answer);
                 }
                 Ok(answer) => cut_off = cut_off.or(Some(answer)),
-                Err(No::Final(failure)) => return Err(failure),
-                Err(No::NotHere(failure, leader)) => {
+                Err(NodeRefusal::Final(failure)) => return Err(failure),
+                Err(NodeRefusal::NotHere(failure, leader)) => {
                     leader.into_iter().for_each(|leader| next.push_front(leader));
                     undecided = undecided.or(Some(failure));
                 }
-                Err(No::Silent(NoAnswer::Unknown(why))) if may_change => {
+                Err(NodeRefusal::Silent(NoAnswer::Unknown(why))) if may_change => {
                     return Err(Failure::new(
                         Exit::Unknown,
                         format!(
@@ -165,7 +165,7 @@ impl Nodes {
                         ),
                     ));
                 }
-                Err(No::Silent(NoAnswer::NotSent(why) | NoAnswer::Unknown(why))) => {
+                Err(NodeRefusal::Silent(NoAnswer::NotSent(why) | NoAnswer::Unknown(why))) => {
                     silent.push((node, why));
                 }
             }
@@ -207,14 +207,17 @@ impl Nodes {
 }
 
 /// The meaning of an answer, or of a missing one.
-fn judge(node: &HttpAddr, heard: Result<(StatusCode, Bytes), NoAnswer>) -> Result<NodeAnswer, No> {
-    let (status, body) = heard.map_err(No::Silent)?;
+fn judge(
+    node: &HttpAddr,
+    heard: Result<(StatusCode, Bytes), NoAnswer>,
+) -> Result<NodeAnswer, NodeRefusal> {
+    let (status, body) = heard.map_err(NodeRefusal::Silent)?;
     if status.is_success() {
         return Ok(NodeAnswer { node: node.clone(), body });
     }
     let Ok(ErrorBody { error }) = serde_json::from_slice(&body) else {
         // A proxy in between may have forwarded the request.
-        return Err(No::Silent(NoAnswer::Unknown(format!(
+        return Err(NodeRefusal::Silent(NoAnswer::Unknown(format!(
             "unexpected HTTP status {status}; this may not be a redis-failover node"
         ))));
     };
@@ -228,8 +231,8 @@ fn judge(node: &HttpAddr, heard: Result<(StatusCode, Bytes), NoAnswer>) -> Resul
     let message = clean(&format!("the node at {node} says: {}{hint}", error.message));
     let failure = Failure { exit, message, answer: Some(body) };
     Err(match exit {
-        Exit::NotAsked => No::NotHere(failure, error.leader),
-        Exit::Done | Exit::BadCall | Exit::Refused | Exit::Unknown => No::Final(failure),
+        Exit::NotAsked => NodeRefusal::NotHere(failure, error.leader),
+        Exit::Done | Exit::BadCall | Exit::Refused | Exit::Unknown => NodeRefusal::Final(failure),
     })
 }
 

@@ -32,7 +32,7 @@ pub(super) struct OurInstance {
 }
 
 #[derive(Deserialize)]
-struct One {
+struct OneOurGroup {
     group: OurGroup,
 }
 
@@ -43,7 +43,7 @@ impl OurGroup {
     }
 
     pub(super) async fn get(nodes: &Nodes, name: &str) -> Result<Self, Failure> {
-        Self::answer(nodes, name).await?.read().map(|One { group }| group)
+        Self::answer(nodes, name).await?.read().map(|OneOurGroup { group }| group)
     }
 
     /// Pauses the group on the nodes while another program manages it.

@@ -73,13 +73,13 @@ struct Takeover {
 }
 
 /// One group on one Sentinel.
-struct Post {
+struct SentinelGroup {
     sentinel: Sentinel,
     monitored: Monitored,
 }
 
 /// A changed quorum that may have to be restored: the Sentinel, the group, and the old quorum.
-type Changed = (Addr, String, u64);
+type ChangedQuorum = (Addr, String, u64);
 
 pub(super) fn read(
     matches: &ArgMatches,
@@ -99,7 +99,7 @@ pub(super) fn read(
 impl Takeover {
     async fn run(self) -> Result<Exit, Failure> {
         let done =
-            if self.matches.get_flag(BACK) { self.back().await? } else { self.forth().await? };
+            if self.matches.get_flag(BACK) { self.back().await? } else { self.to_nodes().await? };
         match self.output.json {
             true => OurGroup::answer(&self.nodes, &self.group).await?.print_json(&self.output),
             false => drop(self.output.say(&clean(&done))),
@@ -108,15 +108,17 @@ impl Takeover {
     }
 
     /// From the Sentinels to the nodes. Returns the message.
-    async fn forth(&self) -> Result<String, Failure> {
+    async fn to_nodes(&self) -> Result<String, Failure> {
         let group = OurGroup::get(&self.nodes, &self.group).await?;
-        self.check_memory().await?;
-        let posts = self.posts(&group).await.map_err(untouched)?;
-        let armed = posts.iter().filter(|post| post.monitored.is_armed()).count();
+        self.check_stores_record().await?;
+        let sentinel_groups = self.sentinel_groups(&group).await.map_err(untouched)?;
+        let armed = sentinel_groups.iter().filter(|entry| entry.monitored.is_armed()).count();
         if armed == 0 && group.status == "active" {
             return Ok(format!("The nodes act on {} already, and no Sentinel does.", group.name));
         }
-        if let Some(why) = trouble(&group, &posts).or_else(|| undecided(&group, &posts)) {
+        if let Some(why) = why_not_ready(&group, &sentinel_groups)
+            .or_else(|| why_master_uncertain(&group, &sentinel_groups))
+        {
             return Err(untouched(why));
         }
         let mut plan = vec![format!(
@@ -131,7 +133,7 @@ impl Takeover {
         }
         plan.push(format!(
             "- {} get a quorum that they cannot reach, so that they start no failover.",
-            listed(&posts)
+            listed(&sentinel_groups)
         ));
         plan.push(
             "- When all of them have it and no failover is in progress, the nodes act.".to_owned(),
@@ -169,9 +171,9 @@ impl Takeover {
     /// From the nodes to the Sentinels. Returns the message.
     async fn back(&self) -> Result<String, Failure> {
         let group = OurGroup::get(&self.nodes, &self.group).await?;
-        let posts = self.posts(&group).await.map_err(untouched)?;
-        let is_armed = |post: &Post| post.monitored.is_armed();
-        if posts.iter().all(is_armed) && group.is_paused() {
+        let sentinel_groups = self.sentinel_groups(&group).await.map_err(untouched)?;
+        let is_armed = |entry: &SentinelGroup| entry.monitored.is_armed();
+        if sentinel_groups.iter().all(is_armed) && group.is_paused() {
             self.pause(&group).await?;
             return Ok(format!(
                 "The Sentinels act on {} already, and the nodes do not.",
@@ -187,7 +189,7 @@ impl Takeover {
                 group.name, group.master
             ),
             "- The nodes pause the group. They go on watching it and answering clients.".to_owned(),
-            format!("- {} are told the present master.", listed(&posts)),
+            format!("- {} are told the present master.", listed(&sentinel_groups)),
             "- When all of them see it, they get their old quorums, and act.".to_owned(),
         ];
         consent::ask(&self.matches, &plan, "Go on?")?;
@@ -204,12 +206,12 @@ impl Takeover {
     }
 
     /// A node without a stored record would register the configured group again after a restart.
-    async fn check_memory(&self) -> Result<(), Failure> {
+    async fn check_stores_record(&self) -> Result<(), Failure> {
         #[derive(Deserialize)]
-        struct Cluster {
+        struct ClusterBroker {
             broker: String,
         }
-        let cluster: Cluster = self.nodes.get("/v1/cluster").await?.read()?;
+        let cluster: ClusterBroker = self.nodes.get("/v1/cluster").await?.read()?;
         match cluster.broker.as_str() {
             "none" => Err(refused(
                 "the node has the broker none and would forget after a restart that it acts: start it with raft_addr, \
@@ -220,32 +222,32 @@ impl Takeover {
     }
 
     /// The group on every Sentinel that monitors it. It may have another name there.
-    async fn posts(&self, group: &OurGroup) -> Result<Vec<Post>, String> {
+    async fn sentinel_groups(&self, group: &OurGroup) -> Result<Vec<SentinelGroup>, String> {
         let sentinels = self.access.open_all(&self.gone).await.map_err(|silent| {
             format!(
                 "{}. It may still act. If it was stopped permanently, name it with --gone",
                 silent.join("; ")
             )
         })?;
-        let mut posts = Vec::new();
+        let mut sentinel_groups = Vec::new();
         for mut sentinel in sentinels {
             for monitored in sentinel.monitored().await? {
                 if monitored.name != group.name && !group.has(&monitored.master) {
                     continue;
                 }
                 let sentinel = self.access.open(&sentinel.addr).await?;
-                posts.push(Post { sentinel, monitored });
+                sentinel_groups.push(SentinelGroup { sentinel, monitored });
             }
         }
-        match posts.is_empty() {
+        match sentinel_groups.is_empty() {
             true => Err(format!("no Sentinel monitors the group {}", group.name)),
-            false => Ok(posts),
+            false => Ok(sentinel_groups),
         }
     }
 
     /// Stops all Sentinels, including those that appear meanwhile, and waits until the master is certain. The master
     /// may be dead; then the nodes have to act at once.
-    async fn disarm(&self, changed: &mut Vec<Changed>) -> Result<(), String> {
+    async fn disarm(&self, changed: &mut Vec<ChangedQuorum>) -> Result<(), String> {
         let until = Instant::now() + SETTLED_WITHIN;
         loop {
             let group =
@@ -253,9 +255,9 @@ impl Takeover {
             if !group.is_paused() {
                 return Err(format!("somebody resumed the group {} meanwhile", group.name));
             }
-            let mut posts = self.posts(&group).await?;
+            let mut sentinel_groups = self.sentinel_groups(&group).await?;
             let mut is_done = true;
-            for Post { sentinel, monitored } in &mut posts {
+            for SentinelGroup { sentinel, monitored } in &mut sentinel_groups {
                 if monitored.is_armed() {
                     is_done = false;
                     // Noted before the attempt: without an answer it may have succeeded.
@@ -267,7 +269,7 @@ impl Takeover {
                     sentinel.set_quorum(&monitored.name, monitored.disarmed_quorum()).await?;
                 }
             }
-            match undecided(&group, &posts) {
+            match why_master_uncertain(&group, &sentinel_groups) {
                 // Data that were read before the last Sentinel was stopped may be outdated.
                 None if is_done => return Ok(()),
                 Some(why) if Instant::now() > until => return Err(why),
@@ -280,7 +282,7 @@ impl Takeover {
     }
 
     /// Restores the quorums of the Sentinels, unless the nodes were told to act in the meantime.
-    async fn rearm(&self, changed: &[Changed], why: &str) -> Failure {
+    async fn rearm(&self, changed: &[ChangedQuorum], why: &str) -> Failure {
         let group = OurGroup::get(&self.nodes, &self.group).await;
         if group.is_ok_and(|group| !group.is_paused()) {
             return refused(format!("{why}. The nodes act, so the Sentinels were not told to"));
@@ -328,18 +330,20 @@ impl Takeover {
     /// Makes sure that all Sentinels have the present master, and then lets them act.
     async fn arm(&self) -> Result<(), String> {
         let until = Instant::now() + SETTLED_WITHIN;
-        let posts = loop {
+        let sentinel_groups = loop {
             let group =
                 OurGroup::get(&self.nodes, &self.group).await.map_err(|failure| failure.message)?;
-            let mut posts = self.posts(&group).await?;
-            let Some(why) = undecided(&group, &posts) else { break posts };
+            let mut sentinel_groups = self.sentinel_groups(&group).await?;
+            let Some(why) = why_master_uncertain(&group, &sentinel_groups) else {
+                break sentinel_groups;
+            };
             if Instant::now() > until {
                 return Err(why);
             }
-            tell(&group.master, &mut posts).await?;
+            tell(&group.master, &mut sentinel_groups).await?;
             sleep(POLL * 5).await;
         };
-        for Post { mut sentinel, monitored } in posts {
+        for SentinelGroup { mut sentinel, monitored } in sentinel_groups {
             if !monitored.is_armed() {
                 sentinel.set_quorum(&monitored.name, monitored.quorum()).await?;
             }
@@ -367,8 +371,8 @@ impl Takeover {
 }
 
 /// Why the master is not certain, if it is not: it is being replaced, or the Sentinels disagree.
-fn undecided(group: &OurGroup, posts: &[Post]) -> Option<String> {
-    posts.iter().find_map(|Post { sentinel, monitored }| {
+fn why_master_uncertain(group: &OurGroup, sentinel_groups: &[SentinelGroup]) -> Option<String> {
+    sentinel_groups.iter().find_map(|SentinelGroup { sentinel, monitored }| {
         let addr = &sentinel.addr;
         if monitored.is_failing_over() {
             return Some(format!("the Sentinel {addr} replaces the master right now"));
@@ -381,37 +385,37 @@ fn undecided(group: &OurGroup, posts: &[Post]) -> Option<String> {
 }
 
 /// Why the change cannot begin now, if it cannot: an operation is in progress.
-fn trouble(group: &OurGroup, posts: &[Post]) -> Option<String> {
-    let down = |post: &&Post| post.monitored.is_down();
-    let down = posts.iter().find(down).map(|post| &post.sentinel.addr);
+fn why_not_ready(group: &OurGroup, sentinel_groups: &[SentinelGroup]) -> Option<String> {
+    let down = |entry: &&SentinelGroup| entry.monitored.is_down();
+    let down = sentinel_groups.iter().find(down).map(|entry| &entry.sentinel.addr);
     let down = down.map(|addr| format!("the Sentinel {addr} sees the master down"));
     group.problems().into_iter().next().or(down)
 }
 
 /// Announces the present master to each Sentinel that has another one, in the name of another Sentinel.
-async fn tell(master: &Addr, posts: &mut [Post]) -> Result<(), String> {
-    let epoch = posts.iter().map(|post| post.monitored.epoch).max().unwrap_or_default();
+async fn tell(master: &Addr, sentinel_groups: &mut [SentinelGroup]) -> Result<(), String> {
+    let epoch = sentinel_groups.iter().map(|entry| entry.monitored.epoch).max().unwrap_or_default();
     let mut hellos = Vec::new();
-    for post in posts.iter_mut() {
-        let addr = &post.sentinel.addr;
+    for entry in sentinel_groups.iter_mut() {
+        let addr = &entry.sentinel.addr;
         let (ip, port) = (addr.host().to_owned(), addr.port());
-        let (group, old) = (post.monitored.name.clone(), &post.monitored.master);
+        let (group, old) = (entry.monitored.name.clone(), &entry.monitored.master);
         let old = (old.host().to_owned(), old.port());
-        let id = post.sentinel.id().await?;
+        let id = entry.sentinel.id().await?;
         hellos.push(Hello { ip, port, id, epoch, group, master: old, master_epoch: epoch });
     }
     let new = (master.host().to_owned(), master.port());
-    for (at, post) in posts.iter_mut().enumerate() {
-        if post.monitored.master == *master {
+    for (at, entry) in sentinel_groups.iter_mut().enumerate() {
+        if entry.monitored.master == *master {
             continue;
         }
         let others = hellos.iter().enumerate().filter(|(index, _)| *index != at);
-        let from = others.map(|(_, hello)| hello).find(|hello| hello.group == post.monitored.name);
+        let from = others.map(|(_, hello)| hello).find(|hello| hello.group == entry.monitored.name);
         let hello = match from {
             Some(hello) => hello.with_master(new.clone()),
             None => hellos[at].with_master(new.clone()).in_another_name(),
         };
-        hello.publish(post.sentinel.client()).await.map_err(|why| why.to_string())?;
+        hello.publish(entry.sentinel.client()).await.map_err(|why| why.to_string())?;
     }
     Ok(())
 }
@@ -420,8 +424,9 @@ fn untouched(why: String) -> Failure {
     refused(format!("{why}. Nothing was changed"))
 }
 
-fn listed(posts: &[Post]) -> String {
-    let addrs: BTreeSet<String> = posts.iter().map(|post| post.sentinel.addr.to_string()).collect();
+fn listed(sentinel_groups: &[SentinelGroup]) -> String {
+    let addrs: BTreeSet<String> =
+        sentinel_groups.iter().map(|entry| entry.sentinel.addr.to_string()).collect();
     let word = if addrs.len() == 1 { "The Sentinel" } else { "The Sentinels" };
     format!("{word} {}", addrs.into_iter().collect::<Vec<_>>().join(", "))
 }

@@ -96,7 +96,7 @@ async fn show(
                     (output.width, height) = (Some(columns.into()), lines.into());
                     screen.forget()?;
                 }
-                Some(Ok(input)) if !is_farewell(&input) => {}
+                Some(Ok(input)) if !is_quit_key(&input) => {}
                 Some(Err(error)) => return Err(error),
                 _ => return Ok(()),
             },
@@ -107,7 +107,7 @@ async fn show(
     }
 }
 
-fn is_farewell(input: &Input) -> bool {
+fn is_quit_key(input: &Input) -> bool {
     let Input::Key(key) = input else { return false };
     let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
     let leaves = key.code == KeyCode::Esc

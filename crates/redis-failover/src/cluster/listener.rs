@@ -6,7 +6,7 @@ use failover_core::event::{CommandResult, RefusalCode};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::Several;
+use super::MultiNodeCluster;
 use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::node_calls::{Ask, Inbound, Reply, SIGHT_TIMEOUT};
@@ -19,7 +19,7 @@ pub(crate) struct NodeListener {
     requests: Requests,
     clock: Clock,
     broker: Broker,
-    cluster: Several,
+    cluster: MultiNodeCluster,
 }
 
 impl NodeListener {
@@ -28,7 +28,7 @@ impl NodeListener {
         requests: Requests,
         clock: Clock,
         broker: Broker,
-        cluster: Several,
+        cluster: MultiNodeCluster,
     ) -> Self {
         Self { inbox, requests, clock, broker, cluster }
     }

@@ -30,7 +30,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// This node as a member of a cluster. A clone is the same node.
 #[derive(Clone, Debug)]
-pub(crate) struct Several {
+pub(crate) struct MultiNodeCluster {
     me: NodeId,
     broker: Broker,
     node_calls: NodeCalls,
@@ -42,7 +42,7 @@ pub(crate) struct Several {
     met: Arc<Mutex<BTreeMap<NodeId, (NodeStatus, Time)>>>,
 }
 
-impl Several {
+impl MultiNodeCluster {
     pub(crate) fn new(
         me: NodeId,
         broker: Broker,
@@ -136,7 +136,7 @@ impl Several {
         let now = self.clock.now();
         let neighbour = |(id, (status, at)): (&NodeId, &(NodeStatus, Time))| {
             let sentinel = status.sentinel.clone()?;
-            Some(Neighbour { id: id.clone(), sentinel, heard: now.since(*at) })
+            Some(Neighbour { id: id.clone(), sentinel, since_contact: now.since(*at) })
         };
         self.met().iter().filter_map(neighbour).collect()
     }

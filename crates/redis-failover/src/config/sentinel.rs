@@ -19,9 +19,9 @@ use std::path::{Path, PathBuf};
 
 use super::given::GivenGroup;
 use super::{Config, ConfigError, Given, ListenAddr, Origin, Setting, Value};
-use guarded::Guarded;
+use guarded::GroupDirectives;
 use lines::Lines;
-use node::Node;
+use node::NodeDirectives;
 
 /// `takeover` adds this to the quorum, which can be restored from the sum. No Sentinel can reach it, so it does not act, but
 /// still answers clients.
@@ -42,8 +42,8 @@ pub struct SentinelUser {
 pub(crate) struct SentinelFile {
     /// The origin of the file as a whole.
     start: Origin,
-    node: Node,
-    guarded: Guarded,
+    node: NodeDirectives,
+    guarded: GroupDirectives,
     listen: Vec<(ListenAddr, Origin)>,
     dir: Option<PathBuf>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct SentinelFile {
 pub(crate) fn read(path: &Path) -> Result<SentinelFile, ConfigError> {
     let lines = Lines::read(path)?;
     let start = Origin::File { path: path.into(), line: 1, column: 1 };
-    let (mut node, mut guarded) = (Node::default(), Guarded::default());
+    let (mut node, mut guarded) = (NodeDirectives::default(), GroupDirectives::default());
     let is_of_group = |line: &&lines::DirectiveLine| line.name.text == "sentinel";
     for line in lines.lines.iter().filter(is_of_group) {
         if line.args.first().is_some_and(|word| word.text.eq_ignore_ascii_case("monitor")) {

@@ -10,7 +10,7 @@ use tokio::time::timeout_at;
 
 use super::answers::{Allowed, Answers, Growth, Parameter, Right, Topic, has_users, is_from};
 use crate::clock::Clock;
-use crate::redis::{Frame, Interview, Login, Mute, SLAVEOF, Version, fields};
+use crate::redis::{Frame, Interview, InterviewError, Login, SLAVEOF, Version, fields};
 use crate::resolve::Resolver;
 
 /// Maximum time for the login and the first questions. It is longer than the limit for connecting.
@@ -28,7 +28,7 @@ const USERS_MAX: usize = 8;
 /// The answers of one instance.
 pub(super) struct Examined {
     pub(super) addr: Addr,
-    pub(super) told: Result<Answers, Mute>,
+    pub(super) told: Result<Answers, InterviewError>,
 }
 
 /// What is needed to ask.
@@ -41,11 +41,11 @@ pub(super) struct Asker<'a> {
 }
 
 /// An instance that is being asked.
-struct Patient {
+struct PendingInstance {
     addr: Addr,
     /// The connection is dropped while an answer is missing, because that would be taken for the answer to a later
     /// question.
-    told: Result<(Option<Interview>, Answers), Mute>,
+    told: Result<(Option<Interview>, Answers), InterviewError>,
     /// When its reply to `INFO` arrived.
     informed_at: Time,
 }
@@ -72,13 +72,13 @@ impl Asker<'_> {
         join_all(second).await
     }
 
-    async fn first(&self, addr: Addr, deadline: Time) -> Patient {
+    async fn first(&self, addr: Addr, deadline: Time) -> PendingInstance {
         let until = self.clock.instant(deadline);
         let begun = Interview::begin(&addr, self.login, self.resolver, self.clock);
         let begun = timeout_at(until, begun).await.unwrap_or_else(|_| Err(silent()));
         let mut interview = match begun {
             Ok(interview) => interview,
-            Err(why) => return Patient { addr, told: Err(why), informed_at: Time::ZERO },
+            Err(why) => return PendingInstance { addr, told: Err(why), informed_at: Time::ZERO },
         };
         let mut answers = Answers::new(
             interview.health.clone(),
@@ -105,17 +105,17 @@ impl Asker<'_> {
             }
         };
         let informed_at = self.clock.now();
-        Patient { addr, told: Ok((interview, answers)), informed_at }
+        PendingInstance { addr, told: Ok((interview, answers)), informed_at }
     }
 
     async fn second(
         &self,
-        patient: Patient,
+        patient: PendingInstance,
         users: &BTreeSet<String>,
         growing: &Addr,
         deadline: Time,
     ) -> Examined {
-        let Patient { addr, told, informed_at } = patient;
+        let PendingInstance { addr, told, informed_at } = patient;
         let (mut interview, mut answers) = match told {
             Ok((Some(interview), answers)) => (interview, answers),
             Ok((None, answers)) => return Examined { addr, told: Ok(answers) },
@@ -172,7 +172,7 @@ impl Asker<'_> {
     }
 
     fn questions(&self, answers: &Answers) -> Vec<Question> {
-        if answers.server.as_ref().is_some_and(|server| !server.words.tells_setup) {
+        if answers.server.as_ref().is_some_and(|server| !server.words.reports_settings) {
             return Vec::new();
         }
         let mut questions = vec![Question::Info];
@@ -263,16 +263,20 @@ fn question(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-fn silent() -> Mute {
-    Mute::Broken(format!("it did not answer completely within {} ms", FIRST_TIMEOUT.as_millis()))
+fn silent() -> InterviewError {
+    InterviewError::Broken(format!(
+        "it did not answer completely within {} ms",
+        FIRST_TIMEOUT.as_millis()
+    ))
 }
 
 /// Why an instance did not answer, or not completely.
-pub(super) fn in_words(why: &Mute) -> String {
+pub(super) fn in_words(why: &InterviewError) -> String {
     match why {
-        Mute::Refused => "connection refused".to_owned(),
-        Mute::Unreachable(why) | Mute::TurnedAway(why) | Mute::Broken(why) | Mute::Ours(why) => {
-            why.clone()
-        }
+        InterviewError::Refused => "connection refused".to_owned(),
+        InterviewError::Unreachable(why)
+        | InterviewError::TurnedAway(why)
+        | InterviewError::Broken(why)
+        | InterviewError::Ours(why) => why.clone(),
     }
 }

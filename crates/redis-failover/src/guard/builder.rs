@@ -23,7 +23,8 @@ use crate::feed::Feed;
 use crate::front::{self, Guide};
 use crate::hello;
 use crate::hooks::{
-    self, Desk, FailoverPlan, HandlerError, HookCall, Hooks, MasterChange, Sights, Verdict,
+    self, Dispatcher, FailoverPlan, HandlerError, HookCall, Hooks, LocalEvents, MasterChange,
+    Verdict,
 };
 #[cfg(feature = "http")]
 use crate::http;
@@ -211,13 +212,13 @@ impl Builder {
                 MemberParts::of_several(&config, &around, http).await?
             }
         };
-        let MemberParts { node, broker, heard, inbound, node_calls, cluster } = member;
+        let MemberParts { node, broker, broker_events, inbound, node_calls, cluster } = member;
         let MemberContext { clock, resolver, events, requests, stop, .. } = around;
         let published = Published::new(node.clone(), broker.clone(), clock);
         let published = Arc::new(published.with_fronts(!config.fronts.is_empty()));
         let (mut policies, logins) = (policies(&config)?, Logins::new(logins(&config)?));
         policies.told = hooks.wanted();
-        let (desk, work) = Desk::open(
+        let (dispatcher, work) = Dispatcher::open(
             hooks,
             hooks::HookContext {
                 node: node.clone(),
@@ -266,12 +267,12 @@ impl Builder {
             events,
             lanes,
             requests: requests_end,
-            heard,
+            broker_events,
             inbound,
             node_calls,
             published: Arc::clone(&published),
-            hooks: desk.clone(),
-            sights: Sights::default(),
+            hooks: dispatcher.clone(),
+            local_events: LocalEvents::default(),
             log: NoticeLog::default(),
             notices: notices.clone(),
         };
@@ -308,7 +309,7 @@ impl Builder {
                     config.sentinel_users.clone(),
                     access.clone(),
                 ),
-                desk.views().clone(),
+                dispatcher.views().clone(),
             );
             let serve = sentinel::serve(endpoint, context, notices.clone(), stop.subscribe());
             tasks.push(tokio::spawn(serve));
@@ -330,7 +331,7 @@ impl Builder {
         }
         #[cfg(feature = "http")]
         let http = http::ApiState::new(Arc::clone(&published), requests.clone(), cluster, doctor)
-            .with_hooks(desk.views().clone())
+            .with_hooks(dispatcher.views().clone())
             .with_names(&config.http_names)
             .with_access(access)
             .with_notices(notices.clone())
@@ -352,7 +353,7 @@ impl Builder {
             reloader,
             published,
             logins,
-            desk,
+            dispatcher,
             notices,
             stop,
             tasks,

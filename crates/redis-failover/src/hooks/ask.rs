@@ -13,12 +13,12 @@ use futures_util::FutureExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::script::{Script, ScriptEnd};
+use super::script::{ScriptEnd, ScriptHook};
 use super::webhook::WebhookVerdict;
 use super::{Before, FailoverPlan, Hook, HookCall, Target, Verdict, printable, sentinel};
 
 /// The result for one hook.
-pub(super) struct Asked {
+pub(super) struct AskResult {
     pub(super) index: usize,
     /// Why its answer was ignored.
     pub(super) error: Option<String>,
@@ -30,7 +30,7 @@ pub(super) async fn ask(
     hooks: &[Arc<Hook>],
     plan: &FailoverPlan,
     (at, deadline): ((Time, &NodeId), Instant),
-    note: impl Fn(Asked) + Clone + Send + 'static,
+    note: impl Fn(AskResult) + Clone + Send + 'static,
 ) -> Option<String> {
     let mut lanes = JoinSet::new();
     let handlers: Vec<(usize, Before)> = hooks
@@ -75,7 +75,7 @@ Err(_) => (None, Some("it did not answer in time".to_owned())),
                 let name = &hook.name;
                 tracing::warn!(group = %plan.group, "{name} was ignored before the failover: {why}");
             }
-            note(Asked { index, error });
+            note(AskResult { index, error });
             veto
         });
     }
@@ -91,7 +91,7 @@ async fn ask_handlers(
     handlers: Vec<(usize, Before)>,
     plan: FailoverPlan,
     deadline: Instant,
-    note: impl Fn(Asked),
+    note: impl Fn(AskResult),
 ) -> Option<String> {
     for (index, handler) in handlers {
         let plan_of_one = plan.clone();
@@ -100,7 +100,7 @@ async fn ask_handlers(
         let error = match timeout_at(deadline, asking).await {
             Ok(Ok(Ok(Verdict::Allow))) => None,
             Ok(Ok(Ok(Verdict::Veto(reason)))) => {
-                note(Asked { index, error: None });
+                note(AskResult { index, error: None });
                 return Some(reason);
             }
             Ok(Ok(Err(error))) => Some(format!("failed and is ignored: {error}")),
@@ -111,7 +111,7 @@ async fn ask_handlers(
             tracing::warn!(group = %plan.group, "before-failover handler {index} {why}");
         }
         let late = Instant::now() >= deadline;
-        note(Asked { index, error });
+        note(AskResult { index, error });
         if late {
             return None;
         }
@@ -121,7 +121,7 @@ async fn ask_handlers(
 
 /// The reason of a veto, or the reason why the answer was ignored.
 async fn ask_script(
-    script: &Script,
+    script: &ScriptHook,
     plan: &FailoverPlan,
     event: &str,
     deadline: Instant,

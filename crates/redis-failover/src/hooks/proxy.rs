@@ -10,7 +10,7 @@ use failover_core::time::Time;
 use failover_core::view::GroupView;
 
 use super::context::HookContext;
-use super::line::Delivery;
+use super::queue::Delivery;
 use super::{FailoverPlan, HandlerError, HookCall, Verdict};
 
 /// The result of a method of [`Proxy`]: `Box::pin(async move { … })`.
@@ -99,7 +99,7 @@ pub enum ProxyError {
 /// An event for a [`Proxy`], with the means to check that it still applies.
 pub struct ProxyUpdate<'a> {
     pub(super) job: &'a Delivery,
-    pub(super) around: &'a HookContext,
+    pub(super) hook_context: &'a HookContext,
 }
 
 impl ProxyUpdate<'_> {
@@ -110,12 +110,12 @@ impl ProxyUpdate<'_> {
 
     /// The present state of its group.
     pub fn group(&self) -> Option<Arc<GroupView>> {
-        self.around.groups.group(self.job.call.group.as_ref()?.as_str())
+        self.hook_context.groups.group(self.job.call.group.as_ref()?.as_str())
     }
 
     /// The time by the clock of this node.
     pub fn now(&self) -> Time {
-        self.around.clock.now()
+        self.hook_context.clock.now()
     }
 
     /// Must be called right before each write. The call may have waited for a long time, and another node may lead and
@@ -124,7 +124,7 @@ impl ProxyUpdate<'_> {
     /// # Errors
     /// The reason as a sentence.
     pub fn check(&self) -> Result<(), String> {
-        if !self.job.token.is_none_or(|token| self.around.broker.allows(token)) {
+        if !self.job.token.is_none_or(|token| self.hook_context.broker.allows(token)) {
             return Err(
                 "this node is no longer the leader, and leaves it to the new one".to_owned()
             );

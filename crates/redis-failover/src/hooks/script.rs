@@ -46,7 +46,7 @@ impl ScriptKind {
 
 /// The scripts of one kind, for all groups.
 #[derive(Clone, Debug)]
-pub(super) struct Script {
+pub(super) struct ScriptHook {
     pub(super) kind: ScriptKind,
     pub(super) default: Option<PathBuf>,
     pub(super) by_group: BTreeMap<GroupName, Option<PathBuf>>,
@@ -68,7 +68,7 @@ pub(super) enum ScriptEnd {
     NotStarted(io::Error),
 }
 
-impl Script {
+impl ScriptHook {
     /// The script of a group, or of the node itself (`None`).
     pub(super) fn path(&self, group: Option<&GroupName>) -> Option<&Path> {
         let own = group.and_then(|group| self.by_group.get(group));
@@ -209,9 +209,9 @@ mod tests {
     use super::super::tests::write_script;
     use super::*;
 
-    fn script(limits: ScriptLimits) -> Script {
+    fn script(limits: ScriptLimits) -> ScriptHook {
         let kind = ScriptKind::Notification;
-        Script { kind, default: None, by_group: BTreeMap::new(), limits }
+        ScriptHook { kind, default: None, by_group: BTreeMap::new(), limits }
     }
 
     async fn run(body: &str, limits: ScriptLimits) -> (ScriptEnd, Duration) {

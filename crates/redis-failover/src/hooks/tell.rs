@@ -7,19 +7,19 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, timeout};
 
 use super::context::HookContext;
-use super::line::{Delivery, Ran};
 use super::proxy::{ProxyError, ProxyUpdate, UPDATE_TIMEOUT};
-use super::script::{Script, ScriptEnd, ScriptKind};
+use super::queue::{AttemptResult, Delivery};
+use super::script::{ScriptEnd, ScriptHook, ScriptKind};
 use super::{Hook, HookCall, Target, printable, sentinel};
 
 /// A handler that takes longer is stopped and called again.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Tells one hook.
-pub(super) async fn run(hook: &Hook, job: &Delivery, around: &HookContext) -> Ran {
+pub(super) async fn run(hook: &Hook, job: &Delivery, hook_context: &HookContext) -> AttemptResult {
     match &hook.target {
         // This kind is only asked before a failover.
-        Target::Before(_) => Ran::Done,
+        Target::Before(_) => AttemptResult::Done,
         Target::Handler(handler) => {
             let telling = async {
                 let told = handler(HookCall::clone(&job.call)).await;
@@ -29,13 +29,13 @@ pub(super) async fn run(hook: &Hook, job: &Delivery, around: &HookContext) -> Ra
         }
         Target::Script(script) => run_script(script, job).await,
         Target::Webhook(webhook) => match webhook.tell(&job.call, job.tries + 1).await {
-            Ok(()) => Ran::Done,
-            Err(why) => Ran::Failed { why, again: true },
+            Ok(()) => AttemptResult::Done,
+            Err(why) => AttemptResult::Failed { why, again: true },
         },
         Target::Proxy { proxy, .. } => {
-            let update = ProxyUpdate { job, around };
+            let update = ProxyUpdate { job, hook_context };
             if update.is_outdated() {
-                return Ran::Done;
+                return AttemptResult::Done;
             }
             run_handler(async { proxy.update(&update).await }, UPDATE_TIMEOUT).await
         }
@@ -46,20 +46,20 @@ pub(super) async fn run(hook: &Hook, job: &Delivery, around: &HookContext) -> Ra
 async fn run_handler(
     telling: impl Future<Output = Result<(), ProxyError>>,
     limit: Duration,
-) -> Ran {
+) -> AttemptResult {
     let (why, again) = match timeout(limit, AssertUnwindSafe(telling).catch_unwind()).await {
-        Ok(Ok(Ok(()))) => return Ran::Done,
+        Ok(Ok(Ok(()))) => return AttemptResult::Done,
         Ok(Ok(Err(ProxyError::Retry(why)))) => (printable(&why), true),
         Ok(Ok(Err(ProxyError::GiveUp(why)))) => (printable(&why), false),
         Ok(Err(_)) => ("it panicked".to_owned(), true),
         Err(_) => (format!("it took longer than {} s", limit.as_secs()), true),
     };
-    Ran::Failed { why, again }
+    AttemptResult::Failed { why, again }
 }
 
 /// Runs a script. As in Sentinel, it is run again only after exit status 1 or if it was killed.
-async fn run_script(script: &Script, job: &Delivery) -> Ran {
-    let Some(path) = script.path(job.call.group.as_ref()) else { return Ran::Done };
+async fn run_script(script: &ScriptHook, job: &Delivery) -> AttemptResult {
+    let Some(path) = script.path(job.call.group.as_ref()) else { return AttemptResult::Done };
     let args = match script.kind {
         ScriptKind::Notification => {
             let (kind, message) = sentinel::notification(&job.call);
@@ -69,19 +69,19 @@ async fn run_script(script: &Script, job: &Delivery) -> Ran {
         // This kind is only asked before a failover.
         ScriptKind::BeforeFailover => None,
     };
-    let Some(args) = args else { return Ran::Done };
+    let Some(args) = args else { return AttemptResult::Done };
     let deadline = Instant::now() + script.limits.timeout;
     match script.run(path, &args, &job.call.json(), deadline).await {
-        ScriptEnd::Exited { code: 0, .. } => Ran::Done,
+        ScriptEnd::Exited { code: 0, .. } => AttemptResult::Done,
         ScriptEnd::Exited { code, stderr } => {
             let said = if stderr.is_empty() { String::new() } else { format!(": {stderr}") };
             let why = format!("{} exited with {code}{said}", path.display());
-            Ran::Failed { why, again: code == 1 }
+            AttemptResult::Failed { why, again: code == 1 }
         }
-        ScriptEnd::Killed { why } => Ran::Failed { why, again: true },
+        ScriptEnd::Killed { why } => AttemptResult::Failed { why, again: true },
         ScriptEnd::NotStarted(error) => {
             let why = format!("{} cannot be started: {error}", path.display());
-            Ran::Failed { why, again: false }
+            AttemptResult::Failed { why, again: false }
         }
     }
 }

@@ -10,8 +10,8 @@ use failover_core::time::Time;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::line::{Delivery, FollowUp, HookQueue, Ran};
-use super::script::{Script, ScriptKind};
+use super::queue::{AttemptResult, Delivery, FollowUp, HookQueue};
+use super::script::{ScriptHook, ScriptKind};
 use super::*;
 use crate::broker::Broker;
 use crate::clock::Clock;
@@ -40,7 +40,7 @@ fn job(group: &str, number: u64) -> Delivery {
 }
 
 fn script(path: &Path) -> Hook {
-    let script = Script {
+    let script = ScriptHook {
         kind: ScriptKind::Notification,
         default: Some(path.to_owned()),
         by_group: BTreeMap::new(),
@@ -54,8 +54,8 @@ fn handler() -> Hook {
     Hook { name: "handler".to_owned(), events: told(), target: Target::Handler(handler) }
 }
 
-fn failed() -> Ran {
-    Ran::Failed { why: "no".to_owned(), again: true }
+fn failed() -> AttemptResult {
+    AttemptResult::Failed { why: "no".to_owned(), again: true }
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn a_handler_is_told_of_one_group_in_order_and_of_others_meanwhile() {
     let first = first.expect("there is room");
     assert_eq!((first.number, other.expect("another group").number), (Some(1), Some(3)));
     assert!(line.begin(Instant::now(), true).is_none(), "the group is busy");
-    assert_eq!(line.ended(&first, Ran::Done, Time::ZERO), FollowUp::Told);
+    assert_eq!(line.ended(&first, AttemptResult::Done, Time::ZERO), FollowUp::Told);
     assert_eq!(line.begin(Instant::now(), true).expect("now").number, Some(2));
 }
 
@@ -132,26 +132,26 @@ async fn sixteen_scripts_run_at_once_and_256_wait() {
     let (events, _lanes) = Events::lanes();
     let (stop, stopped) = watch::channel(false);
     let groups = crate::published::Published::new(node.clone(), broker.clone(), clock).into();
-    let around = HookContext { node, clock, broker, events, groups, stop: stopped };
-    let (desk, work) = Desk::open(hooks, around);
+    let hook_context = HookContext { node, clock, broker, events, groups, stop: stopped };
+    let (dispatcher, work) = Dispatcher::open(hooks, hook_context);
     let work = tokio::spawn(work);
     for number in 0..300 {
-        desk.seen(call("a", number), None);
+        dispatcher.seen(call("a", number), None);
     }
     let limit = Instant::now() + Duration::from_secs(20);
-    while runs() != 16 || desk.views().all()[0].queued != 16 + 256 {
-        assert!(Instant::now() < limit, "{} run: {:?}", runs(), desk.views().all());
+    while runs() != 16 || dispatcher.views().all()[0].queued != 16 + 256 {
+        assert!(Instant::now() < limit, "{} run: {:?}", runs(), dispatcher.views().all());
         sleep(Duration::from_millis(5)).await;
     }
     // Wait as long as one or two runs take, to check that no further script starts.
     sleep(Duration::from_millis(100)).await;
     assert_eq!(runs(), 16);
-    let shown = desk.views().all().remove(0);
+    let shown = dispatcher.views().all().remove(0);
     assert_eq!((shown.failed, shown.delivered), (300 - 16 - 256, 0), "the oldest went");
     std::fs::write(dir.path().join("go"), "").expect("the directory is ours");
     let limit = Instant::now() + Duration::from_secs(60);
-    while desk.views().all()[0].delivered < 16 + 256 {
-        assert!(Instant::now() < limit, "{:?}", desk.views().all());
+    while dispatcher.views().all()[0].delivered < 16 + 256 {
+        assert!(Instant::now() < limit, "{:?}", dispatcher.views().all());
         sleep(Duration::from_millis(5)).await;
     }
     stop.send_replace(true);

@@ -141,7 +141,7 @@ impl Xcodis {
         }
         match call.group.as_ref().zip(call.addr.as_ref()) {
             Some((group, addr)) if call.event == HookEvent::MasterReturned => {
-                self.welcome(group, addr).await
+                self.warn_if_offline(group, addr).await
             }
             Some(_) | None => Ok(()),
         }
@@ -258,7 +258,7 @@ impl Xcodis {
     }
 
     /// Logs what to do if a returned old master is still offline in xcodis.
-    async fn welcome(&self, group: &GroupName, addr: &Addr) -> Result<(), String> {
+    async fn warn_if_offline(&self, group: &GroupName, addr: &Addr) -> Result<(), String> {
         let client = self.link.client().await?;
         let Some(id) = self.group_of(&client, addr).await? else { return Ok(()) };
         let found = self.read(&client, id).await?;

@@ -38,7 +38,7 @@ pub(super) struct HealthAnswer<'a> {
 pub(super) async fn show(State(context): State<ApiState>) -> Response<Body> {
     let published = &context.published;
     let leader = published.leader();
-    let ok = leader.is_some() && published.standing_still() < STANDING_STILL_MAX;
+    let ok = leader.is_some() && published.since_last_round() < STANDING_STILL_MAX;
     let health = HealthAnswer {
         ok,
         version: env!("CARGO_PKG_VERSION"),
@@ -55,7 +55,7 @@ pub(super) async fn show(State(context): State<ApiState>) -> Response<Body> {
 /// The problems, a sentence each: first those of the node, then those of its groups.
 pub(crate) fn problems(published: &Published) -> Vec<String> {
     let groups = published.groups();
-    let still = published.standing_still();
+    let still = published.since_last_round();
     let mut problems = Vec::new();
     if published.leader().is_none() {
         problems.push("no leader is known: no node acts".to_owned());

@@ -71,7 +71,7 @@ impl Metrics {
             "What the new masters lacked of what the old ones had last reported",
             lost.clone(),
         );
-        registry.register_collector(Box::new(Now { published, hooks }));
+        registry.register_collector(Box::new(CurrentValues { published, hooks }));
         Self { registry, changes, gaps, told, lost }
     }
 
@@ -144,12 +144,12 @@ pub(super) async fn show(State(context): State<ApiState>) -> Result<Response<Bod
 
 /// The present values.
 #[derive(Debug)]
-struct Now {
+struct CurrentValues {
     published: Arc<Published>,
     hooks: hooks::HookViews,
 }
 
-impl Collector for Now {
+impl Collector for CurrentValues {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let groups = self.published.groups();
         let of_groups = |value: fn(&GroupView) -> i64| {
@@ -295,11 +295,11 @@ impl Collector for Now {
 }
 
 /// Selects entries of the history.
-type IsMeant = fn(&HistoryEntry) -> bool;
+type EntryFilter = fn(&HistoryEntry) -> bool;
 
 /// Times from the history, which all nodes share and which is kept after a restart: name, help, and the entries that
 /// count.
-const LAST: [(&str, &str, IsMeant); 2] = [
+const LAST: [(&str, &str, EntryFilter); 2] = [
     (
         "group_last_failover_timestamp",
         "When a dead master of the group was last replaced",

@@ -79,7 +79,7 @@ pub(super) fn find(request: &Request) -> Option<Response<Body>> {
     let path = request.uri().path();
     let mounted = request.extensions().get::<OriginalUri>().map_or(path, |uri| uri.path());
     if path == "/" && !mounted.ends_with('/') {
-        return Some(lead_on(mounted));
+        return Some(redirect_with_slash(mounted));
     }
     let (file, content) = match path {
         "/page/" => (&FILES[0], Cow::Owned(index_among_files())),
@@ -93,7 +93,7 @@ pub(super) fn find(request: &Request) -> Option<Response<Body>> {
 
 /// Redirects to the path with a slash, which the relative addresses need. A host program that serves the router at
 /// `/redis` does not pass on `/redis/`.
-fn lead_on(path: &str) -> Response<Body> {
+fn redirect_with_slash(path: &str) -> Response<Body> {
     let last = path.rsplit('/').next().unwrap_or_default();
     let to = format!("./{last}/page/");
     (StatusCode::TEMPORARY_REDIRECT, [(header::LOCATION, to)]).into_response()

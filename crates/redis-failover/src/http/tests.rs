@@ -37,7 +37,7 @@ use crate::resolve::Resolver;
 
 /// What the loop does with a request.
 #[derive(Clone, Copy)]
-enum Loop {
+enum FakeLoop {
     Commits,
     Refuses(RefusalCode),
     /// Takes the request and never answers.
@@ -53,7 +53,7 @@ struct Rig {
 }
 
 /// A response.
-struct Reply {
+struct TestResponse {
     status: StatusCode,
     headers: HeaderMap,
     text: String,
@@ -61,7 +61,7 @@ struct Reply {
 
 impl Rig {
     /// A node `a` that leads, with groups of these names and masters.
-    fn new(kind: Loop, groups: &[(&str, &str)]) -> Self {
+    fn new(kind: FakeLoop, groups: &[(&str, &str)]) -> Self {
         let alone = Broker::Solo { node: NodeId::new("a") };
         let published = Arc::new(Published::new(NodeId::new("a"), alone, Clock::start()));
         published.set_leadership(&Leadership::Leader(Token(1)));
@@ -78,16 +78,16 @@ impl Rig {
                 let Waiting { request, .. } = &next;
                 heard.lock().expect("not poisoned").push(request.clone());
                 match kind {
-                    Loop::Commits => {
+                    FakeLoop::Commits => {
                         commit(&for_loop, request);
                         let _ = next.answer.send(Answer::Done);
                     }
-                    Loop::Refuses(code) => {
+                    FakeLoop::Refuses(code) => {
                         let message = "because of this".to_owned();
                         let _ = next.answer.send(Answer::Refused { code, message });
                     }
-                    Loop::Hangs => held.push(next),
-                    Loop::Ends => return,
+                    FakeLoop::Hangs => held.push(next),
+                    FakeLoop::Ends => return,
                 }
             }
         });
@@ -107,11 +107,11 @@ impl Rig {
         self
     }
 
-    async fn get(&self, uri: &str) -> Reply {
+    async fn get(&self, uri: &str) -> TestResponse {
         self.send("GET", uri, None, "").await
     }
 
-    async fn send(&self, method: &str, uri: &str, kind: Option<&str>, body: &str) -> Reply {
+    async fn send(&self, method: &str, uri: &str, kind: Option<&str>, body: &str) -> TestResponse {
         let mut request = Request::builder().method(method).uri(uri);
         if let Some(kind) = kind {
             request = request.header(header::CONTENT_TYPE, kind);
@@ -121,7 +121,7 @@ impl Rig {
         let (head, body) = response.into_parts();
         let bytes = body.collect().await.expect("a body").to_bytes();
         let text = String::from_utf8(bytes.to_vec()).expect("UTF-8");
-        Reply { status: head.status, headers: head.headers, text }
+        TestResponse { status: head.status, headers: head.headers, text }
     }
 
     fn asked(&self) -> Vec<event::Request> {
@@ -129,7 +129,7 @@ impl Rig {
     }
 }
 
-impl Reply {
+impl TestResponse {
     fn json(&self) -> Value {
         assert_eq!(self.headers[header::CONTENT_TYPE], "application/json", "{}", self.text);
         serde_json::from_str(&self.text).expect("JSON")

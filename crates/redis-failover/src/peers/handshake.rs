@@ -23,7 +23,7 @@ use super::encryption::{self, Invitation, Key};
 pub(super) use super::seal::Seals;
 use super::seal::{Side, Transcript};
 use super::stream::Wire;
-use super::wire::{Garbage, Greeting, HandshakeRefusal, HelloReply, NONCE_BYTES, VERSION};
+use super::wire::{Greeting, HandshakeRefusal, HelloReply, InvalidMessage, NONCE_BYTES, VERSION};
 
 /// What the answering side knows of an open connection.
 pub(super) struct AcceptedCaller {
@@ -66,7 +66,7 @@ pub(super) async fn open(
         (_, HelloReply::Refused(refusal)) => return Err(refused(refusal)),
         (Some(secret), HelloReply::Invitation(key)) => join(wire, secret, &hello, &key).await?,
         // An invitation is valid only if the caller offered encryption.
-        (None, HelloReply::Invitation(_)) => return Err(Garbage::Stranger.into()),
+        (None, HelloReply::Invitation(_)) => return Err(InvalidMessage::Stranger.into()),
         (None, HelloReply::Welcome { has_secret: false, .. }) => Seals::plain(),
         (None, HelloReply::Welcome { has_secret: true, .. }) => {
             return Err(refused(HandshakeRefusal::NoSecret));
@@ -117,7 +117,7 @@ fn not_proved(frame: &[u8]) -> HandshakeError {
 
 /// Where a connection arrived.
 #[derive(Clone, Copy)]
-pub(super) struct Here<'a> {
+pub(super) struct LocalEndpoint<'a> {
     /// The address by which other nodes know this node.
     pub(super) me: &'a Addr,
     /// The address that it arrived at.
@@ -127,18 +127,18 @@ pub(super) struct Here<'a> {
 /// The answering side. `admit` gives a proven caller its place, before the caller learns that it may send.
 pub(super) async fn accept(
     wire: &mut Wire,
-    here: Here<'_>,
+    here: LocalEndpoint<'_>,
     secret: Option<&SecretString>,
     admit: impl FnOnce() -> Option<OwnedSemaphorePermit>,
 ) -> Result<AcceptedCaller, HandshakeError> {
     let message = receive(wire).await?;
     let hello = match Greeting::decode(&message) {
         Ok(hello) => hello,
-        Err(Garbage::Version(version)) => {
+        Err(InvalidMessage::Version(version)) => {
             let _ = send(wire, HelloReply::Refused(HandshakeRefusal::Version).encode()).await;
-            return Err(Garbage::Version(version).into());
+            return Err(InvalidMessage::Version(version).into());
         }
-        Err(Garbage::Stranger) => return Err(Garbage::Stranger.into()),
+        Err(InvalidMessage::Stranger) => return Err(InvalidMessage::Stranger.into()),
     };
     let from = &hello.from;
     let refusal = match secret {
@@ -245,7 +245,7 @@ fn refused(refusal: HandshakeRefusal) -> HandshakeError {
     HandshakeError { why: why.to_owned(), is_mistake: true }
 }
 
-impl Here<'_> {
+impl LocalEndpoint<'_> {
     /// Whether the address that a caller asks for identifies this node. Addresses are reused: without this check, a call for
     /// a removed node could be answered by the node that now has its address. If this node has a host name, a different name
     /// that resolves to it belongs to another node. If it has no host name, only the port of a name can be compared.
@@ -300,15 +300,17 @@ impl From<snow::Error> for HandshakeError {
             return Self::without_random_numbers(&error);
         }
         // The received bytes are not a key.
-        Garbage::Stranger.into()
+        InvalidMessage::Stranger.into()
     }
 }
 
-impl From<Garbage> for HandshakeError {
-    fn from(garbage: Garbage) -> Self {
+impl From<InvalidMessage> for HandshakeError {
+    fn from(garbage: InvalidMessage) -> Self {
         let why = match garbage {
-            Garbage::Stranger => "says something that no node of redis-failover says".to_owned(),
-            Garbage::Version(version) => format!(
+            InvalidMessage::Stranger => {
+                "says something that no node of redis-failover says".to_owned()
+            }
+            InvalidMessage::Version(version) => format!(
                 "speaks version {version} of the protocol between nodes, this node version \
                  {VERSION}"
             ),
@@ -321,7 +323,7 @@ impl From<io::Error> for HandshakeError {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::InvalidData {
             // The length of a frame that no node would send.
-            return Garbage::Stranger.into();
+            return InvalidMessage::Stranger.into();
         }
         Self { why: format!("broke the connection: {error}"), is_mistake: false }
     }
@@ -350,7 +352,7 @@ mod tests {
             ("nonsense", "127.0.0.1:12000", v4, false),
         ] {
             let me = me.parse().expect("an address");
-            let here = Here { me: &me, local };
+            let here = LocalEndpoint { me: &me, local };
             assert_eq!(here.is(asked), is, "{asked} at {local}, which is {me}");
         }
     }

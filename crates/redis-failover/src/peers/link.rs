@@ -45,7 +45,7 @@ pub(super) struct Dialer {
     secret: Secret,
     resolver: Resolver,
     warnings: Warnings<Addr>,
-    readable: Warnings<Addr>,
+    unencrypted_warnings: Warnings<Addr>,
 }
 
 impl fmt::Debug for Dialer {
@@ -56,8 +56,8 @@ impl fmt::Debug for Dialer {
 
 impl Dialer {
     pub(super) fn new(me: Addr, secret: Secret, resolver: Resolver, clock: Clock) -> Self {
-        let (warnings, readable) = (Warnings::new(clock), Warnings::new(clock));
-        Self { me, secret, resolver, warnings, readable }
+        let (warnings, unencrypted_warnings) = (Warnings::new(clock), Warnings::new(clock));
+        Self { me, secret, resolver, warnings, unencrypted_warnings }
     }
 
     /// Opens a connection, or says why there is none.
@@ -93,7 +93,7 @@ impl Dialer {
                         "the node {to} runs an earlier release, which cannot encrypt: others on the network can read \
                          what this node tells it"
                     );
-                    self.readable.warn(to.clone(), &why);
+                    self.unencrypted_warnings.warn(to.clone(), &why);
                 }
                 return Ok((wire, seals));
             }

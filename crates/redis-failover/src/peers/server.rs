@@ -18,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::handshake::{self, AcceptedCaller, Here};
+use super::handshake::{self, AcceptedCaller, LocalEndpoint};
 use super::seal::{Seal, Seals};
 use super::stream::{self, Wire};
 use super::warnings::Warnings;
@@ -114,7 +114,7 @@ impl PeerServer {
     }
 
     /// Removes a connection from the list of strangers when its handshake has ended.
-    fn is_no_stranger(&self, id: u64) {
+    fn end_handshake(&self, id: u64) {
         self.strangers().retain(|(stranger, _)| *stranger != id);
     }
 }
@@ -131,13 +131,13 @@ async fn attend<F, Fut>(
     Fut: Future<Output = Vec<u8>> + Send + 'static,
 {
     let Ok(local) = stream.local_addr() else {
-        return server.is_no_stranger(id);
+        return server.end_handshake(id);
     };
     let mut wire = Wire::new(stream);
-    let here = Here { me: &server.me, local };
+    let here = LocalEndpoint { me: &server.me, local };
     let shaken = handshake::accept(&mut wire, here, server.secret.as_ref(), || server.admit(id));
     let shaken = timeout(HANDSHAKE_TIMEOUT, shaken).await;
-    server.is_no_stranger(id);
+    server.end_handshake(id);
     match shaken {
         Ok(Ok(AcceptedCaller { lane, seals, place })) => {
             converse(lane, wire, seals, answer).await;

@@ -24,14 +24,14 @@ fn secret(text: &str) -> SecretString {
 }
 
 /// A node that answers, and stops when it is dropped.
-struct Node {
+struct PeerNode {
     addr: Addr,
     /// The calls that it was asked to answer.
     heard: Arc<Mutex<Vec<Vec<u8>>>>,
     task: JoinHandle<()>,
 }
 
-impl Node {
+impl PeerNode {
     async fn start(secret: Option<&str>) -> Self {
         Self::start_at("127.0.0.1:0", secret).await
     }
@@ -71,7 +71,7 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for PeerNode {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -128,7 +128,7 @@ fn unknown<T: std::fmt::Debug>(result: Result<T, CallError>) -> String {
 }
 
 /// A connection that went through the handshake and is then used by hand.
-async fn by_hand(node: &Node, secret: Option<&SecretString>) -> Result<(Wire, Seals), String> {
+async fn by_hand(node: &PeerNode, secret: Option<&SecretString>) -> Result<(Wire, Seals), String> {
     let mut wire = stream::connect(node.socket()).await.expect("it listens");
     let me = "127.0.0.1:1".parse().expect("an address");
     match handshake::open(&mut wire, Lane::Talk, &me, &node.addr, secret).await {
@@ -144,7 +144,7 @@ async fn accept_by_hand(listener: &TcpListener, secret: Option<&SecretString>) -
     let mut wire = Wire::new(stream);
     let room = Arc::new(tokio::sync::Semaphore::new(1));
     let me = Addr::from(local);
-    let here = handshake::Here { me: &me, local };
+    let here = handshake::LocalEndpoint { me: &me, local };
     let accepted =
         handshake::accept(&mut wire, here, secret, || room.try_acquire_owned().ok()).await;
     (wire, accepted.expect("the caller is a node").seals)

@@ -67,7 +67,7 @@ pub(super) enum HandshakeRefusal {
 
 /// Why the received bytes are not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Garbage {
+pub(super) enum InvalidMessage {
     /// No node of this program sends that.
     Stranger,
     /// A node of a version that this one does not know.
@@ -101,15 +101,15 @@ impl Greeting {
         out
     }
 
-    pub(super) fn decode(mut input: &[u8]) -> Result<Self, Garbage> {
+    pub(super) fn decode(mut input: &[u8]) -> Result<Self, InvalidMessage> {
         let input = &mut input;
         if take_kind(input)? != HELLO {
-            return Err(Garbage::Stranger);
+            return Err(InvalidMessage::Stranger);
         }
         let lane = match take_u8(input)? {
             0 => Lane::Raft,
             1 => Lane::Talk,
-            _ => return Err(Garbage::Stranger),
+            _ => return Err(InvalidMessage::Stranger),
         };
         let hello = Self {
             lane,
@@ -153,7 +153,7 @@ impl HelloReply {
         }
     }
 
-    pub(super) fn decode(mut input: &[u8]) -> Result<Self, Garbage> {
+    pub(super) fn decode(mut input: &[u8]) -> Result<Self, InvalidMessage> {
         let input = &mut input;
         let reply = match take_kind(input)? {
             WELCOME => Self::Welcome { has_secret: take_bool(input)?, nonce: take_bytes(input)? },
@@ -166,9 +166,9 @@ impl HelloReply {
                 4 => HandshakeRefusal::Full,
                 5 => HandshakeRefusal::Version,
                 6 => HandshakeRefusal::Itself,
-                _ => return Err(Garbage::Stranger),
+                _ => return Err(InvalidMessage::Stranger),
             }),
-            _ => return Err(Garbage::Stranger),
+            _ => return Err(InvalidMessage::Stranger),
         };
         end(input)?;
         Ok(reply)
@@ -183,45 +183,45 @@ fn begin(kind: u8) -> BytesMut {
     out
 }
 
-fn take_kind(input: &mut &[u8]) -> Result<u8, Garbage> {
+fn take_kind(input: &mut &[u8]) -> Result<u8, InvalidMessage> {
     if !input.starts_with(MAGIC) {
-        return Err(Garbage::Stranger);
+        return Err(InvalidMessage::Stranger);
     }
     input.advance(MAGIC.len());
     match input.try_get_u16() {
         Ok(VERSION) => take_u8(input),
-        Ok(version) => Err(Garbage::Version(version)),
-        Err(_) => Err(Garbage::Stranger),
+        Ok(version) => Err(InvalidMessage::Version(version)),
+        Err(_) => Err(InvalidMessage::Stranger),
     }
 }
 
-fn take_u8(input: &mut &[u8]) -> Result<u8, Garbage> {
-    input.try_get_u8().map_err(|_| Garbage::Stranger)
+fn take_u8(input: &mut &[u8]) -> Result<u8, InvalidMessage> {
+    input.try_get_u8().map_err(|_| InvalidMessage::Stranger)
 }
 
-fn take_bool(input: &mut &[u8]) -> Result<bool, Garbage> {
+fn take_bool(input: &mut &[u8]) -> Result<bool, InvalidMessage> {
     match take_u8(input)? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err(Garbage::Stranger),
+        _ => Err(InvalidMessage::Stranger),
     }
 }
 
-fn take_bytes<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], Garbage> {
+fn take_bytes<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], InvalidMessage> {
     let mut bytes = [0; N];
-    input.try_copy_to_slice(&mut bytes).map_err(|_| Garbage::Stranger)?;
+    input.try_copy_to_slice(&mut bytes).map_err(|_| InvalidMessage::Stranger)?;
     Ok(bytes)
 }
 
-fn take_text(input: &mut &[u8]) -> Result<String, Garbage> {
-    let length = usize::from(input.try_get_u16().map_err(|_| Garbage::Stranger)?);
-    let (text, rest) = input.split_at_checked(length).ok_or(Garbage::Stranger)?;
+fn take_text(input: &mut &[u8]) -> Result<String, InvalidMessage> {
+    let length = usize::from(input.try_get_u16().map_err(|_| InvalidMessage::Stranger)?);
+    let (text, rest) = input.split_at_checked(length).ok_or(InvalidMessage::Stranger)?;
     *input = rest;
-    std::str::from_utf8(text).map(str::to_owned).map_err(|_| Garbage::Stranger)
+    std::str::from_utf8(text).map(str::to_owned).map_err(|_| InvalidMessage::Stranger)
 }
 
-fn end(input: &[u8]) -> Result<(), Garbage> {
-    if input.is_empty() { Ok(()) } else { Err(Garbage::Stranger) }
+fn end(input: &[u8]) -> Result<(), InvalidMessage> {
+    if input.is_empty() { Ok(()) } else { Err(InvalidMessage::Stranger) }
 }
 
 /// The outcome of a call that reached the other node.
@@ -351,19 +351,31 @@ mod tests {
         let (hello, welcome) =
             (hello().encode(), HelloReply::Refused(HandshakeRefusal::Full).encode());
         for length in 0..hello.len() {
-            assert_eq!(Greeting::decode(&hello[..length]), Err(Garbage::Stranger), "{length}");
+            assert_eq!(
+                Greeting::decode(&hello[..length]),
+                Err(InvalidMessage::Stranger),
+                "{length}"
+            );
         }
         for length in 0..welcome.len() {
-            assert_eq!(HelloReply::decode(&welcome[..length]), Err(Garbage::Stranger), "{length}");
+            assert_eq!(
+                HelloReply::decode(&welcome[..length]),
+                Err(InvalidMessage::Stranger),
+                "{length}"
+            );
         }
         let longer = [&hello[..], b"x"].concat();
-        assert_eq!(Greeting::decode(&longer), Err(Garbage::Stranger));
-        assert_eq!(Greeting::decode(&welcome), Err(Garbage::Stranger), "one is not the other");
-        assert_eq!(HelloReply::decode(&hello), Err(Garbage::Stranger));
-        assert_eq!(Greeting::decode(b"GET / HTTP/1.1\r\n\r\n"), Err(Garbage::Stranger));
+        assert_eq!(Greeting::decode(&longer), Err(InvalidMessage::Stranger));
+        assert_eq!(
+            Greeting::decode(&welcome),
+            Err(InvalidMessage::Stranger),
+            "one is not the other"
+        );
+        assert_eq!(HelloReply::decode(&hello), Err(InvalidMessage::Stranger));
+        assert_eq!(Greeting::decode(b"GET / HTTP/1.1\r\n\r\n"), Err(InvalidMessage::Stranger));
         let mut newer = hello;
         newer[9] = 2;
-        assert_eq!(Greeting::decode(&newer), Err(Garbage::Version(2)));
+        assert_eq!(Greeting::decode(&newer), Err(InvalidMessage::Version(2)));
         assert_eq!(take_call(BytesMut::from(&[0; 7][..])), None);
         assert_eq!(take_answer(BytesMut::from(&[0; 8][..])), None);
         assert_eq!(take_answer(BytesMut::from(&[9; 9][..])), None);

@@ -80,7 +80,7 @@ pub(super) async fn carry_out(
                 .to_owned(),
         );
     }
-    let mut talk = Talk { connection, clock, allowed, answered };
+    let mut talk = CommandExchange { connection, clock, allowed, answered };
     let before = match command {
         Command::Promote { .. } | Command::Follow { .. } | Command::Part if known.restart => {
             match talk.read_before(&known).await {
@@ -123,14 +123,14 @@ pub(super) async fn carry_out(
 
 type CommandOutcome = Result<Result<(Facts, Vec<String>), String>, Broken>;
 
-struct Talk<'a> {
+struct CommandExchange<'a> {
     connection: &'a mut ServerConnection,
     clock: &'a Clock,
     allowed: &'a (dyn Fn() -> bool + Sync),
     answered: &'a mut ProbeReplies,
 }
 
-impl Talk<'_> {
+impl CommandExchange<'_> {
     async fn carry_out(
         &mut self,
         (server, before): (&ServerInfo, Option<Facts>),
@@ -297,7 +297,7 @@ impl Talk<'_> {
             }
         }
         let follow = &known.follow(master, keep);
-        if known.scattered {
+        if known.has_split_state {
             // Nothing else is changed, and another round trip would use up time.
             let done = self.change(known, follow).await?;
             return Ok(
@@ -380,7 +380,7 @@ impl Talk<'_> {
     fn facts(&mut self, known: &Words, replies: &[Frame], asked_at: Time) -> Result<Facts, Broken> {
         let refused = || Broken::Garbage("INFO was refused after the command".to_owned());
         let (replication, role) = match replies {
-            [server, replication, role] if known.scattered => {
+            [server, replication, role] if known.has_split_state => {
                 self.connection.dialogue.note_server(server.text().ok_or_else(refused)?)?;
                 (replication, Some(role))
             }

@@ -192,7 +192,7 @@ impl Dialogue {
 
     /// Until when the usual probe is sufficient. In the past if there is more to ask.
     fn usual_until(&self) -> Time {
-        let is_usual = self.words().is_some_and(|words| !words.scattered);
+        let is_usual = self.words().is_some_and(|words| !words.has_split_state);
         match (self.keys_asked_at, self.min_replicas_at, self.memory_asked_at) {
             (Some(keys), Some(min_replicas), Some(memory)) if is_usual => (keys + KEYS_INTERVAL)
                 .min(min_replicas + MIN_REPLICAS_PERIOD)
@@ -216,12 +216,12 @@ impl Dialogue {
     }
 
     fn write_question(&mut self, out: &mut BytesMut, seq: ProbeSeq, asked_at: Time) {
-        let scattered = self.words().map(|words| words.scattered);
-        if scattered != Some(false) {
+        let has_split_state = self.words().map(|words| words.has_split_state);
+        if has_split_state != Some(false) {
             encode_command(out, &["INFO", "server"]);
             self.expected.push_back(ExpectedReply::Server);
         }
-        if scattered.is_none() {
+        if has_split_state.is_none() {
             // The name of this setting differs between versions. If it cannot be read, the default is used.
             encode_command(out, &["CONFIG", "GET", "repl-ping-*-period"]);
             self.expected.push_back(ExpectedReply::PingPeriod);
@@ -237,7 +237,7 @@ impl Dialogue {
             self.expected.push_back(ExpectedReply::MinReplicas);
         }
         // The first answer on a connection is the most urgent one.
-        if scattered == Some(false)
+        if has_split_state == Some(false)
             && self.memory_asked_at.is_none_or(|at| asked_at.since(at) >= MEMORY_INTERVAL)
         {
             self.memory_asked_at = Some(asked_at);
@@ -246,7 +246,7 @@ impl Dialogue {
         }
         out.extend_from_slice(QUESTION);
         self.expect_usual(seq, asked_at);
-        if scattered == Some(true) {
+        if has_split_state == Some(true) {
             encode_command(out, &["ROLE"]);
             self.expected.push_back(ExpectedReply::Role);
         }

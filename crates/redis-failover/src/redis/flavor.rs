@@ -68,11 +68,11 @@ pub(crate) struct Words {
     pub(crate) min_replicas: Option<[&'static str; 2]>,
     /// The state needs three answers: `INFO server` shows whether a master accepts writes, and only `ROLE` shows
     /// whether a full copy is in progress.
-    pub(crate) scattered: bool,
+    pub(crate) has_split_state: bool,
     /// The command to follow a master has an option to discard the data and copy everything.
     pub(crate) restart: bool,
     /// `CONFIG GET`, `ACL` and `PUBSUB` show settings, rights and subscribers.
-    pub(crate) tells_setup: bool,
+    pub(crate) reports_settings: bool,
     /// The word for a replica in the names of settings.
     pub(crate) replica: &'static str,
 }
@@ -101,9 +101,9 @@ const ALL_REDIS: Words = Words {
     client_name: true,
     write_pause: PauseCommands::Timed,
     min_replicas: Some(["min-replicas-to-write", "min-replicas-max-lag"]),
-    scattered: false,
+    has_split_state: false,
     restart: false,
-    tells_setup: true,
+    reports_settings: true,
     replica: "replica",
 };
 
@@ -116,9 +116,9 @@ const LEDISDB: Words = Words {
     client_name: false,
     write_pause: PauseCommands::ReadOnly,
     min_replicas: None,
-    scattered: true,
+    has_split_state: true,
     restart: true,
-    tells_setup: false,
+    reports_settings: false,
     replica: "slave",
 };
 
@@ -190,7 +190,7 @@ impl Words {
     #[must_use]
     pub(crate) fn standing(&self) -> Vec<Vec<Bytes>> {
         let replication = command(&["INFO", "replication"]);
-        match self.scattered {
+        match self.has_split_state {
             true => vec![command(&["INFO", "server"]), replication, command(&["ROLE"])],
             false => vec![replication],
         }

@@ -38,7 +38,7 @@ const ENDS: epoll::EventFlags =
 const AT_ONCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
 pub(crate) struct Instances {
-    around: Arc<ProbeContext>,
+    probe_context: Arc<ProbeContext>,
     logins: Logins,
     places: FxHashMap<Addr, usize>,
     all: Slab<InstanceEntry>,
@@ -107,16 +107,16 @@ impl Instances {
     ///
     /// # Errors
     /// If the system refuses the epoll.
-    pub(crate) fn none(around: ProbeContext, logins: Logins) -> io::Result<Self> {
+    pub(crate) fn none(probe_context: ProbeContext, logins: Logins) -> io::Result<Self> {
         let poll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         #[expect(
             deprecated,
             reason = "the newer function is unsafe, and an owned descriptor keeps what that one asks for"
         )]
         let poll = AsyncFd::with_interest(poll, Interest::READABLE)?;
-        let around = Arc::new(around);
+        let probe_context = Arc::new(probe_context);
         Ok(Self {
-            around,
+            probe_context,
             logins,
             places: FxHashMap::default(),
             all: Slab::new(),
@@ -136,12 +136,12 @@ impl Instances {
         if let Some(number) = self.places.remove(addr) {
             self.all.remove(number);
         }
-        self.around.unannounced.remove(addr);
+        self.probe_context.unannounced.remove(addr);
     }
 
     /// Probes a server. Replaces a probe that was not sent yet.
     pub(crate) fn probe(&mut self, group: &GroupName, addr: &Addr, seq: ProbeSeq, fresh: bool) {
-        let (poll, clock) = (self.poll.get_ref(), self.around.clock);
+        let (poll, clock) = (self.poll.get_ref(), self.probe_context.clock);
         if !fresh && let Some(number) = self.places.get(addr) {
             let place = &mut self.all[*number];
             if place.lent.is_none() {
@@ -152,7 +152,7 @@ impl Instances {
             }
         }
         let backlog = self.backlog.clone();
-        self.task(group, addr).slot.wish(seq, fresh, backlog);
+        self.task(group, addr).slot.request_probe(seq, fresh, backlog);
     }
 
     /// Sends a command to a server.
@@ -164,7 +164,7 @@ impl Instances {
     fn task(&mut self, group: &GroupName, addr: &Addr) -> &ProbeTask {
         let start = || {
             let login = self.logins.of(group);
-            ProbeTask::start(addr.clone(), login, Arc::clone(&self.around))
+            ProbeTask::start(addr.clone(), login, Arc::clone(&self.probe_context))
         };
         let number = *self.places.entry(addr.clone()).or_insert_with(|| {
             self.all.insert(InstanceEntry { lent: None, addr: addr.clone(), instance: start() })
@@ -218,7 +218,7 @@ impl Instances {
         for event in &woken[..count] {
             let (flags, number) = (event.flags, usize::try_from(event.data.u64()));
             if let Some(place) = number.ok().and_then(|number| self.all.get_mut(number)) {
-                place.hear(flags.intersects(ENDS), &self.around.clock, events);
+                place.hear(flags.intersects(ENDS), &self.probe_context.clock, events);
             }
         }
         count > 0

@@ -25,7 +25,7 @@ const TLS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Why a server did not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Mute {
+pub(crate) enum InterviewError {
     /// No process listens at the address.
     Refused,
     /// The host does not answer, or its name cannot be resolved.
@@ -54,12 +54,12 @@ impl Interview {
         login: &Login,
         resolver: &Resolver,
         clock: Clock,
-    ) -> Result<Self, Mute> {
+    ) -> Result<Self, InterviewError> {
         let mut login = login.clone();
         let first = Self::begin_with(addr, &login, resolver, clock);
         let begun = if login.may_do_without_tls() {
             match timeout(TLS_TIMEOUT, first).await {
-                Ok(Err(Mute::Broken(_))) | Err(_) => {
+                Ok(Err(InterviewError::Broken(_))) | Err(_) => {
                     login.note(false);
                     Self::begin_with(addr, &login, resolver, clock).await?
                 }
@@ -79,7 +79,7 @@ impl Interview {
         login: &Login,
         resolver: &Resolver,
         clock: Clock,
-    ) -> Result<Self, Mute> {
+    ) -> Result<Self, InterviewError> {
         let mut connection = connect(addr.clone(), resolver.clone()).await?;
         connection.greet(addr, login, 0, clock.now()).await?;
         loop {
@@ -104,7 +104,10 @@ impl Interview {
     }
 
     /// Sends all questions at once, and returns the answers in order.
-    pub(crate) async fn ask(&mut self, questions: &[Vec<String>]) -> Result<Vec<Frame>, Mute> {
+    pub(crate) async fn ask(
+        &mut self,
+        questions: &[Vec<String>],
+    ) -> Result<Vec<Frame>, InterviewError> {
         let commands: Vec<Vec<Bytes>> = questions
             .iter()
             .map(|words| words.iter().map(|word| Bytes::from(word.clone())).collect())
@@ -124,13 +127,16 @@ impl Interview {
 
     /// Sends a command whose reply is too long to read, and waits until the reply begins. Returns the text of a
     /// refusal. No other question can follow.
-    pub(super) async fn wait_for(&mut self, command: Vec<Bytes>) -> Result<Option<String>, Mute> {
+    pub(super) async fn wait_for(
+        &mut self,
+        command: Vec<Bytes>,
+    ) -> Result<Option<String>, InterviewError> {
         self.connection.command(&[command]).await?;
         Ok(self.connection.begins_text().await?)
     }
 }
 
-impl From<ConnectError> for Mute {
+impl From<ConnectError> for InterviewError {
     fn from(error: ConnectError) -> Self {
         match error {
             ConnectError::Refused => Self::Refused,
@@ -142,7 +148,7 @@ impl From<ConnectError> for Mute {
     }
 }
 
-impl From<Broken> for Mute {
+impl From<Broken> for InterviewError {
     fn from(broken: Broken) -> Self {
         match broken {
             Broken::Ended => Self::Broken("the connection ended".to_owned()),

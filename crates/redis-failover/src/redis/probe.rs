@@ -44,12 +44,12 @@ pub(super) struct ProbeTask {
 
 impl ProbeTask {
     /// Starts the task. It sends nothing until it is asked to.
-    pub(super) fn start(addr: Addr, login: Login, around: Arc<ProbeContext>) -> Self {
+    pub(super) fn start(addr: Addr, login: Login, probe_context: Arc<ProbeContext>) -> Self {
         let slot = Arc::new(Slot::default());
         let task = Task {
             addr,
             login,
-            around,
+            probe_context,
             slot: Arc::clone(&slot),
             main: None,
             fresh: None,
@@ -76,7 +76,7 @@ impl Drop for ProbeTask {
 struct Task {
     addr: Addr,
     login: Login,
-    around: Arc<ProbeContext>,
+    probe_context: Arc<ProbeContext>,
     slot: Arc<Slot>,
     /// The connection that answered last, unless it is in the slot or with the loop.
     main: Option<ServerConnection>,
@@ -104,7 +104,7 @@ enum FreshState {
 }
 
 /// What a connection returned.
-enum Yield {
+enum ConnectionOutput {
     Connected(Result<ServerConnection, ConnectError>),
     Frame(Result<Frame, Broken>),
 }
@@ -112,7 +112,7 @@ enum Yield {
 /// The next thing to do.
 enum NextWork {
     Wanted(TaskWork),
-    Fresh(Yield),
+    Fresh(ConnectionOutput),
     /// The server can save its configuration file now.
     Turn,
     /// The queue had no room for this event.
@@ -125,11 +125,11 @@ impl Task {
             let next = poll_fn(|cx| self.poll_next(cx)).await;
             self.slot.note_busy();
             // This is rare. Without the box, each of thousands of tasks would reserve memory for the largest case.
-            Box::pin(self.go_on(next)).await;
+            Box::pin(self.handle_work(next)).await;
         }
     }
 
-    async fn go_on(&mut self, next: NextWork) {
+    async fn handle_work(&mut self, next: NextWork) {
         match next {
             NextWork::Wanted(TaskWork { probe, order }) => {
                 if let Some((seq, fresh)) = probe {
@@ -138,14 +138,15 @@ impl Task {
                 match order {
                     Some(order) if matches!(order.command, Command::Snapshot) => {
                         let (addr, login) = (self.addr.clone(), self.login.clone());
-                        let making = snapshot::make(addr, login, Arc::clone(&self.around), order);
+                        let making =
+                            snapshot::make(addr, login, Arc::clone(&self.probe_context), order);
                         self.snapshot.insert(JoinSet::new()).spawn(making);
                     }
-                    Some(order) => self.obey(order).await,
+                    Some(order) => self.handle_order(order).await,
                     None => {}
                 }
             }
-            NextWork::Fresh(received) => self.fresh_yields(received).await,
+            NextWork::Fresh(received) => self.handle_fresh(received).await,
             NextWork::Turn => {
                 self.turn = None;
                 if let Some(main) = &mut self.main {
@@ -164,7 +165,7 @@ impl Task {
             self.main = self.slot.take_back();
         }
         while let Some(main) = &mut self.main
-            && let Poll::Ready(heard) = main.poll_hear(&self.around.clock, cx)
+            && let Poll::Ready(heard) = main.poll_hear(&self.probe_context.clock, cx)
         {
             let (event, goes_on) = told(&self.addr, heard);
             if !goes_on {
@@ -174,12 +175,12 @@ impl Task {
                 self.fresh = None;
                 self.fresh_age = FRESH_AGE_MIN;
             }
-            if let Err(event) = self.around.events.try_send(event) {
+            if let Err(event) = self.probe_context.events.try_send(event) {
                 return Poll::Ready(NextWork::Untold(event));
             }
         }
         if let Some(fresh) = &mut self.fresh {
-            if let Poll::Ready(received) = fresh.state.poll_yield(cx) {
+            if let Poll::Ready(received) = fresh.state.poll_output(cx) {
                 return Poll::Ready(NextWork::Fresh(received));
             }
             // The connection that answers first is used from then on.
@@ -197,7 +198,7 @@ impl Task {
     async fn ask(&mut self, seq: ProbeSeq, fresh: bool) {
         self.newest_probe = seq;
         if let Some(main) = self.main.as_mut().filter(|_| !fresh) {
-            if main.ask(seq, self.around.clock.now()).await.is_err() {
+            if main.ask(seq, self.probe_context.clock.now()).await.is_err() {
                 self.main = None;
                 self.send(Event::Ended { addr: self.addr.clone() }).await;
             }
@@ -206,7 +207,7 @@ impl Task {
         match &mut self.fresh {
             // A connection that was opened a moment ago can be used for this probe: more of them would only fill the
             // queue of the server. After a longer silence, the process behind it may be gone.
-            Some(fresh) if self.around.clock.now().since(fresh.begun) < self.fresh_age => {
+            Some(fresh) if self.probe_context.clock.now().since(fresh.begun) < self.fresh_age => {
                 fresh.seq = seq;
             }
             given_up => {
@@ -216,20 +217,21 @@ impl Task {
                 }
                 let state = FreshState::Connecting(Box::pin(connect(
                     self.addr.clone(),
-                    self.around.resolver.clone(),
+                    self.probe_context.resolver.clone(),
                 )));
-                self.fresh = Some(NewConnection { seq, begun: self.around.clock.now(), state });
+                self.fresh =
+                    Some(NewConnection { seq, begun: self.probe_context.clock.now(), state });
             }
         }
     }
 
-    async fn fresh_yields(&mut self, received: Yield) {
+    async fn handle_fresh(&mut self, received: ConnectionOutput) {
         let Some(fresh) = &mut self.fresh else { return };
         let seq = fresh.seq;
         let outcome = match (received, &mut fresh.state) {
-            (Yield::Connected(Ok(mut connection)), _) => {
-                let now = self.around.clock.now();
-                connection.dialogue.report_to(self.around.unannounced.of(&self.addr));
+            (ConnectionOutput::Connected(Ok(mut connection)), _) => {
+                let now = self.probe_context.clock.now();
+                connection.dialogue.report_to(self.probe_context.unannounced.of(&self.addr));
                 let greeted = connection.greet(&self.addr, &self.login, seq, now).await;
                 fresh.state = FreshState::Open(connection);
                 self.send(Event::Accepted { addr: self.addr.clone() }).await;
@@ -240,19 +242,23 @@ impl Task {
                 }
             }
             // While an older connection is open, a refused new one does not mean that the process is dead.
-            (Yield::Connected(Err(ConnectError::Refused)), _) if self.main.is_some() => {
+            (ConnectionOutput::Connected(Err(ConnectError::Refused)), _) if self.main.is_some() => {
                 Probed::Unreachable(
                     "new connections are refused, while the old one has not ended".to_owned(),
                 )
             }
-            (Yield::Connected(Err(ConnectError::Refused)), _) => Probed::Refused,
-            (Yield::Connected(Err(ConnectError::Ours(why))), _) => Probed::NotAsked(why),
-            (Yield::Connected(Err(ConnectError::Unreachable(why))), _) => Probed::Unreachable(why),
-            (Yield::Connected(Err(ConnectError::Unresolved(why))), _) => Probed::Unresolved(why),
-            (Yield::Frame(frame), FreshState::Open(connection)) => {
-                match frame
-                    .and_then(|frame| connection.dialogue.take(frame, self.around.clock.now()))
-                {
+            (ConnectionOutput::Connected(Err(ConnectError::Refused)), _) => Probed::Refused,
+            (ConnectionOutput::Connected(Err(ConnectError::Ours(why))), _) => Probed::NotAsked(why),
+            (ConnectionOutput::Connected(Err(ConnectError::Unreachable(why))), _) => {
+                Probed::Unreachable(why)
+            }
+            (ConnectionOutput::Connected(Err(ConnectError::Unresolved(why))), _) => {
+                Probed::Unresolved(why)
+            }
+            (ConnectionOutput::Frame(frame), FreshState::Open(connection)) => {
+                match frame.and_then(|frame| {
+                    connection.dialogue.take(frame, self.probe_context.clock.now())
+                }) {
                     Ok(ReplyMeaning::Probe(_, outcome)) => {
                         return self.adopt_fresh(seq, outcome).await;
                     }
@@ -264,7 +270,7 @@ impl Task {
                     }
                 }
             }
-            (Yield::Frame(_), FreshState::Connecting(_)) => return,
+            (ConnectionOutput::Frame(_), FreshState::Connecting(_)) => return,
         };
         self.fresh = None;
         if matches!(outcome, Probed::Garbage(_) | Probed::Ended) {
@@ -283,7 +289,7 @@ impl Task {
         self.login.note(true);
         self.fresh_age = FRESH_AGE_MIN;
         self.main = None;
-        let is_refused = !lets_us_in(&outcome);
+        let is_refused = !accepts_login(&outcome);
         if let Some(FreshState::Open(mut connection)) = self.fresh.take().map(|fresh| fresh.state)
             && !is_refused
         {
@@ -301,8 +307,8 @@ impl Task {
         }
     }
 
-    async fn obey(&mut self, order: Order) {
-        let deadline = self.around.clock.instant(order.deadline);
+    async fn handle_order(&mut self, order: Order) {
+        let deadline = self.probe_context.clock.instant(order.deadline);
         let mut answered = ProbeReplies::new();
         let mut written = false;
         let result =
@@ -327,7 +333,7 @@ impl Task {
                 self.probed(seq, outcome).await;
             }
         }
-        order.by.hear(&self.around.events, result).await;
+        order.by.hear(&self.probe_context.events, result).await;
     }
 
     async fn execute(
@@ -337,11 +343,11 @@ impl Task {
         written: &mut bool,
     ) -> CommandResult {
         let late = || CommandResult::NotSent("its time was over".to_owned());
-        if self.around.clock.now() >= order.deadline {
+        if self.probe_context.clock.now() >= order.deadline {
             // The command waited too long here, or this node was paused. Nothing was sent to the server.
             return late();
         }
-        if let Err(why) = self.warm(answered).await {
+        if let Err(why) = self.ensure_responsive(answered).await {
             // The remaining replies cannot be told from others, so the connection is closed.
             self.main = None;
             return CommandResult::Refused(format!("{why}; the command was not sent"));
@@ -350,13 +356,13 @@ impl Task {
         if let Err(why) = fault::point(point).await {
             return CommandResult::Refused(why);
         }
-        let broker = self.around.broker.clone();
+        let broker = self.probe_context.broker.clone();
         let allowed = || order.by.allows(&broker, order.token);
         if !allowed() {
             let why = "the leadership under which it was decided is over, or its lease ran out";
             return CommandResult::NotSent(why.to_owned());
         }
-        if self.around.clock.now() >= order.deadline {
+        if self.probe_context.clock.now() >= order.deadline {
             return late();
         }
         let Some(main) = &mut self.main else {
@@ -365,9 +371,9 @@ impl Task {
         };
         *written = true;
         let promotes = matches!(order.command, Command::Promote { .. });
-        let later = if promotes { self.around.turns.take(Instant::now()) } else { None };
+        let later = if promotes { self.probe_context.turns.take(Instant::now()) } else { None };
         let command = (order.run_id.as_ref(), &order.command, later.is_none());
-        let result = carry_out(main, command, &self.around.clock, &allowed, answered).await;
+        let result = carry_out(main, command, &self.probe_context.clock, &allowed, answered).await;
         if let (Some(turn), CommandResult::Done { .. }) = (later, &result) {
             self.turn = Some(Box::pin(sleep_until(turn)));
         }
@@ -381,8 +387,8 @@ impl Task {
     }
 
     /// Makes sure that the connection has answered a moment ago.
-    async fn warm(&mut self, answered: &mut ProbeReplies) -> Result<(), String> {
-        let now = self.around.clock.now();
+    async fn ensure_responsive(&mut self, answered: &mut ProbeReplies) -> Result<(), String> {
+        let now = self.probe_context.clock.now();
         let last_reply = self.main.as_ref().and_then(|main| main.dialogue.last_reply());
         if last_reply.is_some_and(|at| now.since(at) <= WARM) {
             return Ok(());
@@ -394,14 +400,14 @@ impl Task {
         };
         let is_new = self.main.is_none();
         if is_new {
-            let opened = connect(self.addr.clone(), self.around.resolver.clone()).await;
+            let opened = connect(self.addr.clone(), self.probe_context.resolver.clone()).await;
             let mut connection = opened.map_err(|error| match error {
                 ConnectError::Refused => "connection refused".to_owned(),
                 ConnectError::Ours(why)
                 | ConnectError::Unreachable(why)
                 | ConnectError::Unresolved(why) => why,
             })?;
-            connection.dialogue.report_to(self.around.unannounced.of(&self.addr));
+            connection.dialogue.report_to(self.probe_context.unannounced.of(&self.addr));
             connection.greet(&self.addr, &self.login, 0, now).await.map_err(broken)?;
             self.main = Some(connection);
         } else if let Some(main) = &mut self.main {
@@ -409,7 +415,8 @@ impl Task {
         }
         while let Some(main) = &mut self.main {
             let frame = main.receive().await.map_err(broken)?;
-            let taken = main.dialogue.take(frame, self.around.clock.now()).map_err(broken)?;
+            let taken =
+                main.dialogue.take(frame, self.probe_context.clock.now()).map_err(broken)?;
             let asked_here = matches!(taken, ReplyMeaning::Probe(0, _));
             answered.push(taken);
             if asked_here {
@@ -424,14 +431,14 @@ impl Task {
     }
 
     async fn send(&mut self, event: Event) {
-        self.around.events.send(event).await;
+        self.probe_context.events.send(event).await;
     }
 }
 
 /// The event for what arrived on a connection, and whether the connection can still be used.
 pub(super) fn told(addr: &Addr, heard: ConnectionEvent) -> (Event, bool) {
     let (addr, goes_on) =
-        (addr.clone(), heard.as_ref().is_ok_and(|(_, outcome)| lets_us_in(outcome)));
+        (addr.clone(), heard.as_ref().is_ok_and(|(_, outcome)| accepts_login(outcome)));
     let event = match heard {
         Ok((seq, outcome)) => Event::Probed { addr, seq, outcome },
         Err(Broken::Ended | Broken::TurnedAway(_)) => Event::Ended { addr },
@@ -445,15 +452,17 @@ pub(super) fn told(addr: &Addr, heard: ConnectionEvent) -> (Event, bool) {
 
 /// A login is valid for one connection. After a refusal another connection is needed, or a corrected password would
 /// never be noticed.
-fn lets_us_in(outcome: &Probed) -> bool {
+fn accepts_login(outcome: &Probed) -> bool {
     !matches!(outcome, Probed::Replied { health: Health::Auth(_), .. })
 }
 
 impl FreshState {
-    fn poll_yield(&mut self, cx: &mut Context<'_>) -> Poll<Yield> {
+    fn poll_output(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionOutput> {
         match self {
-            Self::Connecting(connecting) => connecting.as_mut().poll(cx).map(Yield::Connected),
-            Self::Open(connection) => connection.poll_receive(cx).map(Yield::Frame),
+            Self::Connecting(connecting) => {
+                connecting.as_mut().poll(cx).map(ConnectionOutput::Connected)
+            }
+            Self::Open(connection) => connection.poll_receive(cx).map(ConnectionOutput::Frame),
         }
     }
 }

@@ -110,7 +110,7 @@ pub(crate) enum ProtocolError {
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
     /// The aggregates that are begun, the innermost last.
-    open: Vec<Open>,
+    open: Vec<OpenAggregate>,
     /// How many bytes of this reply have been taken out of the buffer.
     reply_bytes: usize,
     /// How many elements this reply has announced.
@@ -120,7 +120,7 @@ pub(crate) struct Decoder {
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenAggregate {
     kind: Aggregate,
     missing: usize,
     items: Vec<Frame>,
@@ -191,7 +191,7 @@ impl Decoder {
         if missing == 0 {
             return Ok(kind.close(Vec::new()).and_then(|frame| self.attach(frame)));
         }
-        self.open.push(Open { kind, missing, items: Vec::new() });
+        self.open.push(OpenAggregate { kind, missing, items: Vec::new() });
         Ok(None)
     }
 

@@ -18,7 +18,7 @@ pub(super) struct Slot(Mutex<SlotContent>);
 #[derive(Debug, Default)]
 struct SlotContent {
     /// The task's idle connection, which has no outstanding replies.
-    rests: Option<ServerConnection>,
+    idle_connection: Option<ServerConnection>,
     /// The waker of the task.
     task: Option<Waker>,
     probe: Option<(ProbeSeq, bool)>,
@@ -56,21 +56,21 @@ impl Slot {
     pub(super) fn borrow(&self) -> Option<ServerConnection> {
         let mut shared = self.shared();
         let is_idle = shared.probe.is_none() && shared.orders.is_empty();
-        shared.rests.take_if(|_| is_idle)
+        shared.idle_connection.take_if(|_| is_idle)
     }
 
     /// Takes the connection for the task.
     pub(super) fn take_back(&self) -> Option<ServerConnection> {
-        self.shared().rests.take()
+        self.shared().idle_connection.take()
     }
 
     /// Returns the connection. Call this before giving the task work.
     pub(super) fn give_back(&self, connection: ServerConnection) {
-        self.shared().rests = Some(connection);
+        self.shared().idle_connection = Some(connection);
     }
 
     /// Requests a probe. Replaces a probe that was not sent yet.
-    pub(super) fn wish(&self, seq: ProbeSeq, fresh: bool, backlog: Backlog) {
+    pub(super) fn request_probe(&self, seq: ProbeSeq, fresh: bool, backlog: Backlog) {
         let mut shared = self.shared();
         let fresh = fresh || shared.probe.is_some_and(|(_, fresh)| fresh);
         shared.probe = Some((seq, fresh));
@@ -103,7 +103,7 @@ impl Slot {
             return Poll::Ready(wanted);
         }
         shared.is_busy = false;
-        shared.rests = main.take_if(|main| main.dialogue.is_at_rest());
+        shared.idle_connection = main.take_if(|main| main.dialogue.is_at_rest());
         if !shared.task.as_ref().is_some_and(|task| task.will_wake(cx.waker())) {
             shared.task = Some(cx.waker().clone());
         }
@@ -128,13 +128,13 @@ mod tests {
     #[tokio::test]
     async fn a_probe_that_replaces_another_still_goes_out_on_a_fresh_connection() {
         let (slot, backlog) = (Slot::default(), Backlog::default());
-        slot.wish(1, true, backlog.clone());
-        slot.wish(2, false, backlog.clone());
+        slot.request_probe(1, true, backlog.clone());
+        slot.request_probe(2, false, backlog.clone());
         assert_eq!(backlog.probes(), 1);
         let wanted = poll_fn(|cx| slot.poll(cx, &mut None)).await;
         assert_eq!(wanted.probe, Some((2, true)));
         slot.note_busy();
-        slot.wish(3, false, backlog.clone());
+        slot.request_probe(3, false, backlog.clone());
         assert_eq!(backlog.probes(), 0);
     }
 
@@ -146,7 +146,7 @@ mod tests {
         let slot = Slot::default();
         slot.give_back(ServerConnection::new(stream, addr));
         slot.give_back(slot.borrow().expect("the task is idle"));
-        slot.wish(1, true, Backlog::default());
+        slot.request_probe(1, true, Backlog::default());
         assert!(slot.borrow().is_none());
         assert!(slot.take_back().is_some());
     }

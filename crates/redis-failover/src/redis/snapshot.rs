@@ -9,20 +9,25 @@ use failover_core::addr::Addr;
 use failover_core::event::CommandResult;
 
 use super::context::ProbeContext;
-use super::interview::{Interview, Mute};
+use super::interview::{Interview, InterviewError};
 use super::login::Login;
 use super::order::Order;
 
 /// Carries out the order, and reports the result to its sender.
-pub(super) async fn make(addr: Addr, login: Login, around: Arc<ProbeContext>, order: Order) {
-    let deadline = around.clock.instant(order.deadline);
-    let made = tokio::time::timeout_at(deadline, ask(&addr, &login, &around, &order)).await;
+pub(super) async fn make(addr: Addr, login: Login, probe_context: Arc<ProbeContext>, order: Order) {
+    let deadline = probe_context.clock.instant(order.deadline);
+    let made = tokio::time::timeout_at(deadline, ask(&addr, &login, &probe_context, &order)).await;
     let late = || CommandResult::Unknown("no reply came before the deadline".to_owned());
-    order.by.hear(&around.events, made.unwrap_or_else(|_| late())).await;
+    order.by.hear(&probe_context.events, made.unwrap_or_else(|_| late())).await;
 }
 
-async fn ask(addr: &Addr, login: &Login, around: &ProbeContext, order: &Order) -> CommandResult {
-    let begun = Interview::begin(addr, login, &around.resolver, around.clock).await;
+async fn ask(
+    addr: &Addr,
+    login: &Login,
+    probe_context: &ProbeContext,
+    order: &Order,
+) -> CommandResult {
+    let begun = Interview::begin(addr, login, &probe_context.resolver, probe_context.clock).await;
     let mut interview = match begun {
         Ok(interview) => interview,
         Err(mute) => {
@@ -34,7 +39,7 @@ async fn ask(addr: &Addr, login: &Login, around: &ProbeContext, order: &Order) -
     let (Some(command), Some(facts)) = (command, interview.facts.take()) else {
         return CommandResult::Refused("it is not told when to make a copy".to_owned());
     };
-    if !order.by.allows(&around.broker, order.token) {
+    if !order.by.allows(&probe_context.broker, order.token) {
         let why = "the leadership under which it was decided is over, or its lease ran out";
         return CommandResult::NotSent(why.to_owned());
     }
@@ -45,9 +50,12 @@ async fn ask(addr: &Addr, login: &Login, around: &ProbeContext, order: &Order) -
     }
 }
 
-fn in_words(mute: Mute) -> String {
+fn in_words(mute: InterviewError) -> String {
     match mute {
-        Mute::Refused => "connection refused".to_owned(),
-        Mute::Unreachable(why) | Mute::TurnedAway(why) | Mute::Broken(why) | Mute::Ours(why) => why,
+        InterviewError::Refused => "connection refused".to_owned(),
+        InterviewError::Unreachable(why)
+        | InterviewError::TurnedAway(why)
+        | InterviewError::Broken(why)
+        | InterviewError::Ours(why) => why,
     }
 }

@@ -23,7 +23,7 @@ use common::scenario::on_each_kind;
 use common::{PATIENCE, ServerKind, now};
 use real::Real;
 use script::{Keeps, SCRIPTS, Script, Step};
-use standing::{Names, Standing};
+use standing::{Names, ServerStates};
 
 /// The time that the model needs to settle: two turns of every server, and their effects.
 const SETTLES_IN: Duration = Duration::from_millis(2_500);
@@ -74,7 +74,7 @@ fn play(kind: ServerKind, script: &Script) {
         let place = format!("{kind:?}, {}, step {number}, {step:?}", script.name);
         assert_eq!(on_stage(&mut model, *step, script.keeps), real.take(*step), "{place}");
         model.pass(SETTLES_IN);
-        let standing = Standing::of_model(&model, script.servers);
+        let standing = ServerStates::of_model(&model, script.servers);
         let (wanted, after) = names_of_model.put(&standing, &addrs);
         names_of_model = after;
         names_of_real =

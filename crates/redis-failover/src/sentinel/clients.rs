@@ -32,7 +32,7 @@ pub(super) struct SentinelClient {
     pub(super) since: Time,
     /// Notified by `CLIENT KILL`.
     pub(super) killed: Notify,
-    said: Mutex<ClientDetails>,
+    details: Mutex<ClientDetails>,
 }
 
 /// The details that a client reported about itself, and its last command.
@@ -64,7 +64,7 @@ impl Clients {
     ) -> Registration {
         let mut all = self.lock();
         all.last_id += 1;
-        let said = ClientDetails {
+        let details = ClientDetails {
             name: String::new(),
             library: String::new(),
             library_version: String::new(),
@@ -80,7 +80,7 @@ impl Clients {
             local_addr,
             since: now,
             killed: Notify::new(),
-            said: Mutex::new(said),
+            details: Mutex::new(details),
         });
         all.clients.insert(client.id, Arc::clone(&client));
         Registration { client, clients: Arc::clone(self) }
@@ -106,33 +106,33 @@ impl Clients {
 }
 
 impl SentinelClient {
-    pub(super) fn said(&self) -> MutexGuard<'_, ClientDetails> {
-        self.said.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn details(&self) -> MutexGuard<'_, ClientDetails> {
+        self.details.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn is_subscribed(&self) -> bool {
-        let said = self.said();
-        said.channels + said.patterns > 0
+        let details = self.details();
+        details.channels + details.patterns > 0
     }
 
     /// Its line in `CLIENT LIST`, with the fields of a server that have a meaning here.
     pub(super) fn line(&self, now: Time) -> String {
-        let said = self.said().clone();
-        let flags = if said.channels + said.patterns > 0 { "P" } else { "N" };
-        let proto = if said.proto == Proto::Resp3 { 3 } else { 2 };
+        let details = self.details().clone();
+        let flags = if details.channels + details.patterns > 0 { "P" } else { "N" };
+        let proto = if details.proto == Proto::Resp3 { 3 } else { 2 };
         let mut line = format!("id={} addr={} laddr={}", self.id, self.addr, self.local_addr);
         let _ = write!(
             line,
             " name={} age={} idle={} flags={flags} db=0 sub={} psub={} cmd={} user=default redir=-1 resp={proto} \
              lib-name={} lib-ver={}",
-            said.name,
+            details.name,
             now.since(self.since).as_secs(),
-            now.since(said.command_at).as_secs(),
-            said.channels,
-            said.patterns,
-            said.command,
-            said.library,
-            said.library_version,
+            now.since(details.command_at).as_secs(),
+            details.channels,
+            details.patterns,
+            details.command,
+            details.library,
+            details.library_version,
         );
         line
     }

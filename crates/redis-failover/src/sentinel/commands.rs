@@ -59,8 +59,8 @@ pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> ClientRepl
     }
     let now = session.context.now();
     {
-        let mut said = session.client().said();
-        (said.command, said.command_at) = (name, now);
+        let mut details = session.client().details();
+        (details.command, details.command_at) = (name, now);
     }
     match name {
         "subscribe" => session.subscribe(args, false),

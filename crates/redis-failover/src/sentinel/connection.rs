@@ -59,12 +59,12 @@ pub(super) async fn answer(session: &mut Session, name: &str, args: &[Bytes]) ->
             "ERR SHUTDOWN is refused, because this node monitors masters and votes; stop its service or send SIGTERM",
         ),
         "client|id" => ClientReply::Integer(client.id),
-        "client|getname" => match client.said().name.as_str() {
+        "client|getname" => match client.details().name.as_str() {
             "" => ClientReply::Null,
             name => ClientReply::text(name),
         },
         "client|setname" => {
-            let named = set(&args[0], |name| client.said().name = name, "Client names");
+            let named = set(&args[0], |name| client.details().name = name, "Client names");
             named.err().unwrap_or_else(ClientReply::ok)
         }
         "client|setinfo" => set_info(client, args),
@@ -137,11 +137,11 @@ async fn hello(session: &mut Session, args: &[Bytes]) -> ClientReply {
     }
     let client = session.client();
     if let Some(name) = name
-        && let Err(refusal) = set(&name, |name| client.said().name = name, "Client names")
+        && let Err(refusal) = set(&name, |name| client.details().name = name, "Client names")
     {
         return refusal;
     }
-    client.said().proto = proto;
+    client.details().proto = proto;
     let fields = [
         ("server", ClientReply::text("redis")),
         ("version", ClientReply::text(SPOKEN_VERSION)),
@@ -201,8 +201,8 @@ fn set(name: &Bytes, store: impl FnOnce(String), what: &str) -> Result<(), Clien
 fn set_info(client: &SentinelClient, args: &[Bytes]) -> ClientReply {
     let option = text(&args[0]);
     let set = match option.to_ascii_lowercase().as_str() {
-        "lib-name" => set(&args[1], |name| client.said().library = name, "lib-name"),
-        "lib-ver" => set(&args[1], |version| client.said().library_version = version, "lib-ver"),
+        "lib-name" => set(&args[1], |name| client.details().library = name, "lib-name"),
+        "lib-ver" => set(&args[1], |version| client.details().library_version = version, "lib-ver"),
         _ => Err(ClientReply::error(format!("ERR Unrecognized option '{option}'"))),
     };
     set.err().unwrap_or_else(ClientReply::ok)

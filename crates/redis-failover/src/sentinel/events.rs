@@ -44,7 +44,7 @@ pub(super) async fn tell(
     published: Arc<Published>,
     events: broadcast::Sender<Arc<ChannelEvent>>,
 ) {
-    let mut teller = Teller::default();
+    let mut teller = EventTranslator::default();
     teller.look(&feed.groups());
     // The state at the start is not an event.
     teller.told.clear();
@@ -117,7 +117,7 @@ async fn over(next: Option<(GroupName, Instant)>) -> Option<GroupName> {
 
 /// Turns notices into events. It remembers what subscribers know, so that nothing is sent twice.
 #[derive(Debug, Default)]
-struct Teller {
+struct EventTranslator {
     groups: BTreeMap<GroupName, AnnouncedGroup>,
     told: Vec<ChannelEvent>,
 }
@@ -145,7 +145,7 @@ impl AnnouncedGroup {
     }
 }
 
-impl Teller {
+impl EventTranslator {
     /// Handles one notice. The group may have changed again since then, or be removed.
     fn tell(
         &mut self,

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use failover_core::view::{GroupView, InstanceView, State};
 
 use super::SentinelState;
-use super::maps::{self, Common};
+use super::maps::{self, SharedFields};
 use super::reply::{ClientReply, Proto, put_array_head};
 use super::request::text;
 use crate::broker::MemberRole;
@@ -157,6 +157,6 @@ pub(super) fn unknown() -> ClientReply {
     ClientReply::error("ERR No such master with that name")
 }
 
-fn common(context: &SentinelState, proto: Proto) -> Common {
-    Common { proto, now: context.now(), others: context.cluster.neighbours().len() }
+fn common(context: &SentinelState, proto: Proto) -> SharedFields {
+    SharedFields { proto, now: context.now(), others: context.cluster.neighbours().len() }
 }

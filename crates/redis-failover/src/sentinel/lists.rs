@@ -12,7 +12,7 @@ use failover_core::view::GroupView;
 use tokio::sync::Semaphore;
 
 use super::SentinelState;
-use super::maps::{self, Common};
+use super::maps::{self, SharedFields};
 use super::reply::{ClientReply, Proto, put_array_head};
 
 /// The newest answer to `SENTINEL MASTERS` for each version of the protocol.
@@ -96,7 +96,7 @@ fn written(context: &SentinelState, proto: Proto, others: usize, old: &EncodedLi
     let version = context.version();
     let groups = context.groups();
     let policies = context.policies.load();
-    let common = Common { proto, now: context.now(), others };
+    let common = SharedFields { proto, now: context.now(), others };
     let mut out = BytesMut::with_capacity(old.answer.len() + 1024);
     put_array_head(&mut out, groups.len());
     // Both lists are sorted by name.

@@ -17,7 +17,7 @@ use crate::cluster::Neighbour;
 
 /// What is the same for all instances in an answer.
 #[derive(Clone, Copy)]
-pub(super) struct Common {
+pub(super) struct SharedFields {
     pub(super) proto: Proto,
     pub(super) now: Time,
     /// The number of other nodes that answer Sentinel clients.
@@ -25,7 +25,7 @@ pub(super) struct Common {
 }
 
 /// The master of a group.
-pub(super) fn master(common: Common, group: &GroupView, policy: &Policy, out: &mut BytesMut) {
+pub(super) fn master(common: SharedFields, group: &GroupView, policy: &Policy, out: &mut BytesMut) {
     let master = group.instances.first().filter(|instance| instance.addr == group.master);
     let mut fields = Fields::new();
     identity(&mut fields, &group.name, &group.master);
@@ -50,7 +50,12 @@ pub(super) fn master(common: Common, group: &GroupView, policy: &Policy, out: &m
 }
 
 /// A replica.
-pub(super) fn replica(common: Common, replica: &InstanceView, policy: &Policy, out: &mut BytesMut) {
+pub(super) fn replica(
+    common: SharedFields,
+    replica: &InstanceView,
+    policy: &Policy,
+    out: &mut BytesMut,
+) {
     let mut fields = Fields::new();
     identity(&mut fields, &replica.addr, &replica.addr);
     fields.put("runid", replica.run_id.as_deref().unwrap_or_default());
@@ -69,23 +74,28 @@ pub(super) fn replica(common: Common, replica: &InstanceView, policy: &Policy, o
 }
 
 /// Another node.
-pub(super) fn sentinel(common: Common, node: &Neighbour, policy: &Policy, out: &mut BytesMut) {
+pub(super) fn sentinel(
+    common: SharedFields,
+    node: &Neighbour,
+    policy: &Policy,
+    out: &mut BytesMut,
+) {
     let mut fields = Fields::new();
-    let (id, heard) = (super::id_of(&node.id), node.heard.as_millis());
+    let (id, since_contact) = (super::id_of(&node.id), node.since_contact.as_millis());
     identity(&mut fields, &id, &node.sentinel);
     fields.put("runid", &id);
-    let is_down = node.heard > policy.max_down_time;
+    let is_down = node.since_contact > policy.max_down_time;
     fields.put("flags", if is_down { "s_down,sentinel,disconnected" } else { "sentinel" });
     fields.put("link-pending-commands", 0);
     fields.put("link-refcount", 1);
-    fields.put("last-ping-sent", if is_down { heard } else { 0 });
-    fields.put("last-ok-ping-reply", heard);
-    fields.put("last-ping-reply", heard);
+    fields.put("last-ping-sent", if is_down { since_contact } else { 0 });
+    fields.put("last-ok-ping-reply", since_contact);
+    fields.put("last-ping-reply", since_contact);
     if is_down {
-        fields.put("s-down-time", heard.saturating_sub(policy.max_down_time.as_millis()));
+        fields.put("s-down-time", since_contact.saturating_sub(policy.max_down_time.as_millis()));
     }
     fields.put("down-after-milliseconds", policy.max_down_time.as_millis());
-    fields.put("last-hello-message", heard);
+    fields.put("last-hello-message", since_contact);
     fields.put("voted-leader", "?");
     fields.put("voted-leader-epoch", 0);
     fields.finish(common.proto, out);
@@ -100,20 +110,21 @@ fn identity(fields: &mut Fields, name: impl Display, addr: &Addr) {
 /// The fields about the connection to an instance.
 fn link(
     fields: &mut Fields,
-    common: Common,
+    common: SharedFields,
     instance: Option<&InstanceView>,
     before_pings: impl FnOnce() -> Option<(&'static str, &'static str)>,
 ) {
-    let heard = instance.and_then(|instance| instance.views.first()).map_or(0, |view| view.age_ms);
+    let since_contact =
+        instance.and_then(|instance| instance.views.first()).map_or(0, |view| view.age_ms);
     let down = instance.filter(|instance| instance.state == State::Down);
     fields.put("link-pending-commands", 0);
     fields.put("link-refcount", 1);
     if let Some((name, value)) = before_pings() {
         fields.put(name, value);
     }
-    fields.put("last-ping-sent", if down.is_some() { heard } else { 0 });
-    fields.put("last-ok-ping-reply", heard);
-    fields.put("last-ping-reply", heard);
+    fields.put("last-ping-sent", if down.is_some() { since_contact } else { 0 });
+    fields.put("last-ok-ping-reply", since_contact);
+    fields.put("last-ping-reply", since_contact);
     // rueidis takes an instance that has this field as down, whatever its value.
     if let Some(down) = down {
         fields.put("s-down-time", common.now.since(down.since_at).as_millis());
@@ -121,9 +132,15 @@ fn link(
 }
 
 /// The fields about the role of an instance.
-fn role(fields: &mut Fields, common: Common, instance: Option<&InstanceView>, expected: &str) {
-    let heard = instance.and_then(|instance| instance.views.first()).map_or(0, |view| view.age_ms);
-    fields.put("info-refresh", heard);
+fn role(
+    fields: &mut Fields,
+    common: SharedFields,
+    instance: Option<&InstanceView>,
+    expected: &str,
+) {
+    let since_contact =
+        instance.and_then(|instance| instance.views.first()).map_or(0, |view| view.age_ms);
+    fields.put("info-refresh", since_contact);
     let reported = match instance.map(|instance| instance.role) {
         Some("master") => "master",
         Some("replica") => "slave",

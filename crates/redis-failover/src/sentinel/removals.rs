@@ -31,7 +31,7 @@ const BACK_POLL: Duration = Duration::from_millis(20);
 #[derive(Debug, Default)]
 pub(super) struct Removals {
     changes: AtomicU64,
-    told: Mutex<RecentChanges>,
+    recent: Mutex<RecentChanges>,
 }
 
 #[derive(Debug, Default)]
@@ -55,32 +55,32 @@ impl Removals {
     }
 
     pub(super) fn hides(&self, name: &GroupName) -> bool {
-        self.told().hidden.contains_key(name)
+        self.recent().hidden.contains_key(name)
     }
 
     /// Removes hidden groups from a list.
     pub(super) fn filter(&self, mut groups: Vec<Arc<GroupView>>) -> Vec<Arc<GroupView>> {
-        let told = self.told();
-        if !told.hidden.is_empty() {
-            groups.retain(|group| !told.hidden.contains_key(&group.name));
+        let recent = self.recent();
+        if !recent.hidden.is_empty() {
+            groups.retain(|group| !recent.hidden.contains_key(&group.name));
         }
         groups
     }
 
     /// Hides a group and returns the number of the request; `None` if it is hidden already.
     fn hide(&self, name: &GroupName) -> Option<u64> {
-        let mut told = self.told();
-        if told.hidden.contains_key(name) {
+        let mut recent = self.recent();
+        if recent.hidden.contains_key(name) {
             return None;
         }
         let number = self.changes.fetch_add(1, Ordering::AcqRel);
-        told.hidden.insert(name.clone(), Hidden { number, is_leaving: false });
+        recent.hidden.insert(name.clone(), Hidden { number, is_leaving: false });
         Some(number)
     }
 
     /// Shows a group again that was added again in time; `false` if it is too late.
     pub(super) fn keep(&self, name: &GroupName) -> bool {
-        let is_in_time = self.told().hidden.get(name).is_some_and(|hidden| !hidden.is_leaving);
+        let is_in_time = self.recent().hidden.get(name).is_some_and(|hidden| !hidden.is_leaving);
         if is_in_time {
             self.forget(name);
         }
@@ -89,14 +89,14 @@ impl Removals {
 
     /// Stops hiding a group, because it was added again or has left the record.
     pub(super) fn forget(&self, name: &GroupName) {
-        if self.told().hidden.remove(name).is_some() {
+        if self.recent().hidden.remove(name).is_some() {
             self.changes.fetch_add(1, Ordering::AcqRel);
         }
     }
 
     /// Marks the removal as final before it is sent to the leader; `false` if the group was added again.
     fn leave(&self, name: &GroupName, number: u64) -> bool {
-        match self.told().hidden.get_mut(name) {
+        match self.recent().hidden.get_mut(name) {
             Some(hidden) if hidden.number == number => {
                 hidden.is_leaving = true;
                 true
@@ -107,20 +107,20 @@ impl Removals {
 
     /// Remembers that a group was added through this node.
     pub(super) fn added(&self, name: &GroupName) {
-        let mut told = self.told();
+        let mut recent = self.recent();
         let now = Instant::now();
-        told.added.retain(|_, at| now.duration_since(*at) < ADDED_LATELY);
-        told.added.insert(name.clone(), now);
+        recent.added.retain(|_, at| now.duration_since(*at) < ADDED_LATELY);
+        recent.added.insert(name.clone(), now);
     }
 
     fn was_added_lately(&self, name: &str) -> bool {
-        let told = self.told();
-        let mut added = told.added.iter();
+        let recent = self.recent();
+        let mut added = recent.added.iter();
         added.any(|(added, at)| added.as_str() == name && at.elapsed() < ADDED_LATELY)
     }
 
-    fn told(&self) -> MutexGuard<'_, RecentChanges> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    fn recent(&self) -> MutexGuard<'_, RecentChanges> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -45,9 +45,9 @@ pub(super) async fn client(arrival: Arrival, context: Arc<SentinelState>) {
     let _ = stream.shutdown().await;
 }
 
-type Timed<'a> = Pin<&'a mut TimeoutStream<Stream>>;
+type TimedStream<'a> = Pin<&'a mut TimeoutStream<Stream>>;
 
-async fn run(mut session: Session, mut stream: Timed<'_>) -> io::Result<()> {
+async fn run(mut session: Session, mut stream: TimedStream<'_>) -> io::Result<()> {
     let mut input = BytesMut::new();
     let mut at_once = 0;
     loop {
@@ -86,7 +86,11 @@ async fn run(mut session: Session, mut stream: Timed<'_>) -> io::Result<()> {
     }
 }
 
-async fn answer(session: &mut Session, words: &[Bytes], stream: &mut Timed<'_>) -> io::Result<()> {
+async fn answer(
+    session: &mut Session,
+    words: &[Bytes],
+    stream: &mut TimedStream<'_>,
+) -> io::Result<()> {
     let reply = commands::answer(session, words).await;
     if let ClientReply::Written(bytes) = reply {
         // Connections share long answers, so they are not copied.
@@ -101,7 +105,7 @@ async fn answer(session: &mut Session, words: &[Bytes], stream: &mut Timed<'_>) 
     }
 }
 
-async fn flush(session: &mut Session, stream: &mut Timed<'_>) -> io::Result<()> {
+async fn flush(session: &mut Session, stream: &mut TimedStream<'_>) -> io::Result<()> {
     if !session.out.is_empty() {
         stream.write_all(&session.out).await?;
         // Otherwise TLS may keep part of the data in its buffer.

@@ -167,7 +167,7 @@ impl Session {
     }
 
     fn note(&self) {
-        let mut said = self.client().said();
-        (said.channels, said.patterns) = (self.channels.len(), self.patterns.len());
+        let mut details = self.client().details();
+        (details.channels, details.patterns) = (self.channels.len(), self.patterns.len());
     }
 }

@@ -10,16 +10,16 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// The members that were reported as missing, and the change that may be reported next.
 #[derive(Debug, Default)]
-pub(super) struct Absent {
-    told: Vec<NodeId>,
+pub(super) struct MissingMembers {
+    reported: Vec<NodeId>,
     /// Members that are missing now, if they are not the reported ones, and since when.
     now: Option<(Vec<NodeId>, Time)>,
 }
 
-impl Absent {
+impl MissingMembers {
     /// Whether to report these members now. A member that came back is reported at once.
-    pub(super) fn is_to_be_told(&mut self, absent: &[NodeId], now: Time) -> bool {
-        if absent == self.told {
+    pub(super) fn should_report(&mut self, absent: &[NodeId], now: Time) -> bool {
+        if absent == self.reported {
             self.now = None;
             return false;
         }
@@ -27,12 +27,12 @@ impl Absent {
             Some((same, since)) if same == absent => *since,
             Some(_) | None => now,
         };
-        let is_new = absent.iter().any(|id| !self.told.contains(id));
+        let is_new = absent.iter().any(|id| !self.reported.contains(id));
         if is_new && now.since(since) < GRACE {
             self.now = Some((absent.to_vec(), since));
             return false;
         }
-        (self.told, self.now) = (absent.to_vec(), None);
+        (self.reported, self.now) = (absent.to_vec(), None);
         true
     }
 }
@@ -45,14 +45,14 @@ mod tests {
     fn who_is_away_for_a_moment_is_not_missing() {
         let [a, b] = ["a", "b"].map(NodeId::new);
         let at = |ms: u64| Time::from_millis(1_000_000 + ms);
-        let mut absent = Absent::default();
-        assert!(!absent.is_to_be_told(&[], at(0)));
-        assert!(!absent.is_to_be_told(std::slice::from_ref(&a), at(0)));
-        assert!(!absent.is_to_be_told(&[], at(1900)), "it was restarted");
-        assert!(!absent.is_to_be_told(std::slice::from_ref(&a), at(2000)));
-        assert!(!absent.is_to_be_told(std::slice::from_ref(&a), at(3900)));
-        assert!(absent.is_to_be_told(std::slice::from_ref(&a), at(4000)));
-        assert!(!absent.is_to_be_told(&[a.clone(), b], at(4100)));
-        assert!(absent.is_to_be_told(&[], at(4200)), "it is back");
+        let mut absent = MissingMembers::default();
+        assert!(!absent.should_report(&[], at(0)));
+        assert!(!absent.should_report(std::slice::from_ref(&a), at(0)));
+        assert!(!absent.should_report(&[], at(1900)), "it was restarted");
+        assert!(!absent.should_report(std::slice::from_ref(&a), at(2000)));
+        assert!(!absent.should_report(std::slice::from_ref(&a), at(3900)));
+        assert!(absent.should_report(std::slice::from_ref(&a), at(4000)));
+        assert!(!absent.should_report(&[a.clone(), b], at(4100)));
+        assert!(absent.should_report(&[], at(4200)), "it is back");
     }
 }

@@ -19,9 +19,9 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use self::http::{Http, RequestError};
+use self::http::{EtcdClient, RequestError};
 pub(super) use self::watch::EtcdWatch;
-use super::Who;
+use super::OwnNode;
 use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Candidacy, Expect, Item, NotWritten, Op};
 use crate::config::EtcdConfig;
@@ -66,7 +66,7 @@ impl EtcdPlace {
 /// A session: its lease, and the keys that belong to it.
 #[derive(Debug)]
 pub(super) struct EtcdSession {
-    http: Arc<Http>,
+    http: Arc<EtcdClient>,
     keys: Keys,
     ttl: Duration,
     lease: AtomicU64,
@@ -117,13 +117,13 @@ fn decode(text: &str) -> Vec<u8> {
 fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Number {
+    enum NumberOrText {
         Text(String),
         Number(u64),
     }
-    match Number::deserialize(deserializer)? {
-        Number::Text(text) => text.parse().map_err(serde::de::Error::custom),
-        Number::Number(number) => Ok(number),
+    match NumberOrText::deserialize(deserializer)? {
+        NumberOrText::Text(text) => text.parse().map_err(serde::de::Error::custom),
+        NumberOrText::Number(number) => Ok(number),
     }
 }
 
@@ -204,7 +204,7 @@ impl EtcdSession {
             sleep(HEAD_START * u32::try_from(first).unwrap_or(u32::MAX)).await;
             let session = Self {
                 http: Arc::new(
-                    Http::new(&place.servers, first, place.login.clone())
+                    EtcdClient::new(&place.servers, first, place.login.clone())
                         .with_tls(place.tls.clone()),
                 ),
                 keys: Keys { prefix: place.prefix.clone() },
@@ -221,7 +221,7 @@ impl EtcdSession {
         Ok((session, watch))
     }
 
-    pub(super) async fn announce(&self, who: &Who) -> Result<Candidacy, String> {
+    pub(super) async fn announce(&self, who: &OwnNode) -> Result<Candidacy, String> {
         let ttl_s = self.ttl.as_millis().div_ceil(1000);
         let broken = |error: RequestError| {
             format!("etcd did not register this node as a candidate: {error}")

@@ -68,7 +68,7 @@ pub(super) struct StoredGroups {
     seen_removed: Revision,
     /// Whether the store has ever had a record.
     is_marked: bool,
-    told: Option<Record>,
+    sent: Option<Record>,
     touched: BTreeSet<GroupName>,
     /// The changes that this node wrote itself, by group. News that are older than them are ignored.
     own: BTreeMap<GroupName, u64>,
@@ -76,7 +76,7 @@ pub(super) struct StoredGroups {
 }
 
 /// A value that cannot be read: a sentence.
-pub(super) type Strange = String;
+pub(super) type UnreadableValue = String;
 
 impl StoredGroups {
     /// Takes a value from the store, of a certain change. Ignores values that do not belong to groups, and those that
@@ -89,7 +89,7 @@ impl StoredGroups {
         path: &str,
         value: Option<(&[u8], u64)>,
         as_of: u64,
-    ) -> Result<(), Strange> {
+    ) -> Result<(), UnreadableValue> {
         let strange = |error: serde_json::Error| {
             format!(
                 "what is stored under {path} cannot be read ({error}): it is damaged, or a newer release wrote it"
@@ -160,8 +160,8 @@ impl StoredGroups {
 
     /// The number of groups on this node, if the store has none and never had any: it lost its data.
     pub(super) fn lost(&self) -> Option<usize> {
-        let told = self.told.as_ref().map_or(0, Record::len);
-        (told > 0 && !self.is_marked).then_some(told)
+        let sent = self.sent.as_ref().map_or(0, Record::len);
+        (sent > 0 && !self.is_marked).then_some(sent)
     }
 
     /// The changes to send to the core for what was read.
@@ -176,7 +176,7 @@ impl StoredGroups {
                 self.seen.remove(name);
             }
         }
-        let Some(mut told) = self.told.take() else { return vec![self.restore()] };
+        let Some(mut sent) = self.sent.take() else { return vec![self.restore()] };
         let mut events = Vec::new();
         for name in touched {
             let seen = self.seen.get(&name);
@@ -184,18 +184,18 @@ impl StoredGroups {
                 self.touched.insert(name);
                 continue;
             }
-            let Some(changes) = missed(&told, &name, seen) else { return vec![self.restore()] };
+            let Some(changes) = missed(&sent, &name, seen) else { return vec![self.restore()] };
             for change in changes {
-                if told.apply(std::slice::from_ref(&change)).is_err() {
+                if sent.apply(std::slice::from_ref(&change)).is_err() {
                     return vec![self.restore()];
                 }
                 events.push(Event::Committed { id: None, changes: vec![change] });
             }
             let found = seen.and_then(|seen| seen.entry.as_ref());
-            let same = match (found, told.group(&name)) {
+            let same = match (found, sent.group(&name)) {
                 (None, None) => true,
-                (Some(seen), Some(told)) => {
-                    (seen.revision, &seen.entry) == (told.revision, &told.entry)
+                (Some(seen), Some(sent)) => {
+                    (seen.revision, &seen.entry) == (sent.revision, &sent.entry)
                 }
                 (Some(_), None) | (None, Some(_)) => false,
             };
@@ -203,14 +203,14 @@ impl StoredGroups {
                 return vec![self.restore()];
             }
         }
-        self.told = Some(told);
+        self.sent = Some(sent);
         events
     }
 
     /// The whole record, which replaces what the core had.
     fn restore(&mut self) -> Event {
         let record = self.record();
-        self.told = Some(record.clone());
+        self.sent = Some(record.clone());
         Event::Restored(record)
     }
 
@@ -291,12 +291,12 @@ impl StoredGroups {
         }
         self.seen_removed = plan.removed.unwrap_or(self.seen_removed);
         self.is_marked = true;
-        if let Some(told) = &mut self.told
-            && told.apply(changes).is_err()
+        if let Some(sent) = &mut self.sent
+            && sent.apply(changes).is_err()
         {
             // This cannot happen, because the plan was made from what was sent. If it did, the whole record would be
             // sent again.
-            self.told = None;
+            self.sent = None;
         }
     }
 
@@ -345,8 +345,8 @@ impl WritePlan {
 /// The changes that lead from the sent state of a group to the stored one; `None` if changes cannot express that.
 ///
 /// States in between are lost, except for the history: its entry is sent in its present form, once for each revision.
-fn missed(told: &Record, name: &GroupName, seen: Option<&GroupInStore>) -> Option<Vec<Change>> {
-    let known = told.revision(name);
+fn missed(sent: &Record, name: &GroupName, seen: Option<&GroupInStore>) -> Option<Vec<Change>> {
+    let known = sent.revision(name);
     let Some(entry) = seen.and_then(|seen| seen.entry.as_ref()) else {
         let gone = Change {
             group: name.clone(),
@@ -358,7 +358,7 @@ fn missed(told: &Record, name: &GroupName, seen: Option<&GroupInStore>) -> Optio
         return Some(if known == 0 { Vec::new() } else { vec![gone] });
     };
     let history = seen.map(|seen| &seen.history);
-    let from = if known == 0 { told.removed() } else { known };
+    let from = if known == 0 { sent.removed() } else { known };
     if entry.revision < from || entry.revision - from > MISSED_MAX {
         return None;
     }

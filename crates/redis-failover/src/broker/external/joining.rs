@@ -12,7 +12,7 @@ const NAMED_MAX: usize = 3;
 
 impl ExternalBroker {
     /// Logs which cluster this node joins, unless it is the first member.
-    pub(super) fn say_whom_it_joins(&self, record: &Record) {
+    pub(super) fn log_joined_cluster(&self, record: &Record) {
         let settings = &self.0.settings;
         let others: Vec<String> = self.standing().voters().iter().map(NodeId::to_string).collect();
         if others.is_empty() {

@@ -10,7 +10,7 @@ use failover_core::node::{GroupName, NodeId};
 use failover_core::record::{GroupEntry, HistoryEntry, Revision};
 use serde::{Deserialize, Serialize};
 
-use super::Who;
+use super::OwnNode;
 use crate::http_addr::HttpAddr;
 
 /// The leader, for people and tools. It stays when the leader dies, and nothing depends on it.
@@ -172,7 +172,7 @@ pub(super) struct NodeInfo {
 
 impl NodeInfo {
     /// The entry for this process.
-    pub(super) fn of(who: &Who) -> Self {
+    pub(super) fn of(who: &OwnNode) -> Self {
         Self {
             addr: who.addr.clone(),
             http: who.http.as_ref().map(|http| http.addr.clone()),

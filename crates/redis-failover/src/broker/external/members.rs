@@ -173,7 +173,7 @@ impl ExternalBroker {
     }
 
     /// The problem that another process uses the name of this node: a sentence.
-    pub(super) fn is_doubled(&self) -> Option<String> {
+    pub(super) fn duplicate_name_problem(&self) -> Option<String> {
         let who = &self.0.settings.who;
         let standing = self.standing();
         let other = standing.node(&who.node).filter(|node| node.run != who.run)?;
@@ -184,7 +184,7 @@ impl ExternalBroker {
     }
 
     /// Why this node cannot vote, if that is known: a sentence.
-    pub(super) fn is_outside(&self) -> Option<String> {
+    pub(super) fn not_member_problem(&self) -> Option<String> {
         let who = &self.0.settings.who;
         let standing = self.standing();
         let knows_others = !standing.members().is_empty();

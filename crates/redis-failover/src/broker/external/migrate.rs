@@ -7,7 +7,7 @@ use failover_core::node::NodeId;
 use failover_core::record::Record;
 use tokio::time::timeout;
 
-use super::Where;
+use super::StorePlace;
 use super::groups::{StoredGroups, put};
 use super::layout::{self, ParsedPath, StoredGroup, StoredHistory, StoredMarker};
 use super::session::{StoreSession, StoreWatch};
@@ -17,7 +17,7 @@ use super::store::{Expect, NotWritten, OPS_MAX, Op, StoreNews, WRITE_BYTES_MAX};
 const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A store from which, or to which, a record is copied.
-pub(crate) struct Copy {
+pub(crate) struct RecordStore {
     session: StoreSession,
     watch: StoreWatch,
 }
@@ -29,10 +29,10 @@ pub(crate) struct FoundRecord {
     pub(crate) nodes: Vec<NodeId>,
 }
 
-impl Copy {
+impl RecordStore {
     /// # Errors
     /// A sentence, if the store cannot be reached.
-    pub(crate) async fn open(place: &Where) -> Result<Self, String> {
+    pub(crate) async fn open(place: &StorePlace) -> Result<Self, String> {
         let opened = timeout(COPY_TIMEOUT, StoreSession::open(place)).await;
         let (session, watch) =
             opened.map_err(|_| format!("{} does not answer", place.name()))??;

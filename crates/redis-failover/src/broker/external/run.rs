@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::absent::Absent;
+use super::absent::MissingMembers;
 use super::groups::{StoredGroups, put};
 use super::layout::{self, LeaderInfo, ParsedPath};
 use super::session::{StoreSession, StoreWatch};
@@ -44,7 +44,7 @@ struct LastingState {
     groups: StoredGroups,
     leadership: Leadership,
     voters: Vec<NodeId>,
-    absent: Absent,
+    absent: MissingMembers,
     /// The last problem that was logged, and when.
     said: Option<(String, Time)>,
     /// Whether this node has been a member in this run. A member that was removed must not add itself again.
@@ -58,7 +58,7 @@ impl LastingState {
             groups: StoredGroups::default(),
             leadership: Leadership::None,
             voters: Vec::new(),
-            absent: Absent::default(),
+            absent: MissingMembers::default(),
             said: None,
             joined: false,
         }
@@ -66,7 +66,7 @@ impl LastingState {
 }
 
 /// A session and its state.
-struct Served {
+struct ServedSession {
     session: Arc<StoreSession>,
     watch: StoreWatch,
     own: Candidacy,
@@ -80,7 +80,7 @@ struct Served {
 impl ExternalBroker {
     /// Opens one session after the other until the broker is stopped.
     pub(super) async fn run(self, mut proposals: mpsc::Receiver<PendingProposal>) {
-        let mut heard = LastingState::nothing();
+        let mut lasting = LastingState::nothing();
         let mut pause = RETRY_MIN;
         let mut stopping = self.0.stopping.subscribe();
         loop {
@@ -91,18 +91,18 @@ impl ExternalBroker {
             match opened {
                 Ok(mut served) => {
                     let began = self.0.clock.now();
-                    let end = self.serve(&mut served, &mut heard, &mut proposals).await;
-                    self.end_session(served, &mut heard, &mut proposals, &end).await;
+                    let end = self.serve(&mut served, &mut lasting, &mut proposals).await;
+                    self.end_session(served, &mut lasting, &mut proposals, &end).await;
                     // If a session ended right after its beginning, the pause keeps growing.
                     if self.0.clock.now().since(began) >= RETRY_MAX {
                         pause = RETRY_MIN;
                     }
                     match end {
-                        Some(why) => self.report_no_session(&mut heard, &why),
+                        Some(why) => self.report_no_session(&mut lasting, &why),
                         None => break,
                     }
                 }
-                Err(why) => self.report_no_session(&mut heard, &why),
+                Err(why) => self.report_no_session(&mut lasting, &why),
             }
             tokio::select! {
                 () = sleep(pause) => pause = (pause * 2).min(RETRY_MAX),
@@ -112,7 +112,7 @@ impl ExternalBroker {
         self.0.ended.send_replace(Some(Ended::Stopped));
     }
 
-    async fn open(&self) -> Result<Served, String> {
+    async fn open(&self) -> Result<ServedSession, String> {
         let settings = &self.0.settings;
         let late = |_| {
             let ms = OPEN_TIMEOUT.as_millis();
@@ -123,7 +123,7 @@ impl ExternalBroker {
         let announce = session.announce(&settings.who);
         let own = timeout(OPEN_TIMEOUT, announce).await.map_err(late)??;
         let session = Arc::new(session);
-        Ok(Served {
+        Ok(ServedSession {
             session,
             watch,
             own,
@@ -136,8 +136,8 @@ impl ExternalBroker {
     /// Uses a session until it ends. Returns why it ended, or `None` if the broker was stopped.
     async fn serve(
         &self,
-        served: &mut Served,
-        heard: &mut LastingState,
+        served: &mut ServedSession,
+        lasting: &mut LastingState,
         proposals: &mut mpsc::Receiver<PendingProposal>,
     ) -> Option<String> {
         let session = Arc::clone(&served.session);
@@ -145,7 +145,7 @@ impl ExternalBroker {
         *lock(&self.0.session) = Some(Arc::clone(&session));
         let (lost, mut lose) = mpsc::channel(1);
         let renewing = self.clone().renew(Arc::clone(&session), lost);
-        let _renewing = Aborted(tokio::spawn(renewing).abort_handle());
+        let _renewing = AbortOnDrop(tokio::spawn(renewing).abort_handle());
         let mut tasks = JoinSet::new();
         let mut stopping = self.0.stopping.subscribe();
         let mut look = interval(LOOK_INTERVAL);
@@ -155,29 +155,29 @@ impl ExternalBroker {
             if let Some(mut next) = news.take() {
                 if matches!(next, StoreNews::Reconnected) {
                     self.standing().is_unread();
-                    self.look(served, heard, &mut tasks).await;
+                    self.look(served, lasting, &mut tasks).await;
                     next = tokio::select! {
                         loaded = self.load(&mut served.watch) => loaded,
                         () = stopped(&mut stopping) => return None,
                     };
                 }
-                if let Err(why) = self.take(next, heard, &mut tasks).await {
+                if let Err(why) = self.take(next, lasting, &mut tasks).await {
                     return Some(why);
                 }
                 if !self.standing().is_candidate() {
                     return Some("its place among the candidates was taken away".to_owned());
                 }
             }
-            self.look(served, heard, &mut tasks).await;
+            self.look(served, lasting, &mut tasks).await;
             tokio::select! {
                 biased;
                 () = stopped(&mut stopping) => return None,
                 Some(why) = lose.recv() => return Some(why),
                 end = served.writer.ended() => {
                     if let Err(NotWritten::Refused(why)) = &end {
-                        self.warn(heard, format!("did not store a decision: {why}"));
+                        self.warn(lasting, format!("did not store a decision: {why}"));
                     }
-                    let (events, index) = served.writer.end(end, &mut heard.groups);
+                    let (events, index) = served.writer.end(end, &mut lasting.groups);
                     self.tell(events).await;
                     if let Some(index) = index {
                         self.reached(index);
@@ -212,12 +212,12 @@ impl ExternalBroker {
     async fn take(
         &self,
         news: StoreNews,
-        heard: &mut LastingState,
+        lasting: &mut LastingState,
         tasks: &mut JoinSet<()>,
     ) -> Result<(), String> {
         let (updates, index, is_whole): (Vec<Update>, u64, bool) = match news {
             StoreNews::Whole { items, index } => {
-                heard.groups.forget();
+                lasting.groups.forget();
                 self.standing().forget();
                 let updates = items.into_iter().map(|(path, item)| (path, Some(item)));
                 (updates.collect(), index, true)
@@ -230,7 +230,7 @@ impl ExternalBroker {
         for (path, item) in &updates {
             let value = item.as_ref().map(|item| (item.value.as_slice(), item.version));
             let as_of = item.as_ref().map_or(index, |item| item.changed);
-            heard.groups.take(path, value, as_of)?;
+            lasting.groups.take(path, value, as_of)?;
             self.standing().take(path, item.as_ref());
             match ParsedPath::of(path) {
                 ParsedPath::Secret => self.learn_secret(item.as_ref()),
@@ -244,25 +244,25 @@ impl ExternalBroker {
                 | ParsedPath::Other => {}
             }
         }
-        if let Some(count) = heard.groups.lost().filter(|_| is_whole) {
+        if let Some(count) = lasting.groups.lost().filter(|_| is_whole) {
             // A group is removed only on request, never because of a failure.
             return Err(format!(
                 "nothing is stored there any more, and {count} groups were: put a backup back, or restart the nodes to \
                  start again"
             ));
         }
-        heard.groups.is_complete_up_to(index);
-        let events = heard.groups.news();
+        lasting.groups.is_complete_up_to(index);
+        let events = lasting.groups.news();
         self.tell(events).await;
         let voters = self.standing().voters();
-        heard.joined |= voters.contains(&self.0.settings.who.node);
+        lasting.joined |= voters.contains(&self.0.settings.who.node);
         if is_whole {
             self.standing().is_read();
-            self.inherit(&heard.groups, masters);
-            self.settle(heard, tasks);
+            self.inherit(&lasting.groups, masters);
+            self.settle(lasting, tasks);
         }
-        if voters != heard.voters {
-            heard.voters.clone_from(&voters);
+        if voters != lasting.voters {
+            lasting.voters.clone_from(&voters);
             self.tell(vec![Event::Voters(voters)]).await;
             self.0.joined.send_modify(|count| *count += 1);
         }
@@ -271,13 +271,13 @@ impl ExternalBroker {
     }
 
     /// Once everything is read: makes this node a member, and creates the secret if there is none.
-    fn settle(&self, heard: &LastingState, tasks: &mut JoinSet<()>) {
+    fn settle(&self, lasting: &LastingState, tasks: &mut JoinSet<()>) {
         let Some(session) = self.session() else { return };
         let mut ops = Vec::new();
-        if !heard.joined || self.is_outside().is_none() {
+        if !lasting.joined || self.not_member_problem().is_none() {
             let place = self.place_to_take();
-            if place.is_some() && self.is_outside().is_some() {
-                self.say_whom_it_joins(&heard.groups.record());
+            if place.is_some() && self.not_member_problem().is_some() {
+                self.log_joined_cluster(&lasting.groups.record());
             }
             ops.extend(place);
         }
@@ -327,7 +327,12 @@ impl ExternalBroker {
     }
 
     /// Reports a change of the leader, and starts the next write.
-    async fn look(&self, served: &mut Served, heard: &mut LastingState, tasks: &mut JoinSet<()>) {
+    async fn look(
+        &self,
+        served: &mut ServedSession,
+        lasting: &mut LastingState,
+        tasks: &mut JoinSet<()>,
+    ) {
         while tasks.try_join_next().is_some() {}
         let now = self.0.clock.now();
         let (leadership, is_first) = {
@@ -338,23 +343,28 @@ impl ExternalBroker {
         if is_first && !std::mem::replace(&mut served.is_proving, is_first) {
             self.0.renew_now.notify_one();
         }
-        if heard.leadership != leadership {
-            heard.leadership = leadership.clone();
+        if lasting.leadership != leadership {
+            lasting.leadership = leadership.clone();
             self.tell(vec![Event::Leadership(leadership.clone())]).await;
         }
         let absent = self.standing().absent();
         if let Some(absent) = absent
-            && heard.absent.is_to_be_told(&absent, now)
+            && lasting.absent.should_report(&absent, now)
         {
             self.tell(vec![Event::Absent(absent)]).await;
         }
         let place = (&served.session, &served.own);
-        let events = served.writer.begin(leadership.token(), &heard.groups, place);
+        let events = served.writer.begin(leadership.token(), &lasting.groups, place);
         self.tell(events).await;
     }
 
     /// Writes who leads, for people and for tools of the original.
-    fn announce(&self, leadership: &Leadership, served: &mut Served, tasks: &mut JoinSet<()>) {
+    fn announce(
+        &self,
+        leadership: &Leadership,
+        served: &mut ServedSession,
+        tasks: &mut JoinSet<()>,
+    ) {
         if leadership.token().is_none() {
             return;
         }
@@ -387,10 +397,10 @@ impl ExternalBroker {
                     return;
                 }
                 Ok(Err(NotWritten::Refused(why) | NotWritten::Unknown(why))) => {
-                    self.is_troubled(&why);
+                    self.set_problem(&why);
                 }
-                Ok(Err(NotWritten::Conflict)) => self.is_troubled("it contradicts itself"),
-                Err(_) => self.is_troubled("it does not answer"),
+                Ok(Err(NotWritten::Conflict)) => self.set_problem("it contradicts itself"),
+                Err(_) => self.set_problem("it does not answer"),
             }
             tokio::select! {
                 () = sleep(pause) => {}
@@ -401,8 +411,8 @@ impl ExternalBroker {
 
     async fn end_session(
         &self,
-        mut served: Served,
-        heard: &mut LastingState,
+        mut served: ServedSession,
+        lasting: &mut LastingState,
         proposals: &mut mpsc::Receiver<PendingProposal>,
         end: &Option<String>,
     ) {
@@ -415,8 +425,8 @@ impl ExternalBroker {
         let why = end.as_deref().unwrap_or("the program is stopping");
         let events = served.writer.give_up(why);
         self.tell(events).await;
-        if heard.leadership != Leadership::None {
-            heard.leadership = Leadership::None;
+        if lasting.leadership != Leadership::None {
+            lasting.leadership = Leadership::None;
             self.tell(vec![Event::Leadership(Leadership::None)]).await;
         }
         // The session may still exist for the other nodes, even if it is over for this one.
@@ -438,25 +448,25 @@ impl ExternalBroker {
         });
     }
 
-    fn is_troubled(&self, why: &str) {
+    fn set_problem(&self, why: &str) {
         *lock(&self.0.problem) = Some(format!("no node can act without {}: {why}", self.name()));
     }
 
-    fn report_no_session(&self, heard: &mut LastingState, why: &str) {
-        self.is_troubled(why);
-        self.warn(heard, format!("is without a session: {why}; it is tried again"));
+    fn report_no_session(&self, lasting: &mut LastingState, why: &str) {
+        self.set_problem(why);
+        self.warn(lasting, format!("is without a session: {why}; it is tried again"));
     }
 
     /// Logs a problem of the store when it is new, and again after a while.
-    fn warn(&self, heard: &mut LastingState, why: String) {
+    fn warn(&self, lasting: &mut LastingState, why: String) {
         let now = self.0.clock.now();
-        let again = match &heard.said {
+        let again = match &lasting.said {
             Some((said, at)) => *said != why || now.since(*at) >= SAY_INTERVAL,
             None => true,
         };
         if again {
             tracing::warn!("{} {why}", self.name());
-            heard.said = Some((why, now));
+            lasting.said = Some((why, now));
         }
     }
 }
@@ -466,9 +476,9 @@ async fn stopped(stopping: &mut watch::Receiver<bool>) {
 }
 
 /// A task that is stopped when the value is dropped.
-struct Aborted(AbortHandle);
+struct AbortOnDrop(AbortHandle);
 
-impl Drop for Aborted {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }

@@ -11,7 +11,7 @@ use super::etcd::{self, EtcdSession};
 use super::store::{Candidacy, Expect, NotWritten, Op, StoreNews};
 #[cfg(not(redis_failover_no_zookeeper))]
 use super::zk::{self, ZkSession};
-use super::{Where, Who};
+use super::{OwnNode, StorePlace};
 
 /// A session of this node. Values that it announced end with it.
 #[derive(Debug)]
@@ -34,16 +34,16 @@ impl StoreSession {
     ///
     /// # Errors
     /// The reason as a sentence.
-    pub(super) async fn open(place: &Where) -> Result<(Self, StoreWatch), String> {
+    pub(super) async fn open(place: &StorePlace) -> Result<(Self, StoreWatch), String> {
         match place {
             #[cfg(not(redis_failover_no_zookeeper))]
-            Where::Zk(place) => {
+            StorePlace::Zk(place) => {
                 let (session, watch) = ZkSession::open(place).await?;
                 Ok((Self::Zk(session), StoreWatch::Zk(watch)))
             }
             #[cfg(redis_failover_no_zookeeper)]
-            Where::Zk(_) => Err("this build has no client for ZooKeeper".to_owned()),
-            Where::Etcd(place) => {
+            StorePlace::Zk(_) => Err("this build has no client for ZooKeeper".to_owned()),
+            StorePlace::Etcd(place) => {
                 let (session, watch) = EtcdSession::open(place).await?;
                 Ok((Self::Etcd(session), StoreWatch::Etcd(watch)))
             }
@@ -66,7 +66,7 @@ impl StoreSession {
     ///
     /// # Errors
     /// The reason as a sentence.
-    pub(super) async fn announce(&self, who: &Who) -> Result<Candidacy, String> {
+    pub(super) async fn announce(&self, who: &OwnNode) -> Result<Candidacy, String> {
         match self {
             #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(zk) => zk.announce(who).await,

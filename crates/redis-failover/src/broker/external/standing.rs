@@ -27,12 +27,12 @@ struct LeaderCandidate {
 
 /// What is known about the nodes.
 #[derive(Debug, Default)]
-pub(super) struct Standing {
+pub(super) struct ClusterState {
     /// The candidates by age: the oldest one leads.
     candidates: BTreeMap<u64, LeaderCandidate>,
     nodes: BTreeMap<NodeId, NodeInfo>,
     members: BTreeMap<NodeId, MemberInfo>,
-    session: Option<SessionStanding>,
+    session: Option<OwnSession>,
     /// The last time at which the store answered.
     contact: Option<Time>,
     confirmed: Option<(Token, Time)>,
@@ -40,7 +40,7 @@ pub(super) struct Standing {
 
 /// This node's session.
 #[derive(Debug)]
-struct SessionStanding {
+struct OwnSession {
     own: Candidacy,
     lease: Duration,
     /// When the last renewal was sent that proved the candidacy of this node.
@@ -49,10 +49,10 @@ struct SessionStanding {
     is_read: bool,
 }
 
-impl Standing {
+impl ClusterState {
     /// A new session began. Forgets the state of the one before.
     pub(super) fn begin(&mut self, own: Candidacy, lease: Duration) {
-        self.session = Some(SessionStanding { own, lease, renewed: None, is_read: false });
+        self.session = Some(OwnSession { own, lease, renewed: None, is_read: false });
         self.confirmed = None;
     }
 
@@ -257,8 +257,8 @@ mod tests {
     }
 
     /// The candidate 7, with these others.
-    fn standing(others: &[u64]) -> Standing {
-        let mut standing = Standing::default();
+    fn standing(others: &[u64]) -> ClusterState {
+        let mut standing = ClusterState::default();
         standing.begin(fence(7), LEASE);
         for created in others.iter().chain(&[7]) {
             let (path, item) = candidate(*created, &format!("n{created}"));

@@ -20,7 +20,7 @@ use self::relay::TlsRelay;
 pub(super) use self::watch::ZkWatch;
 use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Candidacy, Expect, NotWritten, Op};
-use super::{Who, ZkPlace};
+use super::{OwnNode, ZkPlace};
 
 /// How often this node tries to replace an entry with its own name.
 const PLACE_ATTEMPTS_MAX: usize = 5;
@@ -84,7 +84,7 @@ impl ZkSession {
         Ok((session, watch))
     }
 
-    pub(super) async fn announce(&self, who: &Who) -> Result<Candidacy, String> {
+    pub(super) async fn announce(&self, who: &OwnNode) -> Result<Candidacy, String> {
         self.prepare().await?;
         self.warn_if_open().await;
         let node = text(&NodeInfo::of(who));

@@ -69,13 +69,17 @@ struct Newcomer<'a> {
 }
 
 impl Newcomer<'_> {
-    fn decide(&self, heard: &BTreeMap<Addr, (Time, LastAnswer)>, now: Time) -> BootstrapStep {
-        let recent = heard.iter().filter(|(_, (at, _))| now.since(*at) < HELLO_AGE_MAX);
+    fn decide(
+        &self,
+        last_answers: &BTreeMap<Addr, (Time, LastAnswer)>,
+        now: Time,
+    ) -> BootstrapStep {
+        let recent = last_answers.iter().filter(|(_, (at, _))| now.since(*at) < HELLO_AGE_MAX);
         let mut members = Vec::new();
         let own = Founder { addr: self.addr.clone(), nonce: self.nonce };
         let mut fresh = vec![own.clone()];
-        for (addr, (_, heard)) in recent {
-            match heard {
+        for (addr, (_, last_answers)) in recent {
+            match last_answers {
                 LastAnswer::Member(about) => members.push(about),
                 LastAnswer::Fresh(other) if other.list == self.list && self.list.contains(addr) => {
                     fresh.push(Founder { addr: addr.clone(), nonce: other.nonce });
@@ -106,14 +110,18 @@ impl Newcomer<'_> {
     }
 
     /// What this node waits for, if that takes long enough to be logged: a sentence.
-    fn waits_for(&self, heard: &BTreeMap<Addr, (Time, LastAnswer)>, now: Time) -> Option<String> {
+    fn waits_for(
+        &self,
+        last_answers: &BTreeMap<Addr, (Time, LastAnswer)>,
+        now: Time,
+    ) -> Option<String> {
         if now.since(self.began) < SAY_WAIT {
             return None;
         }
         let (mut reasons, mut lowest) = (Vec::new(), self.addr);
         for addr in self.list.iter().filter(|addr| *addr != self.addr) {
-            let recent = heard.get(addr).filter(|(at, _)| now.since(*at) < HELLO_AGE_MAX);
-            match recent.map(|(_, heard)| heard) {
+            let recent = last_answers.get(addr).filter(|(at, _)| now.since(*at) < HELLO_AGE_MAX);
+            match recent.map(|(_, last_answers)| last_answers) {
                 None => reasons.push(format!("{addr} does not answer")),
                 Some(LastAnswer::Fresh(other)) if other.list != self.list => {
                     reasons.push(format!("{addr} has {} for its raft_cluster", show(&other.list)));
@@ -151,7 +159,7 @@ impl RaftBroker {
             list: &list,
             began: self.0.clock.now(),
         };
-        let mut heard = BTreeMap::new();
+        let mut last_answers = BTreeMap::new();
         let mut hello = interval(HELLO_INTERVAL);
         hello.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut said = RepeatedMessage::default();
@@ -169,11 +177,11 @@ impl RaftBroker {
             let answers = join_all(others.map(|addr| self.hello(addr, HELLO_TIMEOUT))).await;
             let now = self.0.clock.now();
             for (addr, answer) in answers.into_iter().flatten() {
-                heard.insert(addr, (now, answer));
+                last_answers.insert(addr, (now, answer));
             }
-            match newcomer.decide(&heard, now) {
+            match newcomer.decide(&last_answers, now) {
                 BootstrapStep::Wait => {
-                    if let Some(why) = newcomer.waits_for(&heard, now) {
+                    if let Some(why) = newcomer.waits_for(&last_answers, now) {
                         said.say(why, now);
                     }
                 }
@@ -229,7 +237,7 @@ impl RaftBroker {
     }
 
     /// Asks to become a member until it is one. For a node that lost its record, or whose invitation was interrupted.
-    pub(super) async fn ask_for_a_place(&self) {
+    pub(super) async fn ask_to_join(&self) {
         let settings = &self.0.settings;
         let meta = self.meta();
         let Some(cluster) = meta.cluster else { return };
@@ -309,13 +317,15 @@ mod tests {
     }
 
     /// The next step of one of three nodes, with store number 1 and start time 0.
-    fn decide(own: u16, heard: &[(u16, u64, LastAnswer)], now: u64) -> BootstrapStep {
+    fn decide(own: u16, last_answers: &[(u16, u64, LastAnswer)], now: u64) -> BootstrapStep {
         let (addr_own, list) = (addr(own), [1, 2, 3].map(addr));
         let newcomer =
             Newcomer { addr: &addr_own, nonce: u64::from(own), list: &list, began: at(0) };
-        let heard =
-            heard.iter().map(|(from, ms, heard)| (addr(*from), (at(*ms), heard.clone()))).collect();
-        newcomer.decide(&heard, at(now))
+        let last_answers = last_answers
+            .iter()
+            .map(|(from, ms, last_answers)| (addr(*from), (at(*ms), last_answers.clone())))
+            .collect();
+        newcomer.decide(&last_answers, at(now))
     }
 
     fn fresh(number: u16) -> LastAnswer {
@@ -357,8 +367,8 @@ mod tests {
             "one is gone again"
         );
         assert_eq!(decide(2, &[], 5000), BootstrapStep::Wait, "alone it is no majority");
-        let heard = [(1, 900, fresh(1)), (3, 900, fresh(3))];
-        assert_eq!(decide(2, &heard, 1000), BootstrapStep::Wait, "the first does it");
+        let last_answers = [(1, 900, fresh(1)), (3, 900, fresh(3))];
+        assert_eq!(decide(2, &last_answers, 1000), BootstrapStep::Wait, "the first does it");
     }
 
     #[test]
@@ -396,9 +406,11 @@ mod tests {
     fn what_is_waited_for_is_said() {
         let (own, list) = (addr(2), [1, 2, 3].map(addr));
         let newcomer = Newcomer { addr: &own, nonce: 2, list: &list, began: at(0) };
-        let waits_for = |heard: &[(u16, LastAnswer)], now| {
-            let heard = heard.iter().map(|(from, heard)| (addr(*from), (at(2900), heard.clone())));
-            newcomer.waits_for(&heard.collect(), at(now)).unwrap_or_default()
+        let waits_for = |last_answers: &[(u16, LastAnswer)], now| {
+            let last_answers = last_answers
+                .iter()
+                .map(|(from, last_answers)| (addr(*from), (at(2900), last_answers.clone())));
+            newcomer.waits_for(&last_answers.collect(), at(now)).unwrap_or_default()
         };
         assert_eq!(waits_for(&[], 2999), "");
         let other = LastAnswer::Fresh(Fresh { nonce: 1, list: vec![addr(1), addr(2)] });

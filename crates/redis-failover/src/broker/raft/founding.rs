@@ -45,7 +45,7 @@ fn not_begun(list: &[Addr]) -> String {
 
 impl RaftBroker {
     /// Makes sure that the cluster begins or is given up, if this node is one of its founders.
-    pub(super) async fn see_it_begin(&self, running: RunningRaft, cluster: StoredCluster) {
+    pub(super) async fn ensure_started(&self, running: RunningRaft, cluster: StoredCluster) {
         let mut applied = running.applied.last();
         let mut said = RepeatedMessage::default();
         loop {

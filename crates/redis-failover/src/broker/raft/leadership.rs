@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::machine::Applied;
 use super::network::Network;
 use super::runtime::LOOK_INTERVAL;
-use super::silence::{Patience, Silence};
+use super::silence::{ElectionDelay, Silence};
 use super::store::DiskFailure;
 use super::types::{LogId, MemberId, Raft, RaftMember, StoredMembership, name};
 use crate::broker::Ended;
@@ -66,7 +66,7 @@ impl Watcher {
         let Network { own, election_max, .. } = self.network;
         let mut voted = metrics.borrow().vote;
         let mut patience =
-            Patience::new(own, self.election_min, election_max, voted.leader_id.term);
+            ElectionDelay::new(own, self.election_min, election_max, voted.leader_id.term);
         loop {
             tokio::select! {
                 () = sleep(pause) => {}

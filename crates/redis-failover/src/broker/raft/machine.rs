@@ -12,7 +12,7 @@ use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
 use tokio::sync::{mpsc, watch};
 
-use super::propose::Ours;
+use super::propose::OpenProposals;
 use super::store::Store;
 use super::types::{
     LogEntry, LogId, MemberId, ProcessRun, Proposal, RaftMember, SnapshotMeta, StorageError,
@@ -23,7 +23,7 @@ use super::types::{
 pub(crate) struct Machine {
     shared: Arc<SharedMachine>,
     store: Store,
-    ours: Ours,
+    ours: OpenProposals,
     told: mpsc::Sender<Event>,
 }
 
@@ -55,7 +55,7 @@ impl Machine {
     /// A sentence, if the snapshot cannot be read.
     pub(crate) fn restore(
         store: Store,
-        ours: Ours,
+        ours: OpenProposals,
         told: mpsc::Sender<Event>,
     ) -> Result<(Self, Applied), String> {
         let state = MachineState::of_snapshot(&store)?;
@@ -92,7 +92,7 @@ pub(super) struct ReplayedStore {
 pub(super) fn replay(store: &Store) -> Result<ReplayedStore, String> {
     let (mut agreed, mut all) =
         (MachineState::of_snapshot(store)?, MachineState::of_snapshot(store)?);
-    let nobody = Ours::new(ProcessRun(0));
+    let nobody = OpenProposals::new(ProcessRun(0));
     // The first entry is the same on every member.
     let known = store.committed().map_or(0, |last| last.index);
     // The log still has some entries that are also in the snapshot.
@@ -151,7 +151,7 @@ impl MachineState {
         Ok(Self { record, last, membership, live: false })
     }
 
-    fn apply(&mut self, entry: LogEntry, ours: &Ours, told: &mut Vec<Event>) {
+    fn apply(&mut self, entry: LogEntry, ours: &OpenProposals, told: &mut Vec<Event>) {
         let term = entry.log_id.leader_id.term;
         self.last = Some(entry.log_id);
         match entry.payload {
@@ -170,7 +170,7 @@ impl MachineState {
 
     /// Applies a proposal, unless it was decided under another term or conflicts with an earlier change. The result
     /// depends only on the log, so it is the same on every member.
-    fn decide(&mut self, proposal: &Proposal, term: u64, ours: &Ours) -> Option<Event> {
+    fn decide(&mut self, proposal: &Proposal, term: u64, ours: &OpenProposals) -> Option<Event> {
         let id = ours.end(proposal.origin, proposal.number);
         let why = if proposal.token.0 == term {
             match self.record.apply(&proposal.changes) {

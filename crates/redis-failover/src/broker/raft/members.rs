@@ -143,7 +143,7 @@ impl RaftBroker {
             if running.votes(id) {
                 return;
             }
-            if let Err(error) = running.take_in(id, &addr, BTreeSet::new()).await {
+            if let Err(error) = running.add_as_voter(id, &addr, BTreeSet::new()).await {
                 tracing::warn!("{addr} could not be added again: {error}");
             }
         });
@@ -228,7 +228,7 @@ impl RaftBroker {
                 )));
             }
         };
-        running.take_in(id, addr, out).await
+        running.add_as_voter(id, addr, out).await
     }
 
     /// The running Raft, if this node leads.
@@ -300,7 +300,7 @@ impl RunningRaft {
     }
 
     /// Adds a node without a vote, and then as a voter.
-    async fn take_in(
+    async fn add_as_voter(
         &self,
         id: MemberId,
         addr: &Addr,

@@ -90,7 +90,7 @@ impl RaftCall {
 pub(super) enum Rpc {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest),
-    Snapshot(Chunk),
+    Snapshot(SnapshotChunk),
 }
 
 /// The reply to a Raft message.
@@ -109,7 +109,7 @@ pub(crate) enum RaftReply {
 
 /// A part of a snapshot: openraft's own, but with its bytes as digits and not as a list of numbers.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Chunk {
+pub(super) struct SnapshotChunk {
     vote: Vote,
     meta: SnapshotMeta,
     offset: u64,
@@ -117,18 +117,18 @@ pub(super) struct Chunk {
     done: bool,
 }
 
-impl From<InstallSnapshotRequest<Types>> for Chunk {
+impl From<InstallSnapshotRequest<Types>> for SnapshotChunk {
     fn from(request: InstallSnapshotRequest<Types>) -> Self {
         let InstallSnapshotRequest { vote, meta, offset, data, done } = request;
         Self { vote, meta, offset, data: to_digits(&data), done }
     }
 }
 
-impl TryFrom<Chunk> for InstallSnapshotRequest<Types> {
+impl TryFrom<SnapshotChunk> for InstallSnapshotRequest<Types> {
     type Error = String;
 
-    fn try_from(chunk: Chunk) -> Result<Self, String> {
-        let Chunk { vote, meta, offset, data, done } = chunk;
+    fn try_from(chunk: SnapshotChunk) -> Result<Self, String> {
+        let SnapshotChunk { vote, meta, offset, data, done } = chunk;
         let data = from_digits(&data).ok_or("a part of a snapshot is not written in digits")?;
         Ok(Self { vote, meta, offset, data, done })
     }

@@ -3,7 +3,7 @@
 //! Each message names the member and the cluster that it is for: an address may have belonged to another member before,
 //! and two parts of a cluster that an operator has separated must not join again.
 
-mod way;
+mod link;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -31,13 +31,13 @@ const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The proposals of this process that have not ended.
 #[derive(Clone)]
-pub(crate) struct Ours {
+pub(crate) struct OpenProposals {
     origin: ProcessRun,
     next: Arc<AtomicU64>,
     open: Arc<Mutex<BTreeMap<u64, ProposalId>>>,
 }
 
-impl Ours {
+impl OpenProposals {
     /// For this run of this process.
     pub(crate) fn new(origin: ProcessRun) -> Self {
         Self { origin, next: Arc::new(AtomicU64::new(1)), open: Arc::default() }
@@ -73,7 +73,7 @@ struct WaitingProposal {
 /// Accepts proposals.
 #[derive(Clone)]
 pub(crate) struct Proposer {
-    ours: Ours,
+    ours: OpenProposals,
     waiting: mpsc::Sender<WaitingProposal>,
     acting: watch::Receiver<Option<Token>>,
 }
@@ -82,7 +82,7 @@ impl Proposer {
     /// Starts to write proposals to the log, while `acting` returns a token.
     pub(crate) fn start(
         raft: Raft,
-        ours: Ours,
+        ours: OpenProposals,
         acting: watch::Receiver<Option<Token>>,
         told: mpsc::Sender<Event>,
     ) -> Self {
@@ -133,7 +133,7 @@ fn may_act(acting: &watch::Receiver<Option<Token>>, token: Token) -> Result<(), 
 
 struct Batches {
     raft: Raft,
-    ours: Ours,
+    ours: OpenProposals,
     acting: watch::Receiver<Option<Token>>,
     told: mpsc::Sender<Event>,
 }
@@ -196,7 +196,12 @@ impl Batches {
 
 /// Writes an entry to the log and waits until it is applied. By then the state machine has reported the results. After
 /// an error, the remaining proposals may or may not be committed, also by the next leader.
-async fn write(raft: &Raft, ours: &Ours, told: &mpsc::Sender<Event>, proposals: Vec<Proposal>) {
+async fn write(
+    raft: &Raft,
+    ours: &OpenProposals,
+    told: &mpsc::Sender<Event>,
+    proposals: Vec<Proposal>,
+) {
     let numbers: Vec<u64> = proposals.iter().map(|proposal| proposal.number).collect();
     let batch = Batch { proposals: proposals.into() };
     let why = match timeout(END_TIMEOUT, raft.client_write(batch)).await {
@@ -219,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_proposal_ends_once_and_only_here() {
-        let ours = Ours::new(ProcessRun(1));
+        let ours = OpenProposals::new(ProcessRun(1));
         let number = ours.begin(ProposalId::Fleet(9));
         assert_eq!(ours.end(ProcessRun(2), number), None, "another process has the same number");
         assert_eq!(ours.end(ProcessRun(1), number), Some(ProposalId::Fleet(9)));

@@ -43,7 +43,7 @@ impl<T> Timeout<T> {
 }
 
 impl<T: Future> Future for Timeout<T> {
-    type Output = Result<T::Output, Late>;
+    type Output = Result<T::Output, TimedOut>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         if let Poll::Ready(output) = self.future.as_mut().poll(cx) {
@@ -51,7 +51,7 @@ impl<T: Future> Future for Timeout<T> {
         }
         while self.step.as_mut().poll(cx).is_ready() {
             if self.left.is_zero() {
-                return Poll::Ready(Err(Late));
+                return Poll::Ready(Err(TimedOut));
             }
             let next = self.left.min(STEP);
             self.left -= next;
@@ -63,9 +63,9 @@ impl<T: Future> Future for Timeout<T> {
 
 /// The time limit has passed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Late;
+pub(crate) struct TimedOut;
 
-impl fmt::Display for Late {
+impl fmt::Display for TimedOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("no answer came in time")
     }
@@ -76,7 +76,7 @@ impl AsyncRuntime for Runtime {
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
     type Sleep = Sleep;
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
-    type TimeoutError = Late;
+    type TimeoutError = TimedOut;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = Timeout<T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
     type OneshotSender<T: OptionalSend> = <TokioRuntime as AsyncRuntime>::OneshotSender<T>;
@@ -137,10 +137,10 @@ mod tests {
     #[tokio::test]
     async fn it_ends_when_its_time_is_over_and_not_before() {
         let begun = Instant::now();
-        assert_eq!(Runtime::timeout(LIMIT, pending::<()>()).await, Err(Late));
+        assert_eq!(Runtime::timeout(LIMIT, pending::<()>()).await, Err(TimedOut));
         assert!(begun.elapsed() >= LIMIT);
         assert_eq!(Runtime::timeout(Duration::ZERO, ready(1)).await, Ok(1));
-        assert_eq!(Runtime::timeout(Duration::ZERO, pending::<()>()).await, Err(Late));
+        assert_eq!(Runtime::timeout(Duration::ZERO, pending::<()>()).await, Err(TimedOut));
     }
 
     #[tokio::test]

@@ -53,14 +53,14 @@ impl<News: PartialEq> Silence<News> {
 ///
 /// If two members start an election at the same time, both may lose it. So each waits for another time, and the
 /// differences grow with each term without a leader.
-pub(super) struct Patience {
+pub(super) struct ElectionDelay {
     own: MemberId,
     election: (Duration, Duration),
     /// The last term with a leader.
     led: u64,
 }
 
-impl Patience {
+impl ElectionDelay {
     /// For this member, with the shortest and the longest election time-out, from this term on.
     pub(super) fn new(own: MemberId, min: Duration, max: Duration, term: u64) -> Self {
         Self { own, election: (min, max), led: term }
@@ -123,7 +123,7 @@ mod tests {
         let vote = |term, committed| Vote { committed, ..Vote::new(term, 1.into()) };
         let longest = |terms: std::ops::Range<u64>, committed| {
             let waits = (1..50_u64).flat_map(|own| {
-                let mut patience = Patience::new(own.into(), min, max, 1);
+                let mut patience = ElectionDelay::new(own.into(), min, max, 1);
                 assert!(patience.after(&vote(2, true)) >= max);
                 terms.clone().map(move |term| patience.after(&vote(term, committed)))
             });
@@ -133,7 +133,7 @@ mod tests {
         assert!((min..max).contains(&longest(3..4, false)), "it may be won at once");
         assert!((max..min * 3).contains(&longest(4..5, false)));
         assert!((min * 6..min * 9).contains(&longest(6..99, false)), "it does not grow for ever");
-        let mut patience = Patience::new(1.into(), min, max, 1);
+        let mut patience = ElectionDelay::new(1.into(), min, max, 1);
         assert_eq!(patience.after(&vote(7, false)), patience.after(&vote(7, false)));
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn exists(dir: &Path) -> bool {
 /// The store, as Raft and the state machine use it.
 #[derive(Clone)]
 pub(crate) struct Store {
-    mirror: Arc<Mutex<Mirror>>,
+    mirror: Arc<Mutex<CachedContent>>,
     jobs: mpsc::Sender<WriteJob>,
     failure: DiskFailure,
     written: Written,
@@ -58,7 +58,7 @@ pub(crate) struct StoreThread(std::thread::JoinHandle<()>);
 
 /// What the file holds, or soon will.
 #[derive(Default)]
-struct Mirror {
+struct CachedContent {
     log: BTreeMap<u64, SizedEntry>,
     purged: Option<LogId>,
     vote: Option<Vote>,
@@ -84,7 +84,7 @@ struct SizedEntry {
     bytes: usize,
 }
 
-impl Mirror {
+impl CachedContent {
     /// Whether an entry with this index leaves no hole.
     fn follows(&self, index: u64) -> bool {
         self.last_log_id().is_none_or(|last| last.index + 1 == index)
@@ -142,7 +142,7 @@ impl Store {
         Ok(Opened { store, thread, meta })
     }
 
-    fn start(file: StoreFile, lock: disk::StoreLock, mirror: Mirror) -> (Self, StoreThread) {
+    fn start(file: StoreFile, lock: disk::StoreLock, mirror: CachedContent) -> (Self, StoreThread) {
         let (sender, jobs) = mpsc::channel(JOBS_MAX);
         let failure = DiskFailure::default();
         let (last, written) = watch::channel(mirror.last_log_id());
@@ -291,7 +291,7 @@ impl Store {
         why.unwrap_or("the thread that writes the store has ended").to_owned()
     }
 
-    fn mirror(&self) -> MutexGuard<'_, Mirror> {
+    fn mirror(&self) -> MutexGuard<'_, CachedContent> {
         self.mirror.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

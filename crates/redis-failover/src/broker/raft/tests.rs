@@ -23,7 +23,7 @@ use crate::resolve::Resolver;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A node, and what its driver would know.
-struct Node {
+struct RaftNode {
     broker: RaftBroker,
     events: mpsc::Receiver<Event>,
     record: Record,
@@ -52,12 +52,12 @@ fn settings(addr: &Addr, cluster: &[Addr], dir: &TempDir) -> RaftSettings {
     }
 }
 
-async fn start(settings: RaftSettings) -> Node {
+async fn start(settings: RaftSettings) -> RaftNode {
     start_answering(settings, |broker, body| async move { broker.answer(&body).await }).await
 }
 
 /// A node that answers the others in this way.
-async fn start_answering<F, Fut>(settings: RaftSettings, answer: F) -> Node
+async fn start_answering<F, Fut>(settings: RaftSettings, answer: F) -> RaftNode
 where
     F: Fn(RaftBroker, Vec<u8>) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Vec<u8>> + Send + 'static,
@@ -80,7 +80,7 @@ where
     tokio::spawn(Peers::serve(listener, me, None, answer, async {
         let _ = cut.await;
     }));
-    Node {
+    RaftNode {
         broker,
         events,
         record: Record::default(),
@@ -91,7 +91,7 @@ where
     }
 }
 
-impl Node {
+impl RaftNode {
     /// Processes the pending events.
     fn gather(&mut self) {
         while let Ok(event) = self.events.try_recv() {
@@ -128,10 +128,10 @@ impl Node {
     }
 }
 
-async fn until(what: &str, nodes: &mut [Node], mut holds: impl FnMut(&[Node]) -> bool) {
+async fn until(what: &str, nodes: &mut [RaftNode], mut holds: impl FnMut(&[RaftNode]) -> bool) {
     let wait = async {
         loop {
-            nodes.iter_mut().for_each(Node::gather);
+            nodes.iter_mut().for_each(RaftNode::gather);
             if holds(nodes) {
                 return;
             }
@@ -145,7 +145,7 @@ async fn until(what: &str, nodes: &mut [Node], mut holds: impl FnMut(&[Node]) ->
 }
 
 /// Commits changes through the current leader. Retries uncommitted changes, because a lease may expire on a busy host.
-async fn agree(nodes: &mut [Node], changes: &[Change]) {
+async fn agree(nodes: &mut [RaftNode], changes: &[Change]) {
     loop {
         until("one leads", nodes, |nodes| leader(nodes).is_some()).await;
         let at = leader(nodes).expect("leader");
@@ -162,19 +162,19 @@ async fn agree(nodes: &mut [Node], changes: &[Change]) {
     }
 }
 
-fn leader(nodes: &[Node]) -> Option<usize> {
+fn leader(nodes: &[RaftNode]) -> Option<usize> {
     nodes.iter().position(|node| node.leadership.token().is_some())
 }
 
 /// Whether one node leads and the others follow it.
-fn settled(nodes: &[Node]) -> bool {
+fn settled(nodes: &[RaftNode]) -> bool {
     let Some(leader) = leader(nodes) else { return false };
     let name = NodeId::new(&nodes[leader].addr().to_string());
     let follows = Leadership::Follower { leader: name };
     nodes.iter().enumerate().all(|(at, node)| at == leader || node.leadership == follows)
 }
 
-impl Node {
+impl RaftNode {
     fn addr(&self) -> &Addr {
         &self.broker.0.settings.addr
     }
@@ -191,7 +191,7 @@ fn change(name: &str, expect: Revision) -> Change {
     }
 }
 
-async fn cluster(addrs: &[Addr], dir: &TempDir) -> Vec<Node> {
+async fn cluster(addrs: &[Addr], dir: &TempDir) -> Vec<RaftNode> {
     let mut nodes = Vec::new();
     for addr in addrs {
         nodes.push(start(settings(addr, addrs, dir)).await);
@@ -278,7 +278,7 @@ async fn a_leader_without_a_majority_acts_on_nothing() {
     assert!(matches!(ends, [Event::Unsettled { .. } | Event::NotCommitted { .. }]), "{ends:?}");
 }
 
-impl Node {
+impl RaftNode {
     /// Simulates the end of the process: closes the port and releases the store.
     async fn end(self) {
         self.broker.stop().await;
@@ -293,7 +293,7 @@ fn wipe(addr: &Addr, dir: &TempDir) {
     std::fs::remove_dir_all(dir.path().join(addr.port().to_string())).expect("remove");
 }
 
-fn voters(nodes: &[&Node]) -> Vec<NodeId> {
+fn voters(nodes: &[&RaftNode]) -> Vec<NodeId> {
     let mut names: Vec<NodeId> =
         nodes.iter().map(|node| NodeId::new(&node.addr().to_string())).collect();
     names.sort();
@@ -301,9 +301,9 @@ fn voters(nodes: &[&Node]) -> Vec<NodeId> {
 }
 
 /// Whether all nodes follow one leader, know the same voters, and have this number of groups.
-fn whole(nodes: &[Node], groups: usize) -> bool {
+fn whole(nodes: &[RaftNode], groups: usize) -> bool {
     let names = voters(&nodes.iter().collect::<Vec<_>>());
-    let knows = |node: &Node| {
+    let knows = |node: &RaftNode| {
         node.voters == names
             && node.record.len() == groups
             && node.broker.members().len() == nodes.len()
@@ -312,7 +312,7 @@ fn whole(nodes: &[Node], groups: usize) -> bool {
 }
 
 /// Three nodes with one group, settled.
-async fn three(addrs: &[Addr], dir: &TempDir) -> Vec<Node> {
+async fn three(addrs: &[Addr], dir: &TempDir) -> Vec<RaftNode> {
     let mut nodes = cluster(&addrs[..3], dir).await;
     agree(&mut nodes, &[change("first", 0)]).await;
     until("all have it", &mut nodes, |nodes| whole(nodes, 1)).await;

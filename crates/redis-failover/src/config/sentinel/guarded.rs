@@ -6,7 +6,7 @@ use failover_core::addr::Addr;
 
 use super::DISARMED;
 use super::lines::{DirectiveLine, Lines, Word};
-use super::node::{Node, is_yes, one};
+use super::node::{NodeDirectives, is_yes, one};
 use crate::config::given::GivenGroup;
 use crate::config::{ConfigError, Given, Origin, Setting, Value};
 
@@ -18,7 +18,7 @@ const NO_USE: &str = "the nodes of this program know each other by cluster_secre
 
 /// What the file says about groups and other Sentinels.
 #[derive(Default)]
-pub(super) struct Guarded {
+pub(super) struct GroupDirectives {
     groups: BTreeMap<String, MonitoredGroup>,
     /// Other Sentinels, with the place of the first line that names each.
     pub(super) others: BTreeMap<(String, u16), Origin>,
@@ -40,7 +40,7 @@ enum GroupValue {
     Text(String),
 }
 
-impl Guarded {
+impl GroupDirectives {
     /// Parses `sentinel monitor`, to which other lines refer, wherever they are.
     pub(super) fn add_group(&mut self, words: &[Word]) -> Result<(), ConfigError> {
         let [word, name, host, port, quorum] = words else {
@@ -61,7 +61,7 @@ impl Guarded {
         &mut self,
         line: &DirectiveLine,
         lines: &Lines,
-        node: &mut Node,
+        node: &mut NodeDirectives,
     ) -> Result<(), ConfigError> {
         let [what, args @ ..] = line.args.as_slice() else {
             return Err(line.name.at.error("this line has nothing behind sentinel"));
@@ -100,7 +100,7 @@ impl Guarded {
         what: &Word,
         args: &[Word],
         lines: &Lines,
-        node: &mut Node,
+        node: &mut NodeDirectives,
     ) -> Result<(), ConfigError> {
         let word = what.text.to_ascii_lowercase();
         let [name, values @ ..] = args else {

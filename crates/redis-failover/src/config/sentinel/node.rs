@@ -30,7 +30,7 @@ const LEFT_OUT: &[(&str, &str, &[&str])] = &[
 
 /// What the file says about this node.
 #[derive(Default)]
-pub(super) struct Node {
+pub(super) struct NodeDirectives {
     port: Option<(u16, Origin)>,
     binds: Vec<Word>,
     is_protected: bool,
@@ -47,7 +47,7 @@ pub(super) struct Node {
     pub(super) meaningless: BTreeSet<String>,
 }
 
-impl Node {
+impl NodeDirectives {
     /// Parses one directive.
     pub(super) fn add(&mut self, line: &DirectiveLine, lines: &Lines) -> Result<(), ConfigError> {
         let name = line.name.text.as_str();

@@ -11,7 +11,7 @@ use super::super::ask::in_words;
 use super::super::finding::{Code, Finding, FindingSeverity};
 use super::passwords::undecided;
 use super::{Case, cli, is_loopback, listed, set};
-use crate::redis::{Mute, Version};
+use crate::redis::{InterviewError, Version};
 
 /// The error code with which a server in protected mode rejects clients.
 const DENIED: &str = "DENIED";
@@ -26,10 +26,12 @@ fn is_attached(case: &Case<'_>, addr: &Addr) -> bool {
 }
 
 /// Whether the error means that the address is unreachable.
-fn leads_nowhere(why: &Mute) -> bool {
+fn leads_nowhere(why: &InterviewError) -> bool {
     match why {
-        Mute::Refused | Mute::Unreachable(_) => true,
-        Mute::TurnedAway(_) | Mute::Broken(_) | Mute::Ours(_) => false,
+        InterviewError::Refused | InterviewError::Unreachable(_) => true,
+        InterviewError::TurnedAway(_) | InterviewError::Broken(_) | InterviewError::Ours(_) => {
+            false
+        }
     }
 }
 
@@ -78,7 +80,7 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
     for examined in case.examined {
         let Err(why) = &examined.told else { continue };
         let addr = &examined.addr;
-        let denied = matches!(why, Mute::TurnedAway(words) if words.contains(DENIED));
+        let denied = matches!(why, InterviewError::TurnedAway(words) if words.contains(DENIED));
         if denied || (leads_nowhere(why) && is_attached(case, addr)) {
             continue;
         }
@@ -135,7 +137,7 @@ pub(super) fn protected_mode(case: &Case<'_>) -> Vec<Finding> {
     };
     let mut findings: Vec<Finding> = Vec::new();
     for examined in case.examined {
-        if let Err(Mute::TurnedAway(words)) = &examined.told
+        if let Err(InterviewError::TurnedAway(words)) = &examined.told
             && words.contains(DENIED)
         {
             let addr = &examined.addr;
@@ -287,7 +289,9 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
     let mut silent: BTreeMap<Topic, Vec<(&Addr, &str)>> = BTreeMap::new();
     let (mut without, mut kind) = (Vec::new(), "");
     for (addr, answers) in case.told() {
-        if let Some(server) = answers.server.as_ref().filter(|server| !server.words.tells_setup) {
+        if let Some(server) =
+            answers.server.as_ref().filter(|server| !server.words.reports_settings)
+        {
             kind = server.flavor.title();
             without.push(addr.to_string());
         }

@@ -18,17 +18,17 @@ use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, all, cli, common_host, listed, size};
 use crate::broker::{MemberRole, MemberView};
 use crate::cluster::ClusterView;
-use crate::redis::{Frame, Mute, ServerInfo};
+use crate::redis::{Frame, InterviewError, ServerInfo};
 
 /// A group with all inputs of the rules. Tests add problems to it.
-struct Ward {
+struct TestGroup {
     group: GroupView,
     policy: Policy,
     cluster: ClusterView,
     examined: Vec<Examined>,
 }
 
-impl Ward {
+impl TestGroup {
     /// The master `10.0.0.1:1` and two replicas on Redis 7.0, all well, guarded by three nodes.
     fn healthy() -> Self {
         let addrs = ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"].map(addr);
@@ -184,12 +184,12 @@ fn answers(addr: &failover_core::addr::Addr, master: &failover_core::addr::Addr)
 
 #[test]
 fn a_healthy_group_has_nothing() {
-    assert_eq!(Ward::healthy().codes(), []);
+    assert_eq!(TestGroup::healthy().codes(), []);
 }
 
 #[test]
 fn the_nodes_are_counted() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.group.quorum = 1;
     ward.assert_only(Code::QuorumBelowMajority, FindingSeverity::Info, None);
     ward.group.quorum = 3;
@@ -199,14 +199,14 @@ fn the_nodes_are_counted() {
     ward.cluster.members[0].role = MemberRole::Learner;
     ward.assert_only(Code::TwoNodes, FindingSeverity::Warning, None);
 
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.cluster.members[0].reachable = false;
     let found = ward.assert_only(Code::NodeUnreachable, FindingSeverity::Warning, None);
     assert!(found.message.contains("if one more goes down"), "{}", found.message);
     ward.cluster.members[1].reachable = false;
     ward.assert_only(Code::NodeUnreachable, FindingSeverity::Error, None);
 
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     for (number, member) in ward.cluster.members.iter_mut().enumerate() {
         member.addr = Some(addr(&format!("10.1.0.1:{}", number + 1)));
     }
@@ -215,10 +215,10 @@ fn the_nodes_are_counted() {
 
 #[test]
 fn nodes_on_several_machines_do_not_agree_on_a_loopback_address() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.group.master = addr("127.0.0.1:1");
     let is_found =
-        |ward: &Ward| ward.codes().iter().any(|(code, ..)| *code == Code::LoopbackAddress);
+        |ward: &TestGroup| ward.codes().iter().any(|(code, ..)| *code == Code::LoopbackAddress);
     assert!(is_found(&ward));
     for (number, member) in ward.cluster.members.iter_mut().enumerate() {
         member.addr = Some(addr(&format!("127.0.0.1:{}", number + 10)));
@@ -228,7 +228,7 @@ fn nodes_on_several_machines_do_not_agree_on_a_loopback_address() {
 
 #[test]
 fn the_state_of_the_group_is_told() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.group.status = StatusView::Halted;
     ward.group.status_reason = Some("nobody could be promoted".to_owned());
     let found = ward.assert_only(Code::Halted, FindingSeverity::Error, None);
@@ -242,7 +242,7 @@ fn the_state_of_the_group_is_told() {
 
 #[test]
 fn who_could_not_take_over_is_told_unless_it_is_meant() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.group.instances[1].eligible = false;
     ward.group.instances[1].not_eligible_because = Some("has lost its link".to_owned());
     let found = ward.assert_only(Code::NotEligible, FindingSeverity::Warning, Some("10.0.0.2:1"));
@@ -257,7 +257,7 @@ fn who_could_not_take_over_is_told_unless_it_is_meant() {
     let found = ward.assert_only(Code::NoCandidate, FindingSeverity::Error, None);
     assert!(found.message.contains("10.0.0.3:1 is loading"), "{}", found.message);
 
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.policy.across_locations = AcrossLocations::Deny;
     for (number, place) in ["east", "west", "north"].into_iter().enumerate() {
         ward.group.instances[number].location = Some(place.to_owned());
@@ -279,7 +279,7 @@ fn one_machine_for_all_is_told_unless_it_is_a_trial() {
     assert_eq!(of(&["10.0.0.1:1"]), None, "one alone has nothing in common");
     assert_eq!(of(&["127.0.0.1:1", "127.0.0.1:2"]), None);
     assert_eq!(of(&["localhost:1", "localhost:2"]), None);
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     for number in 0..3 {
         ward.group.instances[number].addr = addr(&format!("10.0.0.1:{}", number + 1));
     }
@@ -292,7 +292,7 @@ fn one_machine_for_all_is_told_unless_it_is_a_trial() {
 
 #[test]
 fn a_replica_of_a_replica_is_told() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     let facts = ward.answers(2).facts.as_mut().expect("it has facts");
     facts.role = Role::Replica { master: addr("10.0.0.2:1"), link: Link::Up { last_io_secs: 0 } };
     let found =
@@ -302,7 +302,7 @@ fn a_replica_of_a_replica_is_told() {
 
 #[test]
 fn versions_apart_are_told_and_patches_are_not() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.answers(1).server = Some(server("redis_version:7.0.11\r\n"));
     assert_eq!(ward.codes(), []);
     ward.answers(1).server = Some(server("redis_version:7.2.4\r\nvalkey_version:8.0.1\r\n"));
@@ -314,7 +314,7 @@ fn versions_apart_are_told_and_patches_are_not() {
 
 #[test]
 fn an_old_servers_buffer_may_not_be_smaller_than_its_backlog() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     let limits = "normal 0 0 0 slave 500000 0 0 pubsub 33554432 8388608 60";
     ward.set_for_all(Parameter::OutputBufferLimit, limits);
     assert_eq!(ward.codes(), [], "Redis 7 takes the backlog's size for the limit then");
@@ -328,7 +328,7 @@ fn an_old_servers_buffer_may_not_be_smaller_than_its_backlog() {
 
 #[test]
 fn a_backlog_is_measured_in_seconds_of_writes() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     let growth = |bytes| Some(Growth { bytes, within: Duration::from_millis(500) });
     // 13 s at 80 KiB/s are 1040 KiB.
     ward.answers(0).growth = growth(39 * 1024);
@@ -354,7 +354,7 @@ fn a_backlog_is_measured_in_seconds_of_writes() {
 
 #[test]
 fn a_rare_ping_matters_only_when_nobody_writes() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.set(0, Parameter::PingPeriod, "30");
     ward.assert_only(Code::SlowPing, FindingSeverity::Warning, Some("10.0.0.1:1"));
     ward.answers(0).growth = Some(Growth { bytes: 1000, within: Duration::from_millis(500) });
@@ -365,7 +365,7 @@ fn a_rare_ping_matters_only_when_nobody_writes() {
 
 #[test]
 fn a_number_of_replicas_that_the_program_keeps_is_its_own_affair() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.set_for_all(Parameter::MinReplicas, "2");
     let codes = ward.codes();
     let of = |addr: &str| (Code::MinReplicasTooHigh, FindingSeverity::Error, Some(addr.to_owned()));
@@ -379,7 +379,7 @@ fn a_number_of_replicas_that_the_program_keeps_is_its_own_affair() {
 
 #[test]
 fn valkey_may_throw_its_data_away_before_a_copy() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.set(1, Parameter::DisklessLoad, "swapdb");
     assert_eq!(ward.codes(), []);
     ward.set(1, Parameter::DisklessLoad, "flush-before-load");
@@ -413,7 +413,7 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
     assert!(Account::read(&Frame::Null).is_none());
 
     // Two passwords are set for the default user, and requirepass tells one of them only.
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     for number in 0..3 {
         let answers = ward.answers(number);
         answers.passwords.insert(Parameter::RequirePass, other.clone());
@@ -428,7 +428,7 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
     assert_eq!(codes.len(), 3, "{codes:?}");
     assert!(codes.iter().all(|(code, ..)| *code == Code::PasswordMismatch), "{codes:?}");
     // A named user that the other servers do not have.
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.set(1, Parameter::MasterUser, "copier");
     for number in 0..3 {
         ward.answers(number).accounts.insert("copier".to_owned(), None);
@@ -446,12 +446,13 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
 
 #[test]
 fn protected_mode_matters_as_far_as_others_are_elsewhere() {
-    let mut ward = Ward::healthy();
-    ward.examined[1].told =
-        Err(Mute::TurnedAway("the server answered \"DENIED Redis is running\"".to_owned()));
+    let mut ward = TestGroup::healthy();
+    ward.examined[1].told = Err(InterviewError::TurnedAway(
+        "the server answered \"DENIED Redis is running\"".to_owned(),
+    ));
     ward.assert_only(Code::ProtectedMode, FindingSeverity::Error, Some("10.0.0.2:1"));
 
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.set(1, Parameter::ProtectedMode, "yes");
     ward.answers(1).by_loopback = true;
     assert_eq!(ward.codes(), [], "it has a password");
@@ -478,26 +479,26 @@ fn protected_mode_matters_as_far_as_others_are_elsewhere() {
 
 #[test]
 fn what_is_silent_is_told_by_how_it_is_silent() {
-    let mut ward = Ward::healthy();
-    ward.examined[2].told = Err(Mute::Refused);
+    let mut ward = TestGroup::healthy();
+    ward.examined[2].told = Err(InterviewError::Refused);
     let announced = ward.assert_only(
         Code::AnnouncedAddressUnreachable,
         FindingSeverity::Error,
         Some("10.0.0.3:1"),
     );
     assert!(announced.message.contains("a replica of 10.0.0.1:1 announces"), "{announced:?}");
-    ward.examined[2].told = Err(Mute::Broken("it is silent".to_owned()));
+    ward.examined[2].told = Err(InterviewError::Broken("it is silent".to_owned()));
     ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
-    ward.examined[2].told = Err(Mute::Ours("no descriptors".to_owned()));
+    ward.examined[2].told = Err(InterviewError::Ours("no descriptors".to_owned()));
     ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
-    let mut ward = Ward::healthy();
-    ward.examined[0].told = Err(Mute::Refused);
+    let mut ward = TestGroup::healthy();
+    ward.examined[0].told = Err(InterviewError::Refused);
     ward.assert_only(Code::NoAnswer, FindingSeverity::Error, Some("10.0.0.1:1"));
 }
 
 #[test]
 fn rights_are_told_once_a_severity() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     for (right, allowed) in [
         (Right::Follow, Allowed::No),
         (Right::Transaction, Allowed::No),
@@ -516,7 +517,7 @@ fn rights_are_told_once_a_severity() {
             (Code::MissingCommand, FindingSeverity::Warning, at),
         ]
     );
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     ward.answers(1).rights.insert(Right::Configure, Allowed::No);
     assert_eq!(ward.codes(), [], "the program sets nothing");
     ward.group.fencing.mode = "min-replicas";
@@ -526,7 +527,7 @@ fn rights_are_told_once_a_severity() {
 
 #[test]
 fn ledisdb_is_told_as_what_it_is() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     for number in 0..3 {
         let old = ward.answers(number);
         let ledis = server("ledisdb_version:0.5\r\n");
@@ -574,7 +575,7 @@ fn nothing_that_a_server_says_breaks_a_rule_or_a_terminal() {
     for value in
         ["", "-1", "no", "yes", most.as_str(), "1 2 3", "\u{1b}[2J\r\n", "slave", "slave 1"]
     {
-        let mut ward = Ward::healthy();
+        let mut ward = TestGroup::healthy();
         for parameter in Parameter::ALL {
             for number in 0..3 {
                 let pair = ["name", value].map(|text| Frame::Bulk(text.to_owned().into()));
@@ -595,7 +596,7 @@ fn nothing_that_a_server_says_breaks_a_rule_or_a_terminal() {
 
 #[test]
 fn whoever_follows_with_tls_needs_ports_for_it() {
-    let mut ward = Ward::healthy();
+    let mut ward = TestGroup::healthy();
     for number in 0..3 {
         ward.set(number, Parameter::Port, "1");
         ward.set(number, Parameter::TlsPort, "2");

@@ -33,7 +33,7 @@ async fn a_list_in_the_query_or_in_a_form_means_the_same() {
         ("?masters=127.0.0.1:6379,[::1]:6379,redis-1:1", Some(FORM), "y=2"),
         ("?masters=127.0.0.1:6379,[::1]:6379,redis-1:1", Some("text/plain"), ""),
     ] {
-        let rig = Rig::new(Loop::Commits, &[]);
+        let rig = Rig::new(FakeLoop::Commits, &[]);
         let reply = rig.send("POST", &format!("/master{query}"), kind, body).await;
         assert_eq!((reply.status, reply.text.as_str()), (StatusCode::OK, ""), "{query} {body}");
         assert!(!reply.headers.contains_key(header::CONTENT_TYPE), "{:?}", reply.headers);
@@ -44,7 +44,7 @@ async fn a_list_in_the_query_or_in_a_form_means_the_same() {
 
 #[tokio::test]
 async fn lists_are_added_replaced_and_removed() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let text = async |method: &str, uri: &str| {
         let reply = rig.send(method, uri, None, "").await;
         assert_eq!((reply.status, reply.text.as_str()), (StatusCode::OK, ""), "{method} {uri}");
@@ -65,7 +65,7 @@ async fn lists_are_added_replaced_and_removed() {
 
 #[tokio::test]
 async fn a_bad_list_is_explained_and_changes_nothing() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     for method in ["POST", "PUT", "DELETE"] {
         for (query, kind, body) in [
             ("", None, ""),
@@ -112,7 +112,7 @@ async fn a_bad_list_is_explained_and_changes_nothing() {
 
 #[tokio::test]
 async fn a_body_may_have_64_kib() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let fits = format!("masters=127.0.0.1:2&x={}", "x".repeat(BODY_BYTES_MAX - 22));
     assert_eq!(fits.len(), BODY_BYTES_MAX);
     let reply = rig.send("POST", "/master", Some(FORM), &fits).await;
@@ -129,7 +129,7 @@ async fn a_body_may_have_64_kib() {
 
 #[tokio::test]
 async fn resume_shows_the_group_after_the_commit() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     for (which, body) in [("cache", ""), ("cache", "{}"), ("%5B::1%5D:6379", " {\"by\": \"me\"} ")]
     {
         let mut halted = full_group();
@@ -157,7 +157,7 @@ async fn resume_shows_the_group_after_the_commit() {
 /// JSON does not tell 2000 from 2000.0, and some programs write the latter.
 #[tokio::test]
 async fn a_whole_number_may_have_a_decimal_point() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let (settings, switchover) = ("/v1/groups/cache/settings", "/v1/groups/cache/switchover");
     rig.send("PATCH", settings, None, r#"{"max_down_time_ms":2000.0}"#).await.read();
     rig.send("POST", switchover, None, r#"{"timeout_ms":2000.0}"#).await;
@@ -189,7 +189,7 @@ async fn refusals_of_the_loop_have_their_status() {
         (RefusalCode::NoLeader, 503, "no_leader"),
         (RefusalCode::NoQuorum, 503, "no_quorum"),
     ] {
-        let rig = Rig::new(Loop::Refuses(code), &[("cache", "127.0.0.1:1")]);
+        let rig = Rig::new(FakeLoop::Refuses(code), &[("cache", "127.0.0.1:1")]);
         for (method, uri) in [
             ("POST", "/master?masters=127.0.0.1:1"),
             ("PUT", "/master?masters=127.0.0.1:1"),
@@ -204,7 +204,7 @@ async fn refusals_of_the_loop_have_their_status() {
 
 #[tokio::test]
 async fn without_an_answer_the_outcome_is_unknown() {
-    for kind in [Loop::Hangs, Loop::Ends] {
+    for kind in [FakeLoop::Hangs, FakeLoop::Ends] {
         let mut rig = Rig::new(kind, &[]);
         rig.context.limits.answer_timeout = Duration::from_millis(50);
         let reply = rig.send("POST", "/master?masters=127.0.0.1:1", None, "").await;
@@ -215,7 +215,7 @@ async fn without_an_answer_the_outcome_is_unknown() {
 
 #[tokio::test]
 async fn requests_at_the_same_time_do_not_disturb_each_other() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let sends = (0..200_u32).map(|n| {
         let router = router(rig.context.clone());
         let (method, uri) = match n % 4 {
@@ -238,7 +238,7 @@ async fn requests_at_the_same_time_do_not_disturb_each_other() {
 
 #[tokio::test]
 async fn a_group_gets_a_name_and_may_be_paused_from_the_start() {
-    let rig = Rig::new(Loop::Commits, &[("known", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("known", "127.0.0.1:1")]);
     let put = async |name: &str, body: &str| {
         rig.send("PUT", &format!("/v1/groups/{name}"), Some("application/json"), body).await
     };
@@ -275,7 +275,7 @@ async fn a_group_gets_a_name_and_may_be_paused_from_the_start() {
 
 #[tokio::test]
 async fn damaged_bodies_are_read_or_refused() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let examples: [&[u8]; 6] = [
         br#"{"to":"127.0.0.1:2","timeout_ms":5000,"dry_run":true}"#,
         br#"{"reason":"work","until_at":"2099-01-31T23:59:00Z","others_act":false}"#,

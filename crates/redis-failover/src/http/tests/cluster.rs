@@ -55,7 +55,7 @@ fn member(result: impl Into<Option<Result<(), NotChanged>>>) -> (Rig, Arc<Preten
         asked: Mutex::default(),
     });
     let cluster = Cluster::Pretended(Arc::clone(&pretended));
-    (Rig::new(Loop::Commits, &[]).within(cluster), pretended)
+    (Rig::new(FakeLoop::Commits, &[]).within(cluster), pretended)
 }
 
 fn asked(pretended: &Pretended) -> Vec<String> {
@@ -78,7 +78,7 @@ async fn a_node_that_is_alone_is_its_only_member_and_stays_so() {
             node: NodeId::new("a"),
             http: http.and_then(|http| http.parse().ok()),
         };
-        let rig = Rig::new(Loop::Commits, &[]).within(cluster);
+        let rig = Rig::new(FakeLoop::Commits, &[]).within(cluster);
         let members = json!([{
             "id": "a", "addr": null, "http": http, "role": "leader", "last_contact_ms": 0,
             "log_index": null, "reachable": true
@@ -171,7 +171,7 @@ async fn what_is_refused_names_the_leader_to_ask_instead() {
 
         // Changes of groups return the same errors.
         let cluster = Cluster::Pretended(pretended);
-        let rig = Rig::new(Loop::Refuses(code), &[]).within(cluster);
+        let rig = Rig::new(FakeLoop::Refuses(code), &[]).within(cluster);
         let reply = rig.send("POST", "/master?masters=127.0.0.1:1", None, "").await;
         assert_eq!((reply.status.as_u16(), reply.json()), (status, json!({"error": error})));
     }
@@ -186,7 +186,7 @@ async fn what_is_refused_names_the_leader_to_ask_instead() {
     );
     assert!(error["message"].as_str().expect("a text").contains("check /v1/cluster"), "{error}");
 
-    let mut hanging = Rig::new(Loop::Hangs, &[]).within(Cluster::Pretended(pretended));
+    let mut hanging = Rig::new(FakeLoop::Hangs, &[]).within(Cluster::Pretended(pretended));
     hanging.context.limits = rig.context.limits;
     let reply = hanging.send("POST", "/master?masters=127.0.0.1:1", None, "").await;
     assert_eq!(reply.status.as_u16(), 504);

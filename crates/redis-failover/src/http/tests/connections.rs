@@ -83,7 +83,7 @@ const GET_MASTER: &str = "GET /master HTTP/1.1\r\nHost: x\r\n\r\n";
 
 #[tokio::test]
 async fn a_connection_carries_many_requests() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let server = start(&rig, |_| {}).await;
     let mut stream = server.connect().await;
     let post = "POST /master HTTP/1.1\r\nHost: x\r\nContent-Type: application/x-www-form-urlencoded\r\nContent-Length: 19\r\n\r\nmasters=127.0.0.1:2";
@@ -99,7 +99,7 @@ async fn a_connection_carries_many_requests() {
 
 #[tokio::test]
 async fn a_head_that_never_ends_is_not_waited_for() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let server = start(&rig, |limits| limits.head_timeout = SHORT).await;
     let mut silent = server.connect().await;
     let mut slow = server.connect().await;
@@ -116,7 +116,7 @@ async fn a_head_that_never_ends_is_not_waited_for() {
 
 #[tokio::test]
 async fn a_head_that_is_too_long_is_refused() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     let server = start(&rig, |_| {}).await;
     let mut stream = server.connect().await;
     write(&mut stream, &format!("GET /?{}", "x".repeat(100_000))).await;
@@ -127,7 +127,7 @@ async fn a_head_that_is_too_long_is_refused() {
 
 #[tokio::test]
 async fn a_body_that_never_ends_is_not_waited_for() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     let server = start(&rig, |limits| limits.body_timeout = SHORT).await;
     let mut stream = server.connect().await;
     write(&mut stream, "POST /master HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nmas").await;
@@ -140,7 +140,7 @@ async fn a_body_that_never_ends_is_not_waited_for() {
 
 #[tokio::test]
 async fn a_client_that_sends_too_much_reads_why() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     let server = start(&rig, |_| {}).await;
     for length in [65_537, 1_000_000] {
         let mut stream = server.connect().await;
@@ -163,7 +163,7 @@ async fn a_client_that_sends_too_much_reads_why() {
 
 #[tokio::test]
 async fn a_client_that_reads_nothing_loses_its_place() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     // Larger than all buffers between the two.
     let mut large = group("cache", "127.0.0.1:1");
     large.diagnosis.reason = "x".repeat(32 * 1024 * 1024);
@@ -185,7 +185,7 @@ async fn a_client_that_reads_nothing_loses_its_place() {
 /// Mostly idle connections must not lock out a client that has a request.
 #[tokio::test]
 async fn a_connection_that_nobody_uses_makes_room_for_a_new_one() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let server = start(&rig, |limits| limits.connections_max = 2).await;
     let mut silent = server.connect().await;
     let mut used = [server.connect().await, server.connect().await];
@@ -208,7 +208,7 @@ async fn a_connection_that_nobody_uses_makes_room_for_a_new_one() {
 
 #[tokio::test]
 async fn many_silent_connections_keep_nobody_out() {
-    let rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let server = start(&rig, |limits| limits.connections_max = 4).await;
     let mut silent = Vec::new();
     for _ in 0..100 {
@@ -224,7 +224,7 @@ async fn many_silent_connections_keep_nobody_out() {
 
 #[tokio::test]
 async fn more_requests_than_places_wait_and_none_is_broken_off() {
-    let rig = Rig::new(Loop::Hangs, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Hangs, &[("cache", "127.0.0.1:1")]);
     let server = start(&rig, |limits| {
         (limits.connections_max, limits.answer_timeout) = (1, SHORT);
     })
@@ -245,7 +245,7 @@ async fn more_requests_than_places_wait_and_none_is_broken_off() {
 
 #[tokio::test]
 async fn stopping_lets_requests_end_and_cuts_what_hangs() {
-    let rig = Rig::new(Loop::Hangs, &[("cache", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Hangs, &[("cache", "127.0.0.1:1")]);
     let server = start(&rig, |limits| {
         (limits.answer_timeout, limits.stop_timeout) = (SHORT, LONG);
     })

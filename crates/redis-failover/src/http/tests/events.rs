@@ -19,7 +19,7 @@ async fn next(body: &mut Body) -> (String, Value) {
 
 #[tokio::test]
 async fn what_changes_without_being_told_is_sent_to_those_who_want_it() {
-    let mut rig = Rig::new(Loop::Commits, &[("a", "127.0.0.1:1"), ("b", "127.0.0.1:2")]);
+    let mut rig = Rig::new(FakeLoop::Commits, &[("a", "127.0.0.1:1"), ("b", "127.0.0.1:2")]);
     let (notices, _) = broadcast::channel(8);
     rig.context = rig.context.with_notices(notices.clone());
     rig.context.limits.updates_every = Duration::from_millis(10);

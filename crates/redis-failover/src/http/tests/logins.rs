@@ -33,7 +33,7 @@ async fn a_token_says_what_its_owner_may_do() {
         read_tokens_file: file("read", "grafana second"),
         ..Config::default()
     };
-    let mut rig = Rig::new(Loop::Commits, &[("cache", "127.0.0.1:1")]);
+    let mut rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     rig.context = rig.context.with_access(Access::new(&config));
     let basic = |login: &str| format!("Basic {}", STANDARD.encode(login));
     let (read, page) = (("GET", "/v1/groups"), ("GET", "/"));

@@ -9,7 +9,7 @@ fn is_api(path: &str) -> bool {
 
 #[tokio::test]
 async fn every_route_is_in_the_document_and_the_reverse() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     // axum exposes the paths of a router only through `Debug`.
     let router = format!("{:?}", router(rig.context.clone()));
     let mut served: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();

@@ -23,7 +23,7 @@ fn wish(uri: &str) -> Request<Body> {
 
 #[tokio::test]
 async fn the_page_names_only_files_that_are_served_with_it() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     let page = rig.get("/").await;
     assert_eq!(page.status, StatusCode::OK);
     assert_eq!(page.headers[header::CONTENT_TYPE], "text/html; charset=utf-8");
@@ -51,7 +51,7 @@ async fn the_page_names_only_files_that_are_served_with_it() {
 /// Other methods and unknown paths get the API's 404 error.
 #[tokio::test]
 async fn only_reads_get_the_page() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     assert_eq!(rig.send("HEAD", "/", None, "").await.status, StatusCode::OK);
     for method in ["POST", "PUT", "DELETE", "OPTIONS"] {
         let message = rig.send(method, "/", None, "").await.error(404, "not_found");
@@ -64,7 +64,7 @@ async fn only_reads_get_the_page() {
 
 #[tokio::test]
 async fn a_file_that_the_browser_has_is_not_sent_again() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     let tag = rig.get("/page/app.js").await.headers[header::ETAG].clone();
     let again = async |tags: &str| {
         let mut request = wish("/page/app.js");
@@ -81,7 +81,7 @@ async fn a_file_that_the_browser_has_is_not_sent_again() {
 
 #[tokio::test]
 async fn a_host_can_serve_it_below_a_path_and_beside_a_page_of_its_own() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     let api = || router(rig.context.clone());
     let nested = axum::Router::new().nest("/redis", api());
     let (status, headers, _) = ask(nested.clone(), wish("/redis")).await;

@@ -3,11 +3,11 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::events::Events;
-use crate::hooks::{Desk, HookContext, Hooks, Verdict};
+use crate::hooks::{Dispatcher, HookContext, Hooks, Verdict};
 use crate::http::HEALTH_PROBLEMS_MAX;
 
 fn full_rig() -> Rig {
-    let rig = Rig::new(Loop::Commits, &[("b", "127.0.0.1:7000")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("b", "127.0.0.1:7000")]);
     let full = full_group();
     rig.published.publish([(full.name.clone(), Some(full))]);
     rig
@@ -67,14 +67,16 @@ fn entry_json() -> Value {
 
 #[tokio::test]
 async fn masters_are_a_plain_list_sorted_by_group() {
-    let rig =
-        Rig::new(Loop::Commits, &[("z", "127.0.0.1:1"), ("a", "127.0.0.1:9"), ("m", "[::1]:6379")]);
+    let rig = Rig::new(
+        FakeLoop::Commits,
+        &[("z", "127.0.0.1:1"), ("a", "127.0.0.1:9"), ("m", "[::1]:6379")],
+    );
     let reply = rig.get("/master").await;
     assert_eq!(reply.status, StatusCode::OK);
     assert_eq!(reply.headers[header::CONTENT_TYPE], "text/plain; charset=utf-8");
     assert_eq!(reply.headers[header::AGE], "0");
     assert_eq!(reply.text, "127.0.0.1:9,[::1]:6379,127.0.0.1:1");
-    assert_eq!(Rig::new(Loop::Commits, &[]).get("/master").await.text, "");
+    assert_eq!(Rig::new(FakeLoop::Commits, &[]).get("/master").await.text, "");
     let head = rig.send("HEAD", "/master", None, "").await;
     assert_eq!((head.status, head.text.as_str()), (StatusCode::OK, ""));
 }
@@ -84,7 +86,10 @@ async fn groups_have_exactly_the_keys_of_the_interface() {
     let rig = full_rig();
     let all = rig.get("/v1/groups").await.read();
     assert_eq!(all, json!({"groups": [bare_group_json("b", "127.0.0.1:7000"), full_group_json()]}));
-    assert_eq!(Rig::new(Loop::Commits, &[]).get("/v1/groups").await.read(), json!({"groups": []}));
+    assert_eq!(
+        Rig::new(FakeLoop::Commits, &[]).get("/v1/groups").await.read(),
+        json!({"groups": []})
+    );
 }
 
 #[tokio::test]
@@ -109,7 +114,7 @@ async fn a_group_is_found_by_name_and_by_its_masters_address() {
 
 #[tokio::test]
 async fn names_of_groups_are_percent_decoded() {
-    let rig = Rig::new(Loop::Commits, &[("käse?#%&+=", "127.0.0.1:1")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("käse?#%&+=", "127.0.0.1:1")]);
     let encoded = "k%C3%A4se%3F%23%25%26%2B%3D";
     let group = rig.get(&format!("/v1/groups/{encoded}")).await.read();
     assert_eq!(group["group"]["name"], "käse?#%&+=");
@@ -151,7 +156,7 @@ async fn history_has_exactly_the_keys_of_the_interface() {
 
 #[tokio::test]
 async fn history_is_newest_first_over_all_groups_and_limited() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     for (name, step) in [("x", 0), ("y", 5)] {
         let mut view = group(name, &format!("127.0.0.1:{}", 7000 + step));
         view.history = (0..80)
@@ -232,7 +237,7 @@ async fn health_is_about_this_node_and_lists_what_ails_the_groups() {
 
 #[tokio::test]
 async fn what_the_next_failover_would_fail_of_goes_with_its_group() {
-    let rig = Rig::new(Loop::Commits, &[("b", "127.0.0.1:7000")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("b", "127.0.0.1:7000")]);
     let found = group("b", "127.0.0.1:7000");
     let reason =
         async || rig.get("/v1/groups/b").await.read()["group"]["diagnosis"]["reason"].clone();
@@ -246,7 +251,7 @@ async fn what_the_next_failover_would_fail_of_goes_with_its_group() {
 
 #[tokio::test]
 async fn health_stays_readable_when_everything_is_broken() {
-    let rig = Rig::new(Loop::Commits, &[]);
+    let rig = Rig::new(FakeLoop::Commits, &[]);
     for n in 0..150 {
         let mut view = group(&format!("g{n:03}"), &format!("127.0.0.1:{}", 7000 + n));
         view.diagnosis.name = "MasterCrashed";
@@ -308,7 +313,7 @@ async fn what_is_not_served_is_said_in_json() {
 
 #[tokio::test]
 async fn the_doctor_says_what_it_finds_and_every_key_is_there() {
-    let rig = Rig::new(Loop::Commits, &[("b", "127.0.0.1:7000")]);
+    let rig = Rig::new(FakeLoop::Commits, &[("b", "127.0.0.1:7000")]);
     let read = rig.get("/v1/groups/127.0.0.1:7000/doctor").await.read();
     assert_eq!(
         read,
@@ -339,7 +344,7 @@ async fn the_doctor_says_what_it_finds_and_every_key_is_there() {
 
 #[tokio::test]
 async fn hooks_are_shown_with_every_key() {
-    let mut rig = Rig::new(Loop::Commits, &[]);
+    let mut rig = Rig::new(FakeLoop::Commits, &[]);
     assert_eq!(rig.get("/v1/hooks").await.read(), json!({"hooks": []}));
     let mut hooks = Hooks::default();
     hooks.add([HookEvent::Halted], |_call| async { Ok(()) });
@@ -350,8 +355,8 @@ async fn hooks_are_shown_with_every_key() {
     let (_stop, stop) = watch::channel(false);
     let groups = Published::new(node.clone(), broker.clone(), clock).into();
     let around = HookContext { node, clock, broker, events, groups, stop };
-    let (desk, _work) = Desk::open(hooks, around);
-    rig.context = rig.context.with_hooks(desk.views().clone());
+    let (dispatcher, _work) = Dispatcher::open(hooks, around);
+    rig.context = rig.context.with_hooks(dispatcher.views().clone());
     let hook = |name: &str, event: &str| {
         json!({
             "name": name, "kind": "handler", "events": [event], "queued": 0, "delivered": 0,

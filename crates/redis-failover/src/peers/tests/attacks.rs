@@ -6,7 +6,7 @@ use super::*;
 
 /// A proxy between two nodes that tampers with one frame in one direction. Frames are counted from the start of the
 /// connection; with a secret the first two are the handshake.
-struct Between {
+struct TamperingProxy {
     socket: SocketAddr,
     task: JoinHandle<()>,
 }
@@ -25,7 +25,7 @@ enum To {
     Caller,
 }
 
-impl Between {
+impl TamperingProxy {
     async fn start(node: SocketAddr, to: To, nth: usize, deed: Deed) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let socket = listener.local_addr().expect("it is bound");
@@ -45,7 +45,7 @@ impl Between {
     }
 }
 
-impl Drop for Between {
+impl Drop for TamperingProxy {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -89,9 +89,9 @@ async fn with_a_secret_no_frame_can_be_altered_repeated_left_out_or_moved() {
     const SECRET: &str = "s3cret";
     for deed in [Deed::Alter, Deed::Repeat, Deed::LeaveOut, Deed::SwapWithNext] {
         for to in [To::Answerer, To::Caller] {
-            let node = Node::start(Some(SECRET)).await;
+            let node = PeerNode::start(Some(SECRET)).await;
             // The frames are hello or welcome, proof, the first call or answer, and then the tampered frame.
-            let between = Between::start(node.socket(), to, 3, deed).await;
+            let between = TamperingProxy::start(node.socket(), to, 3, deed).await;
             let name = format!("node-b:{}", node.addr.port()).parse().expect("an address");
             let peers = peers_by_way_of(&name, between.socket, Some(SECRET));
             assert_eq!(say(&peers, &name, "first").await, echo("first"));
@@ -126,7 +126,7 @@ async fn with_a_secret_no_frame_can_be_altered_repeated_left_out_or_moved() {
 #[tokio::test]
 async fn a_recorded_connection_cannot_be_played_again() {
     const SECRET: &str = "s3cret";
-    let node = Node::start(Some(SECRET)).await;
+    let node = PeerNode::start(Some(SECRET)).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let way = listener.local_addr().expect("it is bound");
     let name = format!("node-b:{}", node.addr.port()).parse().expect("an address");
@@ -156,7 +156,7 @@ async fn a_recorded_connection_cannot_be_played_again() {
 
 #[tokio::test]
 async fn garbage_is_closed_and_disturbs_nobody() {
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let peers = peers(None);
     assert_eq!(say(&peers, &node.addr, "x").await, echo("x"));
     let zeros = [0; 4096];
@@ -181,7 +181,7 @@ async fn garbage_is_closed_and_disturbs_nobody() {
 #[tokio::test]
 async fn an_oversized_frame_after_the_handshake_closes_that_connection_only() {
     for secret in [None, Some(secret("s3cret"))] {
-        let node = Node::start(secret.as_ref().map(|_| "s3cret")).await;
+        let node = PeerNode::start(secret.as_ref().map(|_| "s3cret")).await;
         let peers = peers(secret.as_ref().map(|_| "s3cret"));
         assert_eq!(say(&peers, &node.addr, "x").await, echo("x"));
         let (mut wire, _) = by_hand(&node, secret.as_ref()).await.expect("it is open");
@@ -195,14 +195,14 @@ async fn an_oversized_frame_after_the_handshake_closes_that_connection_only() {
 
 #[tokio::test]
 async fn frames_of_an_open_connection_that_are_no_calls_close_it() {
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let (mut wire, _) = by_hand(&node, None).await.expect("it is open");
     wire.writer.send(bytes::Bytes::from_static(b"short")).await.expect("it reads");
     let end = timeout(PATIENCE, wire.reader.next()).await.expect("it is closed");
     assert!(end.is_none_or(|end| end.is_err()));
     // With a secret, a frame that is too short to be sealed.
     let secret = secret("s3cret");
-    let node = Node::start(Some("s3cret")).await;
+    let node = PeerNode::start(Some("s3cret")).await;
     let (mut wire, _) = by_hand(&node, Some(&secret)).await.expect("it is open");
     wire.writer.send(wire::call(1, b"").freeze()).await.expect("it reads");
     let end = timeout(PATIENCE, wire.reader.next()).await.expect("it is closed");
@@ -214,7 +214,7 @@ async fn frames_of_an_open_connection_that_are_no_calls_close_it() {
 async fn a_flood_of_strangers_takes_nothing_from_nodes() {
     const STRANGERS: usize = 500;
     for secret in [None, Some("s3cret")] {
-        let node = Node::start(secret).await;
+        let node = PeerNode::start(secret).await;
         let socket = node.socket();
         let kept = peers(secret);
         assert_eq!(say(&kept, &node.addr, "x").await, echo("x"));
@@ -263,7 +263,7 @@ async fn a_flood_of_strangers_takes_nothing_from_nodes() {
 
 #[tokio::test]
 async fn silent_strangers_have_a_small_room_and_are_thrown_out_of_it() {
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let mut silent = Vec::new();
     for _ in 0..500 {
         silent.push(TcpStream::connect(node.socket()).await.expect("it listens"));
@@ -283,7 +283,7 @@ async fn silent_strangers_have_a_small_room_and_are_thrown_out_of_it() {
 
 #[tokio::test]
 async fn one_byte_at_a_time_is_too_slow() {
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let hello = wire::Greeting {
         lane: Lane::Talk,
         has_secret: false,
@@ -322,7 +322,7 @@ async fn one_byte_at_a_time_is_too_slow() {
 
 #[tokio::test]
 async fn more_nodes_than_there_is_room_for_are_told_so() {
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let mut open = Vec::new();
     for _ in 0..CONNECTIONS_MAX {
         open.push(by_hand(&node, None).await.expect("there is room"));

@@ -6,7 +6,7 @@ use crate::reserved_port::reserve;
 #[tokio::test]
 async fn both_lanes_with_and_without_a_secret() {
     for secret in [None, Some("a secret that both have")] {
-        let node = Node::start(secret).await;
+        let node = PeerNode::start(secret).await;
         let peers = peers(secret);
         for (lane, body, expected) in [
             (Lane::Raft, "heartbeat", "Raft:heartbeat"),
@@ -21,7 +21,7 @@ async fn both_lanes_with_and_without_a_secret() {
 
 #[tokio::test]
 async fn calls_of_one_connection_are_answered_at_the_same_time_and_in_any_order() {
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let peers = peers(None);
     let clock = Clock::start();
     let started = clock.now();
@@ -44,7 +44,7 @@ async fn calls_of_one_connection_are_answered_at_the_same_time_and_in_any_order(
 #[tokio::test]
 async fn long_bodies_up_to_the_limit() {
     for secret in [None, Some("s3cret")] {
-        let node = Node::start(secret).await;
+        let node = PeerNode::start(secret).await;
         let peers = peers(secret);
         // The echo has five bytes more.
         for length in [8 * 1024, 1024 * 1024, BODY_BYTES_MAX - 5] {
@@ -108,7 +108,7 @@ async fn one_connection_is_kept_for_many_calls() {
 #[tokio::test]
 async fn it_connects_again_after_the_other_node_was_started_again() {
     let socket = reserve().to_string();
-    let node = Node::start_at(&socket, None).await;
+    let node = PeerNode::start_at(&socket, None).await;
     let to = node.addr.clone();
     let peers = peers(None);
     assert_eq!(say(&peers, &to, "here").await, echo("here"));
@@ -117,7 +117,7 @@ async fn it_connects_again_after_the_other_node_was_started_again() {
     tokio::time::sleep(Duration::from_millis(50)).await;
     not_sent(say(&peers, &to, "gone").await);
     for round in 0..3 {
-        let again = Node::start_at(&socket, None).await;
+        let again = PeerNode::start_at(&socket, None).await;
         assert_eq!(say(&peers, &to, "back").await, echo("back"), "{round}");
         again.stop().await;
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -19,7 +19,7 @@ async fn a_name_that_leads_nowhere_is_not_sent() {
 
 #[tokio::test]
 async fn an_answer_that_takes_too_long_is_unknown() {
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let peers = peers(None);
     assert_eq!(say(&peers, &node.addr, "x").await, echo("x"));
     let limit = Duration::from_millis(50);
@@ -170,7 +170,7 @@ async fn answers_that_are_owed_are_bounded_on_the_calling_side() {
 
 #[tokio::test]
 async fn calls_being_answered_are_bounded_on_the_answering_side() {
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let (mut wire, _) = by_hand(&node, None).await.expect("it is open");
     for number in 1..=CALLS_IN_FLIGHT_MAX as u64 + 10 {
         wire.writer.send(wire::call(number, b"sleep 60000").freeze()).await.expect("it reads");
@@ -193,7 +193,7 @@ async fn calls_being_answered_are_bounded_on_the_answering_side() {
 #[tokio::test]
 async fn a_name_that_leads_back_to_the_caller_is_not_another_node() {
     for secret in [None, Some("correct-horse-battery")] {
-        let node = Node::start(secret).await;
+        let node = PeerNode::start(secret).await;
         let name: Addr = format!("node-b:{}", node.addr.port()).parse().expect("an address");
         let resolver = Resolver::new();
         resolver.pretend(&name, node.socket());

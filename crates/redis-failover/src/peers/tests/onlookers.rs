@@ -4,14 +4,14 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::seal::{Side, Transcript};
-use super::secrets::Log;
+use super::secrets::CapturedLog;
 use super::wire::{Greeting, HelloReply};
 use super::*;
 
 const SECRET: &str = "correct-horse-battery";
 
 /// The caller of the release before encryption, up to the first call.
-async fn earlier_caller(node: &Node, secret: &SecretString) -> (Wire, Seals) {
+async fn earlier_caller(node: &PeerNode, secret: &SecretString) -> (Wire, Seals) {
     let mut wire = stream::connect(node.socket()).await.expect("it listens");
     let hello = Greeting {
         lane: Lane::Talk,
@@ -54,7 +54,7 @@ async fn earlier_answerer(listener: &TcpListener, secret: &SecretString) -> (Wir
 }
 
 /// A proxy between two nodes that can change the first frame of each side, and records all bytes.
-struct Between {
+struct RecordingProxy {
     socket: SocketAddr,
     seen: Arc<Mutex<Vec<u8>>>,
     task: JoinHandle<()>,
@@ -62,7 +62,7 @@ struct Between {
 
 type Change = fn(BytesMut) -> BytesMut;
 
-impl Between {
+impl RecordingProxy {
     async fn start(node: SocketAddr, hello: Change, reply: Change) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let socket = listener.local_addr().expect("it is bound");
@@ -88,7 +88,7 @@ impl Between {
     }
 }
 
-impl Drop for Between {
+impl Drop for RecordingProxy {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -135,15 +135,15 @@ fn welcome(_: BytesMut) -> BytesMut {
 }
 
 /// A name that leads to the node by way of this address.
-fn name(node: &Node) -> Addr {
+fn name(node: &PeerNode) -> Addr {
     format!("node-b:{}", node.addr.port()).parse().expect("an address")
 }
 
 #[tokio::test]
 async fn what_nodes_tell_each_other_is_not_found_on_the_network() {
     for (secret, can_be_read) in [(Some(SECRET), false), (None, true)] {
-        let node = Node::start(secret).await;
-        let between = Between::start(node.socket(), unchanged, unchanged).await;
+        let node = PeerNode::start(secret).await;
+        let between = RecordingProxy::start(node.socket(), unchanged, unchanged).await;
         let name = name(&node);
         let peers = peers_by_way_of(&name, between.socket, secret);
         for round in 0..3 {
@@ -158,7 +158,7 @@ async fn what_nodes_tell_each_other_is_not_found_on_the_network() {
 
 #[tokio::test]
 async fn a_node_of_an_earlier_release_calls_this_one() {
-    let node = Node::start(Some(SECRET)).await;
+    let node = PeerNode::start(Some(SECRET)).await;
     let (mut wire, mut seals) = earlier_caller(&node, &secret(SECRET)).await;
     for number in 1..=3 {
         let mut call = wire::call(number, b"from before");
@@ -173,7 +173,7 @@ async fn a_node_of_an_earlier_release_calls_this_one() {
 
 #[tokio::test]
 async fn this_node_calls_one_of_an_earlier_release_and_says_that_others_can_read_it() {
-    let (log, _logging) = Log::start();
+    let (log, _logging) = CapturedLog::start();
     let (listener, to) = listener().await;
     let peers = peers(Some(SECRET));
     for _ in 0..3 {
@@ -204,8 +204,8 @@ async fn nobody_on_the_network_makes_two_nodes_that_can_encrypt_talk_in_plain_te
     let changes: [(Change, Change); 3] =
         [(without_the_offer, unchanged), (unchanged, welcome), (without_the_offer, welcome)];
     for (hello, reply) in changes {
-        let node = Node::start(Some(SECRET)).await;
-        let between = Between::start(node.socket(), hello, reply).await;
+        let node = PeerNode::start(Some(SECRET)).await;
+        let between = RecordingProxy::start(node.socket(), hello, reply).await;
         let name = name(&node);
         let peers = peers_by_way_of(&name, between.socket, Some(SECRET));
         for _ in 0..3 {
@@ -219,7 +219,7 @@ async fn nobody_on_the_network_makes_two_nodes_that_can_encrypt_talk_in_plain_te
 
 #[tokio::test]
 async fn frames_that_are_not_encrypted_end_a_connection_that_is() {
-    let node = Node::start(Some(SECRET)).await;
+    let node = PeerNode::start(Some(SECRET)).await;
     let (mut wire, _) = by_hand(&node, Some(&secret(SECRET))).await.expect("it is open");
     wire.writer.send(wire::call(1, &[b'x'; 100]).freeze()).await.expect("it reads");
     let end = timeout(PATIENCE, wire.reader.next()).await.expect("it is closed");

@@ -11,9 +11,9 @@ use super::*;
 
 /// Captures the log of this thread, which is the whole log of a single-threaded test.
 #[derive(Clone, Default)]
-pub(super) struct Log(Arc<Mutex<Vec<u8>>>);
+pub(super) struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
-impl Log {
+impl CapturedLog {
     pub(super) fn start() -> (Self, tracing::subscriber::DefaultGuard) {
         // `tracing` remembers for all threads whether a log statement is wanted. While there is only one subscriber, it asks
         // only the thread that comes to the statement first, which may run another test.
@@ -33,7 +33,7 @@ impl Log {
     }
 }
 
-impl io::Write for Log {
+impl io::Write for CapturedLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().expect("no panic").extend_from_slice(bytes);
         Ok(bytes.len())
@@ -44,7 +44,7 @@ impl io::Write for Log {
     }
 }
 
-impl<'a> MakeWriter<'a> for Log {
+impl<'a> MakeWriter<'a> for CapturedLog {
     type Writer = Self;
 
     fn make_writer(&'a self) -> Self {
@@ -55,7 +55,7 @@ impl<'a> MakeWriter<'a> for Log {
 #[test]
 fn a_log_has_a_line_that_another_thread_wrote_first() {
     let warn = || tracing::warn!("a warning");
-    let (log, _logging) = Log::start();
+    let (log, _logging) = CapturedLog::start();
     std::thread::spawn(warn).join().expect("no panic");
     warn();
     assert_eq!(log.text().matches("a warning").count(), 1);
@@ -85,8 +85,8 @@ async fn two_nodes_talk_only_when_both_have_the_same_secret_or_none() {
             "has another cluster_secret than this node",
         ),
     ] {
-        let (log, _logging) = Log::start();
-        let node = Node::start(answerer).await;
+        let (log, _logging) = CapturedLog::start();
+        let node = PeerNode::start(answerer).await;
         let peers = peers(caller);
         for _ in 0..5 {
             let why = not_sent(say(&peers, &node.addr, "x").await);
@@ -142,7 +142,7 @@ async fn a_caller_trusts_no_node_that_only_invites_it() {
 
 #[tokio::test]
 async fn a_node_that_is_not_the_one_asked_for_does_not_answer() {
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let to: Addr = "127.0.0.2:12000".parse().expect("an address");
     let peers = peers_by_way_of(&to, node.socket(), None);
     let why = not_sent(say(&peers, &to, "x").await);
@@ -163,7 +163,7 @@ async fn another_version_is_named() {
     let why = not_sent(caller.await.expect("it ends"));
     assert!(why.contains("version 7 of the protocol between nodes, this node version 1"), "{why}");
 
-    let node = Node::start(None).await;
+    let node = PeerNode::start(None).await;
     let mut wire = stream::connect(node.socket()).await.expect("it listens");
     hello[9] = 7;
     wire.writer.send(hello.freeze()).await.expect("it reads");

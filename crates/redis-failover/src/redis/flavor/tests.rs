@@ -47,7 +47,7 @@ fn words_come_with_versions() {
     assert_eq!(of(Flavor::Redis, "5.0.0").replicaof, "REPLICAOF");
     assert!(of(Flavor::Redis, "2.8.4").client_kill_types.is_empty());
     let ledisdb = of(Flavor::Ledisdb, "0.5");
-    assert!(!ledisdb.multi && ledisdb.scattered && ledisdb.client_kill_types.is_empty());
+    assert!(!ledisdb.multi && ledisdb.has_split_state && ledisdb.client_kill_types.is_empty());
 }
 
 #[test]

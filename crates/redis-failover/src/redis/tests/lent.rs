@@ -20,7 +20,7 @@ use crate::events::{Events, Lanes};
 use crate::redis::{Instances, Logins, Order, OrderedBy, ProbeContext, Turns, Unannounced};
 use crate::resolve::Resolver;
 
-struct Loop {
+struct LendingLoop {
     instances: Instances,
     lanes: Lanes,
     heard: VecDeque<Event>,
@@ -37,7 +37,7 @@ enum By {
     Loop,
 }
 
-impl Loop {
+impl LendingLoop {
     fn of(server: &Server) -> Self {
         let (events, lanes) = Events::lanes();
         let clock = Clock::start();
@@ -126,7 +126,7 @@ fn the_loop_asks_on_the_connection_until_something_else_is_wanted() {
         let mut server = Server::start(kind, &Options::new());
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         runtime.block_on(async {
-            let mut driver = Loop::of(&server);
+            let mut driver = LendingLoop::of(&server);
             assert_eq!(driver.ask().await, By::Task, "it has to connect");
             driver.ask_until_lent().await;
 
@@ -162,7 +162,7 @@ fn a_command_for_another_process_changes_nothing() {
         let server = Server::start(kind, &Options::new());
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         runtime.block_on(async {
-            let mut driver = Loop::of(&server);
+            let mut driver = LendingLoop::of(&server);
             driver.ask().await;
             let master: Addr = "127.0.0.1:1".parse().expect("an address");
             let set = MinReplicas { to_write: 3, max_lag_secs: 10 };
@@ -202,7 +202,7 @@ async fn a_probe_on_a_connection_that_is_replaced_is_still_answered() {
     let server = Server::start(ServerKind::Redis, &Options::new());
     let relay = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let addr = relay.local_addr().expect("it listens").to_string().parse().expect("an address");
-    let mut driver = Loop { addr, ..Loop::of(&server) };
+    let mut driver = LendingLoop { addr, ..LendingLoop::of(&server) };
     driver.instances.probe(&driver.group, &driver.addr, 1, true);
     let (mut old, _) = relay.accept().await.expect("a connection");
     driver.relay_until_answered(&mut old, &server, 1).await;

@@ -14,12 +14,12 @@ use tokio::runtime::Runtime;
 
 use super::common::{Options, PATIENCE, Server, ServerKind, wait_until};
 use super::script::{Keeps, Step};
-use super::standing::{Reading, Standing};
+use super::standing::{Reading, ServerStates};
 use crate::clock::Clock;
 use crate::redis::command::{ProbeReplies, carry_out};
 use crate::redis::dial::connect;
 use crate::redis::dialogue::ReplyMeaning;
-use crate::redis::interview::{Interview, Mute};
+use crate::redis::interview::{Interview, InterviewError};
 use crate::redis::login::Login;
 use crate::resolve::Resolver;
 
@@ -36,7 +36,7 @@ const COPY_DELAY_US: u32 = 2_000_000;
 
 /// A client's connection, with the writes on it that have no answer yet.
 #[derive(Debug)]
-struct Client {
+struct WritingClient {
     stream: TcpStream,
     input: Vec<u8>,
     writes: std::ops::Range<usize>,
@@ -50,7 +50,7 @@ pub(super) struct Real {
     hung: Vec<bool>,
     /// Which servers have paused writes.
     pausing: Vec<bool>,
-    clients: Vec<Client>,
+    clients: Vec<WritingClient>,
     fates: Vec<Fate>,
     /// Open connections with commands for stopped servers.
     lying: Vec<TcpStream>,
@@ -242,7 +242,11 @@ impl Real {
         stream.write_all(text.as_bytes()).expect("its host takes it");
         stream.set_nonblocking(true).expect("a socket");
         self.fates.resize(first + times, Fate::Pending);
-        self.clients.push(Client { stream, input: Vec::new(), writes: first..first + times });
+        self.clients.push(WritingClient {
+            stream,
+            input: Vec::new(),
+            writes: first..first + times,
+        });
         // What a stopped or pausing server answers comes later, or never.
         if !self.hung[who] && !self.pausing[who] {
             wait_until("the writes are answered", PATIENCE, || {
@@ -305,11 +309,11 @@ impl Real {
     }
 
     /// What the servers report now.
-    pub(super) fn standing(&mut self) -> Standing {
+    pub(super) fn standing(&mut self) -> ServerStates {
         self.hear();
         let addrs = self.addrs();
         let readings = (0..addrs.len()).map(|index| self.read(index, &addrs[index])).collect();
-        Standing { readings, fates: self.fates.clone() }
+        ServerStates { readings, fates: self.fates.clone() }
     }
 
     fn read(&self, index: usize, addr: &Addr) -> Option<Reading> {
@@ -323,9 +327,9 @@ impl Real {
         });
         let interview = match begun {
             Ok(interview) => interview,
-            Err(Mute::Refused) => return None,
+            Err(InterviewError::Refused) => return None,
             // The connection was closed; the caller retries.
-            Err(Mute::Broken(_)) => return None,
+            Err(InterviewError::Broken(_)) => return None,
             Err(mute) => panic!("{mute:?}"),
         };
         let facts = interview.facts.clone().expect("it hides nothing");

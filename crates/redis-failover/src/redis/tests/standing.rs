@@ -18,14 +18,14 @@ pub(super) struct Reading {
 
 /// What a set of servers reports.
 #[derive(Clone, Debug)]
-pub(super) struct Standing {
+pub(super) struct ServerStates {
     /// `None` for a server that refuses connections or is stopped.
     pub(super) readings: Vec<Option<Reading>>,
     /// The results of the clients' writes.
     pub(super) fates: Vec<Fate>,
 }
 
-impl Standing {
+impl ServerStates {
     pub(super) fn of_model(stage: &Stage, servers: usize) -> Self {
         let reading = |index: usize| {
             let (health, facts) = stage.reading(index)?;
@@ -49,7 +49,7 @@ pub(super) struct Names {
 
 impl Names {
     /// Returns the state as text, and the updated names.
-    pub(super) fn put(mut self, standing: &Standing, addrs: &[Addr]) -> (Vec<String>, Self) {
+    pub(super) fn put(mut self, standing: &ServerStates, addrs: &[Addr]) -> (Vec<String>, Self) {
         let mut lines = Vec::new();
         for (index, reading) in standing.readings.iter().enumerate() {
             let letter = letter(index);
@@ -115,7 +115,7 @@ impl Names {
     }
 
     /// Compares each offset with its previous value, and with other offsets of the same history.
-    fn relations(&self, standing: &Standing) -> Vec<String> {
+    fn relations(&self, standing: &ServerStates) -> Vec<String> {
         let mut lines = Vec::new();
         let facts = |index: usize| standing.readings[index].as_ref().map(|reading| &reading.facts);
         for index in 0..standing.readings.len() {

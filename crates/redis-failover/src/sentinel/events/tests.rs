@@ -7,7 +7,7 @@ fn addr(text: &str) -> Addr {
 /// The messages for these events, in a group with the master 10.0.0.1:1 and the replicas :2 and :3.
 fn told(happened: &[What]) -> Vec<String> {
     let name = GroupName::new("cache").expect("a name");
-    let mut teller = Teller::default();
+    let mut teller = EventTranslator::default();
     let mut known = AnnouncedGroup::new(addr("10.0.0.1:1"));
     known.others = [addr("10.0.0.2:2"), addr("10.0.0.3:3")].into();
     teller.groups.insert(name.clone(), known);

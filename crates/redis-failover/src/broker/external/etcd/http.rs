@@ -70,7 +70,7 @@ impl fmt::Display for RequestError {
 }
 
 /// The servers, and the open connections to the one that answered last.
-pub(super) struct Http {
+pub(super) struct EtcdClient {
     servers: Vec<String>,
     current: AtomicUsize,
     login: Option<(String, SecretString)>,
@@ -80,7 +80,7 @@ pub(super) struct Http {
     tls: Option<Outgoing>,
 }
 
-impl fmt::Debug for Http {
+impl fmt::Debug for EtcdClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Http").field("servers", &self.servers).finish_non_exhaustive()
     }
@@ -91,7 +91,7 @@ struct Authenticated {
     token: String,
 }
 
-impl Http {
+impl EtcdClient {
     /// The server `first` is asked before the others.
     pub(super) fn new(
         servers: &[String],
@@ -210,10 +210,10 @@ impl Http {
     fn refused(&self, server: usize, token: &LoginToken, refusal: EtcdRefusal) -> RequestError {
         match refusal.remedy() {
             Remedy::LogIn => self.forget(token),
-            Remedy::AskAnother => self.turn_away_from(server),
+            Remedy::AskAnother => self.switch_away_from(server),
             Remedy::Unknown => {
                 // This server may have lost the others, so the next request goes to another one.
-                self.turn_away_from(server);
+                self.switch_away_from(server);
                 return RequestError::Unknown(refusal.message);
             }
             Remedy::None => {}
@@ -224,7 +224,7 @@ impl Http {
     /// Describes an answer that is not from etcd's API, such as that of a proxy. The next request goes to another server. The
     /// body is not shown, because it may repeat a login.
     fn not_understood(&self, server: usize, status: StatusCode, body: &[u8]) -> String {
-        self.turn_away_from(server);
+        self.switch_away_from(server);
         // A new connection uses the present certificate.
         lock(&self.idle).clear();
         let name = &self.servers[server];
@@ -410,7 +410,7 @@ impl Http {
     }
 
     /// Uses another server for the next request.
-    fn turn_away_from(&self, server: usize) {
+    fn switch_away_from(&self, server: usize) {
         let next = server.wrapping_add(1);
         let _ = self.current.compare_exchange(
             server,
@@ -423,12 +423,12 @@ impl Http {
 
 /// A request without an answer yet. If it fails or is given up, the next one goes to another server.
 struct UnansweredRequest<'a> {
-    http: &'a Http,
+    http: &'a EtcdClient,
     server: Option<usize>,
 }
 
 impl<'a> UnansweredRequest<'a> {
-    fn by(http: &'a Http, server: usize) -> Self {
+    fn by(http: &'a EtcdClient, server: usize) -> Self {
         Self { http, server: Some(server) }
     }
 
@@ -440,7 +440,7 @@ impl<'a> UnansweredRequest<'a> {
 impl Drop for UnansweredRequest<'_> {
     fn drop(&mut self) {
         if let Some(server) = self.server {
-            self.http.turn_away_from(server);
+            self.http.switch_away_from(server);
         }
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{interval, sleep};
 
 use super::super::feed::StoreFeed;
 use super::super::store::{StoreNews, Update};
-use super::http::{Http, RequestError};
+use super::http::{EtcdClient, RequestError};
 use super::refusal::{EtcdRefusal, Remedy};
 use super::{KeyValue, Keys, Range, decode, encode};
 
@@ -28,18 +28,18 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// The source of news.
 #[derive(Debug)]
 pub(in super::super) struct EtcdWatch {
-    http: Arc<Http>,
+    http: Arc<EtcdClient>,
     keys: Keys,
     feed: StoreFeed,
 }
 
 #[derive(Deserialize)]
 struct WatchMessage {
-    result: Watched,
+    result: WatchResult,
 }
 
 #[derive(Deserialize)]
-struct Watched {
+struct WatchResult {
     #[serde(default)]
     canceled: bool,
     #[serde(default)]
@@ -47,11 +47,11 @@ struct Watched {
     #[serde(default, deserialize_with = "super::number")]
     compact_revision: u64,
     #[serde(default)]
-    events: Vec<Happened>,
+    events: Vec<WatchEvent>,
 }
 
 #[derive(Deserialize)]
-struct Happened {
+struct WatchEvent {
     #[serde(default, rename = "type")]
     kind: String,
     kv: KeyValue,
@@ -83,7 +83,7 @@ impl WatchEnd {
 }
 
 impl EtcdWatch {
-    pub(super) fn new(http: Arc<Http>, keys: Keys) -> Self {
+    pub(super) fn new(http: Arc<EtcdClient>, keys: Keys) -> Self {
         Self { http, keys, feed: StoreFeed::default() }
     }
 
@@ -91,7 +91,7 @@ impl EtcdWatch {
         self.feed.stop().await;
         let (news, index) = load(&self.http, &self.keys).await?;
         let (http, keys) = (Arc::clone(&self.http), self.keys.clone());
-        self.feed.begin(|told| run(http, keys, index + 1, told));
+        self.feed.begin(|sender| run(http, keys, index + 1, sender));
         Ok(news)
     }
 
@@ -100,7 +100,7 @@ impl EtcdWatch {
     }
 }
 
-async fn load(http: &Http, keys: &Keys) -> Result<(StoreNews, u64), String> {
+async fn load(http: &EtcdClient, keys: &Keys) -> Result<(StoreNews, u64), String> {
     let (first, behind) = keys.below("");
     let body = json!({ "key": encode(first), "range_end": encode(behind) });
     let range: Range = http
@@ -122,30 +122,30 @@ struct WatchProgress {
 }
 
 /// Watches for ever, and moves to another server if necessary. Reports when all of them refuse.
-async fn run(http: Arc<Http>, keys: Keys, next: u64, told: mpsc::Sender<StoreNews>) {
-    let mut heard = WatchProgress { next, refused: 0 };
+async fn run(http: Arc<EtcdClient>, keys: Keys, next: u64, sender: mpsc::Sender<StoreNews>) {
+    let mut progress = WatchProgress { next, refused: 0 };
     let mut pause = RETRY_MIN;
     loop {
-        let before = heard.next;
-        match watch(&http, &keys, &mut heard, &told).await {
+        let before = progress.next;
+        match watch(&http, &keys, &mut progress, &sender).await {
             WatchEnd::Over => return,
             WatchEnd::Broken => {}
-            WatchEnd::Refused(why) if heard.refused == REFUSED_MAX => {
+            WatchEnd::Refused(why) if progress.refused == REFUSED_MAX => {
                 let why = format!("it does not send changes to this node: {why}");
-                let _ = told.send(StoreNews::Lost(why)).await;
+                let _ = sender.send(StoreNews::Lost(why)).await;
                 return;
             }
-            WatchEnd::Refused(_) => heard.refused += 1,
+            WatchEnd::Refused(_) => progress.refused += 1,
             WatchEnd::Compacted => {
                 if let Ok((news, index)) = load(&http, &keys).await {
-                    heard.next = index + 1;
-                    if told.send(news).await.is_err() {
+                    progress.next = index + 1;
+                    if sender.send(news).await.is_err() {
                         return;
                     }
                 }
             }
         }
-        if heard.next > before {
+        if progress.next > before {
             pause = RETRY_MIN;
         }
         sleep(pause).await;
@@ -155,16 +155,16 @@ async fn run(http: Arc<Http>, keys: Keys, next: u64, told: mpsc::Sender<StoreNew
 
 /// Watches until it ends.
 async fn watch(
-    http: &Http,
+    http: &EtcdClient,
     keys: &Keys,
-    heard: &mut WatchProgress,
-    told: &mpsc::Sender<StoreNews>,
+    progress: &mut WatchProgress,
+    sender: &mpsc::Sender<StoreNews>,
 ) -> WatchEnd {
     let (first, behind) = keys.below("");
     let body = json!({ "create_request": {
         "key": encode(first),
         "range_end": encode(behind),
-        "start_revision": heard.next.to_string(),
+        "start_revision": progress.next.to_string(),
     } });
     let mut streamed = match http.stream("/v3/watch", &body).await {
         Ok(streamed) => streamed,
@@ -175,7 +175,7 @@ async fn watch(
     loop {
         let frame = tokio::select! {
             frame = streamed.body.frame() => frame,
-            () = told.closed() => return WatchEnd::Over,
+            () = sender.closed() => return WatchEnd::Over,
             // A server that hangs sends nothing. Other requests notice that, and move to another server.
             _ = look.tick() => {
                 if http.current() == streamed.server {
@@ -195,7 +195,7 @@ async fn watch(
             if let Some(refusal) = EtcdRefusal::of(&line) {
                 return WatchEnd::of(http.ended(&streamed, refusal));
             }
-            match take(&line, keys, heard, told).await {
+            match take(&line, keys, progress, sender).await {
                 None => {}
                 Some(end) => {
                     if matches!(end, WatchEnd::Refused(_)) {
@@ -212,8 +212,8 @@ async fn watch(
 async fn take(
     line: &[u8],
     keys: &Keys,
-    heard: &mut WatchProgress,
-    told: &mpsc::Sender<StoreNews>,
+    progress: &mut WatchProgress,
+    sender: &mpsc::Sender<StoreNews>,
 ) -> Option<WatchEnd> {
     let Ok(WatchMessage { result: watched }) = serde_json::from_slice(line) else {
         return Some(WatchEnd::Broken);
@@ -224,17 +224,17 @@ async fn take(
     if watched.canceled {
         return Some(WatchEnd::Refused(watched.cancel_reason));
     }
-    heard.refused = 0;
+    progress.refused = 0;
     if watched.events.is_empty() {
         return None;
     }
-    let update = |event: &Happened| -> Option<Update> {
+    let update = |event: &WatchEvent| -> Option<Update> {
         let path = keys.path(&decode(&event.kv.key))?;
         Some((path, (event.kind != "DELETE").then(|| event.kv.item())))
     };
     let updates: Vec<Update> = watched.events.iter().filter_map(update).collect();
     let last = watched.events.iter().map(|event| event.kv.mod_revision).max();
     let index = last.unwrap_or_default();
-    heard.next = heard.next.max(index + 1);
-    told.send(StoreNews::Changed { updates, index }).await.is_err().then_some(WatchEnd::Over)
+    progress.next = progress.next.max(index + 1);
+    sender.send(StoreNews::Changed { updates, index }).await.is_err().then_some(WatchEnd::Over)
 }

@@ -47,12 +47,12 @@ fn change(group: &str, expect: Revision, epoch: u64, id: Option<&str>) -> Change
 
 /// A store in memory: values with versions.
 #[derive(Default)]
-struct Shelf {
+struct MemoryStore {
     values: BTreeMap<String, (Vec<u8>, u64)>,
     index: u64,
 }
 
-impl Shelf {
+impl MemoryStore {
     /// Writes, and returns the updates that a watch would report.
     fn write(&mut self, ops: &[Op]) -> Written {
         self.index += 1;
@@ -93,7 +93,7 @@ fn hear(groups: &mut StoredGroups, updates: &Written) -> Vec<Event> {
     groups.news()
 }
 
-fn load(groups: &mut StoredGroups, shelf: &Shelf) -> Vec<Event> {
+fn load(groups: &mut StoredGroups, shelf: &MemoryStore) -> Vec<Event> {
     groups.forget();
     let all: Written =
         shelf.values.iter().map(|(path, value)| (path.clone(), Some(value.clone()))).collect();
@@ -103,7 +103,7 @@ fn load(groups: &mut StoredGroups, shelf: &Shelf) -> Vec<Event> {
 /// Plans and writes as the leader, and returns the updates that a follower would receive.
 fn write(
     leader: &mut StoredGroups,
-    shelf: &mut Shelf,
+    shelf: &mut MemoryStore,
     changes: &[Change],
 ) -> Result<Written, String> {
     let mut plan = leader.plan(changes, &WritePlan::default())?;
@@ -128,7 +128,7 @@ fn record_of(events: &[Event], mut record: Record) -> Record {
 #[test]
 fn followers_hear_every_change_as_the_leader_made_it() {
     let (mut leader, mut follower, mut shelf) =
-        (StoredGroups::default(), StoredGroups::default(), Shelf::default());
+        (StoredGroups::default(), StoredGroups::default(), MemoryStore::default());
     let mut record = record_of(&load(&mut follower, &shelf), Record::default());
     load(&mut leader, &shelf);
     let mut truth = Record::default();
@@ -156,7 +156,7 @@ fn followers_hear_every_change_as_the_leader_made_it() {
 #[test]
 fn changes_that_were_missed_are_told_with_their_history() {
     let (mut leader, mut follower, mut shelf) =
-        (StoredGroups::default(), StoredGroups::default(), Shelf::default());
+        (StoredGroups::default(), StoredGroups::default(), MemoryStore::default());
     load(&mut leader, &shelf);
     write(&mut leader, &mut shelf, &[change("a", 0, 0, None)]).expect("it fits");
     let record = record_of(&load(&mut follower, &shelf), Record::default());
@@ -182,14 +182,14 @@ fn changes_that_were_missed_are_told_with_their_history() {
 #[test]
 fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
     let (mut leader, mut follower, mut shelf) =
-        (StoredGroups::default(), StoredGroups::default(), Shelf::default());
+        (StoredGroups::default(), StoredGroups::default(), MemoryStore::default());
     load(&mut leader, &shelf);
     for revision in 0..3 {
         write(&mut leader, &mut shelf, &[change("a", revision, revision, None)]).expect("it fits");
     }
     load(&mut follower, &shelf);
     // An older state, as after a backup was restored.
-    let (mut other, mut old) = (StoredGroups::default(), Shelf::default());
+    let (mut other, mut old) = (StoredGroups::default(), MemoryStore::default());
     load(&mut other, &old);
     write(&mut other, &mut old, &[change("a", 0, 7, None)]).expect("it fits");
     let events = load(&mut follower, &old);
@@ -198,7 +198,7 @@ fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
     assert!(load(&mut follower, &old).is_empty(), "nothing is new");
     assert_eq!(follower.lost(), None);
     // Another group only: the one before was removed.
-    let (mut third, mut few) = (StoredGroups::default(), Shelf::default());
+    let (mut third, mut few) = (StoredGroups::default(), MemoryStore::default());
     load(&mut third, &few);
     write(&mut third, &mut few, &[change("b", 0, 1, None)]).expect("it fits");
     let record = record_of(&load(&mut follower, &few), other.record());
@@ -208,7 +208,7 @@ fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
 /// A node applies its own writes at once. The watch reports them later, possibly after further writes.
 #[test]
 fn what_a_leader_hears_from_before_its_own_writes_changes_nothing() {
-    let (mut leader, mut shelf) = (StoredGroups::default(), Shelf::default());
+    let (mut leader, mut shelf) = (StoredGroups::default(), MemoryStore::default());
     load(&mut leader, &shelf);
     let mut heard = Vec::new();
     let gone = Change { entry: None, ..change("a", 2, 0, None) };
@@ -234,7 +234,7 @@ fn what_a_leader_hears_from_before_its_own_writes_changes_nothing() {
 
 #[test]
 fn a_store_that_lost_everything_is_told_from_one_whose_groups_were_removed() {
-    let (mut groups, mut shelf) = (StoredGroups::default(), Shelf::default());
+    let (mut groups, mut shelf) = (StoredGroups::default(), MemoryStore::default());
     load(&mut groups, &shelf);
     assert_eq!(groups.lost(), None, "there never was anything");
     write(&mut groups, &mut shelf, &[change("a", 0, 0, None)]).expect("it fits");
@@ -250,7 +250,7 @@ fn a_store_that_lost_everything_is_told_from_one_whose_groups_were_removed() {
 
 #[test]
 fn the_history_is_a_ring_in_the_store_too() {
-    let (mut leader, mut shelf) = (StoredGroups::default(), Shelf::default());
+    let (mut leader, mut shelf) = (StoredGroups::default(), MemoryStore::default());
     load(&mut leader, &shelf);
     write(&mut leader, &mut shelf, &[change("a", 0, 0, None)]).expect("it fits");
     let count = u64::try_from(HISTORY_PER_GROUP_MAX).expect("small");

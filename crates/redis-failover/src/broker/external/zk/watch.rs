@@ -40,7 +40,7 @@ impl ZkWatch {
         self.feed.stop().await;
         let mut reader = TreeReader::new(self.client.clone(), self.base.clone());
         let news = reader.load().await?;
-        self.feed.begin(|told| reader.run(told));
+        self.feed.begin(|sender| reader.run(sender));
         Ok(news)
     }
 
@@ -62,7 +62,7 @@ struct TreeReader {
 }
 
 /// What an event means.
-enum Noted {
+enum EventMeaning {
     Nothing,
     Back,
     Over(String),
@@ -74,11 +74,11 @@ impl TreeReader {
     }
 
     /// Sends news until everything has to be read again.
-    async fn run(mut self, told: mpsc::Sender<StoreNews>) {
+    async fn run(mut self, sender: mpsc::Sender<StoreNews>) {
         loop {
             let news = self.next().await;
             let goes_on = matches!(news, StoreNews::Changed { .. });
-            if told.send(news).await.is_err() || !goes_on {
+            if sender.send(news).await.is_err() || !goes_on {
                 return;
             }
         }
@@ -93,7 +93,7 @@ impl TreeReader {
                     return Err("this ZooKeeper has no persistent watches: 3.6 or newer is needed"
                         .to_owned());
                 }
-                Err(error) if is_passing(&error) => {
+                Err(error) if is_transient(&error) => {
                     // The connection may be restored by now.
                     while state.peek_state() == SessionState::Disconnected {
                         state.changed().await;
@@ -166,7 +166,7 @@ impl TreeReader {
             match self.read_dirty().await {
                 Ok(Some(news)) => return news,
                 Ok(None) => {}
-                Err(error) if is_passing(&error) => self.is_cut_off = true,
+                Err(error) if is_transient(&error) => self.is_cut_off = true,
                 Err(error) => {
                     return StoreNews::Lost(format!(
                         "{} in ZooKeeper cannot be read: {error}",
@@ -211,37 +211,37 @@ impl TreeReader {
 
     fn note(&mut self, event: &WatchedEvent) -> Option<StoreNews> {
         match self.noted(event) {
-            Noted::Nothing => None,
-            Noted::Back => Some(StoreNews::Reconnected),
-            Noted::Over(why) => Some(StoreNews::Lost(why)),
+            EventMeaning::Nothing => None,
+            EventMeaning::Back => Some(StoreNews::Reconnected),
+            EventMeaning::Over(why) => Some(StoreNews::Lost(why)),
         }
     }
 
-    fn noted(&mut self, event: &WatchedEvent) -> Noted {
+    fn noted(&mut self, event: &WatchedEvent) -> EventMeaning {
         if event.event_type == EventType::Session {
             return match event.session_state {
                 SessionState::Disconnected => {
                     self.is_cut_off = true;
-                    Noted::Nothing
+                    EventMeaning::Nothing
                 }
                 SessionState::SyncConnected => {
                     if std::mem::replace(&mut self.is_cut_off, false) {
-                        Noted::Back
+                        EventMeaning::Back
                     } else {
-                        Noted::Nothing
+                        EventMeaning::Nothing
                     }
                 }
-                SessionState::ConnectedReadOnly => Noted::Nothing,
-                SessionState::Expired => Noted::Over("its session has expired".to_owned()),
-                SessionState::AuthFailed => Noted::Over("it refuses the login".to_owned()),
-                SessionState::Closed => Noted::Over("its session is closed".to_owned()),
+                SessionState::ConnectedReadOnly => EventMeaning::Nothing,
+                SessionState::Expired => EventMeaning::Over("its session has expired".to_owned()),
+                SessionState::AuthFailed => EventMeaning::Over("it refuses the login".to_owned()),
+                SessionState::Closed => EventMeaning::Over("its session is closed".to_owned()),
             };
         }
         let below = event.path.strip_prefix(&self.base).and_then(|path| path.strip_prefix('/'));
         if let Some(path) = below.filter(|path| ParsedPath::of(path) != ParsedPath::Other) {
             self.dirty.insert(path.to_owned());
         }
-        Noted::Nothing
+        EventMeaning::Nothing
     }
 
     async fn read(&self, paths: impl IntoIterator<Item = String>) -> Result<Vec<Update>, Error> {
@@ -278,6 +278,6 @@ impl TreeReader {
 }
 
 /// Whether an error is caused by the connection, so that a new one solves it.
-fn is_passing(error: &Error) -> bool {
+fn is_transient(error: &Error) -> bool {
     matches!(error, Error::ConnectionLoss | Error::Timeout | Error::Custom(_))
 }

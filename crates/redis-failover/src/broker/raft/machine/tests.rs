@@ -18,7 +18,7 @@ fn addr() -> Addr {
 fn open(dir: &TempDir) -> (Machine, Applied, mpsc::Receiver<Event>) {
     let Opened { store, .. } = Store::open(dir.path(), &addr()).expect("open");
     let (sender, told) = mpsc::channel(16);
-    let ours = Ours::new(OWN);
+    let ours = OpenProposals::new(OWN);
     for number in 1..4 {
         ours.begin(ProposalId::Fleet(number));
     }

@@ -14,8 +14,8 @@ use rustix::io::Errno;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::Mirror;
-use super::file::{Name, StoreContent, StoreFile, sync_dir};
+use super::CachedContent;
+use super::file::{StoreContent, StoreFile, ValueName, sync_dir};
 use crate::broker::raft::types::{LogEntry, MemberId, random};
 
 const STORE_FILE: &str = "record.log";
@@ -95,7 +95,7 @@ pub(super) struct OpenedDisk {
     /// Prevents that another process opens the store.
     pub(super) lock: StoreLock,
     pub(super) meta: Meta,
-    pub(super) mirror: Mirror,
+    pub(super) mirror: CachedContent,
 }
 
 pub(super) fn to_bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
@@ -121,8 +121,10 @@ pub(super) fn open(dir: &Path, addr: &Addr) -> Result<OpenedDisk, OpenError> {
     match fs::read(&place.path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             bytes = place.first(addr)?;
-            content =
-                StoreContent { named: [(Name::Meta, &*bytes)].into(), ..StoreContent::default() };
+            content = StoreContent {
+                named: [(ValueName::Meta, &*bytes)].into(),
+                ..StoreContent::default()
+            };
         }
         read => {
             bytes = read.map_err(|error| place.io(&error))?;
@@ -167,24 +169,24 @@ impl StoreFiles<'_> {
         meta.to_bytes().map_err(|why| self.damaged(&why))
     }
 
-    fn read(&self, content: &StoreContent<'_>) -> Result<(Meta, Mirror), OpenError> {
-        let Some(meta) = content.named.get(&Name::Meta) else {
+    fn read(&self, content: &StoreContent<'_>) -> Result<(Meta, CachedContent), OpenError> {
+        let Some(meta) = content.named.get(&ValueName::Meta) else {
             return Err(self.damaged("it does not say whose it is"));
         };
-        let version: VersionOnly = self.json(Name::Meta.text(), meta)?;
+        let version: VersionOnly = self.json(ValueName::Meta.text(), meta)?;
         if version.version != "1" {
             return Err(self.newer(&version.version));
         }
-        let StoredMeta::V1(meta) = self.json(Name::Meta.text(), meta)?;
+        let StoredMeta::V1(meta) = self.json(ValueName::Meta.text(), meta)?;
 
-        let mut mirror = Mirror {
-            vote: self.named(content, Name::Vote)?,
-            committed: self.named(content, Name::Committed)?.flatten(),
-            purged: self.named(content, Name::Purged)?,
-            ..Mirror::default()
+        let mut mirror = CachedContent {
+            vote: self.named(content, ValueName::Vote)?,
+            committed: self.named(content, ValueName::Committed)?.flatten(),
+            purged: self.named(content, ValueName::Purged)?,
+            ..CachedContent::default()
         };
-        if let Some(covers) = self.named(content, Name::Covers)? {
-            let record = content.named.get(&Name::Record);
+        if let Some(covers) = self.named(content, ValueName::Covers)? {
+            let record = content.named.get(&ValueName::Record);
             let record =
                 record.ok_or_else(|| self.damaged("the record of its snapshot is missing"))?;
             mirror.snapshot = Some((covers, (*record).into()));
@@ -203,7 +205,7 @@ impl StoreFiles<'_> {
     fn named<T: DeserializeOwned>(
         &self,
         content: &StoreContent<'_>,
-        name: Name,
+        name: ValueName,
     ) -> Result<Option<T>, OpenError> {
         content.named.get(&name).map(|bytes| self.json(name.text(), bytes)).transpose()
     }

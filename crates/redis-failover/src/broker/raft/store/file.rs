@@ -21,7 +21,7 @@ const SECTOR_BYTES: usize = 512;
 
 /// Values that exist once. The numbers are those in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Name {
+pub(super) enum ValueName {
     /// The identity of this member, and the version of the store.
     Meta = 1,
     /// The vote.
@@ -36,7 +36,7 @@ pub(super) enum Name {
     Record = 6,
 }
 
-impl Name {
+impl ValueName {
     const ALL: [Self; 6] =
         [Self::Meta, Self::Vote, Self::Committed, Self::Purged, Self::Covers, Self::Record];
 
@@ -57,7 +57,7 @@ impl Name {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StoreChange<'a> {
     /// Replaces the value with this name.
-    Named(Name, &'a [u8]),
+    Named(ValueName, &'a [u8]),
     /// Adds an entry of the log, by its index.
     Entry(u64, &'a [u8]),
     /// Removes the entries from this index on.
@@ -102,7 +102,9 @@ impl<'a> StoreChange<'a> {
             TRUNCATE => Self::Truncate(number),
             PURGE => Self::Purge(number),
             CLEAR => Self::Clear,
-            kind => Self::Named(Name::ALL.into_iter().find(|name| *name as u8 == kind)?, value),
+            kind => {
+                Self::Named(ValueName::ALL.into_iter().find(|name| *name as u8 == kind)?, value)
+            }
         })
     }
 }
@@ -143,7 +145,7 @@ fn payload(bytes: &[u8]) -> Option<&[u8]> {
 /// The current content.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct StoreContent<'a> {
-    pub(super) named: BTreeMap<Name, &'a [u8]>,
+    pub(super) named: BTreeMap<ValueName, &'a [u8]>,
     pub(super) log: BTreeMap<u64, &'a [u8]>,
 }
 
@@ -294,7 +296,7 @@ mod tests {
 
     use super::*;
 
-    const VOTE: StoreChange<'_> = StoreChange::Named(Name::Vote, b"7");
+    const VOTE: StoreChange<'_> = StoreChange::Named(ValueName::Vote, b"7");
 
     /// A file with these frames, of what is longer than a sector, and where each of them begins.
     fn written(dir: &TempDir) -> (Vec<u8>, Vec<usize>) {
@@ -320,7 +322,7 @@ mod tests {
             StoreChange::Truncate(3),
             StoreChange::Purge(u64::MAX),
             StoreChange::Clear,
-            StoreChange::Named(Name::Record, &[0; 600]),
+            StoreChange::Named(ValueName::Record, &[0; 600]),
         ];
         let frame = frame(parts).expect("frame");
         let mut rest = payload(&frame).expect("whole");
@@ -374,7 +376,8 @@ mod tests {
             file.append(&[VOTE, StoreChange::Entry(index, &long)]).expect("append");
             file.append(&[StoreChange::Truncate(index)]).expect("append");
             let bytes = fs::read(&path).expect("read");
-            let expected = StoreContent { named: [(Name::Vote, &b"7"[..])].into(), log: [].into() };
+            let expected =
+                StoreContent { named: [(ValueName::Vote, &b"7"[..])].into(), log: [].into() };
             assert_eq!(StoreContent::read(&bytes), Ok(expected));
             assert!(bytes.len() <= 3 * ROOM_BYTES_MIN, "{} bytes", bytes.len());
         }

@@ -6,10 +6,10 @@ use openraft::storage::RaftLogStorageExt;
 use openraft::testing::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use super::file::{Name, StoreChange, StoreContent};
+use super::file::{StoreChange, StoreContent, ValueName};
 use super::*;
 use crate::broker::raft::machine::Machine;
-use crate::broker::raft::propose::Ours;
+use crate::broker::raft::propose::OpenProposals;
 use crate::broker::raft::types::{ProcessRun, StoredMembership};
 
 fn addr() -> Addr {
@@ -57,8 +57,8 @@ impl StoreBuilder<Types, Store, Machine, TempDir> for Conformance {
         let dir = TempDir::new().expect("directory");
         let store = open(dir.path()).store;
         let (told, _) = mpsc::channel(1);
-        let (machine, _) =
-            Machine::restore(store.clone(), Ours::new(ProcessRun(1)), told).expect("restore");
+        let (machine, _) = Machine::restore(store.clone(), OpenProposals::new(ProcessRun(1)), told)
+            .expect("restore");
         Ok((dir, store, machine))
     }
 }
@@ -189,7 +189,7 @@ async fn a_part_that_cannot_be_read_is_named() {
     let dir = filled().await;
     let write = |bytes: &[u8]| {
         let mut content = StoreContent::default();
-        content.take(StoreChange::Named(Name::Meta, bytes));
+        content.take(StoreChange::Named(ValueName::Meta, bytes));
         StoreFile::create(file(&dir), &content).expect("write");
     };
     write(b"{\"version\":\"1\"}");
@@ -248,7 +248,7 @@ async fn a_full_disk_is_the_end_and_says_so() {
     let dir = TempDir::new().expect("directory");
     let lock = || disk::StoreLock(File::create(dir.path().join("lock")).expect("file"));
     let full = StoreFile::full("/data/record.log".into());
-    let (mut store, _thread) = Store::start(full, lock(), Mirror::default());
+    let (mut store, _thread) = Store::start(full, lock(), CachedContent::default());
     assert_eq!(store.failure().get(), None);
     let error = store.blocking_append([entry(0)]).await.expect_err("append").to_string();
     assert!(error.contains("/data/record.log cannot be written ("), "{error}");

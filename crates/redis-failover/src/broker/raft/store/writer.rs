@@ -9,7 +9,7 @@ use openraft::storage::LogFlushed;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::disk::StoreLock;
-use super::file::{Name, StoreChange, StoreFile};
+use super::file::{StoreChange, StoreFile, ValueName};
 use crate::broker::raft::types::{LogId, Types};
 
 /// Maximum number of waiting jobs. There are usually only a few, because Raft waits for its writes.
@@ -125,7 +125,7 @@ impl DiskWriter {
         }
         let mut parts = Vec::new();
         // Its order does not matter. It comes first, because later parts may remove it.
-        parts.extend(committed.map(|bytes| StoreChange::Named(Name::Committed, bytes)));
+        parts.extend(committed.map(|bytes| StoreChange::Named(ValueName::Committed, bytes)));
         for job in jobs {
             job.write(&mut parts);
             if let WriteJob::Forget { .. } = job {
@@ -151,31 +151,34 @@ impl WriteJob {
             Self::Append { entries, .. } => parts.extend(to_parts(entries)),
             Self::Truncate { from } => parts.push(StoreChange::Truncate(*from)),
             Self::Purge { upto, purged } => {
-                parts.extend([StoreChange::Purge(*upto), StoreChange::Named(Name::Purged, purged)]);
+                parts.extend([
+                    StoreChange::Purge(*upto),
+                    StoreChange::Named(ValueName::Purged, purged),
+                ]);
             }
-            Self::Committed(bytes) => parts.push(StoreChange::Named(Name::Committed, bytes)),
-            Self::Vote(bytes, _) => parts.push(StoreChange::Named(Name::Vote, bytes)),
-            Self::Meta(bytes, _) => parts.push(StoreChange::Named(Name::Meta, bytes)),
+            Self::Committed(bytes) => parts.push(StoreChange::Named(ValueName::Committed, bytes)),
+            Self::Vote(bytes, _) => parts.push(StoreChange::Named(ValueName::Vote, bytes)),
+            Self::Meta(bytes, _) => parts.push(StoreChange::Named(ValueName::Meta, bytes)),
             Self::Snapshot { covers, record, .. } => {
                 parts.extend([
-                    StoreChange::Named(Name::Covers, covers),
-                    StoreChange::Named(Name::Record, record),
+                    StoreChange::Named(ValueName::Covers, covers),
+                    StoreChange::Named(ValueName::Record, record),
                 ]);
             }
             Self::Replace { covers, record, entries, last, vote, meta, .. } => {
                 parts.extend([
                     StoreChange::Clear,
-                    StoreChange::Named(Name::Covers, covers),
-                    StoreChange::Named(Name::Record, record),
-                    StoreChange::Named(Name::Purged, last),
-                    StoreChange::Named(Name::Committed, last),
-                    StoreChange::Named(Name::Vote, vote),
-                    StoreChange::Named(Name::Meta, meta),
+                    StoreChange::Named(ValueName::Covers, covers),
+                    StoreChange::Named(ValueName::Record, record),
+                    StoreChange::Named(ValueName::Purged, last),
+                    StoreChange::Named(ValueName::Committed, last),
+                    StoreChange::Named(ValueName::Vote, vote),
+                    StoreChange::Named(ValueName::Meta, meta),
                 ]);
                 parts.extend(to_parts(entries));
             }
             Self::Forget { meta, .. } => {
-                parts.extend([StoreChange::Clear, StoreChange::Named(Name::Meta, meta)]);
+                parts.extend([StoreChange::Clear, StoreChange::Named(ValueName::Meta, meta)]);
             }
         }
     }

@@ -39,7 +39,7 @@ async fn a_long_entry_is_sent_once_and_costs_nobody_the_lead() {
     let token = nodes[at].leadership.token();
 
     nodes[at].propose(1, Change { what: "-".repeat(LONG_BYTES), ..change("long", 0) });
-    let both = |_: &[Node]| sent.load(Ordering::Relaxed) == 2;
+    let both = |_: &[RaftNode]| sent.load(Ordering::Relaxed) == 2;
     until("both others read it", &mut nodes, both).await;
     nodes[at].propose(2, change("short", 0));
     until("all have both", &mut nodes, |nodes| whole(nodes, 2)).await;

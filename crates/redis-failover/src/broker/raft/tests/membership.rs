@@ -16,7 +16,7 @@ fn patient(addr: &Addr, cluster: &[Addr], dir: &TempDir) -> RaftSettings {
 }
 
 /// Three nodes with one group, settled.
-async fn patient_three(addrs: &[Addr], dir: &TempDir) -> Vec<Node> {
+async fn patient_three(addrs: &[Addr], dir: &TempDir) -> Vec<RaftNode> {
     let mut nodes = Vec::new();
     for addr in &addrs[..3] {
         nodes.push(start(patient(addr, &addrs[..3], dir)).await);

@@ -8,7 +8,7 @@ use super::*;
 const ELECTION_MS: u64 = 1200;
 
 /// Whether a node votes for a candidate for the next term that has all committed entries.
-async fn ask_for_vote(of: &Node, candidate: MemberId) -> bool {
+async fn ask_for_vote(of: &RaftNode, candidate: MemberId) -> bool {
     let running = of.broker.running().expect("runs");
     let term = of.broker.term().expect("has a term") + 1;
     let last_log_id = *running.applied.last().borrow();

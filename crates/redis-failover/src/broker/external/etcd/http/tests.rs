@@ -50,7 +50,7 @@ async fn a_server_that_cannot_serve_is_left_for_another_one() {
         (503, r#"{"message":"etcdserver: rpc not supported for learner","code":14}"#)
     });
     let whole = server(|_, _| (200, r#"{"result":{"TTL":"2"}}"#));
-    let http = Http::new(&[cut_off.await, learner.await, whole.await], 0, None);
+    let http = EtcdClient::new(&[cut_off.await, learner.await, whole.await], 0, None);
     for _ in 0..2 {
         let answer: Value = http.call("/v3/lease/keepalive", &json!({})).await.expect("an answer");
         assert_eq!(answer["result"]["TTL"], "2");
@@ -66,7 +66,7 @@ async fn a_login_that_is_out_of_date_is_made_again_once() {
         (_, "new") => (200, r#"{"count":"1"}"#),
         _ => (400, OLD_LOGIN),
     });
-    let http = Http::new(&[renewed.await], 0, login.clone());
+    let http = EtcdClient::new(&[renewed.await], 0, login.clone());
     *lock(&http.token) = Some(Some(Arc::new(SecretString::from("old"))));
     let answer: Value = http.call("/v3/kv/range", &json!({})).await.expect("an answer");
     assert_eq!(answer["count"], "1");
@@ -75,7 +75,7 @@ async fn a_login_that_is_out_of_date_is_made_again_once() {
         "/v3/auth/authenticate" => (200, r#"{"token":"new"}"#),
         _ => (400, OLD_LOGIN),
     });
-    let http = Http::new(&[never.await], 0, login);
+    let http = EtcdClient::new(&[never.await], 0, login);
     let end = http.call::<Value>("/v3/kv/range", &json!({})).await;
     assert!(matches!(end, Err(RequestError::Refused(_))), "{end:?}");
 }
@@ -90,7 +90,7 @@ async fn a_login_does_no_harm_where_there_are_no_users_yet() {
         }
         _ => (200, r#"{"count":"1"}"#),
     });
-    let http = Http::new(&[open.await], 0, login);
+    let http = EtcdClient::new(&[open.await], 0, login);
     let answer: Value = http.call("/v3/kv/range", &json!({})).await.expect("an answer");
     assert_eq!(answer["count"], "1");
 }
@@ -100,7 +100,7 @@ async fn a_proxy_without_its_server_is_left_for_another_address() {
     let proxy = server(|_, _| (503, "<html>")).await;
     let whole = server(|_, _| (200, r#"{"token":"new"}"#)).await;
     for login in [None, Some(("guard".to_owned(), SecretString::from("pw")))] {
-        let http = Http::new(&[proxy.clone(), whole.clone()], 0, login);
+        let http = EtcdClient::new(&[proxy.clone(), whole.clone()], 0, login);
         let why = http.call::<Value>("/v3/kv/range", &json!({})).await.expect_err("not etcd");
         assert!(why.to_string().contains("HTTP status 503"), "{why}");
         http.call::<Value>("/v3/kv/range", &json!({})).await.expect("an answer");

@@ -132,25 +132,25 @@ impl MemberLink {
     /// Sends a request in a task of its own. openraft stops waiting after the time of a heartbeat, but the lease also
     /// counts late answers.
     fn send(&self, request: AppendEntriesRequest<Types>) -> JoinHandle<Appended> {
-        let way = Self::new(self.network.clone(), self.to, self.addr.clone());
+        let link = Self::new(self.network.clone(), self.to, self.addr.clone());
         let limit =
-            if request.entries.is_empty() { way.network.election_max } else { WRITE_TIMEOUT };
+            if request.entries.is_empty() { link.network.election_max } else { WRITE_TIMEOUT };
         tokio::spawn(async move {
             let term = request.vote.leader_id.term;
             // A follower that has these entries also has all earlier ones. No later entry may be counted.
             let last =
                 request.entries.last().map_or(request.prev_log_id, |entry| Some(entry.log_id));
-            let sent = way.network.clock.now();
-            let reply = way.call(Rpc::Append(request), limit).await?;
-            let RaftReply::Append { reply, keeps_ms } = reply else { return Err(way.another()) };
+            let sent = link.network.clock.now();
+            let reply = link.call(Rpc::Append(request), limit).await?;
+            let RaftReply::Append { reply, keeps_ms } = reply else { return Err(link.another()) };
             if accepted(&reply) {
-                way.acked(term, sent, Duration::from_millis(keeps_ms));
+                link.acked(term, sent, Duration::from_millis(keeps_ms));
             } else {
                 // Drop the lease before Raft receives the reply, follows the other node, and perhaps votes for it.
-                way.network.lease.forget(way.network.clock.now());
+                link.network.lease.forget(link.network.clock.now());
             }
             // Raft regards these entries as written on this disk (see `store`), and would count them as agreed.
-            let mut written = way.network.written.clone();
+            let mut written = link.network.written.clone();
             if written.wait_for(|written| *written >= last).await.is_err() {
                 return Err(unreachable("this node is stopping".to_owned()));
             }
@@ -297,8 +297,8 @@ mod tests {
             let voters: BTreeSet<MemberId> = [1, 2, 3].map(MemberId::from).into();
             network.lease.set_voters(&Membership::new(vec![voters], ()));
             network.lease.leads(1.into(), 5);
-            let way = MemberLink::new(network.clone(), 2.into(), addr.clone());
-            way.acked(5, network.clock.now(), Duration::from_millis(keeps_ms));
+            let link = MemberLink::new(network.clone(), 2.into(), addr.clone());
+            link.acked(5, network.clock.now(), Duration::from_millis(keeps_ms));
             assert_eq!(network.lease.allows(Token(5), network.clock.now()), holds, "{keeps_ms}");
             let refused = network.contacts.refused().map(|(why, _)| why).unwrap_or_default();
             assert_eq!(refused.contains("raft_election_max_ms"), keeps_ms < 8000, "{refused}");
@@ -316,13 +316,13 @@ mod tests {
 
         let (disk, written) = watch::channel(None);
         let network = network(written);
-        let mut way = MemberLink::new(network.clone(), 2.into(), addr);
+        let mut link = MemberLink::new(network.clone(), 2.into(), addr);
         let vote = Vote::new_committed(5, 1.into());
         let last = LogId::new(vote.leader_id, 3);
         let entries = vec![LogEntry { log_id: last, payload: EntryPayload::Blank }];
         let request =
             AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
-        let appended = way.append_entries(request, RPCOption::new(ELECTION_MAX));
+        let appended = link.append_entries(request, RPCOption::new(ELECTION_MAX));
         tokio::pin!(appended);
         while network.contacts.last(2.into()).is_none() {
             let early = futures_util::poll!(appended.as_mut());

@@ -12,11 +12,11 @@ use failover_core::node::{GroupName, Leadership};
 use failover_core::notice::{Notice, What};
 use failover_core::record::HookEvent;
 
-use super::{Desk, HookCall};
+use super::{Dispatcher, HookCall};
 
 /// What was reported to the hooks of this node.
 #[derive(Debug, Default)]
-pub(crate) struct Sights {
+pub(crate) struct LocalEvents {
     standing: LeaderContact,
     /// The masters that are down, while this node leads.
     down: BTreeMap<GroupName, Addr>,
@@ -31,19 +31,19 @@ enum LeaderContact {
     Lost,
 }
 
-impl Sights {
+impl LocalEvents {
     /// Handles a change of the leadership.
-    pub(crate) fn begin(&mut self, desk: &Desk, fleet: &Fleet) {
+    pub(crate) fn begin(&mut self, dispatcher: &Dispatcher, fleet: &Fleet) {
         self.down.clear();
         if fleet.leadership().token().is_some() {
             for (group, master, reason) in fleet.masters_down() {
-                self.tell_down(desk, fleet, (group, master), reason);
+                self.tell_down(dispatcher, fleet, (group, master), reason);
             }
         }
     }
 
     /// Reports what a notice says about a master.
-    pub(crate) fn tell(&mut self, desk: &Desk, fleet: &Fleet, notice: &Notice) {
+    pub(crate) fn tell(&mut self, dispatcher: &Dispatcher, fleet: &Fleet, notice: &Notice) {
         let Notice { group, what, sentence, .. } = notice;
         let leads = fleet.leadership().token();
         if let What::MasterChanged { old_master, new_master, epoch } = what {
@@ -51,11 +51,11 @@ impl Sights {
             if leads.is_none() {
                 // It is not known here whether this was a failover. That makes no difference for clients.
                 let event = HookEvent::AfterFailover;
-                desk.observed(HookCall {
+                dispatcher.observed(HookCall {
                     old_master: Some(old_master.clone()),
                     new_master: Some(new_master.clone()),
                     epoch: Some(*epoch),
-                    ..HookCall::seen(event, desk.now(), Some(group), sentence.clone())
+                    ..HookCall::seen(event, dispatcher.now(), Some(group), sentence.clone())
                 });
             }
             return;
@@ -65,21 +65,25 @@ impl Sights {
             && *addr == entry.master
             && entry.confirmed
         {
-            self.tell_down(desk, fleet, (group, addr), sentence);
+            self.tell_down(dispatcher, fleet, (group, addr), sentence);
         } else if let What::InstanceUp { addr } = what
             && self.down.get(group) == Some(addr)
         {
             self.down.remove(group);
-            let call =
-                HookCall::seen(HookEvent::MasterUp, desk.now(), Some(group), sentence.clone());
+            let call = HookCall::seen(
+                HookEvent::MasterUp,
+                dispatcher.now(),
+                Some(group),
+                sentence.clone(),
+            );
             let call = HookCall { addr: Some(addr.clone()), epoch: Some(entry.epoch), ..call };
-            desk.seen(call, leads);
+            dispatcher.seen(call, leads);
         }
     }
 
     fn tell_down(
         &mut self,
-        desk: &Desk,
+        dispatcher: &Dispatcher,
         fleet: &Fleet,
         (group, master): (&GroupName, &Addr),
         reason: &str,
@@ -89,13 +93,13 @@ impl Sights {
         }
         let epoch = fleet.record().entry(group).map(|entry| entry.epoch);
         let call =
-            HookCall::seen(HookEvent::MasterDown, desk.now(), Some(group), reason.to_owned());
+            HookCall::seen(HookEvent::MasterDown, dispatcher.now(), Some(group), reason.to_owned());
         let call = HookCall { addr: Some(master.clone()), epoch, ..call };
-        desk.seen(call, fleet.leadership().token());
+        dispatcher.seen(call, fleet.leadership().token());
     }
 
     /// Reports that there is no leader any more, or that there is one again.
-    pub(crate) fn tell_quorum(&mut self, desk: &Desk, fleet: &Fleet) {
+    pub(crate) fn tell_quorum(&mut self, dispatcher: &Dispatcher, fleet: &Fleet) {
         let led = fleet.led() && !fleet.lacks_voters();
         let known = *fleet.leadership() != Leadership::None;
         let (event, reason) = match (&self.standing, led) {
@@ -122,6 +126,6 @@ impl Sights {
             }
             (LeaderContact::NeverLed | LeaderContact::Led | LeaderContact::Lost, _) => return,
         };
-        desk.seen(HookCall::seen(event, desk.now(), None, reason), None);
+        dispatcher.seen(HookCall::seen(event, dispatcher.now(), None, reason), None);
     }
 }

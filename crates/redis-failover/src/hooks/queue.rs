@@ -44,7 +44,7 @@ pub(super) struct Delivery {
 
 /// The result of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Ran {
+pub(super) enum AttemptResult {
     /// The hook has received the event.
     Done,
     /// The attempt failed.
@@ -156,18 +156,18 @@ impl HookQueue {
     }
 
     /// Handles the result of an attempt.
-    pub(super) fn ended(&mut self, job: &Delivery, ran: Ran, now: Time) -> FollowUp {
+    pub(super) fn ended(&mut self, job: &Delivery, ran: AttemptResult, now: Time) -> FollowUp {
         self.running -= 1;
         self.busy.remove(&job.call.group);
         self.changed = true;
         match ran {
-            Ran::NotNow => FollowUp::Again(RETRY_FIRST / 10),
-            Ran::Done => {
+            AttemptResult::NotNow => FollowUp::Again(RETRY_FIRST / 10),
+            AttemptResult::Done => {
                 self.delivered += 1;
                 self.last_at = Some(now);
                 FollowUp::Told
             }
-            Ran::Failed { why, again } => {
+            AttemptResult::Failed { why, again } => {
                 self.last_error = Some(why.clone());
                 self.last_at = Some(now);
                 let again = if again { self.again(job, now) } else { None };

@@ -17,9 +17,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::ask::{self, Asked};
+use super::ask::{self, AskResult};
 use super::context::HookContext;
-use super::line::{Delivery, FollowUp, HookQueue, Ran};
+use super::queue::{AttemptResult, Delivery, FollowUp, HookQueue};
 use super::views::HookViews;
 use super::{FailoverPlan, Hook, HookCall, Hooks, tell};
 use crate::clock::Clock;
@@ -38,51 +38,54 @@ const PARTLY_TOLD_AFTER: Duration = Duration::from_secs(1);
 
 /// The sending end of the task.
 #[derive(Clone)]
-pub(crate) struct Desk {
+pub(crate) struct Dispatcher {
     hooks: Arc<Vec<Arc<Hook>>>,
-    messages: mpsc::Sender<DeskMessage>,
+    messages: mpsc::Sender<DispatcherMessage>,
     views: HookViews,
     node: NodeId,
     clock: Clock,
 }
 
-enum DeskMessage {
+enum DispatcherMessage {
     Leads(Option<Token>),
     Tell { group: GroupName, token: Token, occurrence: Box<Occurrence> },
     Seen { call: Box<HookCall>, token: Option<Token> },
     Observed(Box<HookCall>),
-    Asked(Asked),
+    Asked(AskResult),
     Finish(oneshot::Sender<()>),
 }
 
-impl Desk {
+impl Dispatcher {
     /// Creates the task. The caller has to spawn the returned future.
-    pub(crate) fn open(hooks: Hooks, around: HookContext) -> (Self, impl Future<Output = ()>) {
+    pub(crate) fn open(
+        hooks: Hooks,
+        hook_context: HookContext,
+    ) -> (Self, impl Future<Output = ()>) {
         let hooks: Vec<Arc<Hook>> = hooks.all.into_iter().map(Arc::new).collect();
-        let lines: Vec<HookQueue> =
+        let queues: Vec<HookQueue> =
             hooks.iter().map(|hook| HookQueue::new(Arc::clone(hook))).collect();
-        let views = HookViews::new(lines.iter().map(HookQueue::view));
+        let views = HookViews::new(queues.iter().map(HookQueue::view));
         let (messages, inbox) = mpsc::channel(MESSAGES_MAX);
-        let desk = Self {
+        let dispatcher = Self {
             hooks: Arc::new(hooks),
             messages,
             views: views.clone(),
-            node: around.node.clone(),
-            clock: around.clock,
+            node: hook_context.node.clone(),
+            clock: hook_context.clock,
         };
-        let work = DeskWork {
-            lines,
+        let work = DispatcherTask {
+            queues,
             views,
             leads: None,
             outstanding: BTreeMap::new(),
-            partly: BTreeMap::new(),
+            partly_delivered: BTreeMap::new(),
             running: JoinSet::new(),
-            ahead: JoinSet::new(),
-            look_ahead_at: None,
+            problem_searches: JoinSet::new(),
+            search_problems_at: None,
             finishing: None,
-            around,
+            hook_context,
         };
-        (desk, work.run(inbox))
+        (dispatcher, work.run(inbox))
     }
 
     /// The state of the hooks as it is shown.
@@ -97,25 +100,25 @@ impl Desk {
 
     /// Sets the token under which this node leads; `None` if it does not lead.
     pub(crate) fn leads(&self, token: Option<Token>) {
-        self.send(DeskMessage::Leads(token));
+        self.send(DispatcherMessage::Leads(token));
     }
 
     /// Sends an event from the record.
     pub(crate) fn tell(&self, group: GroupName, token: Token, occurrence: Box<Occurrence>) {
-        self.send(DeskMessage::Tell { group, token, occurrence });
+        self.send(DispatcherMessage::Tell { group, token, occurrence });
     }
 
     /// Sends an event that this node sees, as the leader with this token or for itself.
     pub(crate) fn seen(&self, call: HookCall, token: Option<Token>) {
         if self.hooks.iter().any(|hook| hook.wants(call.event, call.group.as_ref())) {
-            self.send(DeskMessage::Seen { call: Box::new(call), token });
+            self.send(DispatcherMessage::Seen { call: Box::new(call), token });
         }
     }
 
     /// Sends a change that another leader made, to those hooks that run on every node.
     pub(crate) fn observed(&self, call: HookCall) {
         if self.hooks.iter().any(|hook| hook.observes()) {
-            self.send(DeskMessage::Observed(Box::new(call)));
+            self.send(DispatcherMessage::Observed(Box::new(call)));
         }
     }
 
@@ -127,15 +130,15 @@ impl Desk {
 
     /// Asks the hooks before a failover. Returns the reason of a veto.
     pub(crate) async fn ask(&self, plan: &FailoverPlan, deadline: Instant) -> Option<String> {
-        let desk = self.clone();
-        let note = move |asked| desk.send(DeskMessage::Asked(asked));
+        let dispatcher = self.clone();
+        let note = move |asked| dispatcher.send(DispatcherMessage::Asked(asked));
         ask::ask(&self.hooks, plan, (self.now(), deadline), note).await
     }
 
     /// Waits until every event was sent once, for at most this time. The next leader repeats those that failed.
     pub(crate) async fn finish(&self, limit: Duration) {
         let (done, finished) = oneshot::channel();
-        self.send(DeskMessage::Finish(done));
+        self.send(DispatcherMessage::Finish(done));
         if timeout(limit, finished).await.is_err() {
             tracing::warn!(
                 "hooks are still running after {} s and are stopped: the next leader may run them again",
@@ -144,7 +147,7 @@ impl Desk {
         }
     }
 
-    fn send(&self, message: DeskMessage) {
+    fn send(&self, message: DispatcherMessage) {
         if let Err(TrySendError::Full(_)) = self.messages.try_send(message) {
             tracing::error!(
                 "an event was not sent to the hooks, because {MESSAGES_MAX} messages are waiting; the next leader sends the \
@@ -158,32 +161,32 @@ impl Desk {
 struct Outstanding {
     token: Token,
     /// Their positions.
-    lines: BTreeSet<usize>,
+    queues: BTreeSet<usize>,
 }
 
 type EventKey = (GroupName, u64);
 
-struct DeskWork {
-    lines: Vec<HookQueue>,
+struct DispatcherTask {
+    queues: Vec<HookQueue>,
     views: HookViews,
     leads: Option<Token>,
     outstanding: BTreeMap<EventKey, Outstanding>,
     /// Events that only some hooks have received: when to store that in the record, and the names of these hooks.
-    partly: BTreeMap<EventKey, (Instant, BTreeSet<String>)>,
-    running: JoinSet<(usize, Delivery, Ran)>,
+    partly_delivered: BTreeMap<EventKey, (Instant, BTreeSet<String>)>,
+    running: JoinSet<(usize, Delivery, AttemptResult)>,
     /// Running searches for problems, and the time of the next ones.
-    ahead: JoinSet<(usize, u64, Option<Vec<String>>)>,
-    look_ahead_at: Option<Instant>,
+    problem_searches: JoinSet<(usize, u64, Option<Vec<String>>)>,
+    search_problems_at: Option<Instant>,
     finishing: Option<oneshot::Sender<()>>,
-    around: HookContext,
+    hook_context: HookContext,
 }
 
-impl DeskWork {
-    async fn run(mut self, mut inbox: mpsc::Receiver<DeskMessage>) {
-        let mut stop = self.around.stop.clone();
+impl DispatcherTask {
+    async fn run(mut self, mut inbox: mpsc::Receiver<DispatcherMessage>) {
+        let mut stop = self.hook_context.stop.clone();
         loop {
             self.begin();
-            self.look_ahead();
+            self.search_problems();
             self.note_partly().await;
             self.publish();
             let due = self.due();
@@ -195,9 +198,9 @@ impl DeskWork {
                         self.ended(index, job, ran).await;
                     }
                 }
-                Some(found) = self.ahead.join_next() => {
+                Some(found) = self.problem_searches.join_next() => {
                     if let Ok((index, since, Some(objections))) = found {
-                        self.lines[index].foreseen(since, &objections);
+                        self.queues[index].foreseen(since, &objections);
                     }
                 }
                 message = inbox.recv() => match message {
@@ -212,35 +215,35 @@ impl DeskWork {
     /// Stops running hooks, and lets them release what they hold.
     async fn close(&mut self) {
         self.running.shutdown().await;
-        for line in &self.lines {
-            line.hook.close(CLOSE_LIMIT).await;
+        for queue in &self.queues {
+            queue.hook.close(CLOSE_LIMIT).await;
         }
     }
 
-    async fn take(&mut self, message: DeskMessage) {
+    async fn take(&mut self, message: DispatcherMessage) {
         match message {
-            DeskMessage::Leads(token) if token == self.leads => {}
-            DeskMessage::Leads(token) => {
+            DispatcherMessage::Leads(token) if token == self.leads => {}
+            DispatcherMessage::Leads(token) => {
                 self.leads = token;
-                self.look_ahead_at = token.map(|_| Instant::now() + LOOK_AHEAD_FIRST);
+                self.search_problems_at = token.map(|_| Instant::now() + LOOK_AHEAD_FIRST);
                 self.outstanding.clear();
-                self.partly.clear();
-                for line in &mut self.lines {
-                    line.keep(token);
+                self.partly_delivered.clear();
+                for queue in &mut self.queues {
+                    queue.keep(token);
                 }
             }
-            DeskMessage::Tell { group, token, occurrence } => {
+            DispatcherMessage::Tell { group, token, occurrence } => {
                 self.tell(group, token, &occurrence).await;
             }
-            DeskMessage::Seen { call, token } => self.add_seen(*call, token, false),
-            DeskMessage::Observed(call) => self.add_seen(*call, None, true),
-            DeskMessage::Asked(Asked { index, error }) => {
-                let now = self.around.clock.now();
-                if let Some(line) = self.lines.get_mut(index) {
-                    line.asked(error, now);
+            DispatcherMessage::Seen { call, token } => self.add_seen(*call, token, false),
+            DispatcherMessage::Observed(call) => self.add_seen(*call, None, true),
+            DispatcherMessage::Asked(AskResult { index, error }) => {
+                let now = self.hook_context.clock.now();
+                if let Some(queue) = self.queues.get_mut(index) {
+                    queue.asked(error, now);
                 }
             }
-            DeskMessage::Finish(done) => self.finishing = Some(done),
+            DispatcherMessage::Finish(done) => self.finishing = Some(done),
         }
     }
 
@@ -248,17 +251,17 @@ impl DeskWork {
     fn add_seen(&mut self, call: HookCall, token: Option<Token>, observer: bool) {
         let call = Arc::new(call);
         for index in self.wanting(&call) {
-            let line = &mut self.lines[index];
-            if !observer || line.hook.observes() {
+            let queue = &mut self.queues[index];
+            if !observer || queue.hook.observes() {
                 let call = Arc::clone(&call);
-                let _ = line.push(Delivery { call, token, number: None, observer, tries: 0 });
+                let _ = queue.push(Delivery { call, token, number: None, observer, tries: 0 });
             }
         }
     }
 
     fn wanting(&self, call: &HookCall) -> Vec<usize> {
-        let wants = |line: &HookQueue| line.hook.wants(call.event, call.group.as_ref());
-        (0..self.lines.len()).filter(|index| wants(&self.lines[*index])).collect()
+        let wants = |queue: &HookQueue| queue.hook.wants(call.event, call.group.as_ref());
+        (0..self.queues.len()).filter(|index| wants(&self.queues[*index])).collect()
     }
 
     async fn tell(&mut self, group: GroupName, token: Token, occurrence: &Occurrence) {
@@ -268,14 +271,14 @@ impl DeskWork {
         }
         let call = Arc::new(HookCall::of_record(&key.0, occurrence));
         let mut wanting = self.wanting(&call);
-        wanting.retain(|index| !occurrence.told.contains(&self.lines[*index].hook.name));
-        let lines = wanting.iter().copied().collect();
-        self.outstanding.insert(key.clone(), Outstanding { token, lines });
+        wanting.retain(|index| !occurrence.told.contains(&self.queues[*index].hook.name));
+        let queues = wanting.iter().copied().collect();
+        self.outstanding.insert(key.clone(), Outstanding { token, queues });
         for index in &wanting {
             let number = Some(occurrence.number);
             let call = Arc::clone(&call);
             let job = Delivery { call, token: Some(token), number, observer: false, tries: 0 };
-            if let Some(gone) = self.lines[*index].push(job) {
+            if let Some(gone) = self.queues[*index].push(job) {
                 self.knows(*index, &gone).await;
             }
         }
@@ -289,43 +292,47 @@ impl DeskWork {
         let Some((group, number)) = job.call.group.clone().zip(job.number) else { return };
         let key = (group, number);
         let Some(of) = self.outstanding.get_mut(&key) else { return };
-        if Some(of.token) != job.token || !of.lines.remove(&index) {
+        if Some(of.token) != job.token || !of.queues.remove(&index) {
             return;
         }
-        if of.lines.is_empty() {
+        if of.queues.is_empty() {
             self.all_know(key).await;
             return;
         }
         let at = Instant::now() + PARTLY_TOLD_AFTER;
-        let partly = self.partly.entry(key).or_insert_with(|| (at, BTreeSet::new()));
-        partly.1.insert(self.lines[index].hook.name.clone());
+        let partly_delivered =
+            self.partly_delivered.entry(key).or_insert_with(|| (at, BTreeSet::new()));
+        partly_delivered.1.insert(self.queues[index].hook.name.clone());
     }
 
     async fn all_know(&mut self, key: EventKey) {
         self.outstanding.remove(&key);
-        self.partly.remove(&key);
+        self.partly_delivered.remove(&key);
         let (group, number) = key;
-        self.around.events.send(Event::Told { group, number, hook: None }).await;
+        self.hook_context.events.send(Event::Told { group, number, hook: None }).await;
     }
 
     /// Stores in the record which hooks have received an event, while others still wait for another attempt.
     async fn note_partly(&mut self) {
         let now = Instant::now();
         let due: Vec<EventKey> = self
-            .partly
+            .partly_delivered
             .iter()
             .filter(|(_, (at, _))| *at <= now || self.finishing.is_some())
             .map(|(key, _)| key.clone())
             .collect();
         for key in due {
-            let Some((_, hooks)) = self.partly.remove(&key) else { continue };
+            let Some((_, hooks)) = self.partly_delivered.remove(&key) else { continue };
             for hook in hooks {
                 let (group, number) = key.clone();
-                self.around.events.send(Event::Told { group, number, hook: Some(hook) }).await;
+                self.hook_context
+                    .events
+                    .send(Event::Told { group, number, hook: Some(hook) })
+                    .await;
             }
         }
         if self.finishing.is_some()
-            && self.lines.iter().all(HookQueue::at_rest)
+            && self.queues.iter().all(HookQueue::at_rest)
             && let Some(done) = self.finishing.take()
         {
             let _ = done.send(());
@@ -334,16 +341,19 @@ impl DeskWork {
 
     fn begin(&mut self) {
         let now = Instant::now();
-        let is_script = |line: &&HookQueue| line.hook.is_script();
-        let mut scripts: usize = self.lines.iter().filter(is_script).map(HookQueue::running).sum();
-        for (index, line) in self.lines.iter_mut().enumerate() {
-            while let Some(job) = line.begin(now, scripts < SCRIPTS_RUNNING_MAX) {
-                scripts += usize::from(line.hook.is_script());
-                let (hook, around) = (Arc::clone(&line.hook), self.around.clone());
+        let is_script = |queue: &&HookQueue| queue.hook.is_script();
+        let mut scripts: usize = self.queues.iter().filter(is_script).map(HookQueue::running).sum();
+        for (index, queue) in self.queues.iter_mut().enumerate() {
+            while let Some(job) = queue.begin(now, scripts < SCRIPTS_RUNNING_MAX) {
+                scripts += usize::from(queue.hook.is_script());
+                let (hook, hook_context) = (Arc::clone(&queue.hook), self.hook_context.clone());
                 self.running.spawn(async move {
-                    let allowed = job.token.is_none_or(|token| around.broker.allows(token));
-                    let ran =
-                        if allowed { tell::run(&hook, &job, &around).await } else { Ran::NotNow };
+                    let allowed = job.token.is_none_or(|token| hook_context.broker.allows(token));
+                    let ran = if allowed {
+                        tell::run(&hook, &job, &hook_context).await
+                    } else {
+                        AttemptResult::NotNow
+                    };
                     (index, job, ran)
                 });
             }
@@ -351,29 +361,30 @@ impl DeskWork {
     }
 
     /// Starts to look for problems of the next failover, if this node leads.
-    fn look_ahead(&mut self) {
+    fn search_problems(&mut self) {
         let now = Instant::now();
-        if self.look_ahead_at.is_none_or(|at| now < at) || !self.ahead.is_empty() {
+        if self.search_problems_at.is_none_or(|at| now < at) || !self.problem_searches.is_empty() {
             return;
         }
-        self.look_ahead_at = Some(now + LOOK_AHEAD_INTERVAL);
-        for (index, line) in self.lines.iter().enumerate() {
-            let Some(since) = line.quiet().filter(|_| line.hook.proxy().is_some()) else {
+        self.search_problems_at = Some(now + LOOK_AHEAD_INTERVAL);
+        for (index, queue) in self.queues.iter().enumerate() {
+            let Some(since) = queue.quiet().filter(|_| queue.hook.proxy().is_some()) else {
                 continue;
             };
-            let (hook, groups) = (Arc::clone(&line.hook), Arc::clone(&self.around.groups));
-            self.ahead.spawn(async move { (index, since, hook.objections(&groups).await) });
+            let (hook, groups) = (Arc::clone(&queue.hook), Arc::clone(&self.hook_context.groups));
+            self.problem_searches
+                .spawn(async move { (index, since, hook.objections(&groups).await) });
         }
     }
 
-    async fn ended(&mut self, index: usize, mut job: Delivery, ran: Ran) {
-        let (now, tried) = (self.around.clock.now(), ran != Ran::NotNow);
-        let hook = Arc::clone(&self.lines[index].hook);
+    async fn ended(&mut self, index: usize, mut job: Delivery, ran: AttemptResult) {
+        let (now, tried) = (self.hook_context.clock.now(), ran != AttemptResult::NotNow);
+        let hook = Arc::clone(&self.queues[index].hook);
         let why = match &ran {
-            Ran::Failed { why, .. } => why.clone(),
-            Ran::Done | Ran::NotNow => String::new(),
+            AttemptResult::Failed { why, .. } => why.clone(),
+            AttemptResult::Done | AttemptResult::NotNow => String::new(),
         };
-        match self.lines[index].ended(&job, ran, now) {
+        match self.queues[index].ended(&job, ran, now) {
             FollowUp::Told => self.knows(index, &job).await,
             FollowUp::GivenUp(why) => {
                 log_failure(&hook, &job, &format!("{why}; there is no other attempt"));
@@ -386,21 +397,21 @@ impl DeskWork {
                     log_failure(&hook, &job, &again);
                     job.tries += 1;
                 }
-                self.lines[index].put_off(job, Instant::now() + pause);
+                self.queues[index].put_off(job, Instant::now() + pause);
             }
         }
     }
 
     fn due(&self) -> Option<Instant> {
-        let later = self.lines.iter().filter_map(HookQueue::due);
-        let ahead = self.look_ahead_at.filter(|_| self.ahead.is_empty());
-        later.chain(self.partly.values().map(|(at, _)| *at)).chain(ahead).min()
+        let later = self.queues.iter().filter_map(HookQueue::due);
+        let problem_searches = self.search_problems_at.filter(|_| self.problem_searches.is_empty());
+        later.chain(self.partly_delivered.values().map(|(at, _)| *at)).chain(problem_searches).min()
     }
 
     fn publish(&mut self) {
-        for (index, line) in self.lines.iter_mut().enumerate() {
-            if std::mem::take(&mut line.changed) {
-                self.views.publish(index, line.view());
+        for (index, queue) in self.queues.iter_mut().enumerate() {
+            if std::mem::take(&mut queue.changed) {
+                self.views.publish(index, queue.view());
             }
         }
     }
@@ -418,7 +429,7 @@ async fn stopped(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-impl std::fmt::Debug for Desk {
+impl std::fmt::Debug for Dispatcher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.hooks.iter().map(|hook| &hook.name)).finish()
     }
