@@ -374,7 +374,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         SHARED.with_borrow_mut(|shared| {
             let before = self.received.len();
             if before >= REPLIES_BYTES / 2 {
-                // No line, and no message about a subscription, is so long.
+                // This is longer than any line or subscription message.
                 return Err(RelayEvent::Over);
             }
             let Some(server) = &mut self.server else { return Ok(false) };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-/// Which servers a front leads to.
+/// The servers that a front routes to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
     /// The master.

@@ -107,7 +107,7 @@ impl Access {
         }
     }
 
-    /// Whether the client was asked for a certificate, and showed none. Only a token makes up for that.
+    /// Whether the client was asked for a certificate, and showed none. Only a token can replace it.
     pub(crate) fn misses_certificate(&self, peer: Peer) -> bool {
         self.wants_certificates && peer.is_encrypted && !peer.has_certificate
     }
@@ -145,13 +145,13 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
     let open: Vec<String> = open.collect();
     if open.is_empty() {
         return (is_read_only || wants_certificates).then(|| {
-            "clients with a token of read_tokens_file or with a certificate can only read: nobody can change anything \
-             with them until operate_tokens_file is set"
+            "clients with a token of read_tokens_file or with a certificate can only read: they cannot change \
+             anything until operate_tokens_file is set"
                 .to_owned()
         });
     }
     Some(format!(
-        "everybody who reaches {} can replace masters: set operate_tokens_file, or listen on an address that only \
+        "anyone who can reach {} can replace masters: set operate_tokens_file, or listen on an address that only \
          operators and your programs reach",
         open.join(" or ")
     ))
@@ -224,7 +224,7 @@ mod tests {
     fn whoever_leaves_the_door_open_is_told() {
         let file = PathBuf::from("tokens");
         let said = |config: Config| warning(&config).unwrap_or_default();
-        assert!(said(config(None, None, false)).contains("everybody who reaches :11000 (addr)"));
+        assert!(said(config(None, None, false)).contains("anyone who can reach :11000 (addr)"));
         assert!(said(config(None, Some(&file), false)).contains("can only read"));
         assert_eq!(said(config(Some(&file), None, false)), "");
         let here = Config { addr: "127.0.0.1:1".parse().ok(), ..Config::default() };

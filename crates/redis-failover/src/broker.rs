@@ -1,6 +1,6 @@
 //! How nodes agree: one contract for all brokers.
 //!
-//! A broker says who leads and who votes, has proposals agreed under a fencing token, and checks that token right
+//! A broker says who leads and who votes, commits proposals under a fencing token, and checks that token right
 //! before a server is changed. It stores the record of the core and decides nothing about it.
 
 pub(crate) mod external;
@@ -79,7 +79,7 @@ impl Broker {
             }
             Self::Solo { .. } => Some(Event::NotCommitted {
                 id,
-                why: "it was decided under a term that is over".to_owned(),
+                why: "it was decided in a term that has ended".to_owned(),
             }),
             Self::Raft(raft) => raft.propose(id, token, changes),
             Self::External(external) => external.propose(id, token, changes),

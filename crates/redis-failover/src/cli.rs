@@ -90,7 +90,7 @@ const SENTINEL_ENVIRONMENT: &str = "REDIS_FAILOVER_SENTINEL";
 const AFTER_HELP: &str = "\
 A flag is written -flag=value, -flag value, --flag=value or --flag value.
 Every setting can also be in the config file or in the environment as REDIS_FAILOVER_<FLAG>.
-Flags win over the environment, the environment over the file, the file over the defaults.
+Flags override the environment, which overrides the file, which overrides the defaults.
 A password or secret is never a flag: use redis_password_file and cluster_secret_file, or redis_password
 and cluster_secret in the file or environment.";
 
@@ -99,7 +99,7 @@ and cluster_secret in the file or environment.";
 pub enum Parsed {
     /// Start the daemon with these valid settings.
     Run(Box<Config>),
-    /// Have a running node examine groups.
+    /// Ask a running node to examine groups.
     Doctor(Doctor),
     /// Copy the record from one broker to another.
     Migrate(Box<Migrate>),
@@ -146,7 +146,7 @@ pub fn load<A: Into<OsString>>(
             .expect("the parser knows no others");
         if matches.args_present() {
             return Err(ConfigError::Usage(format!(
-                "a setting before the command {name} would not act: the command takes {}, behind it",
+                "a setting before the command {name} has no effect: the command takes {}, written after its name",
                 mistake::takes(&command)
             )));
         }
@@ -191,7 +191,7 @@ fn program() -> Command {
                 .long(SENTINEL)
                 .value_name("FILE")
                 .value_parser(value_parser!(OsString))
-                .help("sentinel.conf of the Redis Sentinel whose place this node takes"),
+                .help("sentinel.conf of the Redis Sentinel that this node replaces"),
         );
     for (heading, settings) in SECTIONS {
         for setting in settings.iter().filter(|setting| setting.is_flag) {

@@ -51,8 +51,8 @@ impl Clock {
             let early = self.now().since(wall());
             if early >= SET_MIN && !is_said {
                 tracing::warn!(
-                    "the clock of this system was set back by {} s since this node started; pauses and rules end that much \
-                     too early until you restart the node",
+                    "the clock of this system was set back by {} s since this node started; pauses and rules will end that \
+                     much too early until you restart the node",
                     early.as_secs()
                 );
             }

@@ -241,7 +241,7 @@ pub enum LogFormat {
     /// A line for people.
     #[default]
     Text,
-    /// A JSON object a line, for programs.
+    /// One JSON object per line, for programs.
     Json,
 }
 
@@ -327,7 +327,7 @@ impl Config {
         self.group(group).and_then(|group| group.policy.as_ref()).unwrap_or(&self.policy)
     }
 
-    /// How the instances of the group of that name are logged in to.
+    /// The login for the instances of the group with this name.
     pub fn credentials_of(&self, group: &str) -> &Credentials {
         self.group(group).and_then(|group| group.credentials.as_ref()).unwrap_or(&self.credentials)
     }
@@ -342,7 +342,7 @@ impl Config {
         self.groups.iter().find(|group| group.name == name)
     }
 
-    /// What [`Config::validate`] checks, with what is needed to find where it was written.
+    /// Like [`Config::validate`], but the error names the settings, so that their position can be found.
     pub(crate) fn check(&self) -> Result<(), InvalidSetting> {
         if self.addr.is_some() && !cfg!(feature = "http") {
             return Err(InvalidSetting {
@@ -359,7 +359,7 @@ impl Config {
                 group: None,
                 keys: vec!["sentinel_addr", "addr"],
                 message: format!(
-                    "addr is {addr} and sentinel_addr is {sentinel}, but HTTP and Sentinel clients need a port each"
+                    "addr is {addr} and sentinel_addr is {sentinel}, but HTTP and Sentinel clients need different ports"
                 ),
             });
         }
@@ -475,7 +475,7 @@ pub fn check_group_name(name: &str) -> Result<(), String> {
         return Err("the name has a comma, a slash, a space or a control character".to_owned());
     }
     if matches!(name, "." | "..") {
-        return Err("the name means a directory in a path".to_owned());
+        return Err("the name has a special meaning in a URL path".to_owned());
     }
     Ok(())
 }

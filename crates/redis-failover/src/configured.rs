@@ -37,7 +37,7 @@ pub(crate) fn wanted(config: &Config) -> Result<Option<Request>, StartError> {
 }
 
 /// Warns of each `[[group]]` whose servers are registered under another name, because its settings then apply to nothing.
-/// Returns when all groups were found, which in a cluster takes a leader, or after an hour.
+/// Returns when all groups were found, which needs a leader in a cluster, or after an hour.
 pub(crate) async fn warn_of_other_names(mut groups: Vec<GroupConfig>, published: Arc<Published>) {
     for doublings in 0..12 {
         if groups.is_empty() {

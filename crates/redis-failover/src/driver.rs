@@ -164,7 +164,7 @@ impl Driver {
             while let Some(event) = round.at_once.pop_front() {
                 self.handle(round, event).await;
             }
-            // The space of the handled events is used again.
+            // Reuse the memory of the handled events.
             round.at_once.clear();
             // More probes would only wait, and that time would count as silence of the servers.
             if !self.instances.is_behind() {

@@ -58,9 +58,8 @@ pub fn arm() -> Result<Option<String>, String> {
     if faults.is_empty() {
         return Ok(None);
     }
-    let warning = format!(
-        "{VARIABLE}={text}: this process is going to break on purpose; it is for tests only"
-    );
+    let warning =
+        format!("{VARIABLE}={text}: this process will fail on purpose; it is for tests only");
     let _ = FAULTS.set(faults);
     Ok(Some(warning))
 }

@@ -221,7 +221,7 @@ async fn accept(
     });
     let listener = listener.await;
     if let Ok(addr) = listener.local_addr() {
-        tracing::info!("clients of the group {group} are carried at {addr}");
+        tracing::info!("clients of the group {group} are served at {addr}");
     }
     let what = format!("the front of the group {group}");
     let (places, mut failures) = (Arc::new(()), 0);

@@ -132,10 +132,10 @@ async fn tell(group: &GroupView, login: Login) {
             tracing::info!(group = %name, "{} running Sentinels were told about the new master {master}", told.len());
         }
         Ok(Err(why)) => {
-            tracing::warn!(group = %name, "{} running Sentinels name another master than {master}, and could not be told: {why}", stale.len());
+            tracing::warn!(group = %name, "{} running Sentinels report a master other than {master}, and could not be updated: {why}", stale.len());
         }
         Ok(Ok(())) | Err(_) => {
-            tracing::warn!(group = %name, "{} running Sentinels name another master than {master}: stop them", stale.len());
+            tracing::warn!(group = %name, "{} running Sentinels report a master other than {master}: stop them", stale.len());
         }
     }
 }

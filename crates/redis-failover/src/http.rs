@@ -309,6 +309,6 @@ async fn wrong_method(request: Request) -> Problem {
     let (method, path) = (request.method(), request.uri().path());
     Problem::new(
         ErrorCode::MethodNotAllowed,
-        format!("{method} is not possible at {path}; the header Allow says what is"),
+        format!("{method} is not allowed at {path}; the Allow header lists the allowed methods"),
     )
 }

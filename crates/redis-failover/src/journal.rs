@@ -79,7 +79,7 @@ impl Scribe for Journal {
         };
         self.lines = None;
         tracing::warn!(
-            "the journal {} ends here, because {why}: it can be replayed up to here. To begin another one, move it away and \
+            "the journal {} ends here, because {why}: it can be replayed up to here. To start a new journal, move it away and \
              restart the node",
             self.path.display()
         );

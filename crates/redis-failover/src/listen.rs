@@ -34,7 +34,7 @@ const HANDSHAKE_BYTE: u8 = 0x16;
 const UNREAD_BYTES_MAX: usize = 16 * 1024;
 
 /// The refusal for clients of the Redis protocol that do not use TLS.
-pub(crate) const WITHOUT_TLS: &str = "-ERR this port speaks TLS: connect with TLS\r\n";
+pub(crate) const WITHOUT_TLS: &str = "-ERR this port requires TLS: connect with TLS\r\n";
 /// Maximum time for sending such a refusal.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(100);
 

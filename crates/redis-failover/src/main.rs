@@ -81,7 +81,7 @@ async fn run(config: Config, level: log::Level) -> Result<ExitCode, StartError> 
     let others = config.raft.cluster.iter().any(|addr| Some(addr) != config.raft.addr.as_ref());
     let single = config.broker == BrokerKind::Raft && !others;
     let speaks_tls = config.addr.as_ref().is_some_and(ListenAddr::is_tls);
-    // Before the program reports that it runs: a signal may follow at once.
+    // Do this before the program reports that it runs, because a signal may follow at once.
     let mut hangups = config.reload_on_hup.then(|| signal(SignalKind::hangup()).ok()).flatten();
     let mut signals = signals(hangups.is_none());
     let taken = move |config: &Config| level.set(config.log.level);

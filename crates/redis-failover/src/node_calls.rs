@@ -218,7 +218,7 @@ impl NodeCalls {
         }
     }
 
-    /// Has another node send a command to a server. The result comes as an event.
+    /// Asks another node to send a command to a server. The result comes as an event.
     pub(crate) fn command(
         &self,
         via: NodeId,
@@ -243,7 +243,7 @@ impl NodeCalls {
                 }
                 Ok(Reply::Commanded(result)) => result,
                 Ok(Reply::Refused(why)) | Err(CallError::NotSent(why)) => {
-                    CommandResult::NotSent(format!("{via} was to send the command: {why}"))
+                    CommandResult::NotSent(format!("{via} was asked to send the command: {why}"))
                 }
                 Ok(
                     Reply::Sights(_)
@@ -253,7 +253,7 @@ impl NodeCalls {
                     | Reply::Changed(_),
                 ) => CommandResult::Unknown(format!("{via} sent an unexpected answer")),
                 Err(CallError::Unknown(why)) => {
-                    CommandResult::Unknown(format!("{via} was to send the command: {why}"))
+                    CommandResult::Unknown(format!("{via} was asked to send the command: {why}"))
                 }
             };
             this.events.send(Event::Commanded { group, id, result }).await;
@@ -316,7 +316,7 @@ impl NodeCalls {
         limit: Duration,
     ) -> Result<Reply, CallError> {
         let addr = self.broker.address_of(node).ok_or_else(|| {
-            CallError::NotSent(format!("the node {node} is not there: its address is not known"))
+            CallError::NotSent(format!("the address of the node {node} is not known"))
         })?;
         let body = serde_json::to_vec(ask)
             .map_err(|error| CallError::NotSent(format!("it cannot be written: {error}")))?;

@@ -7,7 +7,7 @@ use rustix::process::{Resource, getrlimit};
 
 /// Minimum number of descriptors for everything else: HTTP clients, other nodes, the store, files.
 const KEPT_DESCRIPTORS_MIN: u64 = 64;
-/// In addition one in this number of all, because an instance in doubt needs a second connection.
+/// One in this many descriptors is also reserved, because an instance in doubt needs a second connection.
 const KEPT_DESCRIPTORS_SHARE: u64 = 16;
 
 /// What fits below the present limit of open files. Fronts get half of it, if there are any; `None` if there is no

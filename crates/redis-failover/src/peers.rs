@@ -82,10 +82,10 @@ pub(crate) enum Lane {
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
-    /// The other node surely did not get it: it may be sent again, also elsewhere.
+    /// The other node certainly did not receive it: it may be sent again, also elsewhere.
     #[error("{0}")]
     NotSent(String),
-    /// The other node may have got it, or may still get it.
+    /// The other node may have received it, or may still receive it.
     #[error("{0}")]
     Unknown(String),
 }
@@ -146,7 +146,7 @@ impl Peers {
         };
         // If the link set the flag first, it writes the call. Otherwise the call is never written.
         if taken.swap(true, Ordering::AcqRel) {
-            Err(CallError::Unknown(format!("the node {to} may have got it, but {why}")))
+            Err(CallError::Unknown(format!("the node {to} may have received it, but {why}")))
         } else {
             Err(CallError::NotSent(format!("the node {to} was not reached: {why}")))
         }
@@ -175,7 +175,7 @@ impl Peers {
                 Ok(()) => return Ok(()),
                 Err(mpsc::error::TrySendError::Full(_)) => {
                     return Err(CallError::NotSent(format!(
-                        "the node {to} was not sent this: {CALLS_WAITING_MAX} calls wait for it"
+                        "nothing was sent to the node {to}: {CALLS_WAITING_MAX} calls are already waiting"
                     )));
                 }
                 Err(mpsc::error::TrySendError::Closed(call)) => call,

@@ -47,7 +47,7 @@ impl fmt::Debug for ReloadCallbacks {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Reloaded {
-    /// Groups that are registered since.
+    /// The groups that the reload registered.
     pub added: Vec<GroupName>,
     /// Settings that differ from those in force and are read only at the start. They stay as they are.
     pub needs_restart: Vec<String>,
@@ -130,7 +130,7 @@ impl Reloader {
                     tracing::info!("{said}");
                 } else {
                     let names = needs_restart.join(", ");
-                    tracing::warn!("{said}; these are as before until the next start: {names}");
+                    tracing::warn!("{said}; these changes need a restart: {names}");
                 }
             }
             Err(error) => {

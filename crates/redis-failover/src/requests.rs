@@ -116,7 +116,7 @@ impl Requests {
 
 fn stopping() -> Answer {
     Answer::unknown(
-        "the program is stopping; whether it was done is to be seen in the groups and the history"
+        "the program is stopping; check the groups and the history to see whether it was done"
             .to_owned(),
     )
 }

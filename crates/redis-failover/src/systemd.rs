@@ -45,7 +45,7 @@ impl Systemd {
             .name("systemd".to_owned())
             .spawn(move || NotifySocket { is_failing: false }.follow(&published, &changes));
         if let Err(error) = &started {
-            tracing::error!("systemd is not told that the program runs: {error}");
+            tracing::error!("cannot notify systemd that the program is running: {error}");
         }
         Self { thread: started.is_ok().then_some(sender) }
     }
@@ -107,7 +107,7 @@ impl NotifySocket {
     fn tell(&mut self, states: &[NotifyState<'_>]) {
         let result = sd_notify::notify(states);
         if let (Err(error), false) = (&result, self.is_failing) {
-            tracing::warn!("systemd cannot be told how the program is: {error}; trying again");
+            tracing::warn!("cannot send the status to systemd: {error}; trying again");
         }
         self.is_failing = result.is_err();
     }

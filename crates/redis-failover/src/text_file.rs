@@ -71,7 +71,7 @@ pub(crate) fn mistaken(line: &str) -> Option<(usize, String)> {
         }
         let (is, instead) = match letter {
             '\u{A0}' | '\u{2000}'..='\u{200A}' | '\u{202F}' | '\u{205F}' | '\u{3000}' => {
-                ("a space of another kind, as web pages have it", "an ordinary space")
+                ("a special space character from a web page", "an ordinary space")
             }
             '\u{200B}'..='\u{200F}' | '\u{2060}' | '\u{FEFF}' => {
                 ("an invisible character", "nothing")

@@ -109,7 +109,7 @@ impl<S: Source> WatchedFiles<S> {
             Ok((made, digest)) => Self::with(source, made, digest, None),
             Err(FileFault { key, message }) => {
                 tracing::error!(
-                    "{key}: {message}; until that is repaired there are no {}",
+                    "{key}: {message}; until that is fixed there are no {}",
                     source.name()
                 );
                 Self::with(source, S::Made::default(), [0; 32], Some(message))

@@ -48,7 +48,7 @@ impl NotChanged {
         Self {
             code: RefusalCode::Refused,
             message: "this node is alone (broker none) and has no members to change; start it with raft_addr and \
-                      raft_data_dir, or with zk_addr or etcd_addr, to make it one of several"
+                      raft_data_dir, or with zk_addr or etcd_addr, to make it part of a cluster"
                 .to_owned(),
         }
     }

@@ -143,7 +143,7 @@ impl RaftBroker {
     /// and without a time limit. The first event is the record.
     ///
     /// # Errors
-    /// A sentence, when the store cannot be opened or Raft not be started.
+    /// A sentence, if the store cannot be opened or Raft cannot be started.
     pub(crate) async fn start(
         settings: RaftSettings,
         peers: Peers,
@@ -422,7 +422,7 @@ fn config(settings: &RaftSettings) -> Result<Config, String> {
     };
     config.validate().map_err(|error| {
         format!(
-            "raft_heartbeat_ms, raft_election_min_ms and raft_election_max_ms do not fit: {error}"
+            "raft_heartbeat_ms, raft_election_min_ms and raft_election_max_ms are inconsistent: {error}"
         )
     })
 }

@@ -1,4 +1,4 @@
-//! `redis-failover check`: whether the settings are right, without starting anything.
+//! `redis-failover check`: checks the settings without starting anything.
 
 use std::ffi::{OsStr, OsString};
 
@@ -12,7 +12,7 @@ const TO_MONITOR: &str = "to-monitor";
 
 pub(super) fn command() -> Command {
     Command::new("check")
-        .about("Says whether the settings are right, and starts nothing")
+        .about("Checks the settings without starting anything")
         .arg(
             Arg::new(FILE)
                 .value_name("FILE")

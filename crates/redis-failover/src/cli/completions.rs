@@ -37,7 +37,7 @@ complete -F _redis_failover_any_dashes -o bashdefault -o default redis-failover
 
 pub(super) fn command() -> Command {
     Command::new("completions")
-        .about("Prints what a shell needs to complete commands and flags")
+        .about("Prints a shell completion script")
         .after_help(
             "bash: redis-failover completions bash > /etc/bash_completion.d/redis-failover\n\
              zsh:  redis-failover completions zsh > \"${fpath[1]}/_redis-failover\"\n\
@@ -48,7 +48,7 @@ pub(super) fn command() -> Command {
                 .value_name("SHELL")
                 .required(true)
                 .value_parser(PossibleValuesParser::new(["bash", "zsh", "fish"]))
-                .help("for which shell"),
+                .help("the shell"),
         )
 }
 

@@ -74,7 +74,7 @@ fn confirm(plan: &str, question: &str) -> Result<(), Failure> {
     if !std::io::stdin().is_terminal() || !shown.is_terminal() {
         return Err(Failure::new(
             Exit::Refused,
-            "nothing was changed: there is no terminal to ask at; add --yes to do it without asking",
+            "nothing was changed: there is no terminal to ask for confirmation; add --yes to do it without asking",
         ));
     }
     let _ = write!(shown, "{question} [y/N] ");

@@ -24,19 +24,19 @@ const GROUP: &str = "group";
 
 /// How long an answer may take; the node itself waits less for its turn and for its servers.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Groups that are asked about at the same time, as many as a node examines.
+/// Maximum number of concurrent requests. A node examines as many groups at once.
 const GROUPS_AT_ONCE_MAX: usize = 4;
 
 const AFTER_HELP: &str = "\
-Without GROUP, which is a name or the address of a master, all groups are examined. A node says what it
-sees itself: where nodes stand apart, ask each of them.
-Exit status: 0 nothing but notes (info) was found, 1 the node could not be asked, 2 bad flag, 3 something
+Without GROUP, which is a name or the address of a master, all groups are examined. A node reports what it
+sees itself: if the nodes are in different networks, ask each of them.
+Exit status: 0 only notes (info) were found, 1 the node could not be asked, 2 bad flag, 3 something
 was found.";
 
 pub(super) fn command() -> Command {
     Command::new("doctor")
         .about(
-            "Says what would make a failover fail, lose data or surprise, and what to do about it",
+            "Finds problems that would make a failover fail or lose data, and says how to fix them",
         )
         .after_help(AFTER_HELP)
         .args_override_self(true)
@@ -169,7 +169,11 @@ impl Doctor {
         match failed.as_slice() {
             [] => Ok(found),
             [why] => Err(why.clone()),
-            [why, ..] => Err(format!("{} of {} groups: {why}, for one", failed.len(), names.len())),
+            [why, ..] => Err(format!(
+                "{} of {} groups could not be examined; the first error: {why}",
+                failed.len(),
+                names.len()
+            )),
         }
     }
 

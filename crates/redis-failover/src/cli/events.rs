@@ -80,7 +80,7 @@ impl EventSource {
                 Ok(Some(Err(_)) | None) => return Err(format!("the connection to {node} ended")),
                 Err(_) => {
                     let seconds = SILENCE_MAX.as_secs();
-                    return Err(format!("{node} has said nothing for {seconds} s"));
+                    return Err(format!("{node} has sent nothing for {seconds} s"));
                 }
             }
         }

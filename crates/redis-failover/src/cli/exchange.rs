@@ -38,7 +38,7 @@ pub(super) async fn uninterrupted<T>(
     tokio::select! {
         answer = answer => answer,
         _ = tokio::signal::ctrl_c() => {
-            Err(NoAnswer::Unknown("it was not waited for any longer".to_owned()))
+            Err(NoAnswer::Unknown("the wait was interrupted".to_owned()))
         }
     }
 }
@@ -56,7 +56,7 @@ pub(super) async fn exchange(
     let rest = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
     match timeout(REST_TIMEOUT, rest).await {
         Ok(Ok(body)) => Ok((status, body.to_bytes())),
-        Ok(Err(error)) => Err(NoAnswer::Unknown(format!("its answer broke off ({error})"))),
+        Ok(Err(error)) => Err(NoAnswer::Unknown(format!("its answer was cut off ({error})"))),
         Err(_) => Err(NoAnswer::Unknown("its answer did not end".to_owned())),
     }
 }

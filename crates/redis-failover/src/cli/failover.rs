@@ -15,7 +15,7 @@ pub(super) fn command() -> Command {
         Arg::new(FORCE)
             .long(FORCE)
             .action(ArgAction::SetTrue)
-            .help("also a master that is not known to be dead: writes may be lost"),
+            .help("replace the master even if it is not known to be dead: writes may be lost"),
     )
 }
 

@@ -28,7 +28,7 @@ const SETTINGS: [(&str, &str, &str); 4] = [
         "master, replica, or prefer-replica: the master while there is no replica [default: master]",
     ),
     ("hold_max_ms", "MS", "how long a request may wait for a server [default: 10000]"),
-    ("hold_max_mb", "MB", "how much may wait, of all clients together [default: 64]"),
+    ("hold_max_mb", "MB", "memory for waiting requests of all clients together [default: 64]"),
     ("max_lag_bytes", "BYTES", "how far behind a replica may be, 0 for no limit [default: 0]"),
 ];
 
@@ -45,10 +45,10 @@ pub(super) fn command() -> Command {
     let settings =
         SETTINGS.map(|(name, shown, help)| Arg::new(name).long(name).value_name(shown).help(help));
     Command::new("front")
-        .about("Leads clients of Redis to the master of a group, through every change of master")
+        .about("Forwards Redis clients to the master of a group, and keeps them connected when the master changes")
         .after_help(
-            "Applications connect to the address as if it were Redis. It follows any of the nodes, and goes on to the last \
-             known master while none answers.",
+            "Applications connect to the address as if it were Redis. It follows any of the nodes, and uses the last known \
+             master while no node answers.",
         )
         .arg(
             Arg::new(LISTEN)
@@ -90,7 +90,7 @@ pub(super) fn read(
     config.check().map_err(ConfigError::Invalid)?;
     if config.listen.is_tls() {
         let why =
-            "this command has no certificate to show: write host:port, or use [[front]] in a node";
+            "this command cannot accept TLS clients: write host:port, or use [[front]] in a node";
         return Err(Origin::Flag { name: LISTEN }.error(why));
     }
     let logins = logins(matches)?;
@@ -168,7 +168,10 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
                 }
             }
             Err(failure) if trouble.as_ref() != Some(&failure.message) => {
-                tracing::warn!("clients are led to the last known servers: {}", failure.message);
+                tracing::warn!(
+                    "clients are forwarded to the last known servers: {}",
+                    failure.message
+                );
                 trouble = Some(failure.message);
             }
             Err(_) => {}

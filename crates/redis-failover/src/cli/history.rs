@@ -19,7 +19,7 @@ const ID: &str = "id";
 const LIMIT: &str = "limit";
 /// Enough entries to include the last change of master, unless replicas were added and removed very often.
 pub(super) const RECENT: u64 = 64;
-/// More than a group keeps.
+/// More entries than a group keeps.
 const ALL: u64 = 1000;
 
 pub(super) fn command() -> Command {

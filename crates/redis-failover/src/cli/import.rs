@@ -31,14 +31,14 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 const REASON: &str = "imported from Sentinel, which still acts; see redis-failover takeover";
 
 const AFTER_HELP: &str = "\
-The groups are paused: the nodes watch them, and the Sentinels go on acting. Then run redis-failover takeover.
-Sentinels do not tell the passwords of the servers. Set redis_password_file on the nodes first.
+The groups are paused: the nodes watch them, and the Sentinels continue to act. Then run redis-failover takeover.
+Sentinels do not report the passwords of the servers. Set redis_password_file on the nodes first.
 Exit status: 0 done, 1 no answer, 2 bad call, 3 refused or something was found, 4 outcome unknown.";
 
 pub(super) fn command() -> Command {
     let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
     Command::new("import")
-        .about("Takes the groups of running Redis Sentinels")
+        .about("Imports the groups of running Redis Sentinels")
         .after_help(AFTER_HELP)
         .args(sentinels::args())
         .args(nodes::args())
@@ -50,7 +50,7 @@ pub(super) fn command() -> Command {
             Arg::new(GROUPS)
                 .value_name("GROUP")
                 .num_args(0..)
-                .help("the groups to take [default: all]"),
+                .help("the groups to import [default: all]"),
         )
 }
 
@@ -220,8 +220,8 @@ impl Import {
 
     fn as_config(&self, found: &[ImportedGroup]) -> String {
         let mut text = "\
-# Groups of Redis Sentinel. Sentinels do not tell the passwords of the servers: set redis_password_file
-# here or in a group, if the servers have one. A quorum needs as many nodes.
+# Groups of Redis Sentinel. Sentinels do not report the passwords of the servers: set redis_password_file
+# here or in a group, if the servers have one. The cluster needs at least as many nodes as the quorum.
 "
         .to_owned();
         let quoted = |text: &str| Value::from(text).to_string();

@@ -1,4 +1,4 @@
-//! What a command does once it is run, and how it ends.
+//! A command that is ready to run, and its exit status.
 
 use std::fmt;
 use std::pin::Pin;
@@ -13,7 +13,7 @@ pub struct Job {
     is_service: bool,
 }
 
-/// How a command ended, as its exit status tells it.
+/// The exit status of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// The command succeeded, or found no problems.
@@ -35,7 +35,7 @@ pub struct Failure {
     pub exit: Exit,
     /// One sentence: what happened, to what, and what to do.
     pub message: String,
-    /// The node's own answer, where one answered.
+    /// The answer of the node, if one answered.
     pub answer: Option<Bytes>,
 }
 
@@ -50,7 +50,7 @@ impl Job {
         Self { is_service: true, ..Self::new(run) }
     }
 
-    /// Whether it runs until it is stopped. It needs a log then, and as many open files as it may have.
+    /// Whether it runs until it is stopped. It then needs a log, and the highest possible limit of open files.
     pub fn is_service(&self) -> bool {
         self.is_service
     }
@@ -74,7 +74,7 @@ impl Job {
     /// Runs it. It needs a tokio runtime with time and I/O.
     ///
     /// # Errors
-    /// When it could not do what was asked, with the exit status that says so.
+    /// If the command failed. The error has the exit status.
     pub async fn run(self) -> Result<Exit, Failure> {
         self.run.await
     }

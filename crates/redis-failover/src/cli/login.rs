@@ -48,14 +48,14 @@ pub(super) fn args() -> [Arg; 4] {
     [
         file(
             TOKEN_FILE,
-            "file with a token for nodes that want a login [env: REDIS_FAILOVER_TOKEN_FILE]",
+            "file with a token for nodes that require a login [env: REDIS_FAILOVER_TOKEN_FILE]",
         ),
         file(
             CA_FILE,
             "authorities that sign the certificates of nodes with https:// [env: REDIS_FAILOVER_CA_FILE] \
              [default: those of this system]",
         ),
-        file(CERT_FILE, "certificate for nodes that want one [env: REDIS_FAILOVER_CERT_FILE]"),
+        file(CERT_FILE, "certificate for nodes that require one [env: REDIS_FAILOVER_CERT_FILE]"),
         file(KEY_FILE, "its private key [env: REDIS_FAILOVER_KEY_FILE]"),
     ]
 }

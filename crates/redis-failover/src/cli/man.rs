@@ -11,7 +11,7 @@ const COMMAND: &str = "command";
 pub(super) fn command() -> Command {
     Command::new("man")
         .about("Prints the manual page of the program or of a command, for man -l -")
-        .arg(Arg::new(COMMAND).value_name("COMMAND").help("of which command"))
+        .arg(Arg::new(COMMAND).value_name("COMMAND").help("the command"))
 }
 
 pub(super) fn read(matches: &ArgMatches, _: Environment<'_>) -> Result<Parsed, ConfigError> {

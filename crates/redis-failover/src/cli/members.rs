@@ -33,9 +33,9 @@ pub(super) fn command() -> Command {
         .arg(output::arg())
         .subcommand(operate::args(
             Command::new(ADD)
-                .about("Adds a node, which has to run already")
+                .about("Adds a node, which must already be running")
                 .arg(addr("its address for the other nodes, as in its raft_addr"))
-                .arg(replaces.help("the member whose place it takes")),
+                .arg(replaces.help("the member that it replaces")),
         ))
         .subcommand(operate::args(
             Command::new(REMOVE)
@@ -81,8 +81,8 @@ async fn change(
         let path = "/v1/cluster/members".to_owned();
         let change = ChangeRequest { method: Method::POST, path, body: Some(body.into()) };
         let step = match replaces {
-            Some(old) => format!("{addr} takes the place of {old}"),
-            None => format!("{addr} gets a vote when it has everything that is agreed"),
+            Some(old) => format!("{addr} replaces {old}"),
+            None => format!("{addr} gets a vote when it has caught up with the leader"),
         };
         (change, format!("add {addr}"), step)
     };

@@ -29,18 +29,18 @@ A broker is written as
 Logins are in the environment: REDIS_FAILOVER_ZK_USER and REDIS_FAILOVER_ZK_PASSWORD[_FILE], and the same with ETCD.
 
 First pause all groups (POST /v1/pause), then copy, stop the old nodes, start the new ones, and resume the groups
-(POST /v1/resume). The members are not copied: nodes take their place where they are started.
-Exit status: 0 everything was copied, 1 nothing is to be used of what was, 2 bad flag.";
+(POST /v1/resume). The members are not copied: each node becomes a member when it starts.
+Exit status: 0 everything was copied, 1 the copy failed and must not be used, 2 bad flag.";
 
 pub(super) fn command() -> Command {
     let broker = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name("BROKER-URL").required(true).help(help)
     };
     Command::new("migrate")
-        .about("Copies what is known of all groups from one broker to another")
+        .about("Copies the stored state of all groups from one broker to another")
         .after_help(AFTER_HELP)
-        .arg(broker(FROM, "where it is"))
-        .arg(broker(TO, "where it is to be; nothing may be there"))
+        .arg(broker(FROM, "the source broker"))
+        .arg(broker(TO, "the destination broker, which must be empty"))
 }
 
 /// From the flags of the command, and the logins in the environment.
@@ -91,12 +91,12 @@ impl Migrate {
         let (written, _) =
             to.record().await.map_err(|why| format!("{to} cannot be read back: {why}"))?;
         if written != record {
-            return Err(format!("{to} is not what was copied: remove it, and please report this"));
+            return Err(format!("{to} differs from the source: remove it, and please report this"));
         }
         let (again, _) = from.record().await.map_err(|why| format!("{from}: {why}"))?;
         if again != record {
             return Err(format!(
-                "{from} was changed while it was copied: remove {to}, and try again when nobody changes anything"
+                "{from} was changed while it was copied: remove {to}, and try again when no changes are being made"
             ));
         }
         let history: usize = record.entries().map(|(name, _)| record.history(name).len()).sum();
@@ -124,7 +124,10 @@ fn may_be_copied(record: &Record) -> Result<(), String> {
     };
     let busy = names(|entry| entry.saga.is_some() || entry.leaving.is_some());
     if !busy.is_empty() {
-        return Err(format!("something is being done to {}: wait until it is done", some(busy)));
+        return Err(format!(
+            "an operation is in progress on {}: wait until it has ended",
+            some(busy)
+        ));
     }
     let active = names(|entry| matches!(entry.status, Status::Active));
     if !active.is_empty() {
@@ -144,9 +147,8 @@ impl BrokerUrl {
             )
         };
         if url.contains('@') {
-            return Err(
-                "a broker is written without a login, which is in the environment".to_owned()
-            );
+            return Err("a broker URL must not contain a login: set the login in the environment"
+                .to_owned());
         }
         let (scheme, rest) = url.split_once(':').ok_or_else(wrong)?;
         let bare = rest.strip_prefix("//").unwrap_or(rest);
@@ -216,7 +218,9 @@ impl BrokerUrl {
                     return Err(format!("{count} groups are there already, which would be lost"));
                 }
                 if let Some(node) = found.nodes.first() {
-                    return Err(format!("the node {node} uses it: start nodes when it is copied"));
+                    return Err(format!(
+                        "the node {node} uses it: start the nodes only after the copy"
+                    ));
                 }
                 copy.write(record, base).await
             }
@@ -306,6 +310,6 @@ mod tests {
         entry.status = Status::Paused { reason: None, until: None, at, others_act: false };
         assert_eq!(apply(&entry, 1), Ok(()));
         entry.leaving = Some(at);
-        assert!(apply(&entry, 2).expect_err("it leaves").contains("being done to a"));
+        assert!(apply(&entry, 2).expect_err("it leaves").contains("in progress on a"));
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn in_one_sentence(error: &clap::Error, of_command: Option<&Command>)
     match of_command {
         Some(command) if is_unknown => {
             let (command, takes) = (command.get_name(), takes(command));
-            return format!("\"{given}\" is one too many: the command {command} takes {takes}");
+            return format!("unexpected argument \"{given}\": the command {command} takes {takes}");
         }
         Some(command) if kind == ErrorKind::MissingRequiredArgument => {
             let missing = texts(error, ContextKind::InvalidArg).iter();
@@ -51,7 +51,7 @@ pub(super) fn in_one_sentence(error: &clap::Error, of_command: Option<&Command>)
     if let Some(value) = text(error, ContextKind::InvalidValue)
         && !possible.is_empty()
     {
-        return format!("\"{value}\" is none of {}", listed(possible.to_vec()));
+        return format!("\"{value}\" is not one of {}", listed(possible.to_vec()));
     }
     let report = error.to_string();
     let first = report.lines().next().unwrap_or_default();
@@ -71,7 +71,7 @@ fn unknown_flag(error: &clap::Error, name: &str, of_command: Option<&Command>) -
         |command: &&Command| command.get_arguments().any(|arg| arg.get_long() == Some(key));
     if let Some(command) = of_command.filter(has_it) {
         let command = command.get_name();
-        return format!("write {name} behind the command: redis-failover {command} {name}");
+        return format!("write {name} after the command: redis-failover {command} {name}");
     }
     // A known flag is unknown to the parser when it follows a command.
     match (of_command, text(error, ContextKind::SuggestedArg)) {
@@ -137,7 +137,7 @@ mod tests {
             ("xyz", "there is no command \"xyz\"; see redis-failover --help"),
             (
                 "--nodes a:1 status",
-                "write --nodes behind the command: redis-failover status --nodes; see redis-failover status --help",
+                "write --nodes after the command: redis-failover status --nodes; see redis-failover status --help",
             ),
             (
                 "status --formt json",
@@ -145,7 +145,7 @@ mod tests {
             ),
             (
                 "status --format yaml",
-                "\"yaml\" is none of table and json; see redis-failover status --help",
+                "\"yaml\" is not one of table and json; see redis-failover status --help",
             ),
             (
                 "forget shop",

@@ -50,7 +50,7 @@ impl NodeAnswer {
             let node = &self.node;
             Failure::new(
                 Exit::NotAsked,
-                format!("what listens at {node} is not redis-failover of this version: its answer cannot be read"),
+                format!("the program at {node} is not redis-failover of this version: its answer cannot be read"),
             )
         })
     }

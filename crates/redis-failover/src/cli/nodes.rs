@@ -250,7 +250,7 @@ fn nobody_answers(silent: &[(HttpAddr, String)]) -> String {
 fn node_at(given: &str) -> Result<HttpAddr, String> {
     let fail = |why: &str| Err(format!("{why}: write http://host:port"));
     if given.contains('@') {
-        return fail("an address has no login in it");
+        return fail("an address must not contain a login");
     }
     let (scheme, bare) = given.split_once("://").unwrap_or(("http", given));
     let is_tls = match scheme.to_ascii_lowercase().as_str() {

@@ -134,13 +134,13 @@ impl Expiry {
                         time.filter(|time| !time.is_zero()).ok_or("write a time as 30m or 2h")
                     })
                     .conflicts_with(UNTIL)
-                    .help("ends by itself after this time, such as 30m or 2h"),
+                    .help("ends automatically after this duration, such as 30m or 2h"),
             )
             .arg(
                 Arg::new(UNTIL)
                     .long(UNTIL)
                     .value_name("MOMENT")
-                    .help("ends by itself at this moment, such as 2030-01-31T23:59:00Z"),
+                    .help("ends automatically at this time, such as 2030-01-31T23:59:00Z"),
             )
     }
 

@@ -115,7 +115,8 @@ pub(super) fn title(cluster: &ReadMetadata<ShownCluster>) -> Vec<Text> {
     }
     if let Some(ms) = stale_ms.filter(|ms| *ms > STALE_MS_MAX) {
         let ago = age(std::time::Duration::from_millis(ms));
-        let old = format!("What follows may be old: this node last heard of the leader {ago} ago.");
+        let old =
+            format!("What follows may be old: this node last heard from the leader {ago} ago.");
         lines.push(Text::new(old, Tone::Bad));
     }
     lines

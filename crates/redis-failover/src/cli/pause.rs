@@ -16,7 +16,7 @@ const REASON: &str = "reason";
 
 pub(super) fn command() -> Command {
     let command = Command::new("pause")
-        .about("Has nothing done to a group, or to all, while you work on servers or network")
+        .about("Stops all actions on one group or all groups, for maintenance")
         .arg(operate::group_arg())
         .arg(Arg::new(REASON).long(REASON).value_name("TEXT").help("shown with the group"));
     operate::args(Expiry::args(command))
@@ -57,7 +57,7 @@ async fn pause(
         Some(until) => format!("until {}", moment_in_words(until)),
         None => "until it is resumed".to_owned(),
     };
-    let steps = vec![format!("no server is changed {until}, also if a master dies")];
+    let steps = vec![format!("no server is changed {until}, even if a master dies")];
     let unwell = groups.iter().filter(|group| GroupHealth::of(group) < GroupHealth::Paused);
     let warnings: Vec<String> = unwell
         .take(operate::NAMED_MAX)

@@ -56,7 +56,7 @@ pub(super) fn args(command: Command) -> Command {
             Arg::new(DRY_RUN)
                 .long(DRY_RUN)
                 .action(ArgAction::SetTrue)
-                .help("only say what would be done"),
+                .help("only show what would be done"),
         )
         .arg(consent::arg())
         .args(nodes::args())
@@ -140,7 +140,7 @@ impl ReplacementReport {
             Some(outcome @ ("undone" | "vetoed")) => Err(Failure::new(
                 Exit::Refused,
                 format!(
-                    "the {kind} was {outcome}, and {old_master} is the master of {group} still: {reason}"
+                    "the {kind} was {outcome}, and {old_master} is still the master of {group}: {reason}"
                 ),
             )),
             Some("failed") => Err(Failure::new(

@@ -17,7 +17,7 @@ const NONE: &str = "none";
 
 pub(super) fn command() -> Command {
     let command = Command::new("rule")
-        .about("Sets whether an instance is promoted: never, before or after its equals")
+        .about("Sets whether an instance is promoted: never, or before or after replicas with the same data")
         .arg(operate::group_arg().required(true))
         .arg(operate::instance_arg())
         .arg(
@@ -50,8 +50,8 @@ pub(super) fn read(
         let effect = match rule.as_str() {
             NONE => format!("{instance} has no rule for its promotion any more"),
             "never" => format!("{instance} is not promoted{until}"),
-            "prefer" => format!("{instance} is promoted before replicas that have as much{until}"),
-            _ => format!("{instance} is promoted after replicas that have as much{until}"),
+            "prefer" => format!("{instance} is promoted before replicas with the same data{until}"),
+            _ => format!("{instance} is promoted after replicas with the same data{until}"),
         };
         let change = match rule.as_str() {
             NONE => ChangeRequest { method: Method::DELETE, path, body: None },

@@ -52,7 +52,7 @@ pub(super) fn args() -> [Arg; 3] {
             .value_name("HOST:PORT[,HOST:PORT...]")
             .required(true)
             .help("running Sentinels; one is enough to find the others"),
-        Arg::new(USER).long(USER).value_name("USER").help("user of the login to Sentinels"),
+        Arg::new(USER).long(USER).value_name("USER").help("user name for Sentinels"),
         Arg::new(PASSWORD_FILE).long(PASSWORD_FILE).value_name("FILE").help(
             "file with the password of Sentinels [env: REDIS_FAILOVER_SENTINEL_PASSWORD has the password itself]",
         ),
@@ -151,7 +151,7 @@ impl Sentinel {
                 false => why,
             }
         })?;
-        text(&answer).ok_or_else(|| format!("{} is no Sentinel: it has no id", self.addr))
+        text(&answer).ok_or_else(|| format!("{} is not a Sentinel: it has no id", self.addr))
     }
 
     /// Whether this is a node of this program, which answers like a Sentinel.
@@ -190,7 +190,7 @@ impl Sentinel {
         let monitored = self.monitored().await?;
         match monitored.iter().find(|monitored| monitored.name == name) {
             Some(monitored) if monitored.quorum == quorum => Ok(()),
-            _ => Err(format!("{} did not take the quorum {quorum} for {name}", self.addr)),
+            _ => Err(format!("{} did not accept the quorum {quorum} for {name}", self.addr)),
         }
     }
 

@@ -36,7 +36,7 @@ pub(super) fn command() -> Command {
                 .short('w')
                 .value_name("SECONDS")
                 .value_parser(value_parser!(u64).range(1..=86_400))
-                .help("show it again and again"),
+                .help("refresh the output continuously"),
         )
         .args(nodes::args())
         .arg(output::arg())
@@ -184,7 +184,7 @@ fn instance_row(
     let takes_over = match next {
         _ if is_master => "",
         Some(next) if next == instance.addr => "first",
-        _ if instance.eligible => "if need be",
+        _ if instance.eligible => "if needed",
         _ => "no",
     };
     // The row already shows that the instance is down.

@@ -35,8 +35,8 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
 const AFTER_HELP: &str = "\
-The nodes must know the group; redis-failover import registers it. Afterwards the Sentinels go on answering clients.
-Stop them one by one, and start nothing from their old files. --back lets them act again.
+The nodes must know the group; redis-failover import registers it. Afterwards the Sentinels continue to answer clients.
+Stop them one by one, and do not start them again from their old files. --back lets them act again.
 If the command is interrupted, everything is undone. If it is killed, run it again, in either direction.
 Exit status: 0 done, 1 no answer, 2 bad call, 3 refused and undone, 4 outcome unknown.";
 
@@ -188,7 +188,8 @@ impl Takeover {
                 "The group {} (master {}) is handed over to its Sentinels:",
                 group.name, group.master
             ),
-            "- The nodes pause the group. They go on watching it and answering clients.".to_owned(),
+            "- The nodes pause the group. They continue to watch it and to answer clients."
+                .to_owned(),
             format!("- {} are told the present master.", listed(&sentinel_groups)),
             "- When all of them see it, they get their old quorums, and act.".to_owned(),
         ];
@@ -375,7 +376,7 @@ fn why_master_uncertain(group: &OurGroup, sentinel_groups: &[SentinelGroup]) -> 
     sentinel_groups.iter().find_map(|SentinelGroup { sentinel, monitored }| {
         let addr = &sentinel.addr;
         if monitored.is_failing_over() {
-            return Some(format!("the Sentinel {addr} replaces the master right now"));
+            return Some(format!("the Sentinel {addr} is replacing the master right now"));
         }
         let (theirs, ours) = (&monitored.master, &group.master);
         (theirs != ours).then(|| {

@@ -31,7 +31,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) fn command() -> Command {
     Command::new("top")
         .about("Shows all groups live, the worst first, and what happens to them")
-        .after_help("q or Ctrl-C leaves it. With --format json it prints each event in a line.")
+        .after_help("Press q or Ctrl-C to quit. With --format json it prints one event per line.")
         .args(nodes::args())
         .arg(output::arg())
 }

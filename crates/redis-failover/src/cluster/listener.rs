@@ -88,7 +88,7 @@ impl NodeListener {
     ) -> Result<T, String> {
         self.inbox
             .try_send(inbound)
-            .map_err(|_| "too many questions wait for its loop".to_owned())?;
+            .map_err(|_| "too many requests are waiting for its decision loop".to_owned())?;
         match timeout(limit, reply).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(_)) => Err("it is stopping".to_owned()),

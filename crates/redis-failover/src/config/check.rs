@@ -44,11 +44,12 @@ impl Config {
         };
         match &self.raft.addr {
             Some(addr) if raft::is_any(addr) => problem(format!(
-                "node_addr is {addr}, but it is also told to the other nodes, who cannot connect to that: write the \
+                "node_addr is {addr}, but the other nodes cannot connect to that address: write the \
                  address or name under which they reach this one"
             )),
             None if self.addr.is_none() => problem(
-                "a node without HTTP (addr is empty) has no name that it keeps: give it a node_addr".to_owned(),
+                "a node without HTTP (addr is empty) has no stable name: give it a node_addr"
+                    .to_owned(),
             ),
             Some(_) | None => Ok(()),
         }
@@ -79,7 +80,7 @@ impl Config {
         let count = self.masters.len() + self.groups.len();
         if count > GROUPS_MAX {
             return Err(InvalidSetting::of_masters(format!(
-                "masters and groups are {count}, but one node guards at most {GROUPS_MAX}"
+                "{count} masters and groups are configured, but one node guards at most {GROUPS_MAX}"
             )));
         }
         let mut names = BTreeSet::new();
@@ -104,7 +105,7 @@ impl Config {
                 return Err(problem("name", "there is another group of this name".to_owned()));
             }
             if group.paused && self.masters_state == SavedState::New {
-                let why = "paused is for the first registration, and with masters_state = \"new\" every start is one";
+                let why = "paused applies to the first registration, but masters_state = \"new\" registers the group at every start";
                 return Err(problem("paused", why.to_owned()));
             }
             if group.replicas.len() >= INSTANCES_PER_GROUP_MAX {

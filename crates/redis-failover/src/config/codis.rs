@@ -183,7 +183,7 @@ fn check_whole(
         return problem(
             &[key],
             format!(
-                "{key} is given, but {groups_key} names no group, so that nothing would be told: write \"all\", or the \
+                "{key} is given, but {groups_key} names no group, so it would never be updated: write \"all\", or the \
                  names of the groups"
             ),
         );

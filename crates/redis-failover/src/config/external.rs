@@ -121,9 +121,10 @@ impl ZkConfig {
         check_session("zk_session_timeout_ms", self.session_timeout, SESSION_MIN)?;
         check_login(["zk_user", "zk_password"], self.user.as_deref(), self.password.is_some())?;
         match &self.user {
-            Some(user) if user.contains(':') => {
-                problem(&["zk_user"], "zk_user has a colon, which ends it for ZooKeeper".to_owned())
-            }
+            Some(user) if user.contains(':') => problem(
+                &["zk_user"],
+                "zk_user has a colon, which ZooKeeper does not allow in a user name".to_owned(),
+            ),
             Some(_) | None => Ok(()),
         }
     }
@@ -218,14 +219,17 @@ pub(super) fn check_path(key: &'static str, path: &str) -> Result<(), InvalidSet
     let Some(parts) = path.strip_prefix('/').filter(|parts| !parts.is_empty()) else {
         return problem(
             &[key],
-            format!("{key} is \"{path}\", but must begin with / and name a place"),
+            format!("{key} is \"{path}\", but must begin with / and have a name after it"),
         );
     };
     if parts.split('/').any(bad) {
-        return problem(&[key], format!("{key} is \"{path}\", which has an empty or strange part"));
+        return problem(&[key], format!("{key} is \"{path}\", which has an empty or invalid part"));
     }
     if key.ends_with("zk_path") && parts.split('/').next() == Some("zookeeper") {
-        return problem(&[key], format!("{key} is \"{path}\", but /zookeeper is ZooKeeper's own"));
+        return problem(
+            &[key],
+            format!("{key} is \"{path}\", but /zookeeper is reserved by ZooKeeper"),
+        );
     }
     Ok(())
 }

@@ -113,7 +113,7 @@ impl Scripts {
                 Err(error) => format!("cannot be run: {error}"),
                 Ok(file) if !file.is_file() => "is not a file".to_owned(),
                 Ok(file) if file.permissions().mode() & 0o111 == 0 => {
-                    "is not executable; make it so with chmod +x".to_owned()
+                    "is not executable; run chmod +x on it".to_owned()
                 }
                 Ok(_) => continue,
             };
@@ -157,8 +157,9 @@ impl Config {
         }
         let of_program = |name: &&String| name.starts_with("REDIS_FAILOVER_");
         if let Some(name) = limits.env.iter().find(of_program) {
-            let message =
-                format!("script_env has {name}, which is this program's and may be a password");
+            let message = format!(
+                "script_env has {name}, which is a setting of this program and may be a password"
+            );
             return Err(whole("script_env", message));
         }
         self.check_webhooks().map_err(|message| whole("webhook", message))
@@ -182,7 +183,7 @@ impl Config {
                 || matches!(name.as_str(), "xcodis" | "codis");
             if ours || !names.insert(name) {
                 return Err(format!(
-                    "the webhook \"{name}\" needs another name: each hook has its own"
+                    "the webhook \"{name}\" needs another name: hook names must be unique"
                 ));
             }
             check_url(webhook.url.expose_secret())
@@ -194,7 +195,7 @@ impl Config {
             }
             if webhook.events.is_empty() {
                 return Err(format!(
-                    "the webhook \"{name}\" has no events, so that it would never be called"
+                    "the webhook \"{name}\" has no events, so it would never be called"
                 ));
             }
         }
@@ -207,12 +208,12 @@ fn check_url(url: &str) -> Result<(), String> {
     let url: hyper::Uri = url.parse().map_err(|_| "is not a valid URL".to_owned())?;
     match url.scheme_str() {
         Some("http" | "https") => {}
-        Some(_) | None => return Err("begins neither with http:// nor with https://".to_owned()),
+        Some(_) | None => return Err("must begin with http:// or https://".to_owned()),
     }
     match url.authority() {
         None => Err("names no host".to_owned()),
         Some(authority) if authority.as_str().contains('@') => {
-            Err("has a login in it; sign what is sent with secret instead".to_owned())
+            Err("contains a login; set secret to sign the requests instead".to_owned())
         }
         Some(_) => Ok(()),
     }

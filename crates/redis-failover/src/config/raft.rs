@@ -78,16 +78,16 @@ impl RaftConfig {
         if self.data_dir.is_none() {
             return Err(problem(
                 &["raft_data_dir", "raft_addr", "broker"],
-                "the broker \"raft\" needs raft_data_dir, the directory for what this node must not \
-                 forget; there is no default, because a start from another directory would not find it",
+                "the broker \"raft\" needs raft_data_dir, the directory for the persistent state of this \
+                 node; there is no default, because a start from another directory would not find it",
             ));
         }
         if is_any(addr) {
             return Err(problem(
                 &["raft_addr", "node_addr"],
                 format!(
-                    "raft_addr is {addr}, but it is also told to the other nodes, who cannot connect \
-                     to that: write the address or name under which they reach this one"
+                    "raft_addr is {addr}, but the other nodes cannot connect to that \
+                     address: write the address or name under which they reach this one"
                 ),
             ));
         }
@@ -144,7 +144,7 @@ impl RaftConfig {
                 &["raft_election_min_ms", "raft_heartbeat_ms"],
                 format!(
                     "raft_election_min_ms ({min}) must be at least twice raft_heartbeat_ms \
-                     ({heartbeat}): one sign of life that is late must not cost the leader its place"
+                     ({heartbeat}): one late heartbeat must not cause an election"
                 ),
             ));
         }
@@ -153,7 +153,7 @@ impl RaftConfig {
                 &["raft_election_max_ms", "raft_election_min_ms"],
                 format!(
                     "raft_election_max_ms ({max}) must be more than raft_election_min_ms ({min}): \
-                     each node waits a random time between them, so that not all stand at once"
+                     each node waits a random time between them, so that they do not all start an election at once"
                 ),
             ));
         }

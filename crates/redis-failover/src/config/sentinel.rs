@@ -120,7 +120,7 @@ impl SentinelFile {
         {
             return Err(at.error(
                 "the servers are reached over TLS: start this node with -redis_tls=on and -redis_ca_file, and with \
-                 -redis_cert_file and -redis_key_file if the servers want a certificate",
+                 -redis_cert_file and -redis_key_file if the servers require a certificate",
             ));
         }
         if let Some(at) = &self.node.clients_speak_tls
@@ -148,7 +148,7 @@ impl SentinelFile {
         if !self.node.meaningless.is_empty() {
             let names: Vec<String> = self.node.meaningless.into_iter().collect();
             config.notes.push(format!(
-                "{}: these directives mean nothing to this program and are left out: {}",
+                "{}: these directives do not apply to this program and are ignored: {}",
                 self.start,
                 names.join(", ")
             ));

@@ -819,7 +819,7 @@ fn the_originals_three_node_commands_are_understood() {
         let times = (config.raft.heartbeat, config.raft.election_min, config.raft.election_max);
         assert_eq!(times, (ms(50), ms(150), ms(300)));
     }
-    // As short as its document writes them.
+    // The short form that the documentation uses.
     let short = "-raft_cluster=127.0.0.1:0001,127.0.0.1:2";
     let config = flags(&["-raft_addr=127.0.0.1:0001", "-raft_data_dir=./var0", short]);
     assert_eq!(config.node, "127.0.0.1:1");
@@ -839,9 +839,12 @@ fn raft_is_told_all_it_needs_or_is_not_started() {
         ),
         (
             &["-raft_addr=0.0.0.0:1", RAFT[1], "-cluster_open=true"],
-            "flag -raft_addr: raft_addr is 0.0.0.0:1, but it is also told to the other nodes",
+            "flag -raft_addr: raft_addr is 0.0.0.0:1, but the other nodes cannot connect",
         ),
-        (&["-node_addr=[::]:1", RAFT[1]], "flag -node_addr: raft_addr is [::]:1, but it is also"),
+        (
+            &["-node_addr=[::]:1", RAFT[1]],
+            "flag -node_addr: raft_addr is [::]:1, but the other nodes",
+        ),
         (
             &["-raft_addr=:12000", RAFT[1]],
             "flag -raft_addr: \":12000\" is not an address: the host is missing",
@@ -1000,7 +1003,7 @@ fn what_follows_from_being_a_member() {
     let error = file_error(group);
     assert!(error.starts_with("f.toml:4:10: group \"a:1\": quorum is 3, but"), "{error}");
 
-    // A command is over before its leader can have lost its lease.
+    // A command must end before the lease of its leader can expire.
     let command = |config: &Config| config.policy.command_timeout;
     assert_eq!(command(&Config::default()), ms(250));
     assert_eq!(command(&with_raft(&[])), ms(225));
@@ -1076,7 +1079,7 @@ fn the_most_groups_are_read_and_one_more_is_refused() {
     let error = file_error(&("masters = 'a:1'\n".to_owned() + &groups(GROUPS_MAX)));
     assert_eq!(
         error,
-        "f.toml:1:11: masters and groups are 20001, but one node guards at most 20000"
+        "f.toml:1:11: 20001 masters and groups are configured, but one node guards at most 20000"
     );
 }
 
@@ -1116,7 +1119,7 @@ fn scripts_are_set_for_all_groups_and_for_one() {
     );
     let error = file_error("[[group]]\nmaster = 'a:1'\nbefore_failover_script = 'Cargo.toml'");
     assert!(error.starts_with("f.toml:3:26: group \"a:1\": "), "{error}");
-    assert!(error.ends_with("is not executable; make it so with chmod +x"), "{error}");
+    assert!(error.ends_with("is not executable; run chmod +x on it"), "{error}");
     let error = file_error("script_env = ['REDIS_FAILOVER_REDIS_PASSWORD']");
     assert!(error.contains("may be a password"), "{error}");
     assert!(file_error("script_timeout = 0").contains("more than 0"));
@@ -1140,8 +1143,8 @@ fn webhooks_have_tables_of_their_own_and_hide_what_is_secret() {
     assert!(!shown.contains("T0KEN") && !shown.contains("s3cret"), "{shown}");
 
     let wrong = |lines: &str| file_error(&format!("[[webhook]]\n{lines}"));
-    assert!(wrong("url = 'ftp://x'").contains("begins neither with http://"));
-    assert!(wrong("url = 'http://u:p4ss@x'").contains("has a login in it"));
+    assert!(wrong("url = 'ftp://x'").contains("must begin with http://"));
+    assert!(wrong("url = 'http://u:p4ss@x'").contains("contains a login"));
     assert!(wrong("name = 'x'").contains("is not a valid URL"));
     assert!(wrong("url = 'http://x'\nevents = []").contains("has no events"));
     assert!(wrong("url = 'http://x'\nevents = ['odown']").contains("there is no event \"odown\""));
@@ -1193,7 +1196,7 @@ fn proxies_are_led_for_the_groups_that_are_named() {
 #[test]
 fn a_file_that_looks_right_and_is_not_toml_says_what_is_wrong_with_it() {
     for (text, expected) in [
-        ("check_interval\u{A0}= 5", ":1:15: a space of another kind"),
+        ("check_interval\u{A0}= 5", ":1:15: a special space character"),
         ("# x\nmasters = “a:1”", ":2:11: a typographic quotation mark (U+201C) is here; write \""),
         ("```toml\ncheck_interval = 5\n```", ":1:1: this line marks the beginning"),
         ("check_interval = 5\n```", ":2:1: this line marks the beginning"),
@@ -1233,7 +1236,7 @@ fn lists_and_words_are_understood_as_people_write_them() {
     for (address, expected) in [
         ("rediss://a:1", "asks for TLS"),
         ("http://a:1", "http:// is not an address of a server"),
-        ("redis://:pw@a:1", "an address has no login in it"),
+        ("redis://:pw@a:1", "an address must not contain a login"),
         ("a:1/x", "is not an address"),
     ] {
         let error = flags_error(&[&format!("-masters={address}")]);

@@ -302,7 +302,7 @@ pub(crate) fn parse_server(text: &str) -> Result<Addr, ValueError> {
 fn parse_address<T: FromStr<Err: std::fmt::Display>>(text: &str) -> Result<T, ValueError> {
     if text.contains('@') {
         return Err(ValueError::new(
-            "an address has no login in it: write host:port, and the login as redis_user and \
+            "an address must not contain a login: write host:port, and the login as redis_user and \
              redis_password",
         ));
     }

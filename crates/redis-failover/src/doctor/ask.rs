@@ -43,7 +43,7 @@ pub(super) struct Asker<'a> {
 /// An instance that is being asked.
 struct PendingInstance {
     addr: Addr,
-    /// The connection is dropped while an answer is missing, because that would be taken for the answer to a later
+    /// The connection is dropped while an answer is missing, because that would be mistaken for the answer to a later
     /// question.
     told: Result<(Option<Interview>, Answers), InterviewError>,
     /// When its reply to `INFO` arrived.

@@ -8,11 +8,11 @@ use serde::Serialize;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum FindingSeverity {
-    /// A failover fails, or loses what it need not lose, or writes are refused after it.
+    /// A failover would fail or lose more data than necessary, or writes would be refused after it.
     Error,
-    /// It may do so, or it surprises people.
+    /// A failover may fail, lose data or behave unexpectedly.
     Warning,
-    /// Worth knowing, and no reason to act.
+    /// Information that needs no action.
     Info,
 }
 
@@ -68,7 +68,7 @@ pub(crate) enum Code {
     NotAsked,
 }
 
-/// One thing about a group that would make a failover fail, lose data or surprise, with what to do about it.
+/// A problem that would make a failover fail, lose data or behave unexpectedly, and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Finding {

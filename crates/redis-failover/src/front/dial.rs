@@ -153,7 +153,8 @@ async fn encrypted(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
     match timeout(TLS_TIMEOUT, agreeing).await {
         Ok(agreed) => agreed.map(|stream| Either::Right(stream as Box<dyn Connection>)),
         Err(_) => Err(DialError::Silent(format!(
-            "it accepts connections, and does not agree on TLS within {} s: it hangs, or it does not speak TLS at this port",
+            "it accepts connections, but does not finish the TLS handshake within {} s: it hangs, or it does not speak \
+             TLS at this port",
             TLS_TIMEOUT.as_secs()
         ))),
     }

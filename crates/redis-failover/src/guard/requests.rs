@@ -69,7 +69,7 @@ impl Guard {
         if !SWITCHOVER_TIMEOUTS.contains(&timeout) {
             let (least, most) = (SWITCHOVER_TIMEOUTS.start(), SWITCHOVER_TIMEOUTS.end());
             let message = format!(
-                "the time-out of a switchover must be between {} and {} ms: writes may wait as long",
+                "the time-out of a switchover must be between {} and {} ms: writes may be paused for that long",
                 least.as_millis(),
                 most.as_millis()
             );
@@ -121,7 +121,8 @@ impl Guard {
             Answer::Replaced(replaced) => Ok(*replaced),
             Answer::Refused { code, message } => Err(Refused { code, message }),
             Answer::Done => {
-                let message = "the answer says nothing of its end: read the history".to_owned();
+                let message =
+                    "the answer does not include the outcome: read the history".to_owned();
                 Err(Refused { code: RefusalCode::UnknownOutcome, message })
             }
         }

@@ -131,7 +131,7 @@ async fn ask_script(
     match script.run(path, &sentinel::before(plan), event, deadline).await {
         ScriptEnd::Exited { code: 0, .. } => (None, None),
         ScriptEnd::Exited { code, stderr } if stderr.is_empty() => {
-            (Some(format!("{} exited with {code} and said nothing", path.display())), None)
+            (Some(format!("{} exited with {code} without a message", path.display())), None)
         }
         ScriptEnd::Exited { stderr, .. } => (Some(stderr), None),
         ScriptEnd::Killed { why } => (None, Some(why)),

@@ -162,8 +162,8 @@ impl Codis {
             // The master changed while this hook did not run, or without this program.
             (known.position(master) != Some(0)).then(|| {
                 format!(
-                    "{master} is the master of {name}, but not of group {id} of codis: its proxies write elsewhere until \
-                     somebody runs codis-admin --dashboard={} --promote-server --gid={id} --addr={master}",
+                    "{master} is the master of {name}, but not of group {id} of codis: its proxies write to another server \
+                     until you run codis-admin --dashboard={} --promote-server --gid={id} --addr={master}",
                     self.dashboard,
                     id = known.id
                 )
@@ -175,7 +175,10 @@ impl Codis {
     async fn stats(&self) -> Result<Stats, String> {
         let stats = self.request(Method::GET, "stats", "").await?;
         serde_json::from_slice(&stats).map_err(|error| {
-            format!("the dashboard of codis at {} is not understood: {error}", self.dashboard)
+            format!(
+                "the dashboard of codis at {} sent an answer that cannot be read: {error}",
+                self.dashboard
+            )
         })
     }
 
@@ -210,7 +213,7 @@ impl Codis {
         };
         if let Some(other) = stats.with(old).filter(|other| other.id != group.id) {
             return Err(format!(
-                "codis has {old} in its group {} and {new} in its group {}, so that one cannot take the place of the other",
+                "codis has {old} in its group {} and {new} in its group {}, so one cannot replace the other",
                 other.id, group.id
             ));
         }
@@ -221,7 +224,7 @@ impl Codis {
         }
         if !promoting.state.is_empty() && promoting.index != index {
             return Err(format!(
-                "codis is promoting another server of its group {}, and does one after the other",
+                "codis is promoting another server of its group {}, and promotes only one at a time",
                 group.id
             ));
         }
@@ -232,7 +235,7 @@ impl Codis {
         let whom =
             if old == new { format!("not {old}") } else { format!("neither {old} nor {new}") };
         format!(
-            "codis (the dashboard at {}) knows {whom}: add what is missing there, written just so, or leave this group out \
+            "codis (the dashboard at {}) knows {whom}: add what is missing there, with exactly this address, or leave this group out \
              of groups in [codis]",
             self.dashboard
         )
@@ -260,7 +263,7 @@ impl Codis {
         };
         let answer = timeout_at(deadline, self.client.request(request)).await.map_err(late)?;
         let answer = answer.map_err(|error| {
-            format!("the dashboard of codis at {dashboard} gives no answer: {}", chain(&error))
+            format!("the dashboard of codis at {dashboard} does not answer: {}", chain(&error))
         })?;
         let (head, body) = answer.into_parts();
         let body = timeout_at(deadline, Limited::new(body, ANSWER_BYTES_MAX).collect()).await;

@@ -287,7 +287,7 @@ impl DispatcherTask {
         }
     }
 
-    /// A hook has received an event, or was given up.
+    /// A hook has received an event, or has no attempts left.
     async fn knows(&mut self, index: usize, job: &Delivery) {
         let Some((group, number)) = job.call.group.clone().zip(job.number) else { return };
         let key = (group, number);
@@ -387,7 +387,7 @@ impl DispatcherTask {
         match self.queues[index].ended(&job, ran, now) {
             FollowUp::Told => self.knows(index, &job).await,
             FollowUp::GivenUp(why) => {
-                log_failure(&hook, &job, &format!("{why}; there is no other attempt"));
+                log_failure(&hook, &job, &format!("{why}; it will not be retried"));
                 self.knows(index, &job).await;
             }
             FollowUp::Again(_) if job.token.is_some() && job.token != self.leads => {}

@@ -125,9 +125,7 @@ impl ProxyUpdate<'_> {
     /// The reason as a sentence.
     pub fn check(&self) -> Result<(), String> {
         if !self.job.token.is_none_or(|token| self.hook_context.broker.allows(token)) {
-            return Err(
-                "this node is no longer the leader, and leaves it to the new one".to_owned()
-            );
+            return Err("this node is no longer the leader; the new leader continues".to_owned());
         }
         if self.is_outdated() {
             return Err("the group already has another master".to_owned());

@@ -93,9 +93,7 @@ impl ScriptHook {
                 let stderr = running.said().await;
                 ended(status, stderr)
             }
-            Ok(Err(error)) => {
-                ScriptEnd::Killed { why: format!("it cannot be waited for: {error}") }
-            }
+            Ok(Err(error)) => ScriptEnd::Killed { why: format!("waiting for it failed: {error}") },
             Err(_) => {
                 running.kill().await;
                 ScriptEnd::Killed { why: "it took too long and was killed".to_owned() }

@@ -6,8 +6,8 @@ use failover_core::time::{Time, rfc3339};
 use serde::Serialize;
 use std::sync::Arc;
 
-/// One hook of this node, and its figures since the node was started. Events of groups are sent by the
-/// leader alone, so the figures of other nodes do not count them.
+/// One hook of this node, and its counters since the node was started. Events of groups are sent by the
+/// leader alone, so the counters of other nodes do not count them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[non_exhaustive]

@@ -251,9 +251,7 @@ impl Xcodis {
             Some(MultiWriteResult::Create { path, .. }) => {
                 Ok(tree::WrittenAction { path, receivers })
             }
-            Some(_) | None => {
-                Err("ZooKeeper does not say under which name it has the action".to_owned())
-            }
+            Some(_) | None => Err("ZooKeeper did not return the name of the action".to_owned()),
         }
     }
 
@@ -266,7 +264,7 @@ impl Xcodis {
             tracing::warn!(
                 %group,
                 "{addr} is back as a replica and still offline in xcodis, which does not change that by itself: when it is in \
-                 step, run xcodis-config server add {id} {addr} slave"
+                 sync, run xcodis-config server add {id} {addr} slave"
             );
         }
         Ok(())
@@ -279,16 +277,16 @@ impl Xcodis {
         let id = match (self.group_of(client, old).await?, of_new) {
             (Some(old_id), Some(new_id)) if old_id != new_id => {
                 return Err(format!(
-                    "{old} is in group {old_id} of xcodis and {new} in group {new_id}, so that one cannot take the place \
-                     of the other ({})",
+                    "{old} is in group {old_id} of xcodis and {new} in group {new_id}, so one cannot replace \
+                     the other ({})",
                     self.paths.servers()
                 ));
             }
             (Some(id), _) | (None, Some(id)) => id,
             (None, None) => {
                 return Err(format!(
-                    "neither {old} nor {new} is in a group of xcodis ({}), so that its proxies cannot be told: add them \
-                     there, written just so, or leave this group out of groups in [xcodis]",
+                    "neither {old} nor {new} is in a group of xcodis ({}), so its proxies cannot be updated: add them \
+                     there, with exactly these addresses, or leave this group out of groups in [xcodis]",
                     self.paths.servers()
                 ));
             }
@@ -394,7 +392,7 @@ impl XcodisGroup {
         let is_offline = self.node_of(old).is_some_and(|(_, server)| server.kind == tree::OFFLINE);
         let what_is_left = if is_offline {
             format!(
-                "; {old} is offline there until somebody adds it again (xcodis-config server add {id} {old} slave)"
+                "; {old} is offline there until you add it again (xcodis-config server add {id} {old} slave)"
             )
         } else {
             String::new()
@@ -450,5 +448,5 @@ fn limit(count: usize, max: usize, what: &str, path: &str) -> Result<(), String>
     if count <= max {
         return Ok(());
     }
-    Err(format!("{path} has {count} {what}, and more than {max} are not understood"))
+    Err(format!("{path} has {count} {what}, but at most {max} are supported"))
 }

@@ -78,12 +78,12 @@ pub(super) fn moment(
     let Some(text) = text else { return Ok(None) };
     let moment = Time::parse(&text).ok_or_else(|| {
         Problem::bad_request(format!(
-            "{field} is {text:?}, and must be a moment like 2030-01-31T23:59:00Z; nothing was changed"
+            "{field} is {text:?}, but must be a time like 2030-01-31T23:59:00Z; nothing was changed"
         ))
     })?;
     if moment <= now {
         return Err(Problem::bad_request(format!(
-            "{field} is {moment}, which is over already; nothing was changed"
+            "{field} is {moment}, which is in the past; nothing was changed"
         )));
     }
     Ok(Some(moment))

@@ -108,14 +108,16 @@ pub(super) struct NodeState {
 /// Whether the program works. If it does, a restart would not help, whatever the state of the cluster is.
 pub(super) async fn live(State(context): State<ApiState>) -> Response<Body> {
     let stands = context.published.since_last_round() >= STANDING_STILL_MAX;
-    answer_for_node(stands.then_some("the decision loop of this node has not run for seconds"))
+    answer_for_node(
+        stands.then_some("the decision loop of this node has not run for several seconds"),
+    )
 }
 
 /// Whether the answers of this node are up to date.
 pub(super) async fn ready(State(context): State<ApiState>) -> Response<Body> {
     let published = &context.published;
     answer_for_node(if published.since_last_round() >= STANDING_STILL_MAX {
-        Some("the decision loop of this node has not run for seconds")
+        Some("the decision loop of this node has not run for several seconds")
     } else if published.leader().is_none() {
         Some("no leader is known")
     } else if published.age().is_none_or(|age| age > STALE_MAX) {

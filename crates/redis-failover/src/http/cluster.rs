@@ -18,14 +18,14 @@ pub(super) struct MembersAnswer {
     members: Vec<MemberView>,
 }
 
-/// A key that is not known is a mistake, which could otherwise take a node in beside the one it was to replace.
+/// Unknown keys are refused: a misspelt `replaces` would add a node instead of replacing one.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewMember {
     /// The address of the node for the other nodes.
     addr: Addr,
-    /// The address of the member whose place it takes.
+    /// The address of the member that it replaces.
     replaces: Option<Addr>,
 }
 

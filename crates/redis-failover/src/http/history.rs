@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::reply::{self, Problem};
 use super::{ApiState, HISTORY_LIMIT, HISTORY_LIMIT_MAX, body};
 
-/// One entry as programs read it. The record's own form has moments as numbers and does not name the group.
+/// One entry of the history. Unlike the stored form, it has times as text and names the group.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "HistoryEntry"))]
 struct HistoryAnswerEntry<'a> {

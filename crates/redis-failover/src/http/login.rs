@@ -113,7 +113,7 @@ fn refuse(access: &Access, peer: Peer, caller: Option<&Caller>, needed: Rights) 
             caller.name
         )),
         None if !access.has_tokens() => forbidden(
-            "a client certificate allows to read, and not to change anything; set operate_tokens_file on the node, and send \
+            "a client certificate allows only reading; set operate_tokens_file on the node, and send \
              a token; nothing was done"
                 .to_owned(),
         ),

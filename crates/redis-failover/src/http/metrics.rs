@@ -68,7 +68,7 @@ impl Metrics {
         );
         registry.register(
             "possibly_lost_bytes",
-            "What the new masters lacked of what the old ones had last reported",
+            "Data that the old masters had last reported and the new masters did not have",
             lost.clone(),
         );
         registry.register_collector(Box::new(CurrentValues { published, hooks }));
@@ -168,13 +168,13 @@ impl Collector for CurrentValues {
         gauges(
             &mut encoder,
             "has_leader",
-            "Whether this node knows who acts",
+            "Whether this node knows a leader",
             [([] as [Label; 0], i64::from(leader.is_some()))],
         )?;
         gauges(
             &mut encoder,
             "is_leader",
-            "Whether this node acts",
+            "Whether this node is the leader",
             [([] as [Label; 0], i64::from(leader.as_ref() == Some(self.published.node())))],
         )?;
         gauge_of(
@@ -186,7 +186,7 @@ impl Collector for CurrentValues {
         gauges(
             &mut encoder,
             "group_writable",
-            "Whether the master of the group answers as one",
+            "Whether the master of the group answers as a master",
             of_groups(|group| i64::from(is_writable(group))),
         )?;
         gauges(
@@ -200,7 +200,7 @@ impl Collector for CurrentValues {
         gauges(
             &mut encoder,
             "group_halted",
-            "Whether the group is halted after a failed failover, until somebody resumes it",
+            "Whether the group is halted after a failed failover, until it is resumed",
             of_groups(|group| i64::from(group.status == StatusView::Halted)),
         )?;
         gauges(
@@ -224,7 +224,7 @@ impl Collector for CurrentValues {
         gauges(
             &mut encoder,
             "group_errors",
-            "What the doctor found that would make the next failover fail",
+            "Problems found by the doctor that would make the next failover fail",
             errors,
         )?;
         let masters = instances()
@@ -257,7 +257,7 @@ impl Collector for CurrentValues {
         gauges(
             &mut encoder,
             "hook_calls_waiting",
-            "Calls of hooks that are on their way or wait for another try",
+            "Calls of hooks that are in progress or wait for a retry",
             waiting,
         )?;
         let connections = self.published.connections().counts();
@@ -273,7 +273,7 @@ impl Collector for CurrentValues {
         encoder
             .encode_descriptor(
                 "leader_changes",
-                "How often somebody began to lead since this node was started, also the same node again",
+                "Leader elections since this node was started, including those that the same node won again",
                 None,
                 MetricType::Counter,
             )?

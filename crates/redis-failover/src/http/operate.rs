@@ -27,12 +27,12 @@ const REASON_BYTES_MAX: usize = 1024;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub(super) struct PauseBody {
-    /// Why, in your words; up to 1,024 bytes.
+    /// The reason for the pause; up to 1,024 bytes.
     reason: Option<String>,
-    /// When the pause ends by itself: a moment in the future.
+    /// When the pause ends automatically: a time in the future.
     #[cfg_attr(test, schemars(with = "Option<Time>"))]
     until_at: Option<String>,
-    /// Another program acts on the group: the master that it makes is named to clients. For one group, without `until_at`.
+    /// Another program acts on the group: clients get the master that it promotes. For one group, without `until_at`.
     others_act: bool,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct PauseBody {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(super) struct NewRule {
     rule: Rule,
-    /// From when on the rule no longer counts: a moment in the future.
+    /// When the rule expires: a time in the future.
     #[cfg_attr(test, schemars(with = "Option<Time>"))]
     expires_at: Option<String>,
 }
@@ -146,7 +146,7 @@ async fn asked(
             Ok(event::Request::LeaveToOthers { group, reason })
         }
         (true, _) => Err(Problem::bad_request(
-            "others_act is for one group, and for as long as it is paused; nothing was changed",
+            "others_act needs a single group and a pause without until_at; nothing was changed",
         )),
     }
 }

@@ -56,7 +56,7 @@ pub(super) async fn switchover(
     let timeout = timeout_ms.map_or(SWITCHOVER_TIMEOUT, Duration::from_millis);
     if !SWITCHOVER_TIMEOUTS.contains(&timeout) {
         return Err(Problem::bad_request(format!(
-            "timeout_ms must be between {} and {}: writes may wait as long",
+            "timeout_ms must be between {} and {}: writes may be paused for that long",
             millis(SWITCHOVER_TIMEOUTS.start()),
             millis(SWITCHOVER_TIMEOUTS.end())
         )));
@@ -89,7 +89,7 @@ async fn answer(context: &ApiState, request: event::Request) -> Result<Response<
         }
         None => Err(Problem::new(
             reply::ErrorCode::UnknownOutcome,
-            "the answer says nothing of its end: read the history",
+            "the answer does not include the outcome: read the history",
         )),
     }
 }

@@ -151,7 +151,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// What every read carries besides its content.
+/// The fields that every read returns in addition to its content.
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "{T}Answer"))]
 pub(super) struct Read<'a, T> {

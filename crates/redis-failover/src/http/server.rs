@@ -30,7 +30,7 @@ const FIRST_REQUEST_WITHIN: Duration = Duration::from_millis(100);
 
 /// The answer for clients without TLS at a port with TLS.
 static WITHOUT_TLS: LazyLock<String> = LazyLock::new(|| {
-    let body = r#"{"error":{"code":"bad_request","message":"this port speaks TLS: use https://","leader":null}}"#;
+    let body = r#"{"error":{"code":"bad_request","message":"this port requires TLS: use https://","leader":null}}"#;
     let head = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close";
     format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 });

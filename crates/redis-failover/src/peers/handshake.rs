@@ -95,7 +95,7 @@ async fn join(
     if seals.incoming.open(&mut welcome) { Ok(seals) } else { Err(not_proved(&welcome)) }
 }
 
-/// Proves to a node of an earlier release that this one has the secret, and has it prove the same.
+/// Proves to a node of an earlier release that this one has the secret, and checks its proof.
 async fn prove(wire: &mut Wire, transcript: Transcript<'_>) -> Result<Seals, HandshakeError> {
     send(wire, BytesMut::from(&transcript.proof(Side::Caller)[..])).await?;
     let proof = receive(wire).await?;
@@ -220,12 +220,12 @@ async fn refuse(wire: &mut Wire, refusal: HandshakeRefusal, from: &str) -> Hands
     let why = match refusal {
         HandshakeRefusal::NoSecret => "has no cluster_secret, but this node has one",
         HandshakeRefusal::Secret => "has a cluster_secret, but this node has none",
-        HandshakeRefusal::WrongSecret => "has another cluster_secret than this node",
-        HandshakeRefusal::Elsewhere => "asks for a node with another address than this one",
+        HandshakeRefusal::WrongSecret => "has a different cluster_secret from this node",
+        HandshakeRefusal::Elsewhere => "asks for a node with a different address",
         HandshakeRefusal::Itself => {
-            "is this node itself, which looked for another one: the name of that one leads here"
+            "is this node itself: the name of another node resolves to this one"
         }
-        HandshakeRefusal::Full => "has no place: as many nodes are connected as this one takes",
+        HandshakeRefusal::Full => "exceeds the limit of connections from nodes",
         HandshakeRefusal::Version => "speaks another version of the protocol between nodes",
     };
     HandshakeError { why: format!("{why}{name}"), is_mistake: true }
@@ -236,9 +236,9 @@ fn refused(refusal: HandshakeRefusal) -> HandshakeError {
     let why = match refusal {
         HandshakeRefusal::NoSecret => "has a cluster_secret, but this node has none",
         HandshakeRefusal::Secret => "has no cluster_secret, but this node has one",
-        HandshakeRefusal::WrongSecret => "has another cluster_secret than this node",
-        HandshakeRefusal::Elsewhere => "is not there: another node answers at that address",
-        HandshakeRefusal::Itself => "is not there: its name leads to this node itself",
+        HandshakeRefusal::WrongSecret => "has a different cluster_secret from this node",
+        HandshakeRefusal::Elsewhere => "was not found: another node answers at that address",
+        HandshakeRefusal::Itself => "was not found: its name resolves to this node itself",
         HandshakeRefusal::Full => "accepts no more connections",
         HandshakeRefusal::Version => "speaks another version of the protocol between nodes",
     };
@@ -279,7 +279,7 @@ async fn receive(wire: &mut Wire) -> Result<BytesMut, HandshakeError> {
         Some(Ok(frame)) => Ok(frame),
         Some(Err(error)) => Err(error.into()),
         None => Err(HandshakeError {
-            why: "closed the connection before it said who it is".to_owned(),
+            why: "closed the connection during the handshake".to_owned(),
             is_mistake: false,
         }),
     }
@@ -288,7 +288,7 @@ async fn receive(wire: &mut Wire) -> Result<BytesMut, HandshakeError> {
 impl HandshakeError {
     fn without_random_numbers(error: &impl fmt::Display) -> Self {
         Self {
-            why: format!("was not asked: the system gives no random numbers ({error})"),
+            why: format!("was not asked: the system cannot generate random numbers ({error})"),
             is_mistake: true,
         }
     }
@@ -307,9 +307,7 @@ impl From<snow::Error> for HandshakeError {
 impl From<InvalidMessage> for HandshakeError {
     fn from(garbage: InvalidMessage) -> Self {
         let why = match garbage {
-            InvalidMessage::Stranger => {
-                "says something that no node of redis-failover says".to_owned()
-            }
+            InvalidMessage::Stranger => "does not use the protocol of redis-failover".to_owned(),
             InvalidMessage::Version(version) => format!(
                 "speaks version {version} of the protocol between nodes, this node version \
                  {VERSION}"

@@ -63,7 +63,7 @@ impl Dialer {
     /// Opens a connection, or says why there is none.
     async fn dial(&self, to: &Addr, lane: Lane) -> Result<(Wire, Seals), String> {
         let Some(secret) = self.secret.get() else {
-            return Err("what the nodes share is not known here yet".to_owned());
+            return Err("this node does not have the cluster secret yet".to_owned());
         };
         let sockets = self.resolver.resolve(to).await?;
         let mut why = format!("the name {} has no address", to.host());
@@ -76,7 +76,7 @@ impl Dialer {
                     break;
                 }
                 Ok(Err(error)) => {
-                    why = format!("the node {to} cannot be connected to: {error}");
+                    why = format!("cannot connect to the node {to}: {error}");
                 }
                 Err(_) => why = Self::timed_out(to, "accepted no connection"),
             }
@@ -91,7 +91,7 @@ impl Dialer {
                 if secret.is_some() && seals.outgoing.is_readable() {
                     let why = format!(
                         "the node {to} runs an earlier release, which cannot encrypt: others on the network can read \
-                         what this node tells it"
+                         what this node sends to it"
                     );
                     self.unencrypted_warnings.warn(to.clone(), &why);
                 }
@@ -104,7 +104,7 @@ impl Dialer {
                 }
                 why
             }
-            Err(_) => Self::timed_out(to, "did not say who it is"),
+            Err(_) => Self::timed_out(to, "did not finish the handshake"),
         };
         // The name may now resolve to another address.
         self.resolver.forget(to);
@@ -210,7 +210,7 @@ async fn read(
             None => return format!("the node {to} closed the connection"),
         };
         if !seal.open(&mut frame) {
-            return format!("a message from the node {to} was altered on its way");
+            return format!("a message from the node {to} was altered in transit");
         }
         let Some((number, status, body)) = wire::take_answer(frame) else {
             return format!("the node {to} sent an invalid answer");
@@ -222,7 +222,7 @@ async fn read(
         let _ = reply.send(match status {
             CallStatus::Answered => Ok(body),
             CallStatus::Busy => Err(CallError::NotSent(format!(
-                "the node {to} threw it away: it has {CALLS_IN_FLIGHT_MAX} calls to answer"
+                "the node {to} dropped the call: it has {CALLS_IN_FLIGHT_MAX} calls to answer"
             ))),
             CallStatus::TooLong => Err(CallError::Unknown(format!(
                 "the answer of the node {to} is longer than {} bytes",
@@ -252,7 +252,7 @@ async fn write(
                     Ok(Some(call)) => call,
                     Ok(None) => return "the program is stopping".to_owned(),
                     Err(_) if lock(pending).replies.is_empty() => {
-                        return "nothing was said for a while".to_owned();
+                        return "the connection was idle".to_owned();
                     }
                     Err(_) => continue,
                 }
@@ -265,7 +265,7 @@ async fn write(
             Ok(number) => number,
             Err(reply) => {
                 let _ = reply.send(Err(CallError::NotSent(format!(
-                    "the node {to} was not sent this: it owes {CALLS_IN_FLIGHT_MAX} answers"
+                    "nothing was sent to the node {to}: it has not answered {CALLS_IN_FLIGHT_MAX} calls"
                 ))));
                 continue;
             }

@@ -35,7 +35,7 @@ pub(super) enum Side {
     Answerer,
 }
 
-/// What both sides know of a connection once its first two messages went over it.
+/// What both sides know of a connection after its first two messages.
 #[derive(Clone, Copy)]
 pub(super) struct Transcript<'a> {
     pub(super) secret: &'a SecretString,

@@ -104,7 +104,7 @@ impl PeerServer {
         }
     }
 
-    /// Gives a stranger one of the places of nodes, unless it was closed already or there is none.
+    /// Counts an authenticated connection as a node, unless it was already closed or the limit is reached.
     fn admit(&self, id: u64) -> Option<OwnedSemaphorePermit> {
         let mut strangers = self.strangers();
         let at = strangers.iter().position(|(stranger, _)| *stranger == id)?;

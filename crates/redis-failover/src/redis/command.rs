@@ -54,7 +54,8 @@ pub(super) async fn carry_out(
 ) -> CommandResult {
     let Some(server) = connection.dialogue.server().cloned() else {
         return CommandResult::Refused(
-            "the server does not say what it is (INFO server), so no command was sent".to_owned(),
+            "the server does not report its type and version (INFO server), so no command was sent"
+                .to_owned(),
         );
     };
     let known = server.words;
@@ -269,7 +270,9 @@ impl CommandExchange<'_> {
         }
         match (self.allowed)() {
             true => Ok(facts),
-            false => Err("the leadership was over before the command could be sent".to_owned()),
+            false => {
+                Err("this node lost the leadership before the command could be sent".to_owned())
+            }
         }
     }
 
@@ -287,8 +290,8 @@ impl CommandExchange<'_> {
             {
                 let offset = facts.offset;
                 return Ok(Err(format!(
-                    "it is at {offset} and its new master began at {at}: what it holds beyond that has to go, so it was not told \
-                     to follow before it takes over a full copy"
+                    "it is at {offset} and its new master began at {at}: its newer data must be discarded, so it needs a full \
+                     copy and was not told to follow yet"
                 )));
             }
             if keep != Keep::Nothing && facts.follows() == Some(master) {

@@ -112,7 +112,7 @@ impl ServerConnection {
         self.write(&out).await
     }
 
-    /// Has the server save its new role in its configuration file.
+    /// Tells the server to save its new role in its configuration file.
     pub(super) async fn rewrite(&mut self) -> Result<(), Broken> {
         let command = self.dialogue.rewrite();
         self.write(&command).await

@@ -272,7 +272,7 @@ impl Dialogue {
         out.freeze()
     }
 
-    /// Has the server save its new role in its configuration file, if it can. A refusal is only logged.
+    /// Tells the server to save its new role in its configuration file, if it can. A refusal is only logged.
     pub(super) fn rewrite(&mut self) -> Bytes {
         let mut out = BytesMut::new();
         if self.words().is_some_and(|words| words.config_rewrite) {
@@ -436,7 +436,7 @@ impl Dialogue {
         if frame.text().is_some_and(|text| text.eq_ignore_ascii_case(b"PONG")) {
             return Ok(Health::Fine);
         }
-        Err("it answers PING with something that no server answers".to_owned())
+        Err("its reply to PING is invalid".to_owned())
     }
 
     fn probed(&mut self, frame: &Frame, asked_at: Time) -> Result<Probed, Broken> {
@@ -471,7 +471,9 @@ impl Dialogue {
                 Some(Box::new(facts))
             }
             (None, Some(_)) => None,
-            (_, None) => return Err(Broken::Garbage("it answers INFO without a text".to_owned())),
+            (_, None) => {
+                return Err(Broken::Garbage("its reply to INFO is not a string".to_owned()));
+            }
         };
         Ok(Probed::Replied { health, facts, socket })
     }

@@ -287,7 +287,7 @@ pub(crate) fn replication(
     Ok((facts, fields.dependence()))
 }
 
-/// Whether clients may be told of a server, according to `INFO replication`. Only a replica can say no.
+/// Whether clients may be told of a server, according to `INFO replication`. Only a replica can be hidden.
 pub(super) fn is_announced(text: &[u8]) -> bool {
     memchr::memmem::find(text, b"\nreplica_announced:0").is_none()
 }

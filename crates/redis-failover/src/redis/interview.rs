@@ -32,7 +32,7 @@ pub(crate) enum InterviewError {
     Unreachable(String),
     /// It refuses this login, in its own words.
     TurnedAway(String),
-    /// It closed the connection, sent something else than its protocol, or is silent.
+    /// It closed the connection, violated the protocol, or is silent.
     Broken(String),
     /// This node could not connect, for example because it has no free descriptors.
     Ours(String),

@@ -325,7 +325,7 @@ impl Task {
             ),
         };
         if matches!(result, CommandResult::Unknown(_)) {
-            // Late replies would be taken for answers to newer questions.
+            // Late replies would be mistaken for answers to newer questions.
             self.main = None;
         }
         for taken in answered {
@@ -342,7 +342,7 @@ impl Task {
         answered: &mut ProbeReplies,
         written: &mut bool,
     ) -> CommandResult {
-        let late = || CommandResult::NotSent("its time was over".to_owned());
+        let late = || CommandResult::NotSent("its deadline had passed".to_owned());
         if self.probe_context.clock.now() >= order.deadline {
             // The command waited too long here, or this node was paused. Nothing was sent to the server.
             return late();
@@ -359,7 +359,7 @@ impl Task {
         let broker = self.probe_context.broker.clone();
         let allowed = || order.by.allows(&broker, order.token);
         if !allowed() {
-            let why = "the leadership under which it was decided is over, or its lease ran out";
+            let why = "the leader that decided it no longer leads, or its lease has expired";
             return CommandResult::NotSent(why.to_owned());
         }
         if self.probe_context.clock.now() >= order.deadline {
@@ -396,7 +396,7 @@ impl Task {
         let broken = |broken| match broken {
             Broken::Ended => "the connection ended".to_owned(),
             Broken::Garbage(what) => what,
-            Broken::TurnedAway(_) => "the server turns every client away".to_owned(),
+            Broken::TurnedAway(_) => "the server refuses all clients".to_owned(),
         };
         let is_new = self.main.is_none();
         if is_new {

@@ -47,7 +47,7 @@ pub(crate) enum Frame {
     Integer(i64),
     /// `$`: bytes of an announced length.
     Bulk(Bytes),
-    /// `=`: a text with three letters that name its format. `INFO` answers so under RESP3.
+    /// `=`: a text with three letters that name its format. `INFO` uses it in RESP3.
     Verbatim {
         /// `txt` or `mkd`.
         format: [u8; 3],
@@ -106,10 +106,10 @@ pub(crate) enum ProtocolError {
 
 /// Takes replies out of a buffer that is filled piece by piece.
 ///
-/// One decoder belongs to one connection. After an error both are to be dropped.
+/// One decoder belongs to one connection. After an error, drop both.
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
-    /// The aggregates that are begun, the innermost last.
+    /// The incomplete aggregates, the innermost last.
     open: Vec<OpenAggregate>,
     /// How many bytes of this reply have been taken out of the buffer.
     reply_bytes: usize,

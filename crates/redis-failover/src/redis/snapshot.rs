@@ -1,4 +1,4 @@
-//! Has a LedisDB server make a new copy of all its data. Otherwise a replica gets the last copy, which may be days old.
+//! Tells a LedisDB server to make a new copy of all its data. Otherwise a replica gets the last copy, which may be days old.
 //!
 //! The reply is the copy itself. It is not read: this only waits until it begins, on a connection of its own, because
 //! writing all data to disk may take long.
@@ -37,10 +37,10 @@ async fn ask(
     };
     let command = interview.server().and_then(|server| server.words.snapshot());
     let (Some(command), Some(facts)) = (command, interview.facts.take()) else {
-        return CommandResult::Refused("it is not told when to make a copy".to_owned());
+        return CommandResult::Refused("it has no command to make a copy".to_owned());
     };
     if !order.by.allows(&probe_context.broker, order.token) {
-        let why = "the leadership under which it was decided is over, or its lease ran out";
+        let why = "the leader that decided it no longer leads, or its lease has expired";
         return CommandResult::NotSent(why.to_owned());
     }
     match interview.wait_for(command).await {

@@ -3,8 +3,8 @@
 //! One script of commands and faults is played with the model and with real servers. After each step, when it has
 //! settled, both must report the same: the same health, roles, links and histories, offsets that stand in the same
 //! relation to each other, the same number of keys, and the same answers to the clients' writes. Servers are read and
-//! changed by the very code that the program uses. The model is played first; the real servers are asked until they agree
-//! with it, or have had every chance to.
+//! changed by the same code that the program uses. The model is played first; the real servers are asked until they agree
+//! with it, or until a timeout.
 
 #[path = "../../tests/common/mod.rs"]
 mod common;

@@ -13,7 +13,7 @@ const HELP: &[&str] = &[
     "COUNT",
     "    Return the total number of commands.",
     "DOCS [<command-name> ...]",
-    "    Return documentation, which there is none of.",
+    "    Return documentation (always empty).",
     "INFO [<command-name> ...]",
     "    Return details about multiple commands.",
     "LIST",

@@ -25,7 +25,7 @@ const HELP: &[&str] = &[
     "FLUSHCONFIG",
     "    Answer OK: everything is stored when it is agreed on.",
     "INFO-CACHE <master-name>",
-    "    Return what masters and replicas said last.",
+    "    Return the last INFO of masters and replicas.",
     "IS-MASTER-DOWN-BY-ADDR <ip> <port> <current-epoch> <runid>",
     "    Check if the master specified by ip:port is down from this node's point of view.",
     "MASTER <master-name>",
@@ -172,7 +172,7 @@ fn simulate_failure(args: &[Bytes]) -> ClientReply {
     match (helps, crashes) {
         (true, _) => ClientReply::texts(words),
         (false, true) => ClientReply::error(
-            "ERR a node can only be told at its start to fail on purpose; to try a failover, use SENTINEL FAILOVER",
+            "ERR failures can only be simulated from the start of a node; to try a failover, use SENTINEL FAILOVER",
         ),
         (false, false) => ClientReply::error("ERR Unknown failure simulation specified"),
     }

@@ -142,7 +142,7 @@ pub(super) fn begin(context: &Arc<SentinelState>, name: &GroupName) {
                 Some(Answer::Refused { .. }) | None => sleep(RETRY).await,
             }
         }
-        tracing::error!(group = %name, "SENTINEL REMOVE failed, because no leader took it for 60 s; the group is still monitored");
+        tracing::error!(group = %name, "SENTINEL REMOVE failed, because no leader accepted it for 60 s; the group is still monitored");
         context.removals.forget(&name);
     });
 }

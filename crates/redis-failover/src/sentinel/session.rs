@@ -120,7 +120,7 @@ impl Session {
                 "ERR a channel has at most {CHANNEL_BYTES_MAX} bytes here; nothing was subscribed"
             ));
         }
-        // Before the reply, so that a change after the next answer always sends an event.
+        // Subscribe before the reply, so that a change after the next answer always sends an event.
         let context = &self.context;
         self.events.get_or_insert_with(|| context.events.subscribe());
         let kind = if to_patterns { "psubscribe" } else { "subscribe" };

@@ -100,7 +100,7 @@ impl Outgoing {
         self.0.source().why_ended()
     }
 
-    /// The TLS reason for an error on such a connection, if there is one. A server that misses a client certificate
+    /// The TLS reason for an error on such a connection, if there is one. A server that requires a client certificate
     /// reports that only after the handshake.
     pub(crate) fn explain(&self, host: &str, error: &(dyn Error + 'static)) -> Option<String> {
         let all = successors(Some(error), |error| (*error).source());

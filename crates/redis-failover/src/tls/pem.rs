@@ -46,5 +46,5 @@ pub(super) fn half(given: &'static str, missing: &'static str) -> FileFault {
 /// A certificate and a key that are not a pair.
 pub(super) fn mismatch(cert: &Content, key: &Content, error: &rustls::Error) -> FileFault {
     let (cert, path) = (cert.path.display(), key.path.display());
-    FileFault::new(key.key, format!("{cert} and {path} do not fit together: {error}"))
+    FileFault::new(key.key, format!("{cert} and {path} do not match: {error}"))
 }

@@ -66,7 +66,7 @@ impl Trust {
     pub(super) fn why_ended(&self) -> Option<String> {
         self.cert_file.is_none().then(|| {
             let why = self.words.if_anonymous();
-            format!("it ends the connection as soon as that is encrypted; perhaps {why}")
+            format!("it closes the connection right after the TLS handshake; perhaps {why}")
         })
     }
 }
@@ -124,7 +124,7 @@ impl Source for Trust {
 impl SettingNames {
     /// What to do if the server wants a client certificate.
     pub(super) fn if_anonymous(&self) -> String {
-        format!("it wants a client certificate: set {} and {}", self.cert_file, self.key_file)
+        format!("it requires a client certificate: set {} and {}", self.cert_file, self.key_file)
     }
 
     /// Why the connection to the server at `name` cannot be encrypted. `is_anonymous`: there is no client certificate.
@@ -160,7 +160,7 @@ impl SettingNames {
                 self.cert_file
             ),
             Error::AlertReceived(alert) => {
-                format!("it ends TLS, and gives as the reason {alert:?}")
+                format!("it closed the TLS session with the alert {alert:?}")
             }
             error => format!("TLS failed: {error}"),
         }
@@ -172,7 +172,7 @@ pub(crate) fn trusted_by_system() -> Result<RootCertStore, &'static str> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {
-        return Err("this host has no certificates of authorities that could be trusted; install \
+        return Err("this host has no trusted CA certificates; install \
                     ca-certificates, or name a file of them in SSL_CERT_FILE");
     }
     Ok(roots)

@@ -36,7 +36,7 @@ pub(crate) fn has_certificate(_: &Accepted) -> bool {
 fn missing(key: &'static str) -> FileFault {
     FileFault::new(
         key,
-        format!("{key} is set, but this build speaks no TLS: it lacks the feature tls"),
+        format!("{key} is set, but this build does not support TLS: it lacks the feature tls"),
     )
 }
 
@@ -78,11 +78,14 @@ impl TlsSession {
 
 impl Outgoing {
     pub(crate) fn to_nodes(_: &TlsConfig) -> Result<Self, FileFault> {
-        Err(FileFault::new("--nodes", "this build speaks no TLS: it lacks the feature tls"))
+        Err(FileFault::new("--nodes", "this build does not support TLS: it lacks the feature tls"))
     }
 
     pub(crate) fn to_etcd(_: &TlsConfig) -> Result<Self, FileFault> {
-        Err(FileFault::new("etcd_addr", "this build speaks no TLS: it lacks the feature tls"))
+        Err(FileFault::new(
+            "etcd_addr",
+            "this build does not support TLS: it lacks the feature tls",
+        ))
     }
 
     pub(crate) fn to_zookeeper(_: &TlsConfig) -> Result<Self, FileFault> {

@@ -39,7 +39,7 @@ pub(super) async fn encrypt(
     limit: Duration,
 ) -> Result<OutgoingStream, String> {
     let agreed = timeout(limit, tls.begin(host(server), stream)).await;
-    agreed.map_err(|_| "it does not agree on TLS in time".to_owned())?
+    agreed.map_err(|_| "the TLS handshake timed out".to_owned())?
 }
 
 /// The name that the certificate of `host:port` must have.

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::store::StoreNews;
 
-/// Maximum number of news that wait to be received. The task waits while the queue is full.
+/// Maximum number of updates that wait to be received. The task waits while the queue is full.
 const NEWS_MAX: usize = 256;
 
 /// The news of one task, or of none.

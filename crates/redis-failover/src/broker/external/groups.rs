@@ -42,7 +42,7 @@ impl GroupInStore {
         self.entry.as_ref().map_or(0, |seen| seen.revision)
     }
 
-    /// The master that clients are told.
+    /// The master that is reported to clients.
     fn master(&self) -> Option<&Addr> {
         let entry = &self.entry.as_ref()?.entry;
         entry.leaving.is_none().then_some(&entry.master)
@@ -70,7 +70,7 @@ pub(super) struct StoredGroups {
     is_marked: bool,
     sent: Option<Record>,
     touched: BTreeSet<GroupName>,
-    /// The changes that this node wrote itself, by group. News that are older than them are ignored.
+    /// The changes that this node wrote itself, by group. Older updates are ignored.
     own: BTreeMap<GroupName, u64>,
     own_mark: u64,
 }

@@ -124,7 +124,7 @@ impl ExternalBroker {
             }
             if out.len() == standing.members().len() {
                 return Err(refused(format!(
-                    "{addr} is the only member: a cluster without members decides nothing"
+                    "{addr} is the only member: a cluster needs at least one"
                 )));
             }
             out
@@ -190,7 +190,7 @@ impl ExternalBroker {
         let knows_others = !standing.members().is_empty();
         (knows_others && !standing.members().contains_key(&who.node)).then(|| {
             format!(
-                "this node is not a member of its cluster: POST /v1/cluster/members {{\"addr\":\"{}\"}} on a member takes it in",
+                "this node is not a member of its cluster: POST /v1/cluster/members {{\"addr\":\"{}\"}} on a member adds it",
                 who.node
             )
         })

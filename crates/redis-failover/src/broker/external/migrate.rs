@@ -81,13 +81,13 @@ impl RecordStore {
             let why = match written {
                 Ok(Ok(_)) => continue,
                 Ok(Err(NotWritten::Fenced | NotWritten::Conflict)) => {
-                    "something else is there already".to_owned()
+                    "the destination already has data".to_owned()
                 }
                 Ok(Err(NotWritten::Refused(why) | NotWritten::Unknown(why))) => why,
                 Err(_) => "it was not written in time".to_owned(),
             };
             return Err(format!(
-                "part {} of {count} was not written: {why}. Remove {base} there before it is tried again",
+                "part {} of {count} was not written: {why}. Remove {base} there before you try again",
                 at + 1
             ));
         }

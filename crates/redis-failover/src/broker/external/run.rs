@@ -165,7 +165,7 @@ impl ExternalBroker {
                     return Some(why);
                 }
                 if !self.standing().is_candidate() {
-                    return Some("its place among the candidates was taken away".to_owned());
+                    return Some("this node was removed from the candidates".to_owned());
                 }
             }
             self.look(served, lasting, &mut tasks).await;
@@ -247,7 +247,7 @@ impl ExternalBroker {
         if let Some(count) = lasting.groups.lost().filter(|_| is_whole) {
             // A group is removed only on request, never because of a failure.
             return Err(format!(
-                "nothing is stored there any more, and {count} groups were: put a backup back, or restart the nodes to \
+                "it had {count} groups and is now empty: restore a backup, or restart the nodes to \
                  start again"
             ));
         }
@@ -297,7 +297,7 @@ impl ExternalBroker {
                 let written = timeout(NOTE_TIMEOUT, session.write(None, &[op])).await;
                 // It is fine if another node was faster.
                 if let Ok(Err(NotWritten::Refused(why))) = written {
-                    tracing::warn!("this node cannot write what belongs to it: {why}");
+                    tracing::warn!("this node cannot write its own entries: {why}");
                 }
             });
         }
@@ -393,13 +393,13 @@ impl ExternalBroker {
                     *lock(&self.0.problem) = None;
                 }
                 Ok(Err(NotWritten::Fenced)) => {
-                    let _ = lost.send("its session is over".to_owned()).await;
+                    let _ = lost.send("its session has ended".to_owned()).await;
                     return;
                 }
                 Ok(Err(NotWritten::Refused(why) | NotWritten::Unknown(why))) => {
                     self.set_problem(&why);
                 }
-                Ok(Err(NotWritten::Conflict)) => self.set_problem("it contradicts itself"),
+                Ok(Err(NotWritten::Conflict)) => self.set_problem("its answers are inconsistent"),
                 Err(_) => self.set_problem("it does not answer"),
             }
             tokio::select! {
@@ -454,7 +454,7 @@ impl ExternalBroker {
 
     fn report_no_session(&self, lasting: &mut LastingState, why: &str) {
         self.set_problem(why);
-        self.warn(lasting, format!("is without a session: {why}; it is tried again"));
+        self.warn(lasting, format!("has no session: {why}; trying again"));
     }
 
     /// Logs a problem of the store when it is new, and again after a while.
@@ -487,6 +487,6 @@ impl Drop for AbortOnDrop {
 fn new_secret() -> Result<Vec<u8>, String> {
     let mut bytes = [0; SECRET_BYTES];
     getrandom::fill(&mut bytes)
-        .map_err(|error| format!("this host gives no random numbers: {error}"))?;
+        .map_err(|error| format!("cannot generate random numbers: {error}"))?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into_bytes())
 }

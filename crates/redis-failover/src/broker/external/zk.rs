@@ -58,7 +58,7 @@ impl ZkSession {
             ];
         }
         let servers = place.servers.join(",");
-        let no_session = |error| format!("ZooKeeper at {servers} opens no session: {error}");
+        let no_session = |error| format!("ZooKeeper at {servers} did not open a session: {error}");
         let (client, relay) = match &place.tls {
             None => (connector.connect(&servers).await.map_err(no_session)?, None),
             Some(tls) => {

@@ -137,8 +137,8 @@ impl Newcomer<'_> {
             reasons.push(format!("{lowest}, the lowest address, must found it"));
         }
         Some(format!(
-            "this node has no stored data, and the cluster of {} has not been founded yet, for which most of its nodes are \
-             needed: {}",
+            "this node has no stored data, and the cluster of {} has not been founded yet; that needs a majority of its \
+             nodes: {}",
             show(self.list),
             reasons.join("; ")
         ))
@@ -197,14 +197,14 @@ impl RaftBroker {
                 }
                 BootstrapStep::Rejoin(about) => {
                     tracing::warn!(
-                        "the cluster knows this node, and it has no record of that: it is taken in again as a new member"
+                        "the cluster knows this node, but the node has lost its stored data: it joins again as a new member"
                     );
                     return self.begin_in(MemberId::another()?, about.cluster).await;
                 }
                 BootstrapStep::Outside => said.say(
                     format!(
                         "there is a cluster, and this node is not in it: POST /v1/cluster/members {{\"addr\":\"{}\"}} on \
-                         one of its members takes it in",
+                         one of its members adds it",
                         settings.addr
                     ),
                     now,
@@ -252,7 +252,7 @@ impl RaftBroker {
         let mut said = RepeatedMessage::default();
         while self.running().is_some_and(|running| !running.votes(meta.id)) {
             if let Err(why) = self.ask_each(&targets, &join).await {
-                let sentence = format!("this node has no place in its cluster yet: {why}");
+                let sentence = format!("this node is not a member of its cluster yet: {why}");
                 said.say(sentence, self.0.clock.now());
             }
             sleep(JOIN_INTERVAL).await;

@@ -48,7 +48,7 @@ pub(crate) async fn write(dir: &Path, addr: &Addr, record: &Record) -> Result<()
         return Err(format!("there is already a record in {}", dir.display()));
     }
     let bytes = serde_json::to_vec(record)
-        .map_err(|error| format!("the record cannot be written down: {error}"))?;
+        .map_err(|error| format!("the record cannot be encoded: {error}"))?;
     let opened = open(dir, addr).await?;
     let id = MemberId::first(addr);
     let last = LogId::new(CommittedLeaderId::new(FIRST, id), FIRST);

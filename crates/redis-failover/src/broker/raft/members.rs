@@ -109,7 +109,7 @@ impl RaftBroker {
         let voters = running.voters();
         if voters.is_subset(&ids) {
             return Err(refused(format!(
-                "{addr} is the only member that votes: a cluster without members decides nothing"
+                "{addr} is the only member that votes: a cluster needs at least one"
             )));
         }
         if voters.is_disjoint(&ids) {
@@ -193,7 +193,7 @@ impl RaftBroker {
         }
         for addr in newcomers {
             if running.at(&addr).is_empty() {
-                tracing::info!("{addr} is in raft_cluster and not a member: it is added");
+                tracing::info!("{addr} is in raft_cluster and not a member: adding it");
                 self.invite(running, &addr, BTreeSet::new()).await?;
             }
         }
@@ -398,7 +398,7 @@ fn no_leader() -> NotChanged {
 }
 
 fn busy() -> NotChanged {
-    let message = "another change of the members is being made: wait until it is done".to_owned();
+    let message = "another change of the members is in progress: wait until it is done".to_owned();
     NotChanged { code: RefusalCode::Busy, message }
 }
 

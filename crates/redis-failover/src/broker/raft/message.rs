@@ -107,7 +107,7 @@ pub(crate) enum RaftReply {
     Refused(String),
 }
 
-/// A part of a snapshot: openraft's own, but with its bytes as digits and not as a list of numbers.
+/// A part of a snapshot: openraft's own, but with its bytes in hexadecimal and not as a list of numbers.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SnapshotChunk {
     vote: Vote,
@@ -129,7 +129,7 @@ impl TryFrom<SnapshotChunk> for InstallSnapshotRequest<Types> {
 
     fn try_from(chunk: SnapshotChunk) -> Result<Self, String> {
         let SnapshotChunk { vote, meta, offset, data, done } = chunk;
-        let data = from_digits(&data).ok_or("a part of a snapshot is not written in digits")?;
+        let data = from_digits(&data).ok_or("a part of a snapshot is not valid hexadecimal")?;
         Ok(Self { vote, meta, offset, data, done })
     }
 }

@@ -100,7 +100,7 @@ pub(crate) struct Network {
     pub(crate) contacts: Contacts,
     /// What is on this node's disk.
     pub(crate) written: Written,
-    /// Answers that come later than this are not waited for: the lease does not gain from them.
+    /// Maximum time to wait for an answer. A later answer would not extend the lease.
     pub(crate) election_max: Duration,
 }
 
@@ -116,7 +116,7 @@ impl Network {
         }
         if to != self.own {
             return RaftReply::Refused(format!(
-                "this node is the member {}, and the message is for {to}, which it may have been before",
+                "this node is the member {}, but the message is for {to}, which may be its earlier id",
                 self.own
             ));
         }
@@ -147,7 +147,7 @@ impl Network {
             }
             Rpc::Vote(_) if !knows(raft, from) => {
                 return Err(format!(
-                    "the member {from} is none any more, or not yet: it was taken out, or another has its place"
+                    "{from} is not a member: it was removed or replaced, or has not been added yet"
                 ));
             }
             // In openraft, followers reject votes while they have a leader, but a leader steps down for any candidate.

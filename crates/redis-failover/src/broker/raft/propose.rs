@@ -105,7 +105,7 @@ impl Proposer {
         }
         let changes = match Changes::new(changes) {
             Ok(changes) => changes,
-            Err(error) => return refused(format!("it cannot be written down: {error}")),
+            Err(error) => return refused(format!("it cannot be encoded: {error}")),
         };
         let bytes = changes.bytes();
         if bytes > PROPOSAL_BYTES_MAX {
@@ -205,7 +205,7 @@ async fn write(
     let numbers: Vec<u64> = proposals.iter().map(|proposal| proposal.number).collect();
     let batch = Batch { proposals: proposals.into() };
     let why = match timeout(END_TIMEOUT, raft.client_write(batch)).await {
-        Ok(Ok(_)) => "the log moved on without a word of it".to_owned(),
+        Ok(Ok(_)) => "the log continued without a result for it".to_owned(),
         Ok(Err(error)) => {
             format!("this node may have lost the leadership before there was an agreement: {error}")
         }

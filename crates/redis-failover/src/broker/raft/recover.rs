@@ -54,7 +54,7 @@ pub(super) async fn recover(store: &Store, meta: &mut Meta, list: &[Addr]) -> Re
         snapshot_id: format!("{:016x}", cluster.id),
     };
     let record = serde_json::to_vec(&record)
-        .map_err(|error| format!("the record cannot be written down: {error}"))?;
+        .map_err(|error| format!("the record cannot be encoded: {error}"))?;
     // Changes of the members in the rest of the log no longer matter, whether they were agreed or not.
     for entry in &mut rest {
         if let EntryPayload::Membership(_) = entry.payload {

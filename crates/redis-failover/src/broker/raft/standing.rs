@@ -63,7 +63,7 @@ impl RaftBroker {
         if running.is_outside() {
             return Some(format!(
                 "this node is not a member of its cluster any more, or not yet: POST /v1/cluster/members {{\"addr\":\"{}\"}} on \
-                 a member takes it in",
+                 a member adds it",
                 self.addr()
             ));
         }

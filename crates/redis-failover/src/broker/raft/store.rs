@@ -56,7 +56,7 @@ pub(crate) type Written = watch::Receiver<Option<LogId>>;
 /// The thread that writes.
 pub(crate) struct StoreThread(std::thread::JoinHandle<()>);
 
-/// What the file holds, or soon will.
+/// The content of the file, including writes that are still queued.
 #[derive(Default)]
 struct CachedContent {
     log: BTreeMap<u64, SizedEntry>,

@@ -96,7 +96,7 @@ pub(crate) fn show<'a>(addrs: impl IntoIterator<Item = &'a Addr>) -> String {
 pub(crate) fn random() -> Result<u64, String> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes)
-        .map_err(|error| format!("this host gives no random numbers: {error}"))?;
+        .map_err(|error| format!("cannot generate random numbers: {error}"))?;
     Ok(u64::from_be_bytes(bytes))
 }
 

@@ -64,7 +64,7 @@ impl GroupDirectives {
         node: &mut NodeDirectives,
     ) -> Result<(), ConfigError> {
         let [what, args @ ..] = line.args.as_slice() else {
-            return Err(line.name.at.error("this line has nothing behind sentinel"));
+            return Err(line.name.at.error("this line has nothing after sentinel"));
         };
         let word = what.text.to_ascii_lowercase();
         let whole = || DirectiveLine { name: what.clone(), args: args.to_vec() };
@@ -155,7 +155,7 @@ impl GroupDirectives {
                 Ok(())
             }
             ("rename-command", [from, ..]) => Err(what.at.error(format!(
-                "the servers of {} call {} otherwise, and this program needs the commands of Redis under their names: \
+                "the servers of {} have renamed {}, but this program needs the original command names: \
                  remove rename-command here and on the servers, and protect the command with an ACL user instead",
                 name.text, from.text
             ))),

@@ -65,7 +65,7 @@ impl Lines {
                 ("aclfile", [file]) if !file.text.is_empty() => self.include(file, depth)?,
                 ("dir", [dir]) => self.dir = Some(self.under_dir(&dir.text)),
                 ("include" | "dir", _) => {
-                    return Err(line.name.at.error(format!("{} has one path", line.name.text)));
+                    return Err(line.name.at.error(format!("{} takes one path", line.name.text)));
                 }
                 _ => self.lines.push(line),
             }
@@ -181,7 +181,7 @@ fn words(text: &str) -> Result<Vec<(usize, String)>, LineError> {
             at += 1;
             if byte == b'"' || byte == b'\'' {
                 at = quoted(bytes, at, &mut word)
-                    .ok_or((begin, "this quotation mark has no end"))?;
+                    .ok_or((begin, "this quotation mark is not closed"))?;
                 if bytes.get(at).is_some_and(|byte| !is_space(*byte)) {
                     return Err((at, "a space is missing after the quotation mark"));
                 }
@@ -252,7 +252,7 @@ mod tests {
         ] {
             assert_eq!(split_words(text), expected, "{text}");
         }
-        assert_eq!(words("a \"b"), Err((2, "this quotation mark has no end")));
+        assert_eq!(words("a \"b"), Err((2, "this quotation mark is not closed")));
         assert_eq!(words("a \"b\"c"), Err((5, "a space is missing after the quotation mark")));
         assert_eq!(words("a \"\\xFF\""), Err((2, "this text is not UTF-8")));
     }

@@ -176,7 +176,7 @@ pub(super) fn one(line: &DirectiveLine) -> Result<&Word, ConfigError> {
     match line.args.as_slice() {
         [word] => Ok(word),
         words => Err(line.name.at.error(format!(
-            "{} has one value, and {} are given; a comment needs a line of its own",
+            "{} takes one value, but {} are given; a comment needs a line of its own",
             line.name.text,
             words.len()
         ))),

@@ -88,7 +88,7 @@ fn a_file_that_a_sentinel_wrote_has_everything_but_the_cluster() {
     assert_eq!(password.expose_secret(), "pass word");
     let notes = config.notes.join("\n");
     assert!(notes.contains("sentinel.conf:4:1: daemonize is not used: this program"), "{notes}");
-    assert!(notes.contains("left out: latency-tracking-info-percentiles"), "{notes}");
+    assert!(notes.contains("ignored: latency-tracking-info-percentiles"), "{notes}");
     assert!(!notes.contains("s3 cret") && !notes.contains("pass word"), "{notes}");
 }
 
@@ -169,7 +169,7 @@ fn what_is_not_possible_has_a_place_and_a_way_out() {
         ("port x", "1:6: port is \"x\""),
         (
             "port 1 # mine",
-            "1:1: port has one value, and 3 are given; a comment needs a line of its own",
+            "1:1: port takes one value, but 3 are given; a comment needs a line of its own",
         ),
         ("tls-port 26379\nport 0", "1:1: for Sentinel clients with TLS, start this node"),
         (
@@ -182,7 +182,7 @@ fn what_is_not_possible_has_a_place_and_a_way_out() {
         ("sentinel down-after a 1", "1:21: no line"),
         (
             "sentinel monitor a 10.0.0.1 6379 1\nsentinel rename-command a CONFIG x",
-            "2:10: the servers of a call CONFIG otherwise",
+            "2:10: the servers of a have renamed CONFIG",
         ),
         (
             "sentinel monitor a 10.0.0.1 6379 1\nsentinel down-after a 1",
@@ -192,8 +192,8 @@ fn what_is_not_possible_has_a_place_and_a_way_out() {
             "sentinel monitor a 10.0.0.1 6379 1\nsentinel notification-script a /nowhere",
             "2:32: group \"a\": notification_script /nowhere cannot be run",
         ),
-        ("sentinel\u{A0}myid x", "1:9: a space of another kind"),
-        ("requirepass \"x", "1:13: this quotation mark has no end"),
+        ("sentinel\u{A0}myid x", "1:9: a special space character"),
+        ("requirepass \"x", "1:13: this quotation mark is not closed"),
     ] {
         let error = load(text, &[("broker", "none")]).expect_err(text);
         assert!(error.starts_with(&format!("sentinel.conf:{message}")), "{text}: {error}");

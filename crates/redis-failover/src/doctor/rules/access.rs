@@ -257,7 +257,7 @@ fn rights_at(addr: &Addr, answers: &Answers, fences: bool) -> Vec<Finding> {
     findings
 }
 
-/// A Sentinel, or whatever speaks its protocol, listens on this channel of every server that it watches.
+/// A Sentinel, or another program with its protocol, listens on this channel of every server that it watches.
 pub(super) fn other_monitor(case: &Case<'_>) -> Vec<Finding> {
     let watched: Vec<(&Addr, u64)> = case
         .told()

@@ -78,7 +78,7 @@ pub(super) fn none_eligible(case: &Case<'_>) -> Vec<Finding> {
     } else if replicas.iter().all(|replica| is_too_far(case, replica)) {
         (
             Code::LocationsExcludeAll,
-            "every replica has another location than the master, and failover_across_locations is deny: if the master dies, \
+            "every replica is in a different location from the master, and failover_across_locations is deny: if the master dies, \
              no server can take over"
                 .to_owned(),
             "add a replica at the location of the master, or set failover_across_locations = \"last\"".to_owned(),

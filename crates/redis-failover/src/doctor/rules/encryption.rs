@@ -28,8 +28,8 @@ pub(super) fn tls_mismatch(case: &Case<'_>) -> Vec<Finding> {
             return None;
         }
         let (has, port) = match wants_tls {
-            true => ("follows with TLS only (tls-replication yes)", "without TLS"),
-            false => ("follows without TLS only (tls-replication no)", "for TLS"),
+            true => ("replicates only with TLS (tls-replication yes)", "without TLS"),
+            false => ("replicates only without TLS (tls-replication no)", "for TLS"),
         };
         Some(Finding::error(
             Code::TlsMismatch,
@@ -40,7 +40,8 @@ pub(super) fn tls_mismatch(case: &Case<'_>) -> Vec<Finding> {
                 listed(&closed)
             ),
             "set tls-replication to the same value on every server of the group, with CONFIG SET and CONFIG REWRITE. \
-             With redis_tls = \"prefer\", replicas are then registered with the matching port, and the master is after a switchover",
+             With redis_tls = \"prefer\", replicas are then registered with the matching port, and so is the master \
+             after a switchover",
         ))
     })
 }

@@ -122,7 +122,7 @@ pub(super) fn loopback(case: &Case<'_>) -> Vec<Finding> {
         Code::LoopbackAddress,
         master,
         format!(
-            "{master} is another server on each machine, and the nodes run on several: they never agree that the master is dead"
+            "{master} is a different server on each machine, and the nodes run on several: they never agree that the master is dead"
         ),
         "remove the group, and add it with an address that leads to its master from every node",
     )]

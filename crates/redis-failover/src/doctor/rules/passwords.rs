@@ -57,7 +57,7 @@ pub(super) fn mismatch(case: &Case<'_>) -> Vec<Finding> {
             .passwords
             .get(&Parameter::MasterAuth)
             .is_none_or(|password| password.expose_secret().is_empty());
-        let has = if is_empty { "has no masterauth" } else { "has another masterauth" };
+        let has = if is_empty { "has no masterauth" } else { "has a different masterauth" };
         let with = if is_empty { "which requires a password" } else { "which refuses it" };
         Some(Finding::error(
             Code::PasswordMismatch,

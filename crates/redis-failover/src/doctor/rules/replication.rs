@@ -7,7 +7,7 @@ use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, set, size};
 use crate::redis::Version;
 
-/// A backlog has to last for the time until a silent master is replaced and for this much more, in which replicas are
+/// A backlog must last until a silent master is replaced, plus this time, in which replicas are
 /// repointed one after the other, or one of them is restarted.
 const AWAY_TIME: Duration = Duration::from_secs(10);
 /// The recommended backlog size, as a multiple of the required size.
@@ -175,9 +175,9 @@ pub(super) fn min_replicas(case: &Case<'_>) -> Vec<Finding> {
         }
         let name = answers.name(Parameter::MinReplicas);
         let when = if is_master {
-            "the replicas of the group are".to_owned()
+            "the number of replicas in the group is".to_owned()
         } else {
-            "the replicas that it has after a failover to it, until the old master is back, are"
+            "after a failover to it, and until the old master is back, the number of its replicas is"
                 .to_owned()
         };
         Some(Finding::error(

@@ -346,7 +346,7 @@ fn a_backlog_is_measured_in_seconds_of_writes() {
         found[0].message
     );
     assert!(found[0].fix.contains("CONFIG SET repl-backlog-size 5mb"), "{}", found[0].fix);
-    // The longer a silent master is waited for, the more is written meanwhile.
+    // A longer wait for a silent master means more writes in that time.
     ward.answers(0).growth = growth(30 * 1024);
     ward.policy.max_down_time = Duration::from_secs(10);
     assert_eq!(ward.codes().len(), 3);
@@ -412,7 +412,7 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
     assert!(!open.lets_in(&other, false), "servers refuse a password that nobody asked for");
     assert!(Account::read(&Frame::Null).is_none());
 
-    // Two passwords are set for the default user, and requirepass tells one of them only.
+    // Two passwords are set for the default user, and requirepass shows only one of them.
     let mut ward = TestGroup::healthy();
     for number in 0..3 {
         let answers = ward.answers(number);

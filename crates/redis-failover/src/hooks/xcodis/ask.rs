@@ -42,8 +42,8 @@ impl Xcodis {
             // The master changed while this hook did not run, or without this program.
             (!is_master).then(|| {
                 format!(
-                    "{master} is the master of {name}, but not of group {id} of xcodis: its proxies write elsewhere until \
-                     somebody runs xcodis-config server promote {id} {master}"
+                    "{master} is the master of {name}, but not of group {id} of xcodis: its proxies write to another server \
+                     until you run xcodis-config server promote {id} {master}"
                 )
             })
         };
@@ -70,13 +70,13 @@ impl Xcodis {
         let servers = self.paths.servers();
         if is_there {
             format!(
-                "{master} is in no group of xcodis ({servers}), so that its proxies could not be told of another master: \
-                 add it there, written just so, or leave this group out of groups in [xcodis]"
+                "{master} is in no group of xcodis ({servers}), so its proxies could not follow a new master: \
+                 add it there, with exactly this address, or leave this group out of groups in [xcodis]"
             )
         } else {
             format!(
-                "xcodis has no product \"{}\" ({servers} is not there in its ZooKeeper), so that its proxies could not be \
-                 told of another master: look at product and zk_path in [xcodis], or leave this group out of its groups",
+                "xcodis has no product \"{}\" ({servers} does not exist in its ZooKeeper), so its proxies could not follow \
+                 a new master: check product and zk_path in [xcodis], or leave this group out of its groups",
                 self.product
             )
         }

@@ -71,11 +71,13 @@ async fn keep(servers: String, session_timeout: Duration, tell: watch::Sender<Li
                 was_away = away(&tell, was_away, format!("{why} ({servers})"));
             }
             Ok(Err(error)) => {
-                let why = format!("the ZooKeeper of xcodis at {servers} gives no session: {error}");
+                let why =
+                    format!("the ZooKeeper of xcodis at {servers} did not open a session: {error}");
                 was_away = away(&tell, was_away, why);
             }
             Err(_) => {
-                let why = format!("the ZooKeeper of xcodis at {servers} gives no session in time");
+                let why =
+                    format!("the ZooKeeper of xcodis at {servers} did not open a session in time");
                 was_away = away(&tell, was_away, why);
             }
         }
@@ -109,7 +111,7 @@ async fn follow(client: Client, tell: &watch::Sender<LinkState>) -> String {
 fn away(tell: &watch::Sender<LinkState>, was_away: bool, why: String) -> bool {
     if !was_away {
         tracing::warn!(
-            "{why}: failovers go on without asking xcodis, and its proxies are told of new masters when it is back"
+            "{why}: failovers continue without asking xcodis, and its proxies get the new masters when it is back"
         );
     }
     tell.send_replace(LinkState::Away(why));

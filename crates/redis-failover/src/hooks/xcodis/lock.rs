@@ -126,7 +126,9 @@ impl Lock {
             let mut queue = children(&self.client, locks).await?;
             queue.sort();
             let before = queue.iter().position(|name| name == mine).ok_or_else(|| {
-                format!("our place in {locks} was taken away while we waited for it")
+                format!(
+                    "the entry of this node in {locks} was deleted while it waited for the lock"
+                )
             })?;
             let Some(last) = before.checked_sub(1) else { return Ok(()) };
             let holder = self.clear_orphans(locks, living, &queue[..before]).await?;
@@ -187,7 +189,7 @@ impl Lock {
                     in_words(owner.as_ref())
                 ),
                 Ok(Err(Error::NoNode)) => {}
-                Ok(Err(error)) => return Err(format!("{path} cannot be taken away: {error}")),
+                Ok(Err(error)) => return Err(format!("{path} cannot be deleted: {error}")),
                 Err(_) => return Err(silent()),
             }
         }
@@ -239,7 +241,7 @@ fn name_of(owner: &Map<String, Value>) -> String {
 }
 
 fn in_words(owner: Option<&Map<String, Value>>) -> String {
-    let Some(owner) = owner else { return "somebody who does not say so".to_owned() };
+    let Some(owner) = owner else { return "an unknown program".to_owned() };
     let clean = |text: &str| -> String {
         text.chars().filter(|c| !c.is_control()).take(DESC_CHARS_MAX).collect()
     };

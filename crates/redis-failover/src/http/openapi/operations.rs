@@ -78,10 +78,10 @@ fn groups(document: &mut Document) {
         .end();
     document
         .on("get", "/v1/events", "All groups, and then every change, as server-sent events")
-        .query("group", "The name of a group; all of them without it", json!({ "type": "string" }))
+        .query("group", "The name of a group; all groups by default", json!({ "type": "string" }))
         .query(
             "updates",
-            "Whether to send also what changes without a log line",
+            "Whether to also send changes that have no log line",
             json!({ "type": "boolean", "default": false }),
         )
         .gives_text(
@@ -152,7 +152,7 @@ fn changes(document: &mut Document) {
         .gives::<Read<'_, settings::SettingsAnswer>>()
         .end();
     let number = json!({
-        "type": ["integer", "null"], "minimum": 0, "description": "`null`: the configured value counts again"
+        "type": ["integer", "null"], "minimum": 0, "description": "`null`: the configured value applies again"
     });
     let fields = Tunable::ALL.map(|setting| (setting.name().to_owned(), number.clone()));
     let changes = json!({

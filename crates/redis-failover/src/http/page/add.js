@@ -9,7 +9,7 @@ export function open() {
     title: 'Add a master',
     fields: [master.field],
     plan: () => ({
-      sentence: 'It is watched from then on, with its replicas, and replaced when it dies.',
+      sentence: 'The master and its replicas are monitored, and the master is replaced when it dies.',
       verb: 'Add',
       act: async () => {
         const said = await send('POST', `master?${new URLSearchParams({ masters: master.value() })}`);

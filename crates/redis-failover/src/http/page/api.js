@@ -1,4 +1,4 @@
-// Requests to the node that served this page, below whatever path it did.
+// Requests to the node that served this page, relative to the path of the page.
 
 const NODE = new URL('../', import.meta.url);
 
@@ -7,7 +7,7 @@ export function address(path) {
   return new URL(path, NODE);
 }
 
-/** What the node refused, in its own words. */
+/** A request that the node refused, with its message. */
 export class Refused extends Error {}
 
 export async function get(path, limitMs = 10_000) {
@@ -23,7 +23,7 @@ export async function send(method, path, body) {
   try {
     return await ask(path, { method, body: body && JSON.stringify(body) });
   } catch (error) {
-    const why = 'The connection was lost before the node answered. It may have happened: look at the history.';
+    const why = 'The connection was lost before the node answered. The change may have happened: check the history.';
     throw error instanceof Refused ? error : new Error(why);
   }
 }
@@ -40,7 +40,7 @@ async function ask(path, options) {
   return response.headers.get('content-type')?.startsWith('application/json') ? JSON.parse(text) : text;
 }
 
-/** A proxy in between may answer with something else than the node does. */
+/** A proxy in between may answer in a different format. */
 export function refusal(response, text) {
   try {
     return new Refused(JSON.parse(text).error.message);

@@ -47,7 +47,7 @@ function show() {
   title();
 }
 
-/** What is wrong can be read from the tab. */
+/** The title of the tab shows the problems. */
 function title() {
   const errors = [...state.groups.values()].filter((group) => group.severity === 'error').length;
   const before = state.lostAt ? 'No answer · ' : errors > 0 ? `(${errors}) ` : '';
@@ -58,7 +58,7 @@ function title() {
 let changed = new Set();
 let isDue = false;
 
-/** Shows what changed, once for each frame however much happens. */
+/** Shows what changed, at most once per frame. */
 function draw(names) {
   if (names === null) changed = null;
   else for (const name of names) changed?.add(name);

@@ -7,7 +7,7 @@ import { prose } from './times.js';
  * Opens a dialog.
  *
  * `plan()` is asked at the start and whenever a field changes, and returns `{ sentence, steps, warnings, verb, act }`, or
- * throws what speaks against it. `act()` changes something and returns `{ sentence, warnings }` on how that ended.
+ * throws the reason why the change is not possible. `act()` changes something and returns `{ sentence, warnings }` on how that ended.
  */
 export function ask({ title, fields = [], plan }) {
   new Question(title, fields, plan).open();

@@ -1,4 +1,4 @@
-// Elements, and how what is shown becomes what should be shown. Texts only ever become text nodes, so that names and errors
+// Creates elements, and updates the document to match them. Texts only ever become text nodes, so that names and errors
 // of servers stay text whatever they contain.
 
 const HANDLERS = ['onclick', 'onchange', 'oninput', 'onsubmit', 'onkeydown', 'ontoggle'];
@@ -48,7 +48,7 @@ export function update(node, next) {
     return;
   }
   for (const name of new Set([...node.getAttributeNames(), ...next.getAttributeNames()])) {
-    // What is open was opened or closed by people.
+    // The user decides what is open.
     if (name === 'open' || node.getAttribute(name) === next.getAttribute(name)) continue;
     // The policy of the page forbids the attribute, and allows this.
     if (name === 'style') node.style.cssText = next.style.cssText;

@@ -1,5 +1,5 @@
-// The events of the node, for as long as somebody looks. `EventSource` would hide why a connection fails, and the signs of
-// life that show whether it still stands.
+// The events of the node, while the page is visible. `EventSource` would hide why a connection fails, and the keepalives that
+// show whether it still works.
 
 import { address, refusal } from './api.js';
 
@@ -8,8 +8,8 @@ const RETRY_MIN_MS = 500;
 const RETRY_MAX_MS = 2_000;
 
 /**
- * Calls `on.event(kind, data)` for each event, `on.found()` when a connection stands and `on.lost(error)` when it does not.
- * While the page is hidden there is no connection: browsers allow few to one host, and the node has few places.
+ * Calls `on.event(kind, data)` for each event, `on.found()` when a connection is open and `on.lost(error)` when it does not.
+ * While the page is hidden there is no connection: browsers allow few to one host, and the node accepts only a few.
  */
 export async function listen(path, on) {
   let wait = RETRY_MIN_MS;
@@ -50,7 +50,7 @@ async function follow(path, stop, on) {
     let rest = '';
     for await (const text of chunks(response.body)) {
       heard();
-      // An event may come in many pieces, so only the new one is searched, with the line end that may stand before it.
+      // An event may come in many pieces, so only the new one is searched, with the line end that may come before it.
       const from = Math.max(0, rest.length - 1);
       rest += text;
       if (!rest.includes('\n\n', from)) continue;

@@ -9,7 +9,7 @@ import { look, replace, state } from './state.js';
 import { prose, since } from './times.js';
 import { condition, conditionSince, sentence, spaced, stateOf } from './words.js';
 
-/** Offsets change all the time, and are no events. */
+/** Offsets change all the time, and cause no events. */
 const REFRESH_MS = 2_000;
 const HISTORY_LIMIT = 50;
 
@@ -46,7 +46,7 @@ export class Group {
     try {
       replace(this.name, (await get(within(this.name))).group);
     } catch {
-      // What is shown stays; whether the node answers is watched elsewhere.
+      // Keep the current content; other code checks whether the node answers.
     }
     this.#draw();
   }

@@ -71,7 +71,7 @@ export class Groups {
     this.#rows.set(name, { node: known?.node ?? node, rank: rank(group), name, text: searched(group) });
   }
 
-  /** Moves only rows that are out of place, and gives the focus back that a moved row loses. */
+  /** Moves only rows that are out of place, and restores the focus if its row was moved. */
   #sort() {
     const focused = document.activeElement;
     const rows = [...this.#rows.values()];
@@ -81,7 +81,7 @@ export class Groups {
       if (node === at) {
         at = at.nextSibling;
       } else if (at && at.nextSibling === node) {
-        // It belongs further down, and has its turn there.
+        // It belongs further down, and is handled there.
         at.remove();
         at = node.nextSibling;
       } else {
@@ -142,7 +142,7 @@ function searched(group) {
   return [group.name, condition(group), group.diagnosis.name, ...addrs].join(' ').toLowerCase();
 }
 
-/** What matters most, and beside it what else there is. */
+/** The most important state, followed by the others. */
 function headline() {
   const groups = [...state.groups.values()];
   const all = groups.length;

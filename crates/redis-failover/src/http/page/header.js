@@ -1,11 +1,11 @@
-// The line that says whose picture this is, and what is to be known before one believes it.
+// The header: which node serves the data, and warnings if the data may be old.
 
 import { el, fill } from './dom.js';
 import { nodeName, state } from './state.js';
 import { since } from './times.js';
 import { duration } from './words.js';
 
-/** What a node shows that heard from the others longer ago is not up to date. */
+/** The data of a node is stale if the node has not heard from the others for this long. */
 const STALE_MS = 3_000;
 
 export function header() {
@@ -43,7 +43,7 @@ function lost() {
   return warning(
     'error',
     el('strong', {}, `${nodeName()} does not answer`),
-    // Not to be read aloud every second.
+    // Screen readers must not read this every second.
     el('span', { 'aria-hidden': 'true' }, ' ', since(new Date(state.lostAt).toISOString())),
     '. ',
     state.lostBecause && `${state.lostBecause} `,

@@ -7,7 +7,7 @@ import { sentence, spaced } from './words.js';
 
 const MINUTE_MS = 60_000;
 const ENDS = [
-  ['', 'when somebody ends it'],
+  ['', 'when it is ended manually'],
   [15, 'in 15 minutes'],
   [60, 'in 1 hour'],
   [240, 'in 4 hours'],
@@ -16,8 +16,8 @@ const ENDS = [
 
 const RULES = {
   '': 'Priority and data decide alone whether it is promoted.',
-  prefer: 'It comes before replicas that are as advanced.',
-  prefer_not: 'It comes after replicas that are as advanced.',
+  prefer: 'It is promoted before replicas with the same data.',
+  prefer_not: 'It is promoted after replicas with the same data.',
   never: 'It is never promoted, even if no other replica is left.',
 };
 
@@ -28,7 +28,7 @@ export function openPause(group) {
     title: `Pause ${group.name}`,
     fields: [reason.field, ends.field],
     plan: () => ({
-      sentence: 'The group is still watched and shown, but no server is changed: if the master dies, nobody replaces it.',
+      sentence: 'The group is still watched and shown, but no server is changed: if the master dies, it is not replaced.',
       verb: 'Pause',
       act: async () => {
         await send('POST', within(group.name, 'pause'), { reason: reason.value() || null, until_at: until(ends.value()) });
@@ -42,12 +42,12 @@ export function openResume(group) {
   ask({
     title: `Resume ${group.name}`,
     plan: () => ({
-      sentence: 'The group is acted on again. A master that you made by hand meanwhile is adopted if it has the data.',
+      sentence: 'Failovers are enabled again. A master that you promoted manually meanwhile is adopted if it has the data.',
       warnings: group.severity === 'ok' ? [] : [sentence(group)],
       verb: 'Resume',
       act: async () => {
         await send('POST', within(group.name, 'resume'));
-        return { sentence: 'The group is acted on again.' };
+        return { sentence: 'The group is resumed.' };
       },
     }),
   });

@@ -37,14 +37,14 @@ async function prepare(group, kind, wish, verb) {
     steps: draft.plan,
     warnings: draft.warnings,
     verb: `${verb} to ${to}`,
-    // What was shown is what is done, also when another replica is the best one by now.
+    // Use the replica that was shown, even if another one is the best now.
     act: async () => ended(await send('POST', path, { ...wish, to }), group),
   };
 }
 
 function ended({ outcome, reason, old_master, new_master, write_gap_ms, bytes_possibly_lost }, group) {
   if (outcome !== 'done') return { sentence: `${new_master} is the master: the change was ${outcome}.`, warnings: [reason] };
-  const gap = write_gap_ms === null ? '' : ` Nobody could write for ${exact(write_gap_ms)} ms.`;
+  const gap = write_gap_ms === null ? '' : ` Clients could not write for ${exact(write_gap_ms)} ms.`;
   const lost = bytes_possibly_lost ? [`at least ${size(bytes_possibly_lost, group.flavor)} of writes are lost`] : [];
   return { sentence: `Done: ${new_master} is the master in place of ${old_master}.${gap}`, warnings: lost };
 }

@@ -1,6 +1,6 @@
 // What is known of the cluster. The events of the node fill it, and the views show it.
 
-/** For so long a change is marked, and a group stays among the worst after it recovered. */
+/** How long a change is marked, and a group stays among the worst after it recovered. */
 export const RECENT_MS = 10_000;
 
 const RANKS = ['error', 'warning', 'changing', 'paused', 'ok'];
@@ -8,7 +8,7 @@ const RANKS = ['error', 'warning', 'changing', 'paused', 'ok'];
 export const state = {
   /** By name. */
   groups: new Map(),
-  /** What was told last of a group, by its name: `{ sentence, look, until }`, for as long as it is recent. */
+  /** The last event of a group, by its name: `{ sentence, look, until }`, for as long as it is recent. */
   recent: new Map(),
   node: null,
   leader: null,
@@ -30,12 +30,12 @@ export function now() {
   return Date.now() + state.skewMs;
 }
 
-/** What the node that is shown is called. One that is alone has no name that says where it is. */
+/** The name to show for the node. The name of a single node does not include its address. */
 export function nodeName() {
   return state.members.length > 1 ? state.node : location.host;
 }
 
-/** Takes over what every answer says beside its content. */
+/** Stores the metadata of an answer. */
 export function learn(answer) {
   state.node = answer.node;
   state.leader = answer.leader;
@@ -62,13 +62,13 @@ export function replaceAll(groups) {
   state.isRead = true;
 }
 
-/** Takes over one group, `null` when it is gone. */
+/** Stores one group, `null` when it is gone. */
 export function replace(name, group) {
   if (group) state.groups.set(name, group);
   else state.groups.delete(name);
 }
 
-/** Notes what was told of a group. */
+/** Stores an event of a group. */
 export function remember(name, sentence) {
   const group = state.groups.get(name);
   if (!group) return;

@@ -1,4 +1,4 @@
-// Moments as people read them: in their own time zone, and how long ago.
+// Times for people: in their own time zone, and how long ago.
 
 import { el } from './dom.js';
 import { now } from './state.js';
@@ -6,7 +6,7 @@ import { duration } from './words.js';
 
 const MOMENT = /(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z)/;
 
-/** The time of today, or the day and the time. Pointing at it shows it as the log has it. */
+/** The time of today, or the day and the time. Its tooltip shows the format of the log. */
 export function moment(text) {
   const at = new Date(text);
   const isToday = at.toDateString() === new Date().toDateString();

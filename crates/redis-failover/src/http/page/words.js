@@ -32,7 +32,7 @@ export function spaced(name) {
   return name.replaceAll('_', ' ').replace(/([a-z])([A-Z])/g, '$1 $2').toLowerCase();
 }
 
-/** Since when the condition of a group is so, as far as that is known. */
+/** When the group entered its current state, if that is known. */
 export function conditionSince({ status, diagnosis, severity }) {
   const isDiagnosis = status === 'active' && (diagnosis.name !== 'Healthy' || severity === 'ok');
   return isDiagnosis ? diagnosis.since_at : null;
@@ -47,7 +47,7 @@ export function condition(group) {
   return down === 1 ? 'one replica down' : `${down} replicas down`;
 }
 
-/** What is so, and why nothing is done where something should be. Only the node that leads knows that. */
+/** The diagnosis, and why no action is taken. Only the leader knows that reason. */
 export function sentence(group) {
   const { reason, not_acting_because: idle } = group.diagnosis;
   const stopped = group.status === 'paused' || group.status === 'halted' ? group.status_reason : null;
@@ -66,7 +66,7 @@ const EVIDENCE = {
   unresolved: 'its name cannot be resolved',
 };
 
-/** What is to be said of a server of a group. */
+/** The state of a server as text. */
 export function stateOf(instance, group) {
   if (instance.how !== 'replied') return EVIDENCE[instance.how] ?? instance.how;
   if (instance.state !== 'up') return instance.state;
@@ -75,5 +75,5 @@ export function stateOf(instance, group) {
   if (instance.link === 'down') {
     return instance.link_down_ms === null ? 'is not linked' : `link down for ${duration(instance.link_down_ms)}`;
   }
-  return instance.lag_bytes ? `${size(instance.lag_bytes, group.flavor)} behind` : 'in step';
+  return instance.lag_bytes ? `${size(instance.lag_bytes, group.flavor)} behind` : 'in sync';
 }

@@ -105,7 +105,7 @@ async fn a_bad_list_is_explained_and_changes_nothing() {
     }
     let login = rig.send("POST", "/master?masters=redis://:pw@127.0.0.1:1", None, "").await;
     let message = login.error(400, "bad_request");
-    assert!(message.contains("no login") && !message.contains("pw"), "{message}");
+    assert!(message.contains("must not contain a login") && !message.contains("pw"), "{message}");
     assert!(rig.asked().is_empty());
     assert_eq!(rig.get("/master").await.text, "127.0.0.1:1");
 }

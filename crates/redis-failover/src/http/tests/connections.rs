@@ -1,4 +1,4 @@
-//! Real connections, with limits short enough to be waited for. Bounds are generous, the machine may be busy.
+//! Real connections, with limits that are short enough for a test. Bounds are generous, because the machine may be busy.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use crate::reserved_port::reserve;
 async fn refused_is_not_sent() {
     let to = Addr::from(reserve());
     let why = not_sent(say(&peers(None), &to, "x").await);
-    assert!(why.contains(&to.to_string()) && why.contains("cannot be connected to"), "{why}");
+    assert!(why.contains(&to.to_string()) && why.contains("cannot connect to"), "{why}");
 }
 
 #[tokio::test]
@@ -113,7 +113,9 @@ async fn a_node_that_stands_still_holds_nobody_up() {
     let (mut full, mut unanswered) = (0, 0);
     for result in results {
         match result.expect_err("it reads nothing") {
-            CallError::NotSent(why) => full += usize::from(why.contains("calls wait for it")),
+            CallError::NotSent(why) => {
+                full += usize::from(why.contains("calls are already waiting"));
+            }
             CallError::Unknown(_) => unanswered += 1,
         }
     }
@@ -150,7 +152,7 @@ async fn answers_that_are_owed_are_bounded_on_the_calling_side() {
     all(CALLS_IN_FLIGHT_MAX - 1, Duration::from_secs(2)).await;
     all(1, PATIENCE).await;
     let why = not_sent(calls.join_next().await.expect("one ended").expect("no panic"));
-    assert!(why.contains("owes 256 answers"), "{why}");
+    assert!(why.contains("has not answered 256 calls"), "{why}");
     // Once these calls have timed out, others may be sent.
     while calls.len() > 1 {
         unknown(calls.join_next().await.expect("one ended").expect("no panic"));
@@ -187,7 +189,7 @@ async fn calls_being_answered_are_bounded_on_the_answering_side() {
     let (mut wire, _) = accept_by_hand(&listener, None).await;
     wire.reader.next().await.expect("a call").expect("a frame");
     wire.writer.send(wire::answer(1, wire::CallStatus::Busy, b"").freeze()).await.expect("sent");
-    assert!(not_sent(caller.await.expect("it ends")).contains("threw it away"));
+    assert!(not_sent(caller.await.expect("it ends")).contains("dropped the call"));
 }
 
 #[tokio::test]
@@ -200,7 +202,7 @@ async fn a_name_that_leads_back_to_the_caller_is_not_another_node() {
         let secret = secret.map(SecretString::from);
         let peers = Peers::new(node.addr.clone(), secret, resolver, Clock::start());
         let why = not_sent(say(&peers, &name, "how many see it?").await);
-        assert!(why.contains("its name leads to this node itself"), "{why}");
+        assert!(why.contains("its name resolves to this node itself"), "{why}");
         assert_eq!(node.heard(), 0);
     }
 }

@@ -210,7 +210,7 @@ async fn nobody_on_the_network_makes_two_nodes_that_can_encrypt_talk_in_plain_te
         let peers = peers_by_way_of(&name, between.socket, Some(SECRET));
         for _ in 0..3 {
             let why = not_sent(say(&peers, &name, "readable").await);
-            assert!(why.contains("another cluster_secret"), "{why}");
+            assert!(why.contains("a different cluster_secret"), "{why}");
         }
         assert_eq!(node.heard(), 0);
         assert!(!between.saw("readable"));

@@ -81,8 +81,8 @@ async fn two_nodes_talk_only_when_both_have_the_same_secret_or_none() {
         (
             Some(OTHER),
             Some(OURS),
-            "has another cluster_secret than this node",
-            "has another cluster_secret than this node",
+            "has a different cluster_secret from this node",
+            "has a different cluster_secret from this node",
         ),
     ] {
         let (log, _logging) = CapturedLog::start();
@@ -121,7 +121,7 @@ async fn a_caller_trusts_no_node_that_only_says_it_has_the_secret() {
     let proof = wire.reader.next().await.expect("a proof").expect("a frame");
     wire.writer.send(proof.freeze()).await.expect("it reads");
     let why = not_sent(caller.await.expect("it ends"));
-    assert!(why.contains("another cluster_secret"), "{why}");
+    assert!(why.contains("a different cluster_secret"), "{why}");
 }
 
 #[tokio::test]
@@ -137,7 +137,7 @@ async fn a_caller_trusts_no_node_that_only_invites_it() {
     let key = wire.reader.next().await.expect("a key").expect("a frame");
     wire.writer.send(key.freeze()).await.expect("it reads");
     let why = not_sent(caller.await.expect("it ends"));
-    assert!(why.contains("another cluster_secret"), "{why}");
+    assert!(why.contains("a different cluster_secret"), "{why}");
 }
 
 #[tokio::test]
@@ -180,5 +180,5 @@ async fn something_else_at_the_address_is_named() {
     let (mut stream, _) = listener.accept().await.expect("it connects");
     stream.write_all(b"-ERR unknown command\r\n").await.expect("it reads");
     let why = not_sent(caller.await.expect("it ends"));
-    assert!(why.contains("no node of redis-failover says"), "{why}");
+    assert!(why.contains("does not use the protocol of redis-failover"), "{why}");
 }

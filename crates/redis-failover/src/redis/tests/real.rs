@@ -281,7 +281,7 @@ impl Real {
         }
     }
 
-    /// Makes a server's saving fail, and has it notice: a file cannot take the place of a directory.
+    /// Makes a save of the server fail, because a file cannot replace a directory.
     fn break_disk(&self, who: usize) {
         self.servers[who].cmd(&["CONFIG", "SET", "save", "3600 1000000"]);
         let data = self.servers[who].dir().join("data");

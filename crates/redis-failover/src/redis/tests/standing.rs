@@ -1,4 +1,4 @@
-//! What servers report, in a form in which two sets of servers can be compared that share no id and no offset.
+//! What servers report, in a form that can be compared between two sets of servers with different ids and offsets.
 
 use std::fmt::Write as _;
 

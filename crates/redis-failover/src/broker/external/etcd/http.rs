@@ -230,8 +230,8 @@ impl EtcdClient {
         let name = &self.servers[server];
         if body.starts_with(b"CommonName") {
             return format!(
-                "etcd at {name} has users, and then refuses a certificate with a common name (CN): use one without it as \
-                 etcd_cert_file, and set etcd_user"
+                "etcd at {name} has authentication enabled, so it refuses a certificate with a common name (CN): use \
+                 one without it as etcd_cert_file, and set etcd_user"
             );
         }
         format!("{name} answers with HTTP status {status}, and not like the JSON gateway of etcd")
@@ -364,7 +364,7 @@ impl EtcdClient {
         let mut request = Request::post(path)
             .header(HOST, &self.servers[server])
             .header(CONTENT_TYPE, "application/json")
-            // Without this header, etcd takes the name in its own certificate for the user of a request that has no login.
+            // Without this header, etcd uses the name in its own certificate as the user of a request that has no login.
             .header(ACCEPT, "application/json")
             // Without this header, a server that has lost the others answers with old data.
             .header("Grpc-Metadata-hasleader", "true");

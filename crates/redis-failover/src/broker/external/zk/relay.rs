@@ -3,7 +3,7 @@
 //! The TLS of the client library would add a second cryptography library to every build. It also uses the TLS provider
 //! of the whole process, which belongs to the host program. So the client connects to a port on loopback, and the relay
 //! forwards the connection over TLS, in the same way as to etcd. It refuses other processes, because the server would
-//! take them for this node.
+//! mistake them for this node.
 //!
 //! The client allows a connection only two fifths of its session time-out. That can be too short for a TLS handshake, so
 //! the first one is done in advance, and a late one is used for the client's next attempt.

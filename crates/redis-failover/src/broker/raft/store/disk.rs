@@ -92,7 +92,7 @@ struct VersionOnly {
 /// An open store.
 pub(super) struct OpenedDisk {
     pub(super) file: StoreFile,
-    /// Prevents that another process opens the store.
+    /// Prevents other processes from opening the store.
     pub(super) lock: StoreLock,
     pub(super) meta: Meta,
     pub(super) mirror: CachedContent,
@@ -171,7 +171,7 @@ impl StoreFiles<'_> {
 
     fn read(&self, content: &StoreContent<'_>) -> Result<(Meta, CachedContent), OpenError> {
         let Some(meta) = content.named.get(&ValueName::Meta) else {
-            return Err(self.damaged("it does not say whose it is"));
+            return Err(self.damaged("the identity of its node is missing"));
         };
         let version: VersionOnly = self.json(ValueName::Meta.text(), meta)?;
         if version.version != "1" {
@@ -237,7 +237,7 @@ impl StoreFiles<'_> {
         let dir = self.dir.display();
         OpenError(if is_full(error.kind()) {
             format!(
-                "the data directory {dir} cannot be written, its disk is full ({error}): make room, or set raft_data_dir \
+                "the data directory {dir} cannot be written, its disk is full ({error}): free some space, or set raft_data_dir \
                  to a directory on another disk"
             )
         } else {
@@ -253,7 +253,7 @@ impl StoreFiles<'_> {
             return self.unwritable(error);
         }
         let path = self.path.display();
-        OpenError(format!("{path} cannot be read ({error}): see whether its disk is well"))
+        OpenError(format!("{path} cannot be read ({error}): check its disk"))
     }
 
     fn locked(&self) -> OpenError {

@@ -161,13 +161,13 @@ impl<'a> StoreContent<'a> {
             let len = (HEADER_BYTES + parts.len()).next_multiple_of(ALIGN_BYTES);
             while !parts.is_empty() {
                 let part = StoreChange::read(&mut parts)
-                    .ok_or("it holds what this release does not know")?;
+                    .ok_or("it contains data that this release does not know")?;
                 content.take(part);
             }
             rest = rest.get(len..).unwrap_or_default();
         }
         if !never_acknowledged(rest) {
-            return Err("a part of it is not what was written");
+            return Err("a part of it is corrupt");
         }
         Ok(content)
     }
@@ -298,7 +298,7 @@ mod tests {
 
     const VOTE: StoreChange<'_> = StoreChange::Named(ValueName::Vote, b"7");
 
-    /// A file with these frames, of what is longer than a sector, and where each of them begins.
+    /// A file with frames that are longer than a sector, and the position of each frame.
     fn written(dir: &TempDir) -> (Vec<u8>, Vec<usize>) {
         let path = dir.path().join("file");
         let mut file = StoreFile::create(path.clone(), &StoreContent::default()).expect("create");
@@ -381,7 +381,7 @@ mod tests {
             assert_eq!(StoreContent::read(&bytes), Ok(expected));
             assert!(bytes.len() <= 3 * ROOM_BYTES_MIN, "{} bytes", bytes.len());
         }
-        // One that is longer than the room of any file.
+        // A frame that is longer than the free space of any file.
         let longer = vec![b'x'; ROOM_BYTES_MIN * 3];
         file.append(&[StoreChange::Entry(1, &longer)]).expect("append");
         assert_eq!(entries(&fs::read(&path).expect("read")), Ok(1));
