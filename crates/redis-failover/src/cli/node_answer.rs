@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
+use super::output::Output;
 use super::{Exit, Failure};
 use crate::http_addr::HttpAddr;
 
@@ -18,12 +19,26 @@ pub(super) struct NodeAnswer {
 
 impl NodeAnswer {
     pub(super) fn knows_leader(&self) -> bool {
-        serde_json::from_slice(&self.body).map_or(true, |Leader { leader }| leader.is_some())
+        serde_json::from_slice(&self.body).map_or(true, |LeaderField { leader }| leader.is_some())
     }
 
     /// The answer as text.
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    /// Prints the answer as it is.
+    pub(super) fn print_json(&self, output: &Output) {
+        output.say(&self.text());
+    }
+
+    /// Prints the answer, as readable text or as raw JSON.
+    pub(super) fn print(&self, output: &Output, in_words: impl FnOnce() -> String) {
+        if output.json {
+            self.print_json(output);
+        } else {
+            output.say(&in_words());
+        }
     }
 
     /// The content of the answer.
@@ -35,7 +50,7 @@ impl NodeAnswer {
             let node = &self.node;
             Failure::new(
                 Exit::NotAsked,
-                format!("what listens at {node} is not redis-failover of this version: its answer cannot be read"),
+                format!("the program at {node} is not redis-failover of this version: its answer cannot be read"),
             )
         })
     }
@@ -43,7 +58,7 @@ impl NodeAnswer {
 
 /// Whether the answering node knows a leader. Answers without this field count as if it does.
 #[derive(Deserialize)]
-struct Leader {
+struct LeaderField {
     #[serde(default = "some")]
     leader: Option<IgnoredAny>,
 }

@@ -56,7 +56,7 @@ pub(super) fn args(command: Command) -> Command {
             Arg::new(DRY_RUN)
                 .long(DRY_RUN)
                 .action(ArgAction::SetTrue)
-                .help("only say what would be done"),
+                .help("only show what would be done"),
         )
         .arg(consent::arg())
         .args(nodes::args())
@@ -90,7 +90,7 @@ pub(super) fn read(
             let title = format!("{kind} of {group} from {old_master} to {new_master}");
             let plan = Preview { title, steps: planned.plan, warnings: planned.warnings };
             if is_dry_run {
-                output.answer(&answer, || plan.in_words(output));
+                answer.print(output, || plan.in_words(output));
                 return Ok(Exit::Done);
             }
             consent.ask(&plan, output)?;
@@ -140,7 +140,7 @@ impl ReplacementReport {
             Some(outcome @ ("undone" | "vetoed")) => Err(Failure::new(
                 Exit::Refused,
                 format!(
-                    "the {kind} was {outcome}, and {old_master} is the master of {group} still: {reason}"
+                    "the {kind} was {outcome}, and {old_master} is still the master of {group}: {reason}"
                 ),
             )),
             Some("failed") => Err(Failure::new(

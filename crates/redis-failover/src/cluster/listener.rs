@@ -6,7 +6,7 @@ use failover_core::event::{CommandResult, RefusalCode};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::Several;
+use super::MultiNodeCluster;
 use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::node_calls::{Ask, Inbound, Reply, SIGHT_TIMEOUT};
@@ -19,7 +19,7 @@ pub(crate) struct NodeListener {
     requests: Requests,
     clock: Clock,
     broker: Broker,
-    cluster: Several,
+    cluster: MultiNodeCluster,
 }
 
 impl NodeListener {
@@ -28,7 +28,7 @@ impl NodeListener {
         requests: Requests,
         clock: Clock,
         broker: Broker,
-        cluster: Several,
+        cluster: MultiNodeCluster,
     ) -> Self {
         Self { inbox, requests, clock, broker, cluster }
     }
@@ -88,7 +88,7 @@ impl NodeListener {
     ) -> Result<T, String> {
         self.inbox
             .try_send(inbound)
-            .map_err(|_| "too many questions wait for its loop".to_owned())?;
+            .map_err(|_| "too many requests are waiting for its decision loop".to_owned())?;
         match timeout(limit, reply).await {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(_)) => Err("it is stopping".to_owned()),

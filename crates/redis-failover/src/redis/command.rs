@@ -54,7 +54,8 @@ pub(super) async fn carry_out(
 ) -> CommandResult {
     let Some(server) = connection.dialogue.server().cloned() else {
         return CommandResult::Refused(
-            "the server does not say what it is (INFO server), so no command was sent".to_owned(),
+            "the server does not report its type and version (INFO server), so no command was sent"
+                .to_owned(),
         );
     };
     let known = server.words;
@@ -80,7 +81,7 @@ pub(super) async fn carry_out(
                 .to_owned(),
         );
     }
-    let mut talk = Talk { connection, clock, allowed, answered };
+    let mut talk = CommandExchange { connection, clock, allowed, answered };
     let before = match command {
         Command::Promote { .. } | Command::Follow { .. } | Command::Part if known.restart => {
             match talk.read_before(&known).await {
@@ -123,14 +124,14 @@ pub(super) async fn carry_out(
 
 type CommandOutcome = Result<Result<(Facts, Vec<String>), String>, Broken>;
 
-struct Talk<'a> {
+struct CommandExchange<'a> {
     connection: &'a mut ServerConnection,
     clock: &'a Clock,
     allowed: &'a (dyn Fn() -> bool + Sync),
     answered: &'a mut ProbeReplies,
 }
 
-impl Talk<'_> {
+impl CommandExchange<'_> {
     async fn carry_out(
         &mut self,
         (server, before): (&ServerInfo, Option<Facts>),
@@ -269,7 +270,9 @@ impl Talk<'_> {
         }
         match (self.allowed)() {
             true => Ok(facts),
-            false => Err("the leadership was over before the command could be sent".to_owned()),
+            false => {
+                Err("this node lost the leadership before the command could be sent".to_owned())
+            }
         }
     }
 
@@ -287,8 +290,8 @@ impl Talk<'_> {
             {
                 let offset = facts.offset;
                 return Ok(Err(format!(
-                    "it is at {offset} and its new master began at {at}: what it holds beyond that has to go, so it was not told \
-                     to follow before it takes over a full copy"
+                    "it is at {offset} and its new master began at {at}: its newer data must be discarded, so it needs a full \
+                     copy and was not told to follow yet"
                 )));
             }
             if keep != Keep::Nothing && facts.follows() == Some(master) {
@@ -297,7 +300,7 @@ impl Talk<'_> {
             }
         }
         let follow = &known.follow(master, keep);
-        if known.scattered {
+        if known.has_split_state {
             // Nothing else is changed, and another round trip would use up time.
             let done = self.change(known, follow).await?;
             return Ok(
@@ -380,7 +383,7 @@ impl Talk<'_> {
     fn facts(&mut self, known: &Words, replies: &[Frame], asked_at: Time) -> Result<Facts, Broken> {
         let refused = || Broken::Garbage("INFO was refused after the command".to_owned());
         let (replication, role) = match replies {
-            [server, replication, role] if known.scattered => {
+            [server, replication, role] if known.has_split_state => {
                 self.connection.dialogue.note_server(server.text().ok_or_else(refused)?)?;
                 (replication, Some(role))
             }

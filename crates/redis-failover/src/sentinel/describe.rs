@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::commands::{COMMANDS, CommandSpec};
+use super::command_table::{COMMANDS, CommandSpec};
 use super::reply::ClientReply;
 use super::request::text;
 
@@ -13,7 +13,7 @@ const HELP: &[&str] = &[
     "COUNT",
     "    Return the total number of commands.",
     "DOCS [<command-name> ...]",
-    "    Return documentation, which there is none of.",
+    "    Return documentation (always empty).",
     "INFO [<command-name> ...]",
     "    Return details about multiple commands.",
     "LIST",

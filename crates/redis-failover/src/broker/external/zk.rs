@@ -20,7 +20,7 @@ use self::relay::TlsRelay;
 pub(super) use self::watch::ZkWatch;
 use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Candidacy, Expect, NotWritten, Op};
-use super::{Who, ZkPlace};
+use super::{OwnNode, ZkPlace};
 
 /// How often this node tries to replace an entry with its own name.
 const PLACE_ATTEMPTS_MAX: usize = 5;
@@ -58,7 +58,7 @@ impl ZkSession {
             ];
         }
         let servers = place.servers.join(",");
-        let no_session = |error| format!("ZooKeeper at {servers} opens no session: {error}");
+        let no_session = |error| format!("ZooKeeper at {servers} did not open a session: {error}");
         let (client, relay) = match &place.tls {
             None => (connector.connect(&servers).await.map_err(no_session)?, None),
             Some(tls) => {
@@ -84,7 +84,7 @@ impl ZkSession {
         Ok((session, watch))
     }
 
-    pub(super) async fn announce(&self, who: &Who) -> Result<Candidacy, String> {
+    pub(super) async fn announce(&self, who: &OwnNode) -> Result<Candidacy, String> {
         self.prepare().await?;
         self.warn_if_open().await;
         let node = text(&NodeInfo::of(who));

@@ -14,8 +14,8 @@ use rustix::io::Errno;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::Mirror;
-use super::file::{Name, StoreContent, StoreFile, sync_dir};
+use super::CachedContent;
+use super::file::{StoreContent, StoreFile, ValueName, sync_dir};
 use crate::broker::raft::types::{LogEntry, MemberId, random};
 
 const STORE_FILE: &str = "record.log";
@@ -92,10 +92,10 @@ struct VersionOnly {
 /// An open store.
 pub(super) struct OpenedDisk {
     pub(super) file: StoreFile,
-    /// Prevents that another process opens the store.
+    /// Prevents other processes from opening the store.
     pub(super) lock: StoreLock,
     pub(super) meta: Meta,
-    pub(super) mirror: Mirror,
+    pub(super) mirror: CachedContent,
 }
 
 pub(super) fn to_bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, String> {
@@ -121,8 +121,10 @@ pub(super) fn open(dir: &Path, addr: &Addr) -> Result<OpenedDisk, OpenError> {
     match fs::read(&place.path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             bytes = place.first(addr)?;
-            content =
-                StoreContent { named: [(Name::Meta, &*bytes)].into(), ..StoreContent::default() };
+            content = StoreContent {
+                named: [(ValueName::Meta, &*bytes)].into(),
+                ..StoreContent::default()
+            };
         }
         read => {
             bytes = read.map_err(|error| place.io(&error))?;
@@ -167,24 +169,24 @@ impl StoreFiles<'_> {
         meta.to_bytes().map_err(|why| self.damaged(&why))
     }
 
-    fn read(&self, content: &StoreContent<'_>) -> Result<(Meta, Mirror), OpenError> {
-        let Some(meta) = content.named.get(&Name::Meta) else {
-            return Err(self.damaged("it does not say whose it is"));
+    fn read(&self, content: &StoreContent<'_>) -> Result<(Meta, CachedContent), OpenError> {
+        let Some(meta) = content.named.get(&ValueName::Meta) else {
+            return Err(self.damaged("the identity of its node is missing"));
         };
-        let version: VersionOnly = self.json(Name::Meta.text(), meta)?;
+        let version: VersionOnly = self.json(ValueName::Meta.text(), meta)?;
         if version.version != "1" {
             return Err(self.newer(&version.version));
         }
-        let StoredMeta::V1(meta) = self.json(Name::Meta.text(), meta)?;
+        let StoredMeta::V1(meta) = self.json(ValueName::Meta.text(), meta)?;
 
-        let mut mirror = Mirror {
-            vote: self.named(content, Name::Vote)?,
-            committed: self.named(content, Name::Committed)?.flatten(),
-            purged: self.named(content, Name::Purged)?,
-            ..Mirror::default()
+        let mut mirror = CachedContent {
+            vote: self.named(content, ValueName::Vote)?,
+            committed: self.named(content, ValueName::Committed)?.flatten(),
+            purged: self.named(content, ValueName::Purged)?,
+            ..CachedContent::default()
         };
-        if let Some(covers) = self.named(content, Name::Covers)? {
-            let record = content.named.get(&Name::Record);
+        if let Some(covers) = self.named(content, ValueName::Covers)? {
+            let record = content.named.get(&ValueName::Record);
             let record =
                 record.ok_or_else(|| self.damaged("the record of its snapshot is missing"))?;
             mirror.snapshot = Some((covers, (*record).into()));
@@ -203,7 +205,7 @@ impl StoreFiles<'_> {
     fn named<T: DeserializeOwned>(
         &self,
         content: &StoreContent<'_>,
-        name: Name,
+        name: ValueName,
     ) -> Result<Option<T>, OpenError> {
         content.named.get(&name).map(|bytes| self.json(name.text(), bytes)).transpose()
     }
@@ -235,7 +237,7 @@ impl StoreFiles<'_> {
         let dir = self.dir.display();
         OpenError(if is_full(error.kind()) {
             format!(
-                "the data directory {dir} cannot be written, its disk is full ({error}): make room, or set raft_data_dir \
+                "the data directory {dir} cannot be written, its disk is full ({error}): free some space, or set raft_data_dir \
                  to a directory on another disk"
             )
         } else {
@@ -251,7 +253,7 @@ impl StoreFiles<'_> {
             return self.unwritable(error);
         }
         let path = self.path.display();
-        OpenError(format!("{path} cannot be read ({error}): see whether its disk is well"))
+        OpenError(format!("{path} cannot be read ({error}): check its disk"))
     }
 
     fn locked(&self) -> OpenError {

@@ -1,6 +1,6 @@
 //! Candidates that ask for votes while there is a leader.
 
-use super::super::network;
+use super::super::message;
 use super::super::types::{Vote, VoteRequest};
 use super::*;
 
@@ -8,13 +8,13 @@ use super::*;
 const ELECTION_MS: u64 = 1200;
 
 /// Whether a node votes for a candidate for the next term that has all committed entries.
-async fn ask_for_vote(of: &Node, candidate: MemberId) -> bool {
+async fn ask_for_vote(of: &RaftNode, candidate: MemberId) -> bool {
     let running = of.broker.running().expect("runs");
     let term = of.broker.term().expect("has a term") + 1;
     let last_log_id = *running.applied.last().borrow();
     let request = VoteRequest { vote: Vote::new(term, candidate), last_log_id };
-    let ask = network::RaftCall::candidate(candidate, of.id(), running.network.cluster, request);
-    let network::RaftReply::Vote(reply) = running.network.answer(&running.raft, ask).await else {
+    let ask = message::RaftCall::candidate(candidate, of.id(), running.network.cluster, request);
+    let message::RaftReply::Vote(reply) = running.network.answer(&running.raft, ask).await else {
         panic!("another answer")
     };
     reply.vote_granted
