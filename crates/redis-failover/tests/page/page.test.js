@@ -127,7 +127,7 @@ test('a pause and its end, and texts that stay texts', async () => {
 
   await page.getByRole('button', { name: 'Resume…' }).click();
   await dialog(page).getByRole('button', { name: 'Resume', exact: true }).click();
-  await dialog(page).getByText('acted on again.').waitFor();
+  await dialog(page).getByText('The group is resumed.').waitFor();
   await page.keyboard.press('Escape');
   await page.locator('.verdict').getByText('healthy').waitFor();
 

@@ -78,7 +78,7 @@ fn a_node_that_could_not_join_at_first_joins_later() {
     };
     let_all(&[Acl::new(Permission::READ | Permission::ADMIN, AuthId::anyone())]);
     cluster.start(1);
-    cluster.node(1).wait_for_log("cannot write what belongs to it", PATIENCE);
+    cluster.node(1).wait_for_log("cannot write its own entries", PATIENCE);
     assert_eq!(cluster.member_addrs(0).len(), 1);
     let_all(&[Acl::new(Permission::ALL, AuthId::anyone())]);
     let mut candidates = zk.children(&format!("{base}/candidates"));
@@ -280,7 +280,7 @@ fn a_node_of_etcd_catches_up_with_what_it_missed_also_when_that_was_compacted() 
         });
         assert_eq!(cluster.leader_of_all(), 0);
     }
-    assert!(!cluster.log(1).contains("without a session"), "{}", cluster.log(1));
+    assert!(!cluster.log(1).contains("has no session"), "{}", cluster.log(1));
 }
 
 /// The record as a broker's URL.

@@ -270,14 +270,14 @@ fn a_bad_fault_point_is_status_2_and_a_good_one_is_shouted() {
     }
     let fault = ("REDIS_FAILOVER_FAULT", "before-promote-send=sleep:10,before-repoint=fail");
     let mut daemon = Daemon::start_with(&Daemon::binary(), &[], &[fault]);
-    daemon.wait_for_log("this process is going to break on purpose", PATIENCE);
+    daemon.wait_for_log("this process will fail on purpose", PATIENCE);
     let line = daemon.log().lines().next().expect("it logs").to_owned();
     assert!(line.contains("ERROR") && line.contains(fault.1), "it is the first line: {line}");
     assert_eq!(daemon.stop().code(), Some(0));
 
     let mut quiet = Daemon::start(&[]);
     assert_eq!(quiet.stop().code(), Some(0));
-    assert!(!quiet.log().contains("break on purpose"));
+    assert!(!quiet.log().contains("fail on purpose"));
 }
 
 #[test]

@@ -85,7 +85,7 @@ fn any_node_that_answers_will_do() {
     // Only the leader knows who would take over.
     wait_until("the successor is named", PATIENCE, || {
         let said = ends(&nodes, &["status", &name], 0).stdout;
-        (said.contains("first") && said.contains("if need be")).then_some(())
+        (said.contains("first") && said.contains("if needed")).then_some(())
     });
     let said = wait_until("it is switched", PATIENCE, || {
         let ended = run(&nodes, &["switchover", &name, "--yes"]);
@@ -115,7 +115,7 @@ fn nothing_is_changed_unless_somebody_agrees() {
     ] {
         let ended = ends(&nodes, args, 3);
         assert_eq!(ended.stdout, "");
-        let refusal = "nothing was changed: there is no terminal to ask at; add --yes";
+        let refusal = "nothing was changed: there is no terminal to ask for confirmation; add --yes";
         assert!(ended.stderr.contains(refusal), "{args:?}: {}", ended.stderr);
         assert!(ended.stderr.contains("  - "), "{args:?} has no plan: {}", ended.stderr);
     }

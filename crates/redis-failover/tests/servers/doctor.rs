@@ -175,7 +175,7 @@ fn what_goes_wrong_in_asking_is_a_sentence_and_a_status() {
         (&["doctor", "--masters=a:1"], "no flag --masters"),
         (&["doctor", "--addr"], "needs a value"),
         (&["doctor", "--addr", "127.0.0.1"], "write http://host:port"),
-        (&["doctor", "a", "b"], "one too many"),
+        (&["doctor", "a", "b"], "unexpected argument"),
         (&["-masters=127.0.0.1:1", "doctor"], "before the command doctor"),
     ] {
         let ended = Daemon::run(args, &[]);
@@ -379,7 +379,7 @@ fn passwords_that_differ_are_found_and_not_shown() {
         let wrong = &group.replicas[0];
         wrong.cmd(&["CONFIG", "SET", "masterauth", "wrong-horse-43"]);
         let found = wait_for_finding(&daemon, &name, "password_mismatch", Some(&wrong.addr()));
-        assert_has(&found, "message", &["has another masterauth", &name]);
+        assert_has(&found, "message", &["has a different masterauth", &name]);
         let account = group.master.cmd(&["ACL", "GETUSER", "default"]);
         let hash = account.lines().find(|line| line.len() == 64).expect("its password has a hash");
         let body = daemon.get(&format!("/v1/groups/{name}/doctor")).body;

@@ -106,7 +106,7 @@ fn an_exit_status_of_1_is_tried_again_and_any_other_is_not() {
         (shown["failed"].as_u64() == Some(never.args().len() as u64)).then_some(())
     });
     assert_eq!(never.of_event("after_failover").len(), 1);
-    daemon.wait_for_log("exited with 2; there is no other attempt", PATIENCE);
+    daemon.wait_for_log("exited with 2; it will not be retried", PATIENCE);
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn commands_reach_nodes_that_want_a_certificate() {
     let seen = run(&["--ca-file", text(&ca), "--cert-file", cert, "--key-file", key]);
     assert_eq!(seen.code(), 0, "{}", seen.stderr);
     for (args, why) in [
-        (&["--ca-file", text(&ca)][..], "wants a client certificate"),
+        (&["--ca-file", text(&ca)][..], "requires a client certificate"),
         (&["--ca-file", text(&stranger.file())], "not signed by an authority in --ca-file"),
         (&["--ca-file", "missing"], "missing cannot be read"),
         (&["--ca-file", text(&ca), "--cert-file", cert], "--cert-file needs --key-file"),

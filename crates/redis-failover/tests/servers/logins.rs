@@ -88,7 +88,7 @@ fn a_change_takes_a_token_and_the_history_has_its_name() {
 #[test]
 fn a_node_that_lets_everybody_in_warns_at_the_start() {
     let open = Daemon::start(&["-addr=:0"]);
-    open.wait_for_log("everybody who reaches :0 (addr) can replace masters", PATIENCE);
+    open.wait_for_log("anyone who can reach :0 (addr) can replace masters", PATIENCE);
     let here = Daemon::start(&[]);
-    assert!(!here.log().contains("everybody who reaches"), "{}", here.log());
+    assert!(!here.log().contains("anyone who can reach"), "{}", here.log());
 }

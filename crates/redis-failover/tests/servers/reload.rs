@@ -61,7 +61,7 @@ fn a_reload_adds_groups_and_changes_rules_and_names_the_rest() {
     assert_eq!(answer.json["needs_restart"], json!(["http_names"]));
     program.wait_until_healthy("two", &two.addrs());
     assert_eq!((node.max_down_time("one"), node.max_down_time("two")), (json!(5000), json!(7000)));
-    program.wait_for_log("these are as before until the next start: http_names", PATIENCE);
+    program.wait_for_log("these changes need a restart: http_names", PATIENCE);
     program.wait_for_log("DEBUG", PATIENCE);
 
     let again = program.post("/v1/reload", "{}");

@@ -210,7 +210,7 @@ fn another_master_in_xcodis_is_said_by_day() {
     let servers = [(master.as_str(), "slave"), (replica.as_str(), "master")];
     let tree = Tree::lay_out(Store::shared(Agree::Zk), 1, &servers);
     let daemon = guard(&group, &flags(&tree.flags("all")));
-    let advice = format!("somebody runs xcodis-config server promote 1 {master}");
+    let advice = format!("you run xcodis-config server promote 1 {master}");
     wait_for_error(&daemon, &advice);
     daemon.wait_for_log(&advice, PATIENCE);
     assert_eq!(tree.kind(1, &replica).as_deref(), Some("master"), "it is said, and not changed");

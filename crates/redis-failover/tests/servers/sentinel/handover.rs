@@ -31,7 +31,7 @@ fn a_node_starts_from_the_file_of_a_sentinel_and_its_clients_follow() {
         let daemon = Daemon::start(&[&file, "-log_file=-"]);
         daemon.wait_until_healthy("cache", &group.addrs());
         let log = daemon.log();
-        assert!(log.contains("left out: latency-tracking-info-percentiles"), "{log}");
+        assert!(log.contains("ignored: latency-tracking-info-percentiles"), "{log}");
         let settings = daemon.get("/v1/groups/cache/settings").json;
         assert_eq!(settings["settings"]["max_down_time_ms"]["value"], DOWN_AFTER_MS);
 
