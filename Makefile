@@ -47,7 +47,7 @@ sim-tests:
 
 # Tests the page in a real browser, with real servers. Separate from the other tests, because only these need a browser.
 page-test:
-	bash scripts/install-deps.sh redis chromium nodejs
+	bash scripts/install-deps.sh redis chromium nodejs openssl
 	$(CARGO) build -p redis-failover --bin redis-failover
 	cd crates/redis-failover/tests/page && npm install --no-package-lock --no-audit --no-fund --loglevel=error && \
 		timeout 120 node page.test.js

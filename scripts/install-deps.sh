@@ -2,7 +2,7 @@
 # Installs the servers and tools that the tests, the benchmark and the demo start.
 #
 #   scripts/install-deps.sh [redis] [valkey] [iproute2] [etcd] [zookeeper] [redis-py] [haproxy] [prometheus]
-#                           [chromium] [nodejs] [curl] [jq] [kcov] [debhelper] [debootstrap] [lintian] [buildah]
+#                           [chromium] [nodejs] [openssl] [curl] [jq] [kcov] [debhelper] [debootstrap] [lintian] [buildah]
 #                           (none named: redis valkey)
 #
 # For Debian. Packages are installed with apt-get. Valkey and kcov come from the backports if the release does
@@ -30,7 +30,7 @@ fail() {
 
 # --- What is needed ------------------------------------------------------------------------------
 
-known() { case $1 in redis | valkey | iproute2 | etcd | zookeeper | redis-py | haproxy | prometheus | chromium | nodejs | curl | jq | kcov | debhelper | debootstrap | lintian | buildah) true ;; *) false ;; esac; }
+known() { case $1 in redis | valkey | iproute2 | etcd | zookeeper | redis-py | haproxy | prometheus | chromium | nodejs | openssl | curl | jq | kcov | debhelper | debootstrap | lintian | buildah) true ;; *) false ;; esac; }
 
 # Debian's library package includes the server, and installs no service.
 readonly ZOOKEEPER_JAR=/usr/share/java/zookeeper.jar

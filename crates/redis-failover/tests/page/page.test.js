@@ -174,6 +174,31 @@ test('a node that dies is said to be lost, and is back by itself', async () => {
   assert.deepEqual(page.faults, []);
 });
 
+test('the link to the leader works between nodes with TLS', async () => {
+  const [cert, key] = [rig.path('node.crt'), rig.path('node.key')];
+  const request = ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=127.0.0.1', '-out', cert, '-keyout', key];
+  await rig.start('openssl', request).ended;
+  const peers = [`127.0.0.1:${await rig.freePort()}`, `127.0.0.1:${await rig.freePort()}`];
+  const urls = [];
+  for (const [number, peer] of peers.entries()) {
+    const addr = `127.0.0.1:${await rig.freePort()}`;
+    const raft = [`-raft_addr=${peer}`, `-raft_cluster=${peers}`, `-raft_data_dir=${rig.path(`raft-${number}`)}`];
+    await rig.program([...raft, `-tls_cert_file=${cert}`, `-tls_key_file=${key}`], `tls://${addr}`);
+    urls.push(`https://${addr}/`);
+  }
+  const pages = [await rig.window({ ignoreHTTPSErrors: true }), await rig.window({ ignoreHTTPSErrors: true })];
+  await Promise.all(pages.map((page, number) => page.goto(urls[number])));
+  const linkOn = (page) => page.locator('#node a').evaluateAll((links) => links[0]?.getAttribute('href'));
+  const links = () => Promise.all(pages.map(linkOn));
+  const { follower, link } = await until('a follower links to the leader', async () => {
+    const found = await links();
+    const follower = found.findIndex(Boolean);
+    return follower >= 0 && { follower, link: found[follower] };
+  });
+  assert.equal(link, urls[1 - follower]);
+  await Promise.all(pages.map((page) => page.close()));
+});
+
 test('the first master is added on the page', async () => {
   const { master } = await rig.group(1);
   const node = await rig.program(QUICK);

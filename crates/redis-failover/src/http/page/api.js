@@ -7,6 +7,11 @@ export function address(path) {
   return new URL(path, NODE);
 }
 
+/** The page of another node. A node that uses TLS names its address with the scheme. */
+export function pageOf(http) {
+  return http.includes('://') ? `${http}/` : `http://${http}/`;
+}
+
 /** A request that the node refused, with its message. */
 export class Refused extends Error {}
 

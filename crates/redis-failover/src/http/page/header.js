@@ -1,5 +1,6 @@
 // The header: which node serves the data, and warnings if the data may be old.
 
+import { pageOf } from './api.js';
 import { el, fill } from './dom.js';
 import { nodeName, state } from './state.js';
 import { since } from './times.js';
@@ -26,7 +27,7 @@ function leader() {
   if (!state.leader) return 'no leader';
   if (state.leader === state.node) return 'leads';
   const http = state.members.find((member) => member.id === state.leader)?.http;
-  return ['leader ', http ? el('a', { href: `http://${http}/` }, state.leader) : state.leader];
+  return ['leader ', http ? el('a', { href: pageOf(http) }, state.leader) : state.leader];
 }
 
 function notice() {
@@ -49,7 +50,7 @@ function lost() {
     state.lostBecause && `${state.lostBecause} `,
     state.groups.size > 0 && 'What you see is what it knew then. ',
     'Trying again.',
-    others.length > 0 && el('span', {}, ' Other nodes: ', others.map(({ id, http }) => [el('a', { href: `http://${http}/` }, id), ' '])),
+    others.length > 0 && el('span', {}, ' Other nodes: ', others.map(({ id, http }) => [el('a', { href: pageOf(http) }, id), ' '])),
   );
 }
 

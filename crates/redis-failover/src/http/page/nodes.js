@@ -1,6 +1,6 @@
 // The nodes of the cluster, who leads, and what they report of themselves.
 
-import { address, get } from './api.js';
+import { address, get, pageOf } from './api.js';
 import { el, fill } from './dom.js';
 import { state } from './state.js';
 import { prose } from './times.js';
@@ -78,7 +78,7 @@ function members() {
     return el(
       'tr',
       { key: member.id },
-      el('th', { scope: 'row' }, isElsewhere ? el('a', { href: page(member.http) }, member.id) : member.id),
+      el('th', { scope: 'row' }, isElsewhere ? el('a', { href: pageOf(member.http) }, member.id) : member.id),
       el('td', {}, member.role),
       el('td', {}, el('span', { class: `mark ${kind}` }), member.reachable ? 'answers' : 'does not answer'),
       el('td', {}, contact(member)),
@@ -86,33 +86,4 @@ function members() {
   };
   const head = ['node', 'role', 'state', 'contact'].map((name) => el('th', { scope: 'col' }, name));
   return el('table', { class: 'members' }, el('thead', {}, el('tr', {}, head)), el('tbody', {}, state.members.map(line)));
-}
-
-/** A node that speaks TLS names its address with the scheme. */
-function page(http) {
-  return http.includes('://') ? `${http}/` : `http://${http}/`;
-}
-
-function contact({ id, last_contact_ms: ms }) {
-  if (id === state.node) return 'serves this page';
-  return ms === null ? 'not heard yet' : `heard ${duration(ms)} ago`;
-}
-
-function problems({ problems: list, version }) {
-  return [
-    el('h2', {}, 'Problems'),
-    list.length === 0 && el('p', {}, 'This node reports none.'),
-    el('ul', { class: 'problems' }, list.map((problem) => el('li', {}, prose(problem)))),
-    el('p', { class: 'quiet' }, `redis-failover ${version}`),
-  ];
-}
-
-function hooks(list) {
-  const line = (hook) => {
-    const error = hook.last_error && `last error: ${hook.last_error}`;
-    const figures = `${hook.delivered} delivered, ${hook.failed} failed, ${hook.queued} waiting`;
-    const last = hook.last_at && `last call ${hook.last_at}`;
-    return el('li', { key: hook.name }, el('strong', {}, hook.name), ' ', prose([figures, last, error].filter(Boolean).join('; ')));
-  };
-  return [el('h2', {}, 'Hooks'), el('ul', { class: 'problems' }, list.map(line))];
 }
