@@ -3,10 +3,9 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use crate::text::InlineText;
 
 /// Where an instance listens: a host name or an IP address, and a port.
 ///
@@ -15,7 +14,7 @@ use crate::text::InlineText;
 /// (its run id, or the address its name resolved to).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Addr {
-    host: InlineText,
+    host: Arc<str>,
     port: u16,
 }
 
@@ -39,13 +38,8 @@ impl Addr {
         if port == 0 {
             return fail("the port must be between 1 and 65535");
         }
-        match host.parse::<IpAddr>() {
-            // An IPv4 address that parses is already canonical.
-            Ok(IpAddr::V4(_)) => return Ok(Self { host: InlineText::from(host), port }),
-            Ok(ip) => {
-                return Ok(Self { host: InlineText::from(&*ip.to_canonical().to_string()), port });
-            }
-            Err(_) => {}
+        if let Ok(ip) = host.parse() {
+            return Ok(SocketAddr::new(ip, port).into());
         }
         if host.is_empty() {
             return fail("the host is missing");
@@ -57,7 +51,7 @@ impl Addr {
         if !host.chars().all(fits) {
             return fail("the host has a character that no host name or address has");
         }
-        Ok(Self { host: InlineText::from(&*host.to_ascii_lowercase()), port })
+        Ok(Self { host: host.to_ascii_lowercase().into(), port })
     }
 
     /// The host, an IPv6 address without brackets.
@@ -84,10 +78,7 @@ impl Addr {
 
 impl From<SocketAddr> for Addr {
     fn from(socket: SocketAddr) -> Self {
-        Self {
-            host: InlineText::from(&*socket.ip().to_canonical().to_string()),
-            port: socket.port(),
-        }
+        Self { host: socket.ip().to_canonical().to_string().into(), port: socket.port() }
     }
 }
 
@@ -122,9 +113,9 @@ impl FromStr for Addr {
 impl fmt::Display for Addr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {
-            write!(f, "[{}]:{}", &*self.host, self.port)
+            write!(f, "[{}]:{}", self.host, self.port)
         } else {
-            write!(f, "{}:{}", &*self.host, self.port)
+            write!(f, "{}:{}", self.host, self.port)
         }
     }
 }

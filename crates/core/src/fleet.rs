@@ -189,12 +189,7 @@ impl Fleet {
     /// The next action for the driver. Call this until it returns `None`, after every `handle` and `handle_timeout`.
     #[must_use = "the action was taken from the queue"]
     pub fn poll(&mut self) -> Option<Action> {
-        let Some(mut action) = self.actions.pop_front() else {
-            // Reset the ring buffer, so that new actions reuse the same memory instead of cycling through its whole
-            // capacity.
-            self.actions.clear();
-            return None;
-        };
+        let mut action = self.actions.pop_front()?;
         if let Action::Propose { changes, .. } = &mut action {
             for change in changes {
                 self.add_hook_events(change);
@@ -302,11 +297,10 @@ impl Fleet {
         let (led, crowd, rushes) = (self.led, self.crowd.size(), self.crowd.rushes(now));
         let Some(seat) = groups.get_mut(name) else { return };
         let group = &mut seat.group;
-        group.exchange_actions(actions);
         let ctx =
             Context { now, me, leadership, led, voters, absent, owners, crowd, rushes, merging };
         act(group, &ctx);
-        group.exchange_actions(actions);
+        actions.extend(group.take_actions());
         if group.take_changed() {
             self.changed.insert(name.clone());
         }
@@ -413,9 +407,8 @@ impl Fleet {
         self.starts.release(name);
         let Some(seat) = self.groups.remove(name) else { return false };
         let mut group = seat.vacate(self.awake, name, &mut self.crowd, &mut self.timers);
-        group.exchange_actions(&mut self.actions);
         group.request_removed();
-        group.exchange_actions(&mut self.actions);
+        self.actions.extend(group.take_actions());
         for addr in group.entry().instances.keys() {
             self.actions.push_back(Action::Forget { addr: addr.clone() });
         }

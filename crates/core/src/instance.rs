@@ -11,16 +11,9 @@ pub use crate::flavor::Flavor;
 use crate::time::Time;
 
 /// Identifies one history of writes (`master_replid`): two data sets with the same id and offset are equal.
-#[derive(Clone, Debug, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ReplicationId(pub Arc<str>);
-
-impl PartialEq for ReplicationId {
-    fn eq(&self, other: &Self) -> bool {
-        // Most ids are compared with their own clones.
-        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
-    }
-}
 
 /// What one reading of an instance said.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -76,7 +76,6 @@ mod sample;
 mod schedule;
 #[cfg(feature = "schema")]
 mod schema;
-mod text;
 pub mod time;
 pub mod view;
 pub mod watch;

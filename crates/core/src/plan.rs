@@ -3,7 +3,6 @@
 //! A procedure reads its own orders back: which command is in flight, which voter was asked. So these are kept in [`Orders`]
 //! from one event to the next, and a plan adds to them. Only the leader has a plan.
 
-use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 
 use crate::action::Action;
@@ -32,7 +31,7 @@ use votes::OpenQuestions;
 pub(crate) struct Orders {
     last_id: u64,
     /// The actions, until the fleet takes them.
-    actions: VecDeque<Action>,
+    actions: Vec<Action>,
     /// Whether the view changed in more than its ages since it was published.
     view_changed: bool,
     /// When the last decision must be evaluated again, regardless of events.
@@ -75,12 +74,11 @@ impl Orders {
 
     /// Queues an action for the driver.
     pub(crate) fn push(&mut self, action: Action) {
-        self.actions.push_back(action);
+        self.actions.push(action);
     }
 
-    /// Borrows the fleet's action queue, or gives it back, so that thousands of groups need no queues of their own.
-    pub(crate) fn exchange_actions(&mut self, actions: &mut VecDeque<Action>) {
-        std::mem::swap(actions, &mut self.actions);
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
     }
 
     pub(crate) fn mark_view_changed(&mut self, changed: bool) {

@@ -69,12 +69,7 @@ pub(crate) fn whole_millis(duration: Duration) -> u64 {
 
 /// The earliest of several optional times.
 pub(crate) fn first<const N: usize>(moments: [Option<Time>; N]) -> Option<Time> {
-    let never = Time(u64::MAX);
-    let mut first = never;
-    for at in moments {
-        first = first.min(at.unwrap_or(never));
-    }
-    (first != never).then_some(first)
+    moments.into_iter().flatten().min()
 }
 
 impl Add<Duration> for Time {

@@ -1,6 +1,5 @@
 //! What all procedures need besides their turn: the results of their commands, their timeouts, and their end.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::{Context, Group, Lead};
@@ -133,8 +132,8 @@ impl Group {
         self.lead.is_idle(&self.orders) && self.entry().saga.is_none()
     }
 
-    /// See [`Orders::exchange_actions`].
-    pub(crate) fn exchange_actions(&mut self, actions: &mut VecDeque<Action>) {
-        self.orders.exchange_actions(actions);
+    /// The actions that were asked for since the last call.
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        self.orders.take_actions()
     }
 }

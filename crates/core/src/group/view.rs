@@ -23,8 +23,8 @@ impl Group {
             && see.record.leaving.is_none()
             && !see.master_needs_new_answer()
         {
-            let (diagnosis, words) = see.diagnose(self.lead.failover.dissent());
-            if let Some(reason) = (diagnosis != see.conclusion.diagnosis()).then(words) {
+            let (diagnosis, reason) = see.diagnose(self.lead.failover.dissent());
+            if diagnosis != see.conclusion.diagnosis() {
                 let name = diagnosis.name();
                 let what = What::Diagnosed {
                     name: name.to_owned(),

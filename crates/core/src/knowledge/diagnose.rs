@@ -1,5 +1,6 @@
 //! The named conclusion about a group, with a one-sentence reason.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use super::See;
@@ -20,19 +21,15 @@ use crate::watch::{Death, Watch};
 /// have asked by then (`repl-diskless-sync-delay`), and the link is down meanwhile.
 const FIRST_COPY_WITHIN: Duration = Duration::from_secs(10);
 
-/// A diagnosis, and a function that words its reason: mostly only the diagnosis is needed.
-type Finding<'a> = (Diagnosis, Box<dyn FnOnce() -> String + 'a>);
-
-fn found<'a>(diagnosis: Diagnosis, words: impl FnOnce() -> String + 'a) -> Finding<'a> {
-    (diagnosis, Box::new(words))
-}
+/// A diagnosis and its reason.
+type Finding = (Diagnosis, String);
 
 impl See<'_> {
     /// The reason of the current diagnosis, with current figures if the diagnosis still holds.
     pub(crate) fn reason(&self, dissent: Option<&Dissent>) -> String {
-        let (diagnosis, words) = self.diagnose(dissent);
+        let (diagnosis, reason) = self.diagnose(dissent);
         let holds = diagnosis == self.conclusion.diagnosis();
-        let reason = if holds { words() } else { self.conclusion.reason().to_owned() };
+        let reason = if holds { reason } else { self.conclusion.reason().to_owned() };
         match self.describe_fencing() {
             Some(fencing) => format!("{reason}; {fencing}"),
             None => reason,
@@ -40,43 +37,47 @@ impl See<'_> {
     }
 
     /// Diagnoses the group. `dissent` is what speaks against the death of its master.
-    pub(crate) fn diagnose<'a>(&'a self, dissent: Option<&'a Dissent>) -> Finding<'a> {
+    pub(crate) fn diagnose(&self, dissent: Option<&Dissent>) -> Finding {
         let master = &self.record.master;
         let Some(watch) = self.master() else {
-            return found(Diagnosis::NotYetSeen, move || format!("{master} is not monitored yet"));
+            return (Diagnosis::NotYetSeen, format!("{master} is not monitored yet"));
         };
         if !self.ctx.led {
             let why =
                 "no leader is known, so no node acts on any group; this node continues to monitor";
-            return found(Diagnosis::QuorumLost, || why.to_owned());
+            return (Diagnosis::QuorumLost, why.to_owned());
         }
         if let Some(death) = watch.death() {
             return self.dead(watch, death, dissent);
         }
-        if let Some(finding) = self.too_few_voters() {
-            return finding;
+        if let Some(why) = self.too_few_voters() {
+            return (Diagnosis::QuorumLost, why);
         }
-        let error = || watch.describe_error();
+        let error = watch.describe_error();
         match watch.how() {
-            How::Auth => found(Diagnosis::AuthenticationFailed, move || {
+            How::Auth => (
+                Diagnosis::AuthenticationFailed,
                 format!(
-                    "the master {master} refuses the login{}; check redis_user, redis_password and the permissions of the user",
-                    error()
-                )
-            }),
-            _ if watch.state() == State::Unknown => found(Diagnosis::NotYetSeen, move || {
-                format!("{master} has not answered yet{}", error())
-            }),
-            How::Busy => found(Diagnosis::MasterBusy, move || {
-                format!("the master {master} answers, but serves no clients{}", error())
-            }),
-            How::Misconf => found(Diagnosis::MasterMisconfigured, move || {
-                format!("the master {master} refuses writes{}", error())
-            }),
-            How::Loading => found(Diagnosis::MasterLoading, move || {
+                    "the master {master} refuses the login{error}; check redis_user, redis_password and the permissions of \
+                     the user"
+                ),
+            ),
+            _ if watch.state() == State::Unknown => {
+                (Diagnosis::NotYetSeen, format!("{master} has not answered yet{error}"))
+            }
+            How::Busy => {
+                let why = format!("the master {master} answers, but serves no clients{error}");
+                (Diagnosis::MasterBusy, why)
+            }
+            How::Misconf => {
+                let why = format!("the master {master} refuses writes{error}");
+                (Diagnosis::MasterMisconfigured, why)
+            }
+            How::Loading => {
                 let since = ago(self.now, watch.since());
-                format!("the master {master} has been loading its data for {since}")
-            }),
+                let why = format!("the master {master} has been loading its data for {since}");
+                (Diagnosis::MasterLoading, why)
+            }
             How::Replied | How::Refusing | How::Silent | How::Garbage | How::Unresolved => self
                 .wrong_with_master(watch, dissent)
                 .or_else(|| self.wrong_role())
@@ -85,114 +86,92 @@ impl See<'_> {
         }
     }
 
-    /// Too few voters to agree that the master is dead, while it is not.
-    fn too_few_voters(&self) -> Option<Finding<'_>> {
+    /// Says so if too few voters are running to agree that a master is dead.
+    fn too_few_voters(&self) -> Option<String> {
         let Context { voters, absent, .. } = *self.ctx;
-        if absent.is_empty() {
-            return None;
-        }
-        let quorum = self.policy.quorum_of(voters.len()).ok()?;
+        let quorum = self.policy.quorum_of(voters.len()).ok().filter(|_| !absent.is_empty())?;
         let there = voters.iter().filter(|node| !absent.contains(node)).count();
-        let words = move || {
-            let names: Vec<String> = absent.iter().map(ToString::to_string).collect();
+        let names: Vec<String> = absent.iter().map(ToString::to_string).collect();
+        (there < quorum).then(|| {
             format!(
                 "too few nodes are running ({there} of {}): {quorum} must agree that a master is dead; start {}, or remove \
                  nodes that are gone for good with DELETE /v1/cluster/members/ADDRESS",
                 voters.len(),
                 names.join(" and ")
             )
-        };
-        (there < quorum).then(|| found(Diagnosis::QuorumLost, words))
+        })
     }
 
-    fn dead<'a>(
-        &'a self,
-        watch: &Watch,
-        death: Death,
-        dissent: Option<&'a Dissent>,
-    ) -> Finding<'a> {
-        let words = move || self.describe_death(death);
+    fn dead(&self, watch: &Watch, death: Death, dissent: Option<&Dissent>) -> Finding {
+        let died = self.describe_death(death);
         let answering = self.others().any(|(addr, watch)| {
             watch.state() == State::Up || self.term.facts(self.now, &self.policy, addr).is_some()
         });
-        let but = move |why| move || format!("{}, but {why}", words());
         match dissent {
             // The others may see the group, and this node is the one that is cut off.
             Some(Dissent::Contradicted(why)) => {
-                return found(Diagnosis::MasterUnreachableFromHere, but(why));
+                return (Diagnosis::MasterUnreachableFromHere, format!("{died}, but {why}"));
             }
             Some(Dissent::QuorumLost(why)) if answering => {
-                return found(Diagnosis::QuorumLost, but(why));
+                return (Diagnosis::QuorumLost, format!("{died}, but {why}"));
             }
             Some(Dissent::QuorumLost(_)) | None => {}
         }
         if !answering {
-            return found(Diagnosis::WholeGroupUnreachable, move || match self.others().count() {
-                0 => format!("{}; no other instance of the group is known", words()),
-                n => format!(
-                    "{}; none of the other {n} instances of the group answers either",
-                    words()
-                ),
-            });
+            let why = match self.others().count() {
+                0 => format!("{died}; no other instance of the group is known"),
+                n => format!("{died}; none of the other {n} instances of the group answers either"),
+            };
+            return (Diagnosis::WholeGroupUnreachable, why);
         }
-        if !self.has_candidate() {
-            return found(Diagnosis::NoEligibleReplica, move || {
-                format!("{}, and no replica can take over: {}", words(), self.describe_ineligible())
-            });
+        if let Some(reasons) = self.why_no_candidate() {
+            let why = format!("{died}, and no replica can take over: {reasons}");
+            return (Diagnosis::NoEligibleReplica, why);
         }
         let sign = watch.trouble_since().unwrap_or(watch.since());
         match self.failovers.flapping_until(self.now, &self.policy) {
-            Some(until) if self.now < sign + self.policy.max_down_time => {
-                found(Diagnosis::Flapping, move || {
-                    format!(
-                        "{}; the master was replaced too often, so until {until} a dead master is only replaced after \
-                         max_down_time",
-                        words()
-                    )
-                })
-            }
-            Some(_) | None => found(Diagnosis::of_death(death), words),
+            Some(until) if self.now < sign + self.policy.max_down_time => (
+                Diagnosis::Flapping,
+                format!(
+                    "{died}; the master was replaced too often, so until {until} a dead master is only replaced after \
+                     max_down_time"
+                ),
+            ),
+            Some(_) | None => (Diagnosis::of_death(death), died),
         }
     }
 
-    /// What is to be said of a master that answers, before its replicas are looked at.
-    fn wrong_with_master<'a>(
-        &'a self,
-        watch: &'a Watch,
-        dissent: Option<&'a Dissent>,
-    ) -> Option<Finding<'a>> {
+    /// What is wrong with a master that answers, before its replicas are looked at.
+    fn wrong_with_master(&self, watch: &Watch, dissent: Option<&Dissent>) -> Option<Finding> {
         let master = &self.record.master;
         match self.reign.restarted() {
             Some(Restarted::Emptied) => {
-                return Some(found(Diagnosis::MasterRestartedEmpty, move || {
-                    let but = dissent.map(|dissent| format!(", but {}", dissent.why()));
-                    self.describe_death(Death::Emptied) + &but.unwrap_or_default()
-                }));
+                let but = dissent.map(|dissent| format!(", but {}", dissent.why()));
+                let why = self.describe_death(Death::Emptied) + &but.unwrap_or_default();
+                return Some((Diagnosis::MasterRestartedEmpty, why));
             }
             Some(Restarted::Waiting { why, .. } | Restarted::Held(why)) => {
-                return Some(found(Diagnosis::MasterRestartedEmpty, || why.clone()));
+                return Some((Diagnosis::MasterRestartedEmpty, why.clone()));
             }
             Some(Restarted::Asking { .. } | Restarted::Kept) | None => {}
         }
         if let Some(of) = watch.facts_since(self.reign.since()).and_then(|facts| facts.follows()) {
-            return Some(found(Diagnosis::MasterBecameReplica, move || {
-                format!("the recorded master {master} reports to be a replica of {of}")
-            }));
+            let why = format!("the recorded master {master} reports to be a replica of {of}");
+            return Some((Diagnosis::MasterBecameReplica, why));
         }
         if let Some(saga) = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted) {
-            return Some(found(Diagnosis::Healthy, move || {
-                let epoch = saga.history.epoch;
-                format!(
-                    "{master} is the master since epoch {epoch}, and the change is being completed"
-                )
-            }));
+            let epoch = saga.history.epoch;
+            let why = format!(
+                "{master} is the master since epoch {epoch}, and the change is being completed"
+            );
+            return Some((Diagnosis::Healthy, why));
         }
         if !watch.facts()?.is_master() {
-            let words = move || format!("{master} was promoted, and has not answered since");
-            return Some(found(Diagnosis::NotYetSeen, words));
+            let why = format!("{master} was promoted, and has not answered since");
+            return Some((Diagnosis::NotYetSeen, why));
         }
         let why = self.misconfigured()?;
-        Some(found(Diagnosis::MasterMisconfigured, move || format!("the master {master} {why}")))
+        Some((Diagnosis::MasterMisconfigured, format!("the master {master} {why}")))
     }
 
     /// Why its own configuration makes the master unusable for a group, as the rest of a sentence about it.
@@ -220,7 +199,7 @@ impl See<'_> {
     }
 
     /// An instance that is a second master, or follows another server than the recorded master.
-    fn wrong_role(&self) -> Option<Finding<'_>> {
+    fn wrong_role(&self) -> Option<Finding> {
         let master = &self.record.master;
         let others = || self.others().filter_map(|(addr, watch)| Some((addr, watch.current()?)));
         let is_itself =
@@ -228,59 +207,57 @@ impl See<'_> {
         if let Some((addr, _)) =
             others().find(|(_, facts)| facts.takes_writes() && !is_itself(facts))
         {
-            return Some(found(Diagnosis::TwoMasters, move || {
-                format!(
-                    "{addr} reports to be a master, in addition to the recorded master {master}"
-                )
-            }));
+            let why = format!(
+                "{addr} reports to be a master, in addition to the recorded master {master}"
+            );
+            return Some((Diagnosis::TwoMasters, why));
         }
         others().find_map(|(addr, facts)| {
             let of = facts.follows().filter(|_| !self.follows_recorded(addr, facts))?;
-            let words =
-                move || format!("{addr} follows {of} instead of the recorded master {master}");
-            Some(found(Diagnosis::ReplicaOfWrongMaster, words))
+            let why = format!("{addr} follows {of} instead of the recorded master {master}");
+            Some((Diagnosis::ReplicaOfWrongMaster, why))
         })
     }
 
     /// Why the replicas could not replace the master, or one of them falls behind.
-    fn wrong_with_replicas(&self) -> Option<Finding<'_>> {
+    fn wrong_with_replicas(&self) -> Option<Finding> {
         let master = &self.record.master;
         let is_new = |watch: &Watch| {
             watch.state() == State::Unknown
                 && watch.last_reply().is_none()
                 && self.now.since(watch.since()) < self.policy.max_down_time
         };
-        let waiting = move |who| {
-            format!("the master {master} answers; waiting for the first answer of {who}")
+        let waiting = |who: &dyn Display| {
+            let why = format!("the master {master} answers; waiting for the first answer of {who}");
+            Some((Diagnosis::NotYetSeen, why))
         };
         if let Some((addr, _)) = self.others().find(|(_, watch)| is_new(watch)) {
-            return Some(found(Diagnosis::NotYetSeen, move || waiting(addr.to_string())));
+            return waiting(addr);
         }
         if self.others().next().is_none() {
-            return Some(match self.master_facts().map(|facts| &facts.role) {
-                Some(Role::Master { replicas }) if !replicas.is_empty() => {
-                    found(Diagnosis::NotYetSeen, move || waiting("its replicas".to_owned()))
-                }
-                Some(_) | None => found(Diagnosis::NoReplicas, move || {
-                    format!("the master {master} answers, but has no replica that could replace it")
-                }),
-            });
+            let role = self.master_facts().map(|facts| &facts.role);
+            if matches!(role, Some(Role::Master { replicas }) if !replicas.is_empty()) {
+                return waiting(&"its replicas");
+            }
+            let why =
+                format!("the master {master} answers, but has no replica that could replace it");
+            return Some((Diagnosis::NoReplicas, why));
         }
         if let Some((addr, since_secs)) = self.broken_link() {
-            return Some(found(Diagnosis::ReplicationBroken, move || match since_secs {
+            let why = match since_secs {
                 Some(secs) => {
                     format!("the link of {addr} to its master has been down for {secs} s")
                 }
                 None => format!(
                     "{addr} has not completed a synchronisation with its master since its start"
                 ),
-            }));
+            };
+            return Some((Diagnosis::ReplicationBroken, why));
         }
-        let words = move || {
-            let reasons = self.describe_ineligible();
-            format!("the master {master} answers, but no replica could replace it: {reasons}")
-        };
-        (!self.has_candidate()).then(|| found(Diagnosis::NoEligibleReplica, words))
+        let reasons = self.why_no_candidate()?;
+        let why =
+            format!("the master {master} answers, but no replica could replace it: {reasons}");
+        Some((Diagnosis::NoEligibleReplica, why))
     }
 
     /// A replica whose link has been down for a while, and the duration in seconds that it reports.
@@ -298,21 +275,17 @@ impl See<'_> {
     }
 
     /// The finding for a group that can be failed over.
-    fn healthy<'a>(&'a self, watch: &'a Watch) -> Finding<'a> {
-        let words = move || self.describe_healthy(watch);
+    fn healthy(&self, watch: &Watch) -> Finding {
+        let healthy = self.describe_healthy(watch);
         if let Some(until) = self.failovers.flapping_until(self.now, &self.policy) {
-            return found(Diagnosis::Flapping, move || {
-                format!(
-                    "{}, but the masters before it died shortly after each other; this is watched until {until}",
-                    words()
-                )
-            });
+            let why = format!(
+                "{healthy}, but the masters before it died shortly after each other; this is watched until {until}"
+            );
+            return (Diagnosis::Flapping, why);
         }
         match self.describe_fences_not_durable() {
-            Some(why) => {
-                found(Diagnosis::FencingNotDurable, move || format!("{}, but {why}", words()))
-            }
-            None => found(Diagnosis::Healthy, words),
+            Some(why) => (Diagnosis::FencingNotDurable, format!("{healthy}, but {why}")),
+            None => (Diagnosis::Healthy, healthy),
         }
     }
 
@@ -339,14 +312,9 @@ impl See<'_> {
         if down.is_empty() { reason } else { format!("{reason}; {}", down.join(", ")) }
     }
 
-    /// Whether any instance could be promoted.
-    fn has_candidate(&self) -> bool {
-        self.others().any(|(addr, _)| self.eligible(addr).is_ok())
-    }
-
-    /// Why each instance but the master could not be promoted, as one list.
-    fn describe_ineligible(&self) -> String {
-        let why = |addr: &Addr| Some(format!("{addr} {}", self.eligible(addr).err()?));
-        self.others().filter_map(|(addr, _)| why(addr)).collect::<Vec<_>>().join("; ")
+    /// Why each instance but the master could not be promoted, as one list; `None` if one could.
+    fn why_no_candidate(&self) -> Option<String> {
+        let why = |(addr, _)| Some(format!("{addr} {}", self.eligible(addr).err()?));
+        Some(self.others().map(why).collect::<Option<Vec<_>>>()?.join("; "))
     }
 }
