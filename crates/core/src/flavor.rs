@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_cannot_compare_histories_is_told_what_to_keep() {
+    fn a_server_that_cannot_compare_histories_is_told_what_to_keep() {
         for flavor in [Flavor::Redis, Flavor::Valkey] {
             assert_eq!(flavor.manners(), REDIS);
         }

@@ -197,11 +197,11 @@ impl Watch {
         }
         let state = match self.trouble {
             Some(trouble) if trouble.down_at(policy).is_some_and(|at| now >= at) => {
-                changed |= self.is_asked_anew();
+                changed |= self.needs_new_answer();
                 self.begin_trouble(now).note_proven();
                 State::Down
             }
-            Some(_) if self.is_asked_anew() => self.state,
+            Some(_) if self.needs_new_answer() => self.state,
             // An instance in doubt stays up, because a successful reconnect means that it was never down. An instance that
             // was down by a refusal and accepts connections again is unknown until it replies or times out.
             Some(_) if self.last_reply.is_some() && self.state == State::Up => State::Up,

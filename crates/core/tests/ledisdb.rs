@@ -390,7 +390,7 @@ impl Desk {
 }
 
 #[test]
-fn who_surely_began_alike_keeps_what_it_has_and_everyone_else_copies() {
+fn a_replica_with_a_prefix_of_the_data_keeps_it_and_all_others_copy() {
     let mut desk = Desk::new();
     desk.server(2).offset = 110;
     desk.pass(500);

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_leaves_the_door_open_is_told() {
+    fn open_access_causes_a_warning() {
         let file = PathBuf::from("tokens");
         let said = |config: Config| warning(&config).unwrap_or_default();
         assert!(said(config(None, None, false)).contains("anyone who can reach :11000 (addr)"));

@@ -21,7 +21,7 @@
 //! # What a host program has to know
 //!
 //! - A [`Guard`] runs in the tokio runtime in which it is started (with time and I/O enabled), until [`Guard::stop`]. A
-//!   process can run several. Only clients of [`config::Config::sentinel_addr`] have a thread of their own.
+//!   process can run several. Sentinel clients, fronts, TLS handshakes, the Raft store and the journal have threads of their own.
 //! - [`Guard::group`], [`Guard::groups`] and [`Guard::masters`] read snapshots, without a lock and without asking a
 //!   server.
 //! - [`Guard::subscribe`] gives everything that is seen and done, on every node, as typed [`Notice`]s.

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_file_begins_anew_and_the_one_before_is_kept_once() {
+    fn a_full_file_starts_again_and_the_one_before_is_kept_once() {
         let temporary = tempfile::tempdir().expect("a directory");
         let dir = temporary.path().join("made/on/demand");
         let read = |name| fs::read_to_string(dir.join(name)).unwrap_or_default();

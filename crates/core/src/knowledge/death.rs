@@ -47,7 +47,7 @@ impl See<'_> {
 
     /// Whether the state of the master is unknown until its next answer, because this node was paused.
     pub(crate) fn master_needs_new_answer(&self) -> bool {
-        self.master().is_some_and(Watch::is_asked_anew)
+        self.master().is_some_and(Watch::needs_new_answer)
     }
 
     /// How the master failed, in one sentence.

@@ -34,7 +34,7 @@ impl Watch {
 
     /// The state as of the last call that passed in the time. All decisions use this state.
     pub fn state(&self) -> State {
-        if self.is_asked_anew() { State::Unknown } else { self.state }
+        if self.needs_new_answer() { State::Unknown } else { self.state }
     }
 
     /// The state for display: an instance that was down before this node was paused stays down until there is new evidence.

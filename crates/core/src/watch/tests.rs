@@ -212,7 +212,7 @@ fn loading_after_a_restart_is_told_from_loading() {
 }
 
 #[test]
-fn keys_are_counted_anew_when_other_data_took_their_place() {
+fn keys_are_counted_again_when_other_data_took_their_place() {
     let read = |watch: &mut Watch, ms, id: &str, second, keys| {
         let facts = Facts {
             replication_id: Some(crate::sample::id(id)),
@@ -429,7 +429,7 @@ fn a_replica_with_its_link_up_is_asked_less_often() {
 }
 
 #[test]
-fn our_own_pause_is_taken_off_a_refusal_and_does_not_begin_it_anew() {
+fn our_own_pause_is_taken_off_a_refusal_and_does_not_restart_it() {
     let policy = Policy { crash_down_time: Duration::from_secs(1), ..policy() };
     let mut watch = heard();
     watch.ended(at(10));

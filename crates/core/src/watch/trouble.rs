@@ -166,8 +166,14 @@ impl Watch {
 
     /// Whether the instance was down before this node was paused, and has since neither refused a connection nor had time to
     /// answer. No decision may rely on its state until then.
-    pub fn is_asked_anew(&self) -> bool {
+    pub fn needs_new_answer(&self) -> bool {
         self.state == State::Down && self.trouble.is_some_and(|trouble| trouble.unproven)
+    }
+
+    /// The same as [`Self::needs_new_answer`].
+    #[deprecated(note = "use `needs_new_answer`")]
+    pub fn is_asked_anew(&self) -> bool {
+        self.needs_new_answer()
     }
 
     /// The kind of failure, if the instance is down.

@@ -375,7 +375,7 @@ fn a_group_that_leaves_is_seen_by_nobody_and_can_be_added_again() {
 }
 
 #[test]
-fn who_cannot_be_reached_when_its_group_is_removed_is_named() {
+fn an_instance_that_cannot_be_reached_when_its_group_is_removed_is_named() {
     let mut desk = Desk::fenced(2);
     desk.kill(3);
     desk.told.clear();

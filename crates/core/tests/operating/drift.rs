@@ -60,7 +60,7 @@ fn a_replica_of_a_stranger_is_brought_back() {
 }
 
 #[test]
-fn who_did_not_answer_for_a_moment_was_moved_by_hand_all_the_same() {
+fn a_short_silence_does_not_hide_a_change_by_hand() {
     // The process did not restart: either the server or this node was busy.
     for (of, expected) in [(99, vec![(3, Some(1))]), (2, vec![])] {
         let mut desk = Desk::new();

@@ -576,7 +576,7 @@ fn replicas_are_asked_again_when_the_path_to_an_unreachable_master_is_whole_and_
 }
 
 #[test]
-fn who_copied_from_a_hung_master_before_the_quorum_was_heard_is_asked_what_it_has_by_now() {
+fn a_replica_that_copied_from_a_hung_master_is_read_again_after_the_votes() {
     let mut desk = Desk::new();
     desk.servers.insert(MASTER, Server::Silent);
     desk.servers.insert(REPLICA, replica(down()));
@@ -593,7 +593,7 @@ fn who_copied_from_a_hung_master_before_the_quorum_was_heard_is_asked_what_it_ha
 }
 
 #[test]
-fn who_was_copying_when_the_master_died_is_asked_again_for_what_it_has_left() {
+fn a_replica_that_was_copying_when_the_master_died_is_read_again() {
     let mut desk = Desk::new();
     desk.ahead = BTreeMap::from([(OTHER, 50)]);
     desk.servers.insert(OTHER, replica(Link::Syncing));

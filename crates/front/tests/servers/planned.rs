@@ -89,7 +89,7 @@ async fn valkey_redirects_no_client_past_the_front() {
 }
 
 #[tokio::test]
-async fn who_waits_for_an_element_gets_it_from_the_new_master() {
+async fn a_client_that_waits_for_an_element_gets_it_from_the_new_master() {
     let mut rig = Rig::start(Settings::default()).await;
     let mut pops = rig.client().await;
     pops.send("BLPOP list 0").await;

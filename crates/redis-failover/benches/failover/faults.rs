@@ -99,7 +99,7 @@ pub(crate) fn kill9(bench: &Bench) -> Vec<Row> {
     let least = (0..bench.runs(20)).map(|_| perfect::gap(bench)).collect();
     let mut rows = vec![
         row("kill -9, write gap", "ms", |c| c.gap, Target::MedianAndMax(8.0, 40.0)),
-        bench.row("kill -9, write gap, by one that knows it all", "ms", least, Target::None, ""),
+        bench.row("kill -9, write gap, lower limit", "ms", least, Target::None, ""),
         row("kill -9, the first node tells", "ms", |c| c.told, Target::None),
         row(
             "kill -9, the first node tells, after the first write",

@@ -61,7 +61,7 @@ pub(crate) fn hundred(bench: &Bench) -> Vec<Row> {
     ];
     let least: Vec<f64> = (0..bench.runs(5)).map(|_| least(bench).slowest()).collect();
     rows.push(bench.row(
-        "100 masters at once, slowest first write, by one that knows it all",
+        "100 masters at once, slowest first write, lower limit",
         "ms",
         least,
         Target::None,

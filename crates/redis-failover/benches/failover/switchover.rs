@@ -74,15 +74,15 @@ pub(crate) fn switchover(bench: &Bench) -> Vec<Row> {
     let none = Target::MaxAtMost(0.0);
     vec![
         row(
-            "switchover, from the last write that counts to the next",
+            "switchover, from the last kept write to the next",
             "ms",
             |c| c.gap,
             Target::MedianAtMost(8.0),
         ),
         row("switchover, from the request until a node tells", "ms", |c| c.told, Target::None),
-        row("switchover, acknowledged writes lost, of who stays", "writes", |c| c.lost, none),
+        row("switchover, acknowledged writes lost, client that stays", "writes", |c| c.lost, none),
         row(
-            "switchover, acknowledged writes lost, of who asks",
+            "switchover, acknowledged writes lost, client that asks",
             "writes",
             |c| c.lost_by_asking,
             none,

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_is_silent_comes_first() {
+    fn a_silent_node_comes_first() {
         let member = |id: &str, role: &str, reachable| ShownMember {
             id: id.to_owned(),
             http: "10.0.0.1:11000".parse().ok(),

@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_is_refused_tries_the_password_that_was_configured_since() {
+    async fn a_refused_login_tries_the_password_that_was_configured_since() {
         let login = |password: &str| {
             let password = Some(SecretString::from(password));
             Login::try_from(&Credentials { password, ..Credentials::default() }).expect("no TLS")
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_is_refused_tries_what_the_file_says_now_and_what_it_said_before() {
+    async fn a_refused_login_tries_what_the_file_says_now_and_what_it_said_before() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("password");
         let credentials = Credentials {

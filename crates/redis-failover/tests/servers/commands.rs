@@ -115,7 +115,8 @@ fn nothing_is_changed_unless_somebody_agrees() {
     ] {
         let ended = ends(&nodes, args, 3);
         assert_eq!(ended.stdout, "");
-        let refusal = "nothing was changed: there is no terminal to ask for confirmation; add --yes";
+        let refusal =
+            "nothing was changed: there is no terminal to ask for confirmation; add --yes";
         assert!(ended.stderr.contains(refusal), "{args:?}: {}", ended.stderr);
         assert!(ended.stderr.contains("  - "), "{args:?} has no plan: {}", ended.stderr);
     }

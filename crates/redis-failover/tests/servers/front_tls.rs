@@ -192,7 +192,7 @@ fn servers_that_speak_only_tls_are_reached_through_every_change_of_master() {
 }
 
 #[test]
-fn who_does_not_agree_on_tls_is_told_what_to_change() {
+fn a_mismatch_of_tls_says_what_to_change() {
     let (authority, port) = (Authority::new(), Port::take());
     let stage = Stage::start(&authority, &port);
     let other = Authority::new();

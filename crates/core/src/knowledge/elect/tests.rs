@@ -120,7 +120,7 @@ fn another_history_is_refused_and_an_older_one_of_ours_is_not() {
 
 /// A master that restarted begins a history when its first replica comes, and is gone before it is read again.
 #[test]
-fn whoever_ended_a_copy_of_a_master_that_is_gone_has_its_history() {
+fn a_replica_that_finished_a_copy_of_a_master_that_is_gone_has_its_history() {
     // The master is gone since 5.
     for (seen_to_go, link, asked_at, chosen) in [
         (true, Link::Syncing, 11, 3),
@@ -153,7 +153,7 @@ fn whoever_ended_a_copy_of_a_master_that_is_gone_has_its_history() {
     }
 }
 
-/// A master that restarted, and was lost again before it said what it has: whoever follows it may have a copy of it.
+/// A master that restarted, and was lost again before it said what it has: its replicas may have a copy of it.
 #[test]
 fn what_a_restarted_master_has_is_told_by_a_whole_copy_that_came_from_it() {
     let up = || Link::Up { last_io_secs: 0 };
@@ -189,7 +189,7 @@ fn what_a_restarted_master_has_is_told_by_a_whole_copy_that_came_from_it() {
 
 /// The record forgot that history by now; it is no newer one for that.
 #[test]
-fn who_slept_through_several_masters_has_no_newer_history() {
+fn a_replica_that_missed_several_masters_has_no_newer_history() {
     let mut case = Case::new();
     case.entry.lineage = vec![id("new")];
     case.hear(1, Facts { replication_id: Some(id("new")), keys: Some(10), ..master(at(5_000)) });

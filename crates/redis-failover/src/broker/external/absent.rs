@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_away_for_a_moment_is_not_missing() {
+    fn a_node_that_is_away_for_a_moment_is_not_missing() {
         let [a, b] = ["a", "b"].map(NodeId::new);
         let at = |ms: u64| Time::from_millis(1_000_000 + ms);
         let mut absent = MissingMembers::default();

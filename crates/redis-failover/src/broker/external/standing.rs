@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_came_first_is_followed_while_the_store_answers() {
+    fn the_first_node_is_followed_while_the_store_answers() {
         let mut standing = standing(&[3, 5]);
         standing.answered(at(0), None);
         let leader = NodeId::new("n3");

@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lost_its_store_is_another_member() {
+    fn a_node_that_lost_its_store_is_another_member() {
         let about = member(&[(1, 1), (2, 99), (3, 3)], &[1, 2, 3]);
         assert!(matches!(decide(2, &[(1, 0, about)], 5), BootstrapStep::Rejoin(_)));
         let about = member(&[(1, 1), (3, 3)], &[1, 2, 3]);

@@ -241,7 +241,7 @@ fn the_state_of_the_group_is_told() {
 }
 
 #[test]
-fn who_could_not_take_over_is_told_unless_it_is_meant() {
+fn a_replica_that_cannot_take_over_is_reported_unless_that_is_intended() {
     let mut ward = TestGroup::healthy();
     ward.group.instances[1].eligible = false;
     ward.group.instances[1].not_eligible_because = Some("has lost its link".to_owned());
@@ -595,7 +595,7 @@ fn nothing_that_a_server_says_breaks_a_rule_or_a_terminal() {
 }
 
 #[test]
-fn whoever_follows_with_tls_needs_ports_for_it() {
+fn replication_with_tls_needs_tls_ports() {
     let mut ward = TestGroup::healthy();
     for number in 0..3 {
         ward.set(number, Parameter::Port, "1");

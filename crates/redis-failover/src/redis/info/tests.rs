@@ -449,7 +449,7 @@ fn role_settles_what_info_leaves_open() {
     assert_eq!(
         settled(ledisdb_slave("up", 5, 5), "sync"),
         Link::Syncing,
-        "also a slave that had data is partial while it is copied anew"
+        "also a slave that had data is partial while it is copied again"
     );
     let down = ledisdb_slave("down", 1, 1);
     assert_eq!(settled(down, "connect"), Link::Down { since_secs: Some(0) });

@@ -72,14 +72,14 @@ fn a_replica_that_had_no_time_to_answer_yet_may_have_its_link_up() {
     let mut case = Replicas::new();
     case.hear(2, &[down(101)]).hear(3, &[]);
     let Corroboration::Ask(questions) = case.verdict(Death::Refusing, SIGN, 103) else {
-        panic!("whoever was never heard is waited for");
+        panic!("a replica that never answered is waited for");
     };
     assert_eq!((questions[0].addr.port(), questions[0].at), (3, at(103)));
     assert_eq!(case.verdict(Death::Refusing, SIGN, 300), Corroboration::Dead, "but not for ever");
 }
 
 #[test]
-fn a_replica_that_contradicts_for_long_is_asked_less_often_also_when_everyone_is_asked_anew() {
+fn a_replica_that_contradicts_for_long_is_asked_less_often_also_when_all_are_asked_again() {
     let mut case = Replicas::new();
     case.hear(2, &[down(600)]).hear(3, &[up(600, 0, 100)]);
     let Corroboration::Ask(questions) = case.verdict(Death::Refusing, 599, 601) else {

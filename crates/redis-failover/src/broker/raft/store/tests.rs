@@ -295,7 +295,7 @@ async fn a_leader_waits_for_its_disk_only_where_it_agrees_alone() {
 }
 
 #[tokio::test]
-async fn who_the_members_are_is_known_after_entries_went_and_a_snapshot_came() {
+async fn the_members_are_known_after_a_snapshot_replaced_the_entries() {
     let dir = TempDir::new().expect("directory");
     let (mut store, thread) = leading(&dir, &[7, 8]).await;
     let voters = |store: &Store| {
