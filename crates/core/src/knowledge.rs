@@ -95,10 +95,11 @@ impl Knowledge {
         entry: Arc<GroupEntry>,
         revision: Revision,
     ) -> Self {
-        let watch = |addr: &Addr| (addr.clone(), Watch::new(now, addr, &policy));
+        let mut watches = Watches::default();
+        watches.follow(now, &entry, &policy);
         Self {
             name,
-            watches: entry.instances.keys().map(watch).collect(),
+            watches,
             members: Members::of(&entry),
             policy: GroupPolicy::new(policy, &entry),
             record: RecordedGroup::new(now, entry, revision),

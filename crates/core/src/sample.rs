@@ -13,6 +13,7 @@ use crate::owners::Owners;
 use crate::policy::Policy;
 use crate::record::GroupEntry;
 use crate::time::Time;
+use crate::watch::Watch;
 
 pub(crate) fn addr(port: u16) -> Addr {
     Addr::new("127.0.0.1", port).expect("a valid address")
@@ -62,6 +63,12 @@ pub(crate) fn replica(asked_at: Time, of: &Addr, link: Link) -> Facts {
 
 pub(crate) fn reply(facts: Facts) -> Probed {
     Probed::Replied { health: Health::Fine, facts: Some(Box::new(facts)), socket: None }
+}
+
+pub(crate) fn watches(all: impl IntoIterator<Item = (Addr, Watch)>) -> Watches {
+    let mut watches = Watches::default();
+    all.into_iter().for_each(|(addr, watch)| watches.insert(addr, watch));
+    watches
 }
 
 /// Looks at a group as a single node that knows only this.

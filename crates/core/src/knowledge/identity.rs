@@ -218,14 +218,14 @@ mod tests {
         let mut entry = GroupEntry::new(addr(1));
         entry.lineage = vec![id("h"), id("before")];
         entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
-        let watches = Watches::from_iter([watch(1, master(at(0)))]);
+        let watches = crate::sample::watches([watch(1, master(at(0)))]);
         let up = Link::Up { last_io_secs: 0 };
         let facts = replica(at(0), &addr(99), up.clone());
         assert!(follows_recorded(&entry, &watches, &addr(2), &facts));
         let straggler = Facts { replication_id: Some(id("before")), ..facts.clone() };
         assert!(!follows_recorded(&entry, &watches, &addr(2), &straggler));
         let listing = Facts { role: Role::Master { replicas: vec![addr(2)] }, ..master(at(0)) };
-        let watches = Watches::from_iter([watch(1, listing)]);
+        let watches = crate::sample::watches([watch(1, listing)]);
         assert!(follows_recorded(&entry, &watches, &addr(2), &straggler));
         entry.instances.insert(addr(3), Known::default());
         let sibling = replica(at(0), &addr(3), up);
@@ -247,7 +247,7 @@ mod tests {
     fn one_process_under_two_addresses_is_one_instance() {
         let mut entry = GroupEntry::new(addr(5));
         entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
-        let watches = Watches::from_iter([watch(2, master(at(0))), watch(5, master(at(0)))]);
+        let watches = crate::sample::watches([watch(2, master(at(0))), watch(5, master(at(0)))]);
         let (stays, goes) = twins(&entry, &watches).expect("they have the same run id");
         assert_eq!((stays.port(), goes.port()), (5, 2));
         unite(&mut entry, &stays, &goes);

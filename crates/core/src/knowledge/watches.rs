@@ -1,8 +1,7 @@
 //! The watches of a group's instances, by address.
 //!
-//! Sorted lists, used like a map: most groups have two or three instances, and there are thousands of groups. A node of a
-//! tree has room for eleven watches of half a kilobyte each, however few there are. The addresses are stored contiguously
-//! for cache locality, because lookup is the most frequent operation.
+//! A sorted list, used like a map: most groups have two or three instances, and there are thousands of groups. A node of a
+//! tree has room for eleven watches of half a kilobyte each, however few there are.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,9 +21,7 @@ const FED_WITHIN: Duration = Duration::from_secs(10);
 /// What this node sees of each instance, in the order of the addresses.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watches {
-    addrs: Vec<Addr>,
-    /// The watch of each address, at the same index.
-    watches: Vec<Watch>,
+    watches: Vec<(Addr, Watch)>,
     /// How far replicas were behind when they were read, where that matters.
     lags: BTreeMap<Addr, u64>,
     /// How far replicas were behind their master, where only that tells which master they follow.
@@ -40,16 +37,12 @@ struct Standstill {
 }
 
 impl Watches {
-    fn place(&self, addr: &Addr) -> Option<usize> {
-        self.addrs.iter().position(|known| known == addr)
-    }
-
     pub(crate) fn get(&self, addr: &Addr) -> Option<&Watch> {
-        self.place(addr).map(|at| &self.watches[at])
+        self.iter().find(|(known, _)| *known == addr).map(|(_, watch)| watch)
     }
 
     pub(crate) fn get_mut(&mut self, addr: &Addr) -> Option<&mut Watch> {
-        self.place(addr).map(|at| &mut self.watches[at])
+        self.iter_mut().find(|(known, _)| *known == addr).map(|(_, watch)| watch)
     }
 
     /// What an instance reported last.
@@ -118,40 +111,29 @@ impl Watches {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.addrs.len()
+        self.watches.len()
     }
 
     /// Inserts a watch, replacing any existing one.
     pub(crate) fn insert(&mut self, addr: Addr, watch: Watch) {
-        match self.addrs.binary_search(&addr) {
-            Ok(at) => self.watches[at] = watch,
-            Err(at) => {
-                // Reserve exactly one slot: lists that grow by doubling are half empty.
-                self.addrs.reserve_exact(1);
-                self.watches.reserve_exact(1);
-                self.addrs.insert(at, addr);
-                self.watches.insert(at, watch);
-            }
-        }
+        self.watches.retain(|(known, _)| *known != addr);
+        // Lists that grow by doubling are half empty.
+        self.watches.reserve_exact(1);
+        let at = self.watches.partition_point(|(known, _)| *known < addr);
+        self.watches.insert(at, (addr, watch));
     }
 
     /// Watches exactly the instances of an entry. Returns those that were dropped.
     pub(super) fn follow(&mut self, now: Time, entry: &GroupEntry, policy: &Policy) -> Vec<Addr> {
         for addr in entry.instances.keys() {
-            if self.place(addr).is_none() {
+            if self.get(addr).is_none() {
                 self.insert(addr.clone(), Watch::new(now, addr, policy));
             }
         }
-        let mut dropped = Vec::new();
-        while let Some(at) = self.addrs.iter().position(|addr| !entry.instances.contains_key(addr))
-        {
-            let addr = self.addrs.remove(at);
-            self.watches.remove(at);
-            self.lags.remove(&addr);
-            self.standstills.remove(&addr);
-            dropped.push(addr);
-        }
-        dropped
+        let is_kept = |addr: &Addr| entry.instances.contains_key(addr);
+        self.lags.retain(|addr, _| is_kept(addr));
+        self.standstills.retain(|addr, _| is_kept(addr));
+        self.watches.extract_if(.., |(addr, _)| !is_kept(addr)).map(|(addr, _)| addr).collect()
     }
 
     /// Records the lag of a replica right after it was read, because the master is read at other times and advances
@@ -196,28 +178,18 @@ impl Watches {
     }
 
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (&Addr, &Watch)> {
-        self.addrs.iter().zip(&self.watches)
+        self.watches.iter().map(|(addr, watch)| (addr, watch))
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&Addr, &mut Watch)> {
-        self.addrs.iter().zip(&mut self.watches)
+        self.watches.iter_mut().map(|(addr, watch)| (&*addr, watch))
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Addr> {
-        self.addrs.iter()
+        self.iter().map(|(addr, _)| addr)
     }
 
     pub(crate) fn values(&self) -> impl Iterator<Item = &Watch> {
-        self.watches.iter()
-    }
-}
-
-impl FromIterator<(Addr, Watch)> for Watches {
-    fn from_iter<I: IntoIterator<Item = (Addr, Watch)>>(items: I) -> Self {
-        let mut watches = Self::default();
-        for (addr, watch) in items {
-            watches.insert(addr, watch);
-        }
-        watches
+        self.iter().map(|(_, watch)| watch)
     }
 }
