@@ -47,7 +47,7 @@ impl Clock {
         let mut is_said = false;
         loop {
             sleep(LOOK_INTERVAL).await;
-            ahead = self.look(wall(), ahead);
+            ahead = self.measure_gap(wall(), ahead);
             let early = self.now().since(wall());
             if early >= SET_MIN && !is_said {
                 tracing::warn!(
@@ -61,7 +61,7 @@ impl Clock {
     }
 
     /// How far the wall clock is ahead. The result counts only if the distance was the same `before`.
-    fn look(&self, wall: Time, before: Duration) -> Duration {
+    fn measure_gap(&self, wall: Time, before: Duration) -> Duration {
         let ahead = wall.since(self.now());
         if ahead < SET_MIN || ahead.abs_diff(before) > SAME_MAX {
             return ahead;
@@ -105,15 +105,15 @@ mod tests {
         let clock = Clock::start();
         let hours = Duration::from_secs(7200);
         let right = || clock.now() + hours;
-        let ahead = clock.look(right(), Duration::ZERO);
+        let ahead = clock.measure_gap(right(), Duration::ZERO);
         assert!(clock.now().since(wall()) < SET_MIN, "it may be a mistake");
-        let ahead = clock.look(clock.now(), ahead);
+        let ahead = clock.measure_gap(clock.now(), ahead);
         assert!(ahead < SET_MIN && clock.now().since(wall()) < SET_MIN, "it was one");
-        let ahead = clock.look(right(), ahead);
-        clock.look(right(), ahead);
+        let ahead = clock.measure_gap(right(), ahead);
+        clock.measure_gap(right(), ahead);
         let forward = clock.now().since(wall());
         assert!(forward.abs_diff(hours) < SAME_MAX, "{forward:?}");
-        clock.look(wall(), Duration::ZERO);
+        clock.measure_gap(wall(), Duration::ZERO);
         assert!(clock.now().since(wall()) >= hours - SAME_MAX, "it never goes back");
     }
 

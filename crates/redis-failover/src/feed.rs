@@ -23,7 +23,7 @@ pub(crate) struct Feed {
 #[derive(Debug)]
 pub(crate) enum News {
     /// Something happened. The groups show it already.
-    Told(Box<Notice>),
+    Notice(Box<Notice>),
     /// The reader was too slow and lost notices. It has to read all groups again.
     Missed,
 }
@@ -47,7 +47,7 @@ impl Feed {
     /// Waits for the next item; `None` when the program is stopping. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<News> {
         match self.notices.recv().await {
-            Ok(notice) => Some(News::Told(Box::new(notice))),
+            Ok(notice) => Some(News::Notice(Box::new(notice))),
             Err(RecvError::Lagged(_)) => Some(News::Missed),
             Err(RecvError::Closed) => None,
         }

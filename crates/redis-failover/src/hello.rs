@@ -90,7 +90,7 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
             news = feed.next() => match news {
                 None => return,
                 Some(News::Missed) => {}
-                Some(News::Told(notice)) => {
+                Some(News::Notice(notice)) => {
                     // A pause may have begun before the Sentinels were told.
                     if !matches!(notice.what, What::MasterChanged { .. } | What::Resumed) {
                         continue;

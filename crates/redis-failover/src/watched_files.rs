@@ -152,11 +152,11 @@ impl<S: Source> WatchedFiles<S> {
         if last.looked_at.elapsed() >= LOOK_INTERVAL && !self.0.is_looking.send_replace(true) {
             last.looked_at = Instant::now();
             let this = self.clone();
-            tokio::task::spawn_blocking(move || this.look());
+            tokio::task::spawn_blocking(move || this.read_again());
         }
     }
 
-    fn look(&self) {
+    fn read_again(&self) {
         let source = &self.0.source;
         let known = self.last().digest;
         let read = read(source).and_then(|(files, digest)| match digest == known {

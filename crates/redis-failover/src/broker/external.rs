@@ -120,7 +120,7 @@ pub(crate) struct ExternalBroker(Arc<ExternalInner>);
 struct ExternalInner {
     settings: StoreSettings,
     clock: Clock,
-    told: mpsc::Sender<Event>,
+    to_driver: mpsc::Sender<Event>,
     proposals: mpsc::Sender<PendingProposal>,
     standing: Mutex<ClusterState>,
     /// The current session, if there is one.
@@ -150,12 +150,12 @@ impl std::fmt::Debug for ExternalBroker {
 impl ExternalBroker {
     /// Connects to the store in the background, however long that takes. The first event is the record.
     pub(crate) fn start(settings: StoreSettings, clock: Clock) -> (Self, mpsc::Receiver<Event>) {
-        let (told, events) = mpsc::channel(EVENTS_MAX);
+        let (to_driver, events) = mpsc::channel(EVENTS_MAX);
         let (proposals, proposed) = mpsc::channel(PROPOSALS_MAX);
         let this = Self(Arc::new(ExternalInner {
             settings,
             clock,
-            told,
+            to_driver,
             proposals,
             standing: Mutex::default(),
             session: Mutex::default(),

@@ -109,7 +109,7 @@ struct RaftInner {
     clock: Clock,
     lease: Lease,
     contacts: Contacts,
-    told: mpsc::Sender<Event>,
+    to_driver: mpsc::Sender<Event>,
     /// The stored identity of this node.
     meta: Mutex<Meta>,
     /// `None` after the broker was stopped.
@@ -158,7 +158,7 @@ impl RaftBroker {
         if settings.cut_off {
             recover::recover(&store, &mut meta, &settings.list()).await?;
         }
-        let (told, events) = mpsc::channel(EVENTS_MAX);
+        let (to_driver, events) = mpsc::channel(EVENTS_MAX);
         let (invites, invited) = mpsc::channel(INVITES_MAX);
         let this = Self(Arc::new(RaftInner {
             lease: Lease::new(Duration::from_millis(settings.election_max_ms)),
@@ -167,7 +167,7 @@ impl RaftBroker {
             peers,
             clock,
             contacts: Contacts::default(),
-            told,
+            to_driver,
             meta: Mutex::new(meta),
             open: Mutex::new(Some((store, thread))),
             running: watch::Sender::default(),
@@ -191,13 +191,13 @@ impl RaftBroker {
 
     /// Starts Raft with the member id and cluster from the store.
     async fn begin(&self) -> Result<(), String> {
-        let RaftInner { settings, told, lease, contacts, clock, peers, .. } = &*self.0;
+        let RaftInner { settings, to_driver, lease, contacts, clock, peers, .. } = &*self.0;
         let meta = self.meta();
         let cluster = meta.cluster.ok_or("this node has no cluster")?;
         let mut store = self.store().ok_or("the node is stopping")?;
         store.resign(meta.id).await?;
         let ours = OpenProposals::new(ProcessRun(random()?));
-        let (machine, applied) = Machine::restore(store.clone(), ours.clone(), told.clone())?;
+        let (machine, applied) = Machine::restore(store.clone(), ours.clone(), to_driver.clone())?;
         let network = Network {
             own: meta.id,
             cluster: cluster.id,
@@ -213,7 +213,7 @@ impl RaftBroker {
         let raft = Raft::new(meta.id, config, network.clone(), store.of(meta.id), machine)
             .await
             .map_err(|error| failed(&error))?;
-        if let Ok(first) = told.reserve().await {
+        if let Ok(first) = to_driver.reserve().await {
             applied.go_live(first);
         }
         let (acting_sender, acting) = watch::channel(None);
@@ -223,12 +223,12 @@ impl RaftBroker {
             applied: applied.clone(),
             acting: acting_sender,
             election_min: Duration::from_millis(settings.election_min_ms),
-            told: told.clone(),
+            to_driver: to_driver.clone(),
             failure: store.failure(),
             ended: self.0.ended.clone(),
         };
         tokio::spawn(watcher.run());
-        let proposer = Proposer::start(raft.clone(), ours, acting, told.clone());
+        let proposer = Proposer::start(raft.clone(), ours, acting, to_driver.clone());
         let running = RunningRaft { raft: raft.clone(), network, applied, proposer };
         self.0.running.send_replace(Some(running.clone()));
 

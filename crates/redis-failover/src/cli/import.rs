@@ -188,7 +188,7 @@ impl Import {
                 Err(failure) => return Err(failure),
             }
         }
-        let mut group = self.look(name).await?;
+        let mut group = self.wait_for_master(name).await?;
         if self.paused && found.monitored.is_armed() {
             // The nodes may have known the group before, and then it kept its status.
             group.leave_to_others(&self.nodes, REASON).await?;
@@ -207,7 +207,7 @@ impl Import {
     }
 
     /// Returns the group once the node has seen its master, or in its current state after a timeout.
-    async fn look(&self, name: &str) -> Result<OurGroup, Failure> {
+    async fn wait_for_master(&self, name: &str) -> Result<OurGroup, Failure> {
         let until = Instant::now() + SEEN_WITHIN;
         loop {
             let group = OurGroup::get(&self.nodes, name).await?;

@@ -277,6 +277,6 @@ pub(super) fn in_words(why: &InterviewError) -> String {
         InterviewError::Unreachable(why)
         | InterviewError::TurnedAway(why)
         | InterviewError::Broken(why)
-        | InterviewError::Ours(why) => why.clone(),
+        | InterviewError::Local(why) => why.clone(),
     }
 }

@@ -385,7 +385,7 @@ impl DispatcherTask {
             AttemptResult::Done | AttemptResult::NotNow => String::new(),
         };
         match self.queues[index].ended(&job, ran, now) {
-            FollowUp::Told => self.knows(index, &job).await,
+            FollowUp::Delivered => self.knows(index, &job).await,
             FollowUp::GivenUp(why) => {
                 log_failure(&hook, &job, &format!("{why}; it will not be retried"));
                 self.knows(index, &job).await;

@@ -62,7 +62,7 @@ pub(super) enum AttemptResult {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum FollowUp {
     /// The hook has received the event.
-    Told,
+    Delivered,
     /// The event is given up, for this reason.
     GivenUp(String),
     /// There is another attempt after this pause.
@@ -165,7 +165,7 @@ impl HookQueue {
             AttemptResult::Done => {
                 self.delivered += 1;
                 self.last_at = Some(now);
-                FollowUp::Told
+                FollowUp::Delivered
             }
             AttemptResult::Failed { why, again } => {
                 self.last_error = Some(why.clone());

@@ -68,7 +68,7 @@ fn a_handler_is_told_of_one_group_in_order_and_of_others_meanwhile() {
     let first = first.expect("there is room");
     assert_eq!((first.number, other.expect("another group").number), (Some(1), Some(3)));
     assert!(line.begin(Instant::now(), true).is_none(), "the group is busy");
-    assert_eq!(line.ended(&first, AttemptResult::Done, Time::ZERO), FollowUp::Told);
+    assert_eq!(line.ended(&first, AttemptResult::Done, Time::ZERO), FollowUp::Delivered);
     assert_eq!(line.begin(Instant::now(), true).expect("now").number, Some(2));
 }
 
@@ -82,7 +82,7 @@ fn pauses_grow_and_end() {
         job.tries = tries;
         match line.ended(&job, failed(), Time::ZERO) {
             FollowUp::Again(pause) => pauses.push(pause.as_secs()),
-            end @ (FollowUp::Told | FollowUp::GivenUp(_)) => {
+            end @ (FollowUp::Delivered | FollowUp::GivenUp(_)) => {
                 assert_eq!((tries, end), (9, FollowUp::GivenUp("no".to_owned())));
             }
         }

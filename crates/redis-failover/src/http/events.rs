@@ -125,10 +125,10 @@ impl Subscriber {
                 Err(_) => return Some(self.update().unwrap_or(Bytes::from_static(b":\n\n"))),
                 Ok(None) => return None,
                 Ok(Some(News::Missed)) => self.is_behind = true,
-                Ok(Some(News::Told(notice))) if self.wants(notice.group.as_str()) => {
+                Ok(Some(News::Notice(notice))) if self.wants(notice.group.as_str()) => {
                     return Some(self.change(&notice));
                 }
-                Ok(Some(News::Told(_))) => {}
+                Ok(Some(News::Notice(_))) => {}
             }
         }
     }

@@ -78,7 +78,7 @@ impl Metrics {
     /// Counts what happens until the program stops.
     pub(super) async fn count(&self, mut feed: Feed) {
         while let Some(news) = feed.next().await {
-            let News::Told(notice) = news else { continue };
+            let News::Notice(notice) = news else { continue };
             let Some(group) = feed.group(notice.group.as_str()) else { continue };
             let mut history = group.history.iter();
             if let Some(entry) = history.find(|entry| ends(&notice.what, entry.kind, entry.outcome))

@@ -21,7 +21,7 @@ pub(super) enum ConnectError {
     /// No process listens at the address.
     Refused,
     /// This node lacks file descriptors, memory or free ports.
-    Ours(String),
+    Local(String),
     Unreachable(String),
     Unresolved(String),
 }
@@ -83,7 +83,7 @@ async fn connect_once(socket: SocketAddr) -> Result<ServerConnection, ConnectErr
             Err(ConnectError::Refused)
         }
         Ok(Err(error)) if is_ours(&error) => {
-            Err(ConnectError::Ours(format!("this node cannot open a connection: {error}")))
+            Err(ConnectError::Local(format!("this node cannot open a connection: {error}")))
         }
         Ok(Err(error)) => Err(ConnectError::Unreachable(format!("connecting failed: {error}"))),
         Err(_) => Err(ConnectError::Unreachable(format!(

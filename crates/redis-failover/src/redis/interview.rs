@@ -35,7 +35,7 @@ pub(crate) enum InterviewError {
     /// It closed the connection, violated the protocol, or is silent.
     Broken(String),
     /// This node could not connect, for example because it has no free descriptors.
-    Ours(String),
+    Local(String),
 }
 
 /// A server that accepted the login.
@@ -140,7 +140,7 @@ impl From<ConnectError> for InterviewError {
     fn from(error: ConnectError) -> Self {
         match error {
             ConnectError::Refused => Self::Refused,
-            ConnectError::Ours(why) => Self::Ours(why),
+            ConnectError::Local(why) => Self::Local(why),
             ConnectError::Unreachable(why) | ConnectError::Unresolved(why) => {
                 Self::Unreachable(why)
             }

@@ -248,7 +248,9 @@ impl Task {
                 )
             }
             (ConnectionOutput::Connected(Err(ConnectError::Refused)), _) => Probed::Refused,
-            (ConnectionOutput::Connected(Err(ConnectError::Ours(why))), _) => Probed::NotAsked(why),
+            (ConnectionOutput::Connected(Err(ConnectError::Local(why))), _) => {
+                Probed::NotAsked(why)
+            }
             (ConnectionOutput::Connected(Err(ConnectError::Unreachable(why))), _) => {
                 Probed::Unreachable(why)
             }
@@ -403,7 +405,7 @@ impl Task {
             let opened = connect(self.addr.clone(), self.probe_context.resolver.clone()).await;
             let mut connection = opened.map_err(|error| match error {
                 ConnectError::Refused => "connection refused".to_owned(),
-                ConnectError::Ours(why)
+                ConnectError::Local(why)
                 | ConnectError::Unreachable(why)
                 | ConnectError::Unresolved(why) => why,
             })?;

@@ -56,6 +56,6 @@ fn in_words(mute: InterviewError) -> String {
         InterviewError::Unreachable(why)
         | InterviewError::TurnedAway(why)
         | InterviewError::Broken(why)
-        | InterviewError::Ours(why) => why,
+        | InterviewError::Local(why) => why,
     }
 }

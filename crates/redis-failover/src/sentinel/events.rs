@@ -45,7 +45,7 @@ pub(super) async fn tell(
     events: broadcast::Sender<Arc<ChannelEvent>>,
 ) {
     let mut teller = EventTranslator::default();
-    teller.look(&feed.groups());
+    teller.catch_up(&feed.groups());
     // The state at the start is not an event.
     teller.told.clear();
     let mut held: BTreeMap<GroupName, HeldEvents> = BTreeMap::new();
@@ -62,12 +62,12 @@ pub(super) async fn tell(
             news = feed.next() => match news {
                 None => return,
                 Some(News::Missed) => {
-                    teller.look(&feed.groups());
+                    teller.catch_up(&feed.groups());
                     held.into_values().for_each(|held| send(held.events));
                     held = BTreeMap::new();
                     send(std::mem::take(&mut teller.told));
                 }
-                Some(News::Told(notice)) => {
+                Some(News::Notice(notice)) => {
                     let (name, what) = (&notice.group, &notice.what);
                     let group = feed.group(name.as_str());
                     teller.tell(name, what, group.as_deref(), published.leader().as_ref());
@@ -338,7 +338,7 @@ impl EventTranslator {
     }
 
     /// Compares all groups with what subscribers know, after notices were lost.
-    fn look(&mut self, groups: &[Arc<GroupView>]) {
+    fn catch_up(&mut self, groups: &[Arc<GroupView>]) {
         let names: BTreeSet<&GroupName> = groups.iter().map(|group| &group.name).collect();
         let gone = |name: &&GroupName| !names.contains(name);
         for name in self.groups.keys().filter(gone).cloned().collect::<Vec<_>>() {

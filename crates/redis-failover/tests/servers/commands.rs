@@ -222,7 +222,7 @@ fn what_is_not_known_is_never_called_a_failure() {
             4,
             "it is not known how the switchover of shop ended",
         ),
-        (http("200 OK", &replaced("undone")), 3, "was undone, and a:1 is the master of shop still"),
+        (http("200 OK", &replaced("undone")), 3, "was undone, and a:1 is still the master of shop"),
         (http("200 OK", &replaced("failed")), 3, "see redis-failover history shop 7"),
         (http("409 Conflict", &error("busy", None)), 3, "a sentence"),
         (http("400 Bad Request", &error("bad_request", None)), 2, "a sentence"),

@@ -24,8 +24,8 @@ impl StoreFeed {
         F: Future<Output = ()> + Send + 'static,
     {
         self.abort();
-        let (told, news) = mpsc::channel(NEWS_MAX);
-        self.0 = Some((news, tokio::spawn(task(told))));
+        let (sender, news) = mpsc::channel(NEWS_MAX);
+        self.0 = Some((news, tokio::spawn(task(sender))));
     }
 
     /// Can be dropped while it waits. Without a task it waits for ever.

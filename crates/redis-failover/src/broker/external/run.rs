@@ -155,7 +155,7 @@ impl ExternalBroker {
             if let Some(mut next) = news.take() {
                 if matches!(next, StoreNews::Reconnected) {
                     self.standing().is_unread();
-                    self.look(served, lasting, &mut tasks).await;
+                    self.advance(served, lasting, &mut tasks).await;
                     next = tokio::select! {
                         loaded = self.load(&mut served.watch) => loaded,
                         () = stopped(&mut stopping) => return None,
@@ -168,7 +168,7 @@ impl ExternalBroker {
                     return Some("this node was removed from the candidates".to_owned());
                 }
             }
-            self.look(served, lasting, &mut tasks).await;
+            self.advance(served, lasting, &mut tasks).await;
             tokio::select! {
                 biased;
                 () = stopped(&mut stopping) => return None,
@@ -327,7 +327,7 @@ impl ExternalBroker {
     }
 
     /// Reports a change of the leader, and starts the next write.
-    async fn look(
+    async fn advance(
         &self,
         served: &mut ServedSession,
         lasting: &mut LastingState,
@@ -436,7 +436,7 @@ impl ExternalBroker {
     /// If nothing receives the events, the driver has ended.
     async fn tell(&self, events: Vec<Event>) {
         for event in events {
-            let _ = self.0.told.send(event).await;
+            let _ = self.0.to_driver.send(event).await;
         }
     }
 

@@ -47,7 +47,7 @@ pub(crate) struct Watcher {
     pub(crate) acting: watch::Sender<Option<Token>>,
     /// The shortest silence after which a member starts an election.
     pub(crate) election_min: Duration,
-    pub(crate) told: mpsc::Sender<Event>,
+    pub(crate) to_driver: mpsc::Sender<Event>,
     pub(crate) failure: DiskFailure,
     pub(crate) ended: watch::Sender<Option<Ended>>,
 }
@@ -89,7 +89,7 @@ impl Watcher {
                 if seen.running_state.is_err() || self.failure.get().is_some() {
                     break;
                 }
-                let found = self.look(&seen, &mut reign, applied.as_ref(), (now, silent));
+                let found = self.judge(&seen, &mut reign, applied.as_ref(), (now, silent));
                 pause =
                     if found == Leadership::None || silent > calm { LOOK_INTERVAL } else { calm };
                 silence.look_after(pause);
@@ -112,7 +112,7 @@ impl Watcher {
         self.end(&last).await;
     }
 
-    fn look(
+    fn judge(
         &self,
         seen: &MemberMetrics,
         reign: &mut Option<LedTerm>,
@@ -191,7 +191,7 @@ impl Watcher {
 
     /// If nothing receives the event, the driver has ended.
     async fn tell(&self, event: Event) {
-        let _ = self.told.send(event).await;
+        let _ = self.to_driver.send(event).await;
     }
 }
 

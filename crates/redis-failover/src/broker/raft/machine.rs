@@ -24,7 +24,7 @@ pub(crate) struct Machine {
     shared: Arc<SharedMachine>,
     store: Store,
     ours: OpenProposals,
-    told: mpsc::Sender<Event>,
+    to_driver: mpsc::Sender<Event>,
 }
 
 /// The state machine as the rest of the broker uses it.
@@ -56,18 +56,18 @@ impl Machine {
     pub(crate) fn restore(
         store: Store,
         ours: OpenProposals,
-        told: mpsc::Sender<Event>,
+        to_driver: mpsc::Sender<Event>,
     ) -> Result<(Self, Applied), String> {
         let state = MachineState::of_snapshot(&store)?;
         let (sender, last) = watch::channel(state.last);
         let shared = Arc::new(SharedMachine { state: Mutex::new(state), last: sender });
         let applied = Applied { shared: shared.clone(), last };
-        Ok((Self { shared, store, ours, told }, applied))
+        Ok((Self { shared, store, ours, to_driver }, applied))
     }
 
     /// If nothing receives the event, the driver has ended.
     async fn tell(&self, event: Event) {
-        let _ = self.told.send(event).await;
+        let _ = self.to_driver.send(event).await;
     }
 }
 
@@ -112,11 +112,11 @@ pub(super) fn replay(store: &Store) -> Result<ReplayedStore, String> {
 
 impl Applied {
     /// Reports the record, and all changes from now on.
-    pub(crate) fn go_live(&self, told: mpsc::Permit<'_, Event>) {
+    pub(crate) fn go_live(&self, to_driver: mpsc::Permit<'_, Event>) {
         let mut state = self.shared.state();
         state.live = true;
         // The lock makes sure that the next change is reported after the record.
-        told.send(Event::Restored(state.record.clone()));
+        to_driver.send(Event::Restored(state.record.clone()));
     }
 
     /// The agreed members; `None` if they have not changed since the entry `seen`. Updates `seen`.
@@ -151,7 +151,7 @@ impl MachineState {
         Ok(Self { record, last, membership, live: false })
     }
 
-    fn apply(&mut self, entry: LogEntry, ours: &OpenProposals, told: &mut Vec<Event>) {
+    fn apply(&mut self, entry: LogEntry, ours: &OpenProposals, events: &mut Vec<Event>) {
         let term = entry.log_id.leader_id.term;
         self.last = Some(entry.log_id);
         match entry.payload {
@@ -162,7 +162,7 @@ impl MachineState {
             EntryPayload::Normal(batch) => {
                 for proposal in batch.proposals.iter() {
                     let event = self.decide(proposal, term, ours);
-                    told.extend(event.filter(|_| self.live));
+                    events.extend(event.filter(|_| self.live));
                 }
             }
         }
@@ -217,16 +217,16 @@ impl RaftStateMachine<Types> for Machine {
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let (mut results, mut told) = (Vec::new(), Vec::new());
+        let (mut results, mut events) = (Vec::new(), Vec::new());
         let last = {
             let mut state = self.shared.state();
             for entry in entries {
-                state.apply(entry, &self.ours, &mut told);
+                state.apply(entry, &self.ours, &mut events);
                 results.push(());
             }
             state.last
         };
-        for event in told {
+        for event in events {
             self.tell(event).await;
         }
         self.shared.last.send_replace(last);

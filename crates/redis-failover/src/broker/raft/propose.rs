@@ -84,10 +84,10 @@ impl Proposer {
         raft: Raft,
         ours: OpenProposals,
         acting: watch::Receiver<Option<Token>>,
-        told: mpsc::Sender<Event>,
+        to_driver: mpsc::Sender<Event>,
     ) -> Self {
         let (sender, waiting) = mpsc::channel(WAITING_MAX);
-        let batches = Batches { raft, ours: ours.clone(), acting: acting.clone(), told };
+        let batches = Batches { raft, ours: ours.clone(), acting: acting.clone(), to_driver };
         tokio::spawn(batches.run(waiting));
         Self { ours, waiting: sender, acting }
     }
@@ -135,7 +135,7 @@ struct Batches {
     raft: Raft,
     ours: OpenProposals,
     acting: watch::Receiver<Option<Token>>,
-    told: mpsc::Sender<Event>,
+    to_driver: mpsc::Sender<Event>,
 }
 
 impl Batches {
@@ -168,9 +168,10 @@ impl Batches {
             if batch.is_empty() {
                 continue;
             }
-            let (raft, ours, told) = (self.raft.clone(), self.ours.clone(), self.told.clone());
+            let (raft, ours, to_driver) =
+                (self.raft.clone(), self.ours.clone(), self.to_driver.clone());
             tokio::spawn(async move {
-                write(&raft, &ours, &told, batch).await;
+                write(&raft, &ours, &to_driver, batch).await;
                 drop(way);
             });
         }
@@ -185,7 +186,7 @@ impl Batches {
                 Ok(()) => current.push(Proposal { origin, number, token, changes }),
                 Err(why) => {
                     if let Some(id) = self.ours.end(origin, number) {
-                        let _ = self.told.send(Event::NotCommitted { id, why }).await;
+                        let _ = self.to_driver.send(Event::NotCommitted { id, why }).await;
                     }
                 }
             }
@@ -199,7 +200,7 @@ impl Batches {
 async fn write(
     raft: &Raft,
     ours: &OpenProposals,
-    told: &mpsc::Sender<Event>,
+    to_driver: &mpsc::Sender<Event>,
     proposals: Vec<Proposal>,
 ) {
     let numbers: Vec<u64> = proposals.iter().map(|proposal| proposal.number).collect();
@@ -213,7 +214,7 @@ async fn write(
     };
     for number in numbers {
         if let Some(id) = ours.end(ours.origin, number) {
-            let _ = told.send(Event::Unsettled { id, why: why.clone() }).await;
+            let _ = to_driver.send(Event::Unsettled { id, why: why.clone() }).await;
         }
     }
 }

@@ -29,7 +29,7 @@ fn is_attached(case: &Case<'_>, addr: &Addr) -> bool {
 fn leads_nowhere(why: &InterviewError) -> bool {
     match why {
         InterviewError::Refused | InterviewError::Unreachable(_) => true,
-        InterviewError::TurnedAway(_) | InterviewError::Broken(_) | InterviewError::Ours(_) => {
+        InterviewError::TurnedAway(_) | InterviewError::Broken(_) | InterviewError::Local(_) => {
             false
         }
     }

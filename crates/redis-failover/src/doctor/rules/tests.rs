@@ -489,7 +489,7 @@ fn what_is_silent_is_told_by_how_it_is_silent() {
     assert!(announced.message.contains("a replica of 10.0.0.1:1 announces"), "{announced:?}");
     ward.examined[2].told = Err(InterviewError::Broken("it is silent".to_owned()));
     ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
-    ward.examined[2].told = Err(InterviewError::Ours("no descriptors".to_owned()));
+    ward.examined[2].told = Err(InterviewError::Local("no descriptors".to_owned()));
     ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
     let mut ward = TestGroup::healthy();
     ward.examined[0].told = Err(InterviewError::Refused);

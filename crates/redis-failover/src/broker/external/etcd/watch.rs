@@ -195,7 +195,7 @@ async fn watch(
             if let Some(refusal) = EtcdRefusal::of(&line) {
                 return WatchEnd::of(http.ended(&streamed, refusal));
             }
-            match take(&line, keys, progress, sender).await {
+            match handle_line(&line, keys, progress, sender).await {
                 None => {}
                 Some(end) => {
                     if matches!(end, WatchEnd::Refused(_)) {
@@ -209,7 +209,7 @@ async fn watch(
     }
 }
 
-async fn take(
+async fn handle_line(
     line: &[u8],
     keys: &Keys,
     progress: &mut WatchProgress,

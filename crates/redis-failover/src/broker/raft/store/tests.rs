@@ -56,9 +56,10 @@ impl StoreBuilder<Types, Store, Machine, TempDir> for Conformance {
     async fn build(&self) -> Result<(TempDir, Store, Machine), StorageError> {
         let dir = TempDir::new().expect("directory");
         let store = open(dir.path()).store;
-        let (told, _) = mpsc::channel(1);
-        let (machine, _) = Machine::restore(store.clone(), OpenProposals::new(ProcessRun(1)), told)
-            .expect("restore");
+        let (to_driver, _) = mpsc::channel(1);
+        let (machine, _) =
+            Machine::restore(store.clone(), OpenProposals::new(ProcessRun(1)), to_driver)
+                .expect("restore");
         Ok((dir, store, machine))
     }
 }
