@@ -1,7 +1,7 @@
 //! One group: what is known of it, and which procedure acts on that.
 //!
 //! An event updates the `Knowledge`; if it brought news, `Group::step` runs, on every node. On the leader it goes on to
-//! `Lead::act`, the only decision table. That gives the `procedures` their turn: each reads the group through `See`, and acts
+//! `Lead::act`, the only place that chooses among the `procedures`. Each of them reads the group through `See`, and acts
 //! through a `Plan`.
 //!
 //! A server is changed in this order: the leader proposes the change, the broker commits it, the leader commands the server
@@ -22,7 +22,8 @@
 //! 7. `Repoint::look` points the other replicas at the new master, and closes the saga.
 //!
 //! A new leader that finds the saga at step 5 reads the candidate first. If that is a master, it goes on with step 6; if it is
-//! a replica, with step 5. If it stays silent, the next candidate is tried under a new epoch, and without one the group is halted.
+//! a replica, with step 5. If it stays silent, the next candidate is tried under a new epoch. If there is none, the failover
+//! has failed, and `on_failed_failover` says whether the group is halted.
 
 use std::sync::Arc;
 
@@ -83,7 +84,8 @@ pub struct Group {
 /// The procedures of the leader. None of them calls another.
 #[derive(Debug, Default)]
 struct Lead {
-    // Only one of these three runs at a time. A proposal resets it; after the commit it continues from the saga.
+    // Only one of these three works on a saga at a time. It drops its progress when it proposes, and continues from the
+    // saga that is committed.
     failover: Failover,
     repoint: Repoint,
     repair: Repair,
@@ -176,8 +178,8 @@ impl Group {
 }
 
 impl Lead {
-    /// The decision table. Takes the next action, unless it is forbidden or waits for an answer. Returns the reason if no
-    /// action is taken.
+    /// Takes the next action, unless it is forbidden or waits for an answer. Like the functions below, it returns the reason
+    /// if no action is taken.
     fn act(&mut self, plan: &mut Plan<'_>) -> Option<String> {
         let see = plan.see;
         // The wait for a fencing command must time out on every path below.
@@ -190,6 +192,7 @@ impl Lead {
             return None;
         }
         let halted = see.record.describe_halt();
+        // A `Mutation` is a mistake that only the simulator can switch on, to prove that it finds it.
         if halted.is_some() && !see.policy.has(Mutation::HaltIgnored) {
             self.stop_exclusive(plan);
             if blocked.is_none() && !plan.is_proposing() {

@@ -116,7 +116,7 @@ pub enum What {
     FailoverUndone,
     /// A switchover was decided and is committed.
     SwitchoverDecided {
-        /// The master now.
+        /// The master that is replaced.
         old_master: Addr,
         /// The replica that is to take over.
         candidate: Addr,

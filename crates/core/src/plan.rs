@@ -51,7 +51,7 @@ pub(crate) struct Orders {
 }
 
 impl Orders {
-    /// ReadOnlyOrders waiting for what was ordered under the previous leadership.
+    /// Stops waiting for what was ordered under the previous leadership.
     pub(crate) fn begin_term(&mut self) {
         self.blocked = None;
         self.proposal = OpenProposal::default();

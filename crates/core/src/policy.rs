@@ -134,6 +134,7 @@ pub struct Policy {
     /// A loop that was woken later than this was stalled: silence during that time proves nothing.
     pub stall_limit: Duration,
     /// How long a repointed replica may take to establish its link before its repointing counts as failed.
+    /// `failover_timeout` limits the wait for all replicas together.
     pub link_timeout: Duration,
     /// How long a link must be up after a full copy was ordered before the copy counts as complete, if there is no other
     /// evidence. The link is also reported as up just before the copy begins.

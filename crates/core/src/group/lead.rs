@@ -30,7 +30,7 @@ impl Lead {
         }
     }
 
-    /// ReadOnlyOrders the two procedures that must not run beside this one.
+    /// Stops the two procedures that must not run beside this one.
     pub(super) fn turn_to(&mut self, orders: &mut Orders, next: Owner) {
         if next != Owner::Failover {
             self.failover.stop(orders);

@@ -9,6 +9,9 @@ pub(crate) const EMPTY_SHARE: u64 = 2;
 /// With less than this fraction of the keys, the master's data is negligible, even compared with data of an unknown history.
 pub(crate) const NOTHING_SHARE: u64 = 100;
 
+/// Fewer keys than this are no reason to leave a server alone: they may all have been written in a moment.
+pub(super) const KEYS_MIN: u64 = 100;
+
 /// Whether an instance holds only a copy of the master's data.
 pub(crate) fn is_copy(master: &Facts, other: &Facts) -> bool {
     other.link_up()

@@ -4,11 +4,8 @@ use crate::addr::Addr;
 use crate::formats::refuses_copy;
 use crate::instance::Facts;
 use crate::knowledge::See;
-use crate::knowledge::amounts::{is_less, is_negligible};
+use crate::knowledge::amounts::{KEYS_MIN, is_less, is_negligible};
 use crate::mutation::Mutation;
-
-/// Fewer keys than this are ignored: they may all have been written in a moment.
-const MISSED_KEYS_MIN: u64 = 100;
 
 impl See<'_> {
     /// What would be lost if an instance followed the recorded master, and what a person can do, in one sentence.
@@ -33,7 +30,7 @@ impl See<'_> {
         let (held, keys) = (master.keys_now()?, other.keys_now()?);
         let missed = is_negligible(held.max(master.keys_most()), keys)
             && !self.policy.has(Mutation::EmptyIsFollowed);
-        (missed && keys >= MISSED_KEYS_MIN).then_some(keys)
+        (missed && keys >= KEYS_MIN).then_some(keys)
     }
 
     /// Whether an instance needs a full copy of what the recorded master has, and runs a version that cannot read it. An

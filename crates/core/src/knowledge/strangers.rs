@@ -6,7 +6,7 @@
 //! left to the operator.
 
 use super::See;
-use super::amounts::{EMPTY_SHARE, is_less};
+use super::amounts::{EMPTY_SHARE, KEYS_MIN, is_less};
 use super::second_master::SecondMaster;
 use crate::addr::Addr;
 use crate::instance::{Facts, ReplicationId, Role};
@@ -14,9 +14,6 @@ use crate::mutation::Mutation;
 use crate::node::GroupName;
 use crate::record::Known;
 use crate::watch::Watch;
-
-/// An old master with fewer keys than this is not doubted because of them: they may all have been written in a moment.
-const DOUBTED_KEYS_MIN: u64 = 100;
 
 impl Known {
     /// Whether the next process at this address may come back as a master although it is a replica by now: it was the
@@ -102,7 +99,7 @@ impl See<'_> {
     pub(crate) fn holds_more_than_ever(&self, addr: &Addr) -> Option<(u64, u64)> {
         let (watch, master) = (self.watches.get(addr)?, self.master()?);
         let most = master.keys_most().max(self.members.keys_left(addr));
-        let keys = watch.keys_now().filter(|keys| *keys >= DOUBTED_KEYS_MIN)?;
+        let keys = watch.keys_now().filter(|keys| *keys >= KEYS_MIN)?;
         is_less(most, keys, EMPTY_SHARE).then_some((keys, most))
     }
 

@@ -73,7 +73,7 @@ impl Failover {
         self.candidate.decided(epoch, here);
     }
 
-    /// ReadOnlyOrders, because a proposal was made or another procedure runs.
+    /// Stops, because a proposal was made or another procedure runs.
     pub(crate) fn stop(&mut self, orders: &mut Orders) {
         self.enter(orders, Stage::Idle);
     }

@@ -79,7 +79,7 @@ impl Repair {
         self.drifts = Drifts::default();
     }
 
-    /// ReadOnlyOrders, because a proposal was made or another procedure runs.
+    /// Stops, because a proposal was made or another procedure runs.
     pub(crate) fn stop(&mut self, orders: &mut Orders) {
         self.sent = None;
         orders.commands.forget(|owner| owner == Owner::Repair);

@@ -113,7 +113,7 @@ impl Repoint {
         }
     }
 
-    /// ReadOnlyOrders, because a proposal was made or another procedure runs.
+    /// Stops, because a proposal was made or another procedure runs.
     pub(crate) fn stop(&mut self, orders: &mut Orders) {
         self.0 = None;
         orders.commands.forget(|owner| owner == Owner::Repoint);

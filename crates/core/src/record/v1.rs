@@ -386,7 +386,7 @@ pub enum Outcome {
 /// One thing that was done, with what led to it and each step's time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HistoryEntry {
-    /// Unique for ever.
+    /// Unique, and never reused.
     pub id: String,
     /// Which of these it is.
     pub kind: Kind,
@@ -394,7 +394,7 @@ pub struct HistoryEntry {
     pub epoch: u64,
     /// The master before.
     pub old_master: Addr,
-    /// The master after; `None` when no one was promoted.
+    /// The master after; `None` if no instance was promoted.
     pub new_master: Option<Addr>,
     /// The name of the diagnosis that led to it.
     pub cause: String,
@@ -406,7 +406,7 @@ pub struct HistoryEntry {
     pub started_at: Time,
     /// When it ended.
     pub finished_at: Option<Time>,
-    /// Who did it.
+    /// The node that led it.
     pub leader: NodeId,
     /// From the first sign to the verified promotion.
     pub write_gap_ms: Option<f64>,

@@ -1,4 +1,4 @@
-//! ReadOnlyOrders the writes on a second master at once, where a server can be made read-only on its own. It becomes a replica by a
+//! Stops the writes on a second master at once, where a server can be made read-only on its own. It becomes a replica by a
 //! full copy, which may have to wait for others, and what it accepts until then would be lost.
 //!
 //! No decision is needed for that: the decision which made another instance the master already means that this one accepts
@@ -24,7 +24,7 @@ use crate::watch::Watch;
 pub(super) struct ReadOnlyOrders(BTreeMap<Addr, Backoff>);
 
 impl ReadOnlyOrders {
-    /// ReadOnlyOrders writes on a second master, once the recorded master has confirmed its role after the second master was seen.
+    /// Stops writes on a second master, once the recorded master has confirmed its role after the second master was seen.
     /// Nothing is sent to one that `is_told` to follow right now.
     pub(super) fn order(&mut self, plan: &mut Plan<'_>, addr: &Addr, is_told: bool) {
         let see = plan.see;
@@ -44,7 +44,7 @@ impl ReadOnlyOrders {
 }
 
 impl Repair {
-    /// ReadOnlyOrders writes on every instance that came back as a second master, regardless of other work in progress.
+    /// Stops writes on every instance that came back as a second master, regardless of other work in progress.
     pub(crate) fn stop_second_masters(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         let promotion = see.record.saga.as_ref().filter(|saga| saga.history.kind.promotes());
