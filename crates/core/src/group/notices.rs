@@ -172,7 +172,7 @@ fn of_end(see: &See<'_>, history: &HistoryEntry) -> Option<Worded> {
         // A change of a master's fence, which is complete as soon as it is decided.
         (Repair, Done) if history.steps.is_empty() => (What::Repaired { addr }, reason.clone()),
         (Demotion | Repair, Done | Running) => {
-            (What::Repaired { addr }, format!("{reason}: done after {took:.1} ms"))
+            (What::Repaired { addr }, format!("{reason}; the repair finished after {took:.1} ms"))
         }
         (Demotion | Repair, Failed | Vetoed | Undone) => {
             (What::RepairFailed { addr }, format!("repair failed: {reason}"))

@@ -129,14 +129,10 @@ impl See<'_> {
             return (Diagnosis::NoEligibleReplica, why);
         }
         let sign = watch.trouble_since().unwrap_or(watch.since());
-        match self.failovers.flapping_until(self.now, &self.policy) {
-            Some(until) if self.now < sign + self.policy.max_down_time => (
-                Diagnosis::Flapping,
-                format!(
-                    "{died}; the master was replaced too often, so until {until} a dead master is only replaced after \
-                     max_down_time"
-                ),
-            ),
+        match self.failovers.describe_flapping(self.now, &self.policy) {
+            Some(why) if self.now < sign + self.policy.max_down_time => {
+                (Diagnosis::Flapping, format!("{died}; {why}"))
+            }
             Some(_) | None => (Diagnosis::of_death(death), died),
         }
     }
@@ -277,11 +273,8 @@ impl See<'_> {
     /// The finding for a group that can be failed over.
     fn healthy(&self, watch: &Watch) -> Finding {
         let healthy = self.describe_healthy(watch);
-        if let Some(until) = self.failovers.flapping_until(self.now, &self.policy) {
-            let why = format!(
-                "{healthy}, but the masters before it died shortly after each other; this is watched until {until}"
-            );
-            return (Diagnosis::Flapping, why);
+        if let Some(why) = self.failovers.describe_flapping(self.now, &self.policy) {
+            return (Diagnosis::Flapping, format!("{healthy}; {why}"));
         }
         match self.describe_fences_not_durable() {
             Some(why) => (Diagnosis::FencingNotDurable, format!("{healthy}, but {why}")),

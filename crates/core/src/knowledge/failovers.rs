@@ -58,7 +58,7 @@ impl RecentFailovers {
     }
 
     /// Until when the group counts as flapping, if it does.
-    pub(crate) fn flapping_until(&self, now: Time, policy: &Policy) -> Option<Time> {
+    fn flapping_until(&self, now: Time, policy: &Policy) -> Option<Time> {
         if self.0.len() < FLAPPING_FAILOVERS {
             return None;
         }
@@ -67,7 +67,7 @@ impl RecentFailovers {
         (now < until).then_some(until)
     }
 
-    /// Why a group that is flapping is treated with care, in one sentence.
+    /// What applies to a group that is flapping, and why, in one sentence; `None` if it is not flapping.
     pub(crate) fn describe_flapping(&self, now: Time, policy: &Policy) -> Option<String> {
         let until = self.flapping_until(now, policy)?;
         Some(format!(
