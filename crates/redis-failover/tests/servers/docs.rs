@@ -602,7 +602,7 @@ fn every_flag_that_is_named_exists() {
         }
     }
     // Flags of cargo, of containers and of ledis-server, and channels of Sentinel.
-    let cargo = ["path", "git", "open", "test", "nocapture"];
+    let cargo = ["locked", "path", "git", "open", "test", "nocapture"];
     let others = ["ulimit", "rpl", "slaveof", "monitor", "odown", "sdown"];
     for flag in cargo.into_iter().chain(others) {
         assert!(named.remove(flag), "nobody names {flag}");
