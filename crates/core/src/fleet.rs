@@ -308,7 +308,7 @@ impl Fleet {
         seat.rearm(now, name, timers);
         let group = &seat.group;
         let is_confirmed = group.entry().confirmed;
-        let has_twin = group.entry().lineage.first().is_some_and(|id| owners.sharers(id).len() > 1);
+        let has_twin = group.entry().lineage.first().is_some_and(|id| owners.is_shared(id));
         if starts.is_starting(name) && group.is_known() {
             starts.release(name);
         }

@@ -1,6 +1,6 @@
 //! Which group an address or a history of writes belongs to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::addr::Addr;
 use crate::instance::ReplicationId;
@@ -14,28 +14,48 @@ pub struct Owners {
     histories: Claims<ReplicationId>,
 }
 
-/// The groups that claim each key, sorted by name. In the rare case that there are several, the first owns the key, so that
-/// all nodes agree regardless of the order of events.
-type Claims<K> = BTreeMap<K, Vec<GroupName>>;
+/// Each key has one owner. In the rare case that several groups claim a key, the first by name owns it, so that all nodes
+/// agree regardless of the order of events.
+#[derive(Debug)]
+struct Claims<K> {
+    owner: BTreeMap<K, GroupName>,
+    others: BTreeMap<K, BTreeSet<GroupName>>,
+}
 
-/// Replaces the claims of one group.
-fn reclaim<'a, K: Ord + Clone + 'a>(
-    claims: &mut Claims<K>,
-    name: &GroupName,
-    before: impl Iterator<Item = &'a K>,
-    after: impl Iterator<Item = &'a K>,
-) {
-    for key in before {
-        let Some(names) = claims.get_mut(key) else { continue };
-        names.retain(|other| other != name);
-        if names.is_empty() {
-            claims.remove(key);
+impl<K> Default for Claims<K> {
+    fn default() -> Self {
+        Self { owner: BTreeMap::new(), others: BTreeMap::new() }
+    }
+}
+
+impl<K: Ord + Clone> Claims<K> {
+    fn claim(&mut self, thing: &K, name: &GroupName) {
+        match self.owner.get_mut(thing) {
+            None => {
+                self.owner.insert(thing.clone(), name.clone());
+            }
+            Some(owner) if owner == name => {}
+            Some(owner) => {
+                let second = owner.clone().max(name.clone());
+                *owner = owner.clone().min(name.clone());
+                self.others.entry(thing.clone()).or_default().insert(second);
+            }
         }
     }
-    for key in after {
-        let names = claims.entry(key.clone()).or_insert_with(|| vec![name.clone()]);
-        if let Err(at) = names.binary_search(name) {
-            names.insert(at, name.clone());
+
+    fn give_up(&mut self, thing: &K, name: &GroupName) {
+        let others = self.others.get_mut(thing);
+        if self.owner.get(thing) != Some(name) {
+            if let Some(others) = others {
+                others.remove(name);
+            }
+        } else if let Some(heir) = others.and_then(BTreeSet::pop_first) {
+            self.owner.insert(thing.clone(), heir);
+        } else {
+            self.owner.remove(thing);
+        }
+        if self.others.get(thing).is_some_and(BTreeSet::is_empty) {
+            self.others.remove(thing);
         }
     }
 }
@@ -57,26 +77,39 @@ impl Owners {
         before: Option<&GroupEntry>,
         after: Option<&GroupEntry>,
     ) {
-        let [before, after] = [before, after].map(Option::into_iter);
-        let (old, new) = (before.clone().flat_map(addresses), after.clone().flat_map(addresses));
-        reclaim(&mut self.addrs, name, old, new);
-        let [old, new] = [before, after].map(|entry| entry.flat_map(|entry| &entry.lineage));
-        reclaim(&mut self.histories, name, old, new);
+        for addr in before.into_iter().flat_map(addresses) {
+            self.addrs.give_up(addr, name);
+        }
+        for id in before.into_iter().flat_map(|entry| &entry.lineage) {
+            self.histories.give_up(id, name);
+        }
+        for addr in after.into_iter().flat_map(addresses) {
+            self.addrs.claim(addr, name);
+        }
+        for id in after.into_iter().flat_map(|entry| &entry.lineage) {
+            self.histories.claim(id, name);
+        }
     }
 
     /// The group of an address, aliases included.
     pub fn of(&self, addr: &Addr) -> Option<&GroupName> {
-        self.addrs.get(addr)?.first()
+        self.addrs.owner.get(addr)
     }
 
-    /// The groups whose masters had this history.
-    pub(crate) fn sharers(&self, id: &ReplicationId) -> &[GroupName] {
-        self.histories.get(id).map_or(&[], Vec::as_slice)
+    /// Whether the masters of several groups had this history.
+    pub(crate) fn is_shared(&self, id: &ReplicationId) -> bool {
+        self.histories.others.contains_key(id)
+    }
+
+    /// The groups whose masters had this history, when there are several.
+    pub(crate) fn sharers(&self, id: &ReplicationId) -> impl Iterator<Item = &GroupName> {
+        let others = self.histories.others.get(id);
+        others.into_iter().flat_map(|others| others.iter().chain(self.histories.owner.get(id)))
     }
 
     /// The group whose masters had this history, if there is exactly one such group.
     pub fn of_history(&self, id: &ReplicationId) -> Option<&GroupName> {
-        if let [only] = self.sharers(id) { Some(only) } else { None }
+        self.histories.owner.get(id).filter(|_| !self.histories.others.contains_key(id))
     }
 }
 

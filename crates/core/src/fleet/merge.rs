@@ -45,7 +45,7 @@ impl Fleet {
     pub(super) fn check_twin(&mut self, name: &GroupName) {
         let Some(group) = self.group(name) else { return };
         let Some(history) = group.entry().lineage.first() else { return };
-        let twin = self.owners.sharers(history).iter().find(|other| {
+        let twin = self.owners.sharers(history).find(|other| {
             let other = self.group(other).filter(|_| *other != name);
             other.is_some_and(|other| other.has_master_of(group))
         });
