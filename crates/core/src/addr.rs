@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_none() {
+    fn invalid_addresses_are_refused() {
         for text in [
             "",
             "6379",

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_cannot_compare_histories_is_told_what_to_keep() {
+    fn ledisdb_has_other_traits_and_limits_than_redis_and_valkey() {
         for flavor in [Flavor::Redis, Flavor::Valkey] {
             assert_eq!(flavor.manners(), REDIS);
         }

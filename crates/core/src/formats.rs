@@ -55,7 +55,7 @@ mod tests {
     use crate::sample::{at, master};
 
     #[test]
-    fn an_older_server_refuses_the_copy_of_a_newer_one_and_valkey_what_redis_writes_since_7_4() {
+    fn older_servers_refuse_newer_copies_and_valkey_refuses_redis_7_4_copies() {
         use Flavor::{Ledisdb, Redis, Valkey};
         let server = |(flavor, version): (Flavor, &str)| Facts {
             flavor,

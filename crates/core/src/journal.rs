@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_recorded_happens_again() {
+    fn a_recorded_journal_can_be_replayed() {
         let lines = recorded();
         let did = |line: &&Line<'_>| matches!(line, Line::Did(_));
         assert!(lines.iter().filter(did).count() >= 3, "{lines:#?}");
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_departure_is_named_where_it_is() {
+    fn a_replay_that_diverges_names_the_line() {
         let lines = recorded();
         let first =
             lines.iter().position(|line| matches!(line, Line::Did(_))).expect("it did things");
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn another_version_is_refused_in_words() {
+    fn a_journal_of_another_version_is_refused_with_advice() {
         let began = Line::Began {
             version: VERSION + 1,
             me: Cow::Owned(NodeId::new("a")),

@@ -127,7 +127,7 @@ mod tests {
     use crate::sample::{addr, id};
 
     #[test]
-    fn of_two_groups_the_first_by_name_owns_and_the_other_inherits() {
+    fn a_shared_address_belongs_to_the_first_group_by_name_until_it_is_removed() {
         let entry = |history: &str| {
             let mut entry = GroupEntry::new(addr(1));
             entry.lineage = vec![id(history)];

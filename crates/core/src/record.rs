@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_group_comes_back_as_another() {
+    fn a_group_that_is_added_again_does_not_reuse_its_revisions() {
         let mut record = Record::default();
         let name = GroupName::new("a").expect("name");
         record.apply(&[change("a", 0, 1)]).expect("add");
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_the_record_and_names_its_version() {
+    fn a_snapshot_round_trips_and_names_its_version() {
         let mut record = Record::default();
         record.apply(&[change("a", 0, 7)]).expect("add");
         let text = serde_json::to_string(&record).expect("to text");

@@ -425,9 +425,9 @@ fn a_replica_with_a_prefix_of_the_data_keeps_it_and_all_others_copy() {
     assert!(desk.commands.is_empty(), "{:?}", desk.commands);
 }
 
-/// Only the command checks how far a replica really is. Flags that name the new master check nothing.
+/// Only the follow command checks a replica's offset. A restart with flags that name the new master does not.
 #[test]
-fn a_replica_that_missed_its_order_copies_even_if_it_restarts_under_the_new_master() {
+fn a_replica_that_missed_its_command_copies_even_after_restarting_as_a_replica() {
     let mut desk = Desk::new();
     desk.server(2).offset = 110;
     desk.pass(500);
@@ -443,7 +443,7 @@ fn a_replica_that_missed_its_order_copies_even_if_it_restarts_under_the_new_mast
 }
 
 #[test]
-fn a_master_that_was_dead_from_the_first_look_on_is_replaced_by_the_same_rules() {
+fn a_master_that_was_dead_at_the_first_probe_is_replaced_by_the_same_rules() {
     let mut desk = Desk::unguarded();
     desk.kill(1);
     desk.add(vec![addr(2), addr(3)]);
@@ -469,7 +469,7 @@ fn parted() -> Desk {
 }
 
 #[test]
-fn one_that_is_parted_takes_over_when_its_master_dies() {
+fn a_detached_replica_takes_over_when_its_master_dies() {
     let mut desk = parted();
     desk.kill(2);
     desk.pass(500);
@@ -486,7 +486,7 @@ fn one_that_is_parted_takes_over_when_its_master_dies() {
 }
 
 #[test]
-fn one_that_is_parted_and_shuts_us_out_does_not_hold_up_the_others() {
+fn a_detached_replica_that_refuses_the_login_does_not_block_the_others() {
     let mut desk = parted();
     assert_eq!(desk.told(1), ["part", "copy", "part"]);
     desk.server(1).mood = Mood::ShutsOut;
@@ -501,7 +501,7 @@ fn one_that_is_parted_and_shuts_us_out_does_not_hold_up_the_others() {
 }
 
 #[test]
-fn the_next_leader_goes_on_with_a_copy_where_it_was() {
+fn the_next_leader_continues_a_full_copy() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.starts(1, None);
@@ -537,7 +537,7 @@ fn a_replica_that_restarts_in_the_middle_of_its_copy_starts_over() {
 }
 
 #[test]
-fn a_promotion_that_is_done_later_is_undone_and_costs_a_copy() {
+fn a_promotion_that_is_executed_late_is_undone_with_a_full_copy() {
     let mut desk = Desk::new();
     desk.server(2).is_deaf = true;
     desk.server(2).offset = 120;
@@ -557,7 +557,7 @@ fn a_promotion_that_is_done_later_is_undone_and_costs_a_copy() {
 }
 
 #[test]
-fn without_a_word_of_how_far_the_new_master_was_everyone_copies_one_after_the_other() {
+fn if_the_new_masters_offset_is_unknown_all_replicas_copy_one_at_a_time() {
     let mut desk = Desk::new();
     desk.server(2).is_vague = true;
     desk.server(2).offset = 110;
@@ -575,7 +575,7 @@ fn without_a_word_of_how_far_the_new_master_was_everyone_copies_one_after_the_ot
 }
 
 #[test]
-fn a_link_that_is_up_is_no_news_and_a_growing_offset_is() {
+fn only_a_growing_replica_offset_shows_that_an_unreachable_master_is_alive() {
     let mut desk = Desk::new();
     desk.server(1).mood = Mood::Unreachable;
     desk.handle(Event::Ended { addr: addr(1) });
@@ -622,7 +622,7 @@ fn roles_that_were_forgotten_over_a_power_cut_are_those_of_the_record_again() {
 }
 
 #[test]
-fn a_master_that_somebody_made_by_hand_is_adopted_when_the_old_one_follows_it() {
+fn a_manually_promoted_master_is_adopted_when_the_old_one_follows_it() {
     let mut desk = Desk::new();
     desk.server(2).follows = None;
     desk.server(1).follows = Some(2);
@@ -643,7 +643,7 @@ fn a_master_that_somebody_made_by_hand_is_adopted_when_the_old_one_follows_it() 
 }
 
 #[test]
-fn what_a_second_master_took_is_counted_in_log_entries() {
+fn writes_to_a_second_master_are_counted_in_log_entries() {
     let mut desk = Desk::new();
     desk.server(3).follows = None;
     desk.pass(1000);
@@ -688,7 +688,7 @@ fn a_replica_that_is_ahead_of_its_master_copies_after_a_while() {
 /// An unknown address may be another name of the master, as long as the replica gets the master's
 /// writes from it.
 #[test]
-fn a_replica_that_gets_nothing_from_an_unknown_name_is_reported_and_left_to_people() {
+fn a_replica_that_gets_no_data_from_an_unknown_address_is_only_reported() {
     let said = |is_fed: bool| {
         let mut desk = Desk::new();
         desk.server(3).calls_it = Some(Addr::new("10.0.0.9", 1).expect("an address"));
@@ -709,7 +709,7 @@ fn a_replica_that_gets_nothing_from_an_unknown_name_is_reported_and_left_to_peop
 }
 
 #[test]
-fn a_master_with_less_than_it_had_is_replaced_by_who_has_it() {
+fn a_master_that_lost_data_is_replaced_by_a_replica_that_has_it() {
     let mut desk = Desk::new();
     desk.server(1).offset = 0;
     blinks(&mut desk, 1);
@@ -800,7 +800,7 @@ fn a_master_that_came_back_as_an_empty_replica_is_replaced_by_a_server_with_its_
 }
 
 #[test]
-fn what_is_a_master_after_its_connection_ended_was_not_made_one_by_hand() {
+fn a_replica_that_reconnects_as_a_master_is_not_treated_as_a_manual_change() {
     let mut desk = Desk::new();
     desk.starts(3, None);
     blinks(&mut desk, 3);
@@ -811,7 +811,7 @@ fn what_is_a_master_after_its_connection_ended_was_not_made_one_by_hand() {
 }
 
 #[test]
-fn an_order_of_unknown_end_is_not_done_because_its_server_follows() {
+fn a_copy_command_with_unknown_outcome_is_repeated_even_if_the_server_follows() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.server(1).is_deaf = true;
@@ -832,7 +832,7 @@ fn an_order_of_unknown_end_is_not_done_because_its_server_follows() {
 }
 
 #[test]
-fn one_that_goes_away_while_it_is_parted_holds_nobody_up() {
+fn a_replica_that_dies_while_detached_does_not_block_the_others() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.starts(1, None);
@@ -851,7 +851,7 @@ fn one_that_goes_away_while_it_is_parted_holds_nobody_up() {
 }
 
 #[test]
-fn one_that_could_not_be_parted_is_demoted_without_a_wait() {
+fn a_server_that_failed_to_detach_is_demoted_at_once_if_it_returns_as_master() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.starts(1, None);
@@ -868,7 +868,7 @@ fn one_that_could_not_be_parted_is_demoted_without_a_wait() {
 }
 
 #[test]
-fn one_that_restarted_before_it_had_its_copy_is_told_again_by_the_next_leader() {
+fn the_next_leader_repeats_a_copy_that_a_restart_interrupted() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.starts(1, None);
@@ -884,7 +884,7 @@ fn one_that_restarted_before_it_had_its_copy_is_told_again_by_the_next_leader() 
 }
 
 #[test]
-fn a_second_master_is_not_left_alone_for_long_however_often_it_refused() {
+fn a_second_master_is_retried_soon_however_often_it_refused() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.starts(1, None);
@@ -957,7 +957,7 @@ fn a_server_that_comes_back_can_take_over_a_few_seconds_later_every_time() {
 }
 
 #[test]
-fn one_that_reads_a_copy_is_told_nothing_when_its_master_dies() {
+fn a_replica_that_loads_a_copy_gets_no_command_when_its_master_dies() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.writes(2);
@@ -1003,7 +1003,7 @@ fn a_second_master_refuses_writes_while_another_server_is_being_parted() {
 }
 
 #[test]
-fn a_master_that_its_users_emptied_stays_and_everyone_copies_what_it_has_now() {
+fn a_master_that_its_users_flushed_stays_and_all_replicas_copy_it() {
     let mut desk = Desk::new();
     desk.server(1).offset = 3;
     desk.pass(500);
@@ -1020,7 +1020,7 @@ fn a_master_that_its_users_emptied_stays_and_everyone_copies_what_it_has_now() {
 }
 
 #[test]
-fn what_was_copied_before_the_master_lost_its_data_is_copied_again() {
+fn a_copy_from_before_the_master_lost_its_data_is_repeated() {
     let mut desk = parted();
     desk.told(1);
     desk.server(1).mood = Mood::Unreachable;

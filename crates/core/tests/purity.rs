@@ -65,7 +65,7 @@ fn the_core_reads_no_clock_and_has_no_mutex() {
 }
 
 #[test]
-fn nothing_is_left_lying_about() {
+fn no_file_has_leftover_markers_debug_macros_or_trailing_spaces() {
     let banned =
         [concat!("FIX", "ME"), concat!("TO", "DO"), concat!("XX", "X"), concat!("HA", "CK")];
     let macros = [concat!("dbg", "!("), concat!("todo", "!("), concat!("unimplemented", "!(")];
@@ -98,10 +98,10 @@ fn files_stay_short() {
     }
 }
 
-/// Each piece of what a group remembers is changed in one file. So what other files can reach of it has to be a type that
-/// changes itself, and not a value.
+/// Each part of a group's state is changed in one file. A field that other files can reach must therefore be a type
+/// with private fields, not a plain value.
 #[test]
-fn the_state_of_a_group_has_owners() {
+fn all_state_of_a_group_is_in_types_with_private_fields() {
     let folder = Path::new(ROOT).join("crates/core/src");
     let sources: Vec<String> =
         files().filter(|file| file.starts_with(&folder)).map(|file| read(&file)).collect();

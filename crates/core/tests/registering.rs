@@ -199,7 +199,7 @@ fn two_replicas_registered_at_once_become_one_group() {
 }
 
 #[test]
-fn a_name_that_leads_to_a_guarded_master_makes_no_second_group_of_it() {
+fn a_host_name_of_a_guarded_master_creates_no_second_group() {
     let name = Addr::new("db", 1).expect("an address");
     let mut desk = Desk::new(&[(1, master_of(&[2])), (2, replica_of(1))]);
     desk.ask(Request::Add(specs(&[1])));
@@ -215,7 +215,7 @@ fn a_name_that_leads_to_a_guarded_master_makes_no_second_group_of_it() {
 }
 
 #[test]
-fn a_group_that_could_not_be_made_one_with_another_is_not_taken_for_one_of_its_own() {
+fn a_group_whose_merge_was_not_committed_does_not_stay_a_separate_group() {
     // The names determine which server answers first afterwards.
     for name in ["a", "b", "c", "d", "e", "f"] {
         let replica = Addr::new("replica", 1).expect("an address");
@@ -329,7 +329,7 @@ fn a_ring_of_replicas_is_not_followed_for_ever() {
 }
 
 #[test]
-fn replacing_keeps_what_overlaps_and_removing_takes_names_and_masters() {
+fn replace_keeps_overlapping_groups_and_remove_accepts_names_and_masters() {
     let mut desk = Desk::new(&[
         (1, master_of(&[2])),
         (2, replica_of(1)),
@@ -363,7 +363,7 @@ fn a_name_that_is_taken_by_other_instances_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_history_that_only_a_replica_with_its_link_up_has_told_is_the_groups() {
+fn a_history_reported_only_by_a_connected_replica_is_added_to_the_lineage() {
     let mut desk = Desk::new(&[(1, master_of(&[2, 3])), (2, replica_of(1)), (3, replica_of(1))]);
     desk.histories.insert(addr(2), "of-the-restarted-master");
     desk.histories.insert(addr(3), "its-own");
@@ -386,7 +386,7 @@ fn a_history_that_only_a_replica_with_its_link_up_has_told_is_the_groups() {
 }
 
 #[test]
-fn groups_for_whose_instances_there_is_no_room_are_refused_in_words() {
+fn groups_beyond_the_instance_limit_are_refused_with_a_reason() {
     let mut desk = Desk::new(&[(1, master_of(&[2, 3])), (2, replica_of(1)), (3, replica_of(1))]);
     let room = Room { instances_max: 7, why: "somebody must raise something".to_owned() };
     let policies = Policies { room: Some(room), ..Policies::default() };
@@ -421,7 +421,7 @@ fn asked(desk: &mut Desk) -> Vec<(Addr, u64)> {
 }
 
 #[test]
-fn a_fleet_that_begins_with_many_groups_looks_at_them_in_turn() {
+fn the_first_probes_of_many_groups_are_sent_in_batches() {
     let mut desk = Desk::new(&[]);
     let ports: Vec<u16> = (1..=u16::try_from(2 * FIRST_LOOKS_MAX).expect("it fits") + 1).collect();
     let registers = Event::Request { id: 1, request: Request::Add(specs(&ports)) };
@@ -444,7 +444,7 @@ fn a_fleet_that_begins_with_many_groups_looks_at_them_in_turn() {
 }
 
 #[test]
-fn however_many_instances_are_down_a_node_is_not_kept_busy_by_looking_at_them() {
+fn the_probe_rate_is_bounded_however_many_instances_are_down() {
     let looks_per_second = |groups: u16| {
         let mut desk = Desk::new(&[]);
         let ports: Vec<u16> = (1..=groups).collect();

@@ -344,7 +344,7 @@ fn uses(used: u64, max: u64) -> Option<Memory> {
 }
 
 #[test]
-fn a_successor_that_has_no_room_for_the_data_is_refused_and_a_smaller_one_is_a_warning() {
+fn a_successor_too_small_for_the_data_is_refused_and_a_smaller_one_is_a_warning() {
     const MIB: u64 = 1024 * 1024;
     // (what the master may use, what the successor may use, whether that is refused, how many warnings there are)
     let cases =
@@ -405,7 +405,7 @@ fn a_newer_successor_waits_until_the_other_replicas_are_upgraded() {
 }
 
 #[test]
-fn a_group_in_cluster_mode_is_told_that_it_cannot_be_failed_over() {
+fn a_group_in_cluster_mode_is_diagnosed_and_cannot_be_switched_over() {
     let mut desk = Desk::new();
     for port in [MASTER, REPLICA, OTHER] {
         desk.server(port).is_clustered = true;
@@ -420,7 +420,7 @@ fn a_group_in_cluster_mode_is_told_that_it_cannot_be_failed_over() {
 }
 
 #[test]
-fn everything_happens_in_its_order() {
+fn the_steps_of_a_switchover_run_in_order() {
     let mut desk = Desk::new();
     desk.switch_over(None, false);
     desk.pass(1_000);
@@ -471,7 +471,7 @@ fn a_dry_run_changes_nothing() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_a_reason() {
+fn an_impossible_switchover_is_refused_with_a_reason() {
     let mut desk = Desk::new();
     desk.switch_over(Some(9), false);
     assert_eq!(desk.refused().0, RefusalCode::UnknownInstance);
@@ -565,7 +565,7 @@ fn a_candidate_that_dies_before_the_demotion_is_given_up_at_once() {
 }
 
 #[test]
-fn a_pause_of_unknown_fate_is_ended() {
+fn a_write_pause_with_unknown_outcome_is_ended() {
     for manner in [Manner::ObeyUnheard, Manner::Ignore] {
         let mut desk = Desk::new();
         desk.manners.insert(("pause", MASTER), manner);
@@ -606,7 +606,7 @@ fn a_refused_demotion_is_undone() {
 }
 
 #[test]
-fn a_demotion_of_unknown_fate_is_read_before_anything_else_is_sent() {
+fn a_demotion_with_unknown_outcome_is_checked_before_anything_else_is_sent() {
     let mut desk = Desk::new();
     desk.manners.insert(("demote", MASTER), Manner::ObeyUnheard);
     desk.switch_over(None, false);
@@ -624,7 +624,7 @@ fn a_demotion_of_unknown_fate_is_read_before_anything_else_is_sent() {
 }
 
 #[test]
-fn a_refused_promotion_gives_the_old_master_back() {
+fn a_refused_promotion_restores_the_old_master() {
     let mut desk = Desk::new();
     desk.manners.insert(("promote", REPLICA), Manner::Refuse);
     desk.switch_over(None, false);
@@ -642,7 +642,7 @@ fn a_refused_promotion_gives_the_old_master_back() {
 }
 
 #[test]
-fn a_promotion_of_unknown_fate_is_read_and_nobody_else_is_promoted_meanwhile() {
+fn a_promotion_with_unknown_outcome_is_checked_and_no_other_server_is_promoted() {
     let mut desk = Desk::new();
     desk.manners.insert(("promote", REPLICA), Manner::ObeyUnheard);
     desk.switch_over(None, false);
@@ -669,7 +669,7 @@ fn a_candidate_that_falls_silent_after_the_promotion_is_waited_for_until_it_is_d
 }
 
 #[test]
-fn what_was_not_sent_is_sent_later_and_never_in_a_busy_loop() {
+fn a_command_that_was_not_sent_is_retried_without_a_busy_loop() {
     for (word, port) in [("pause", MASTER), ("demote", MASTER), ("promote", REPLICA)] {
         let mut desk = Desk::new();
         desk.manners.insert((word, port), Manner::Keep);
@@ -684,7 +684,7 @@ fn what_was_not_sent_is_sent_later_and_never_in_a_busy_loop() {
 }
 
 #[test]
-fn an_old_master_that_refuses_to_be_one_again_is_asked_ever_more_rarely() {
+fn an_old_master_that_refuses_to_be_restored_is_retried_with_backoff() {
     let mut desk = Desk::new();
     desk.manners.insert(("promote", REPLICA), Manner::Refuse);
     desk.manners.insert(("promote", MASTER), Manner::Refuse);
@@ -720,7 +720,7 @@ fn a_candidate_that_lost_its_data_is_not_promoted() {
 }
 
 #[test]
-fn a_candidate_that_is_a_master_with_less_data_gives_the_old_master_back() {
+fn the_old_master_is_restored_if_the_candidate_is_a_master_with_less_data() {
     let mut desk = Desk::new();
     desk.kill(OTHER);
     desk.pass(10);
@@ -752,7 +752,7 @@ fn a_server_without_a_write_pause_is_demoted_without_one() {
 }
 
 #[test]
-fn the_next_leader_ends_what_it_finds() {
+fn the_next_leader_finishes_an_interrupted_switchover() {
     for phase in [Phase::Decided, Phase::Demoting, Phase::Promoted] {
         let mut desk = Desk::new();
         desk.dies_at = Some(phase);
@@ -770,7 +770,7 @@ fn the_next_leader_ends_what_it_finds() {
 }
 
 #[test]
-fn the_next_leader_that_comes_late_undoes_what_it_finds() {
+fn a_next_leader_that_comes_late_undoes_an_interrupted_switchover() {
     for phase in [Phase::Decided, Phase::Demoting] {
         let mut desk = Desk::new();
         desk.dies_at = Some(phase);

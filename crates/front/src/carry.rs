@@ -29,7 +29,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_millis(640);
 pub(crate) struct Carrier<C> {
     front: Arc<Shared>,
     relay: Relay<C>,
-    /// The client's place at the connected server.
+    /// The connected server, at which this client is counted.
     place: Option<ClientPlace>,
     /// The previous server, if the client needed a new one as soon as it left.
     left: Option<Arc<str>>,

@@ -90,7 +90,7 @@ impl CommandClass {
 pub(crate) enum NameClass {
     /// The name determines the kind.
     Kind(CommandClass),
-    /// The kind depends on the arguments; see [`kind_of`].
+    /// The kind depends on the arguments; see [`classify`].
     Depends,
 }
 
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_counts_as_a_write() {
+    fn an_unknown_command_counts_as_a_write() {
         for (request, expected) in [
             ("get a", CommandClass::Read),
             ("GET a", CommandClass::Read),
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn some_depend_on_their_arguments() {
+    fn the_class_of_some_commands_depends_on_their_arguments() {
         for (request, expected) in [
             ("xread streams a 0", CommandClass::Read),
             ("XREAD BLOCK 0 STREAMS a 1-1", CommandClass::Follow),

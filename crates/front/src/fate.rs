@@ -188,7 +188,7 @@ mod tests {
     const SENT: Scope = Scope::Transaction { exec_is_silent: true, is_begun: true };
 
     #[test]
-    fn what_no_server_has_goes_to_the_next_one() {
+    fn an_unsent_request_goes_to_the_next_server() {
         for kind in [
             CommandClass::Read,
             CommandClass::Write,
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_goes_to_the_next_one() {
+    fn a_refused_request_goes_to_the_next_server() {
         for kind in [
             CommandClass::Read,
             CommandClass::Write,
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_that_are_new_for_a_server_that_went_cannot_be_asked_for_again() {
+    fn a_blocking_read_of_new_stream_entries_is_not_repeated_on_another_server() {
         for known in [RequestState::Refused, RequestState::Silent] {
             assert_eq!(
                 fate(CommandClass::FollowNew, known, Scope::Alone),
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_are_counted_for_writes_of_the_same_server_only() {
+    fn wait_is_refused_after_writes_to_another_server() {
         let said = |wrote_elsewhere, in_transaction| {
             let standing = ConnectionState { wrote_elsewhere, ..ConnectionState::default() };
             reply_instead(CommandClass::Wait, in_transaction, standing)
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_that_depends_on_keys_of_a_server_that_was_left_is_not_carried_out() {
+    fn a_transaction_that_watched_keys_on_a_previous_server_is_not_executed() {
         let standing = ConnectionState { watched_elsewhere: true, ..ConnectionState::default() };
         assert_eq!(reply_instead(CommandClass::Exec, true, standing), Some(FrontReply::Changed));
         assert_eq!(reply_instead(CommandClass::Exec, true, ConnectionState::default()), None);
@@ -316,14 +316,14 @@ mod tests {
     }
 
     #[test]
-    fn a_write_after_a_multi_that_may_have_been_refused_has_no_true_answer() {
+    fn an_unanswered_write_after_an_unconfirmed_multi_closes_the_connection() {
         assert_eq!(fate(CommandClass::Write, RequestState::Silent, IN_DOUBT), RequestFate::Cut);
         assert_eq!(fate(CommandClass::Read, RequestState::Silent, IN_DOUBT), RequestFate::Again);
         assert_eq!(fate(CommandClass::Multi, RequestState::Silent, IN_DOUBT), RequestFate::Again);
     }
 
     #[test]
-    fn what_cannot_be_followed_ends_with_its_server() {
+    fn an_untraceable_request_closes_the_connection_when_its_server_is_lost() {
         assert_eq!(
             fate(CommandClass::Untraceable, RequestState::Silent, Scope::Alone),
             RequestFate::Cut
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn no_library_repeats_what_may_have_been_executed() {
+    fn errors_for_unknown_outcomes_have_no_prefix_that_libraries_retry() {
         for said in [FrontReply::Unknown, FrontReply::WaitElsewhere, FrontReply::NewWhere] {
             let reply = said.reply(false);
             for repeated in ["TRYAGAIN", "LOADING", "READONLY", "CLUSTERDOWN", "MASTERDOWN", "BUSY"]

@@ -23,14 +23,14 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `fate` | the decision table for unanswered requests when the server changes |
+//! | `unanswered` | the decision table for unanswered requests when the server changes |
 //! | `command`, `words` | classifies requests; parses and encodes complete requests |
 //! | `requests`, `replies` | keeps unanswered requests; finds the boundaries of replies |
 //! | `session` | the connection state to restore on a new server |
 //! | `relay` | moves bytes between a client and its server |
-//! | `carry` | moves one client to the next server |
+//! | `client_task` | moves one client to the next server |
 //! | `dial`, `server` | opens a connection to a server; restores the session on it |
-//! | `route`, `room`, `places` | server addresses; memory for waiting requests; clients per server |
+//! | `route`, `budget`, `balancer` | server addresses; memory for waiting requests; clients per server |
 
 mod carry;
 mod command;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Debug, Default)]
 pub(crate) struct Places(Mutex<BTreeMap<Arc<str>, usize>>);
 
-/// The place of one client at a server.
+/// Counts one client at a server, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct ClientPlace {
     pub(crate) server: Arc<str>,
@@ -19,7 +19,7 @@ impl Places {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes a place at the server with the fewest clients, among those that were not `tried`.
+    /// Assigns a client to the server with the fewest clients, among those that were not `tried`.
     pub(crate) fn take(
         self: &Arc<Self>,
         servers: &[Arc<str>],
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_client_goes_where_there_are_fewest() {
+    fn the_next_client_goes_to_the_server_with_the_fewest_clients() {
         let places = Arc::new(Places::default());
         let servers: Vec<Arc<str>> = vec!["a:1".into(), "b:1".into()];
         let take = |tried: &[Arc<str>]| places.take(&servers, tried).expect("there are servers");

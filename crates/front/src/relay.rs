@@ -35,7 +35,7 @@ const REQUESTS_BYTES: usize = 16 << 10;
 const STRING_BYTES_MAX: usize = 1 << 20;
 /// The relay stops reading from a client that has this many unsent bytes.
 const UNSENT_BYTES_MAX: usize = 256 << 10;
-/// The same for a client that has not read this many bytes of replies.
+/// The relay also stops reading from a client that has this many unread bytes of replies.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
 /// A blocking request that a server has not refused within this time was accepted.
 const ACCEPTED_AFTER: Duration = Duration::from_millis(250);
@@ -83,7 +83,7 @@ pub(crate) struct Relay<C> {
     refused: Option<usize>,
     /// The last refusal in the current read.
     refused_now: Option<Refusal>,
-    /// The server may have been a master for a moment after it refused.
+    /// The server may have been a master again for a moment after a refusal, and executed a later request.
     is_unsure: bool,
     /// The front routes to replicas, so the refusal of a write is forwarded to the client.
     is_for_reads: bool,
@@ -211,7 +211,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         .await;
     }
 
-    /// Whether the waiting requests fit in the memory limit.
+    /// Reserves memory for the waiting requests. Returns whether they fit in the limit.
     pub(crate) fn has_room(&mut self) -> bool {
         self.share.holds(self.requests.kept_bytes())
     }

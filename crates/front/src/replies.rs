@@ -208,7 +208,7 @@ mod tests {
     ];
 
     #[test]
-    fn replies_are_counted_however_they_are_cut() {
+    fn replies_are_counted_however_they_are_split() {
         let all = REPLIES.concat();
         for piece in 1..=all.len() {
             let (mut replies, mut ends, mut held, mut at) =
@@ -242,14 +242,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_reply_is_an_error() {
+    fn an_invalid_reply_is_an_error() {
         for bytes in [&b"HTTP/1.1 400\r\n"[..], b"\r\n", b"$a\r\n", b"*99999999999\r\n"] {
             assert_eq!(Replies::default().take(bytes), Err(InvalidReply));
         }
     }
 
     #[test]
-    fn refusals_are_told_from_other_errors() {
+    fn refusals_are_distinguished_from_other_errors() {
         let read_only = "READONLY You can't write against a read only replica";
         for (error, expected) in [
             (format!("-{read_only}.\r\n"), Some(Refusal::NotMaster)),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_in_a_transaction_is_refused_among_its_results() {
+    fn a_refused_script_is_found_among_the_results_of_a_transaction() {
         let refused = "-READONLY You can't write against a read only replica. script: ad06.\r\n";
         assert!(has_refusal(format!("*2\r\n:1\r\n{refused}").as_bytes()));
         // A stored value is not a refusal, even if it contains the same text.
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn subscribers_get_frames_that_answer_nothing() {
+    fn pushed_messages_are_distinguished_from_replies() {
         let subscription = |word, channel| ReplyOrMessage::Subscription { word, channel };
         for (frame, expected) in [
             (&b"*3\r\n$7\r\nmessage\r\n$1\r\na\r\n$1\r\nb\r\n"[..], ReplyOrMessage::Push),

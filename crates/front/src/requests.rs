@@ -42,7 +42,7 @@ pub(crate) struct PendingRequests {
     wrote: bool,
     /// Keys are watched on the server.
     watches: bool,
-    /// The user of this connection is allowed transactions.
+    /// The server has accepted a `MULTI` from the current user of this connection.
     may_begin: bool,
     /// Some bytes of unanswered requests were discarded.
     has_discarded_bytes: bool,
@@ -52,7 +52,7 @@ pub(crate) struct PendingRequests {
     is_untraced: bool,
 }
 
-/// A whole request.
+/// A complete request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     bytes: u32,
@@ -104,7 +104,7 @@ impl PendingRequests {
         }
     }
 
-    /// The buffer to append the client's bytes to. Call [`Self::read`] afterwards.
+    /// The buffer to append the client's bytes to. Call [`Self::parse`] afterwards.
     pub(crate) fn buffer(&mut self) -> &mut BytesMut {
         &mut self.bytes
     }
@@ -119,7 +119,7 @@ impl PendingRequests {
         self.bytes.len()
     }
 
-    /// Whether every whole request is answered.
+    /// Whether every complete request is answered.
     pub(crate) fn has_no_whole(&self) -> bool {
         self.entries.len() == self.answered
     }
@@ -141,7 +141,7 @@ impl PendingRequests {
         entries.skip(skipped).find(|(_, entry)| !matches!(entry.reply, OwedReply::Said(_)))
     }
 
-    /// Whether that request was sent.
+    /// Whether the request that [`Self::next_for_server`] returns was sent completely.
     pub(crate) fn is_in_flight(&self, skipped: usize) -> bool {
         self.for_server(skipped).is_some_and(|(index, _)| {
             let sizes =

@@ -39,7 +39,7 @@ impl Share {
         self.holds(if bytes <= FREE_BYTES { 0 } else { bytes })
     }
 
-    /// Like [`Self::fits`], but also counts small buffers, because many clients may wait for a server at the same time.
+    /// Like [`Self::try_resize_if_large`], but also counts small buffers: many clients may wait for a server at once.
     pub(crate) fn holds(&mut self, bytes: usize) -> bool {
         if bytes <= self.taken {
             self.room.bytes_left.fetch_add(self.taken - bytes, Ordering::Relaxed);
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_share_what_there_is() {
+    fn clients_share_one_memory_budget() {
         let room = Arc::new(MemoryBudget::new(3 * FREE_BYTES));
         let (mut one, mut other) = (Share::of(&room), Share::of(&room));
         assert!(one.fits(FREE_BYTES) && one.fits(2 * FREE_BYTES));

@@ -22,7 +22,7 @@ enum ClientSetting {
     Protocol,
     Name,
     Client(Vec<u8>),
-    /// By its prefixes, because a later request adds to them.
+    /// One entry for each list of prefixes, because a later request adds prefixes instead of replacing them.
     Tracking(Vec<Vec<u8>>),
     Cluster,
     Database,
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_server_hears_the_last_of_each_in_its_order() {
+    fn a_new_server_gets_the_latest_value_of_each_setting_in_order() {
         let session = after(&[
             "SELECT 3",
             "CLIENT SETINFO LIB-NAME a",

@@ -53,7 +53,7 @@ pub(crate) fn number(digits: &[u8]) -> Option<usize> {
     })
 }
 
-/// Writes a request.
+/// Encodes a request as an array of bulk strings.
 pub(crate) fn request(words: &[&[u8]]) -> Vec<u8> {
     let mut out = format!("*{}\r\n", words.len()).into_bytes();
     for word in words {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_again_waits_for_the_rest_of_its_time() {
+    fn a_repeated_blocking_command_gets_the_rest_of_its_timeout() {
         for (before, after) in [
             ("BLPOP a b 5", Some("BLPOP a b 3.500")),
             ("BLMPOP 2.5 1 a LEFT", Some("BLMPOP 1.000 1 a LEFT")),

@@ -113,7 +113,7 @@ impl Broker {
         }
     }
 
-    /// Why the other nodes do not accept this one as a member, if they recently said so: a sentence.
+    /// Why this node cannot work as a member, or what is wrong with etcd or ZooKeeper: a sentence.
     pub(crate) fn problem(&self) -> Option<String> {
         match self {
             Self::Solo { .. } => None,
@@ -141,7 +141,7 @@ impl Broker {
         }
     }
 
-    /// Asks the store who leads, unless that is known from a moment ago. Called before a command is sent on behalf of a
+    /// Asks etcd or ZooKeeper who leads; other brokers do nothing. Called before a command is sent on behalf of a
     /// leader.
     pub(crate) async fn confirm(&self) {
         match self {

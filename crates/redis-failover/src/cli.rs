@@ -168,7 +168,7 @@ pub fn load<A: Into<OsString>>(
     draft.finish().map(Box::new).map(Parsed::Run)
 }
 
-/// The program in the help, the manual and shells.
+/// The definition of the command line, for the parser, the help, the manual and shell completions.
 fn program() -> Command {
     let mut command = Command::new("redis-failover")
         .bin_name("redis-failover")

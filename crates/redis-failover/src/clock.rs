@@ -11,12 +11,12 @@ use tokio::time::{Instant, sleep};
 const LOOK_INTERVAL: Duration = Duration::from_secs(30);
 /// Smaller differences are ignored. Only the ends of pauses and rules depend on the wall clock.
 const SET_MIN: Duration = Duration::from_secs(10);
-/// After it was set, the wall clock must keep its distance to this clock, up to this difference.
+/// A jump of the wall clock is followed only if two checks in a row measure the same gap, within this tolerance.
 const SAME_MAX: Duration = Duration::from_secs(1);
 
 /// The time for the core. It starts with the wall clock, and is monotonic from then on.
 ///
-/// If the wall clock was late at the start and is corrected later, this time jumps forward, as after a suspension of
+/// If the wall clock was behind at the start and is corrected later, this time jumps forward, as after a suspension of
 /// the system. It never goes back.
 ///
 /// Unlike the usual monotonic clock, it continues while the system is suspended. Otherwise a leader that wakes up would
@@ -60,7 +60,8 @@ impl Clock {
         }
     }
 
-    /// How far the wall clock is ahead. The result counts only if the distance was the same `before`.
+    /// Returns how far the wall clock is ahead. If the gap is large and was the same `before`, moves this clock forward
+    /// and returns zero.
     fn measure_gap(&self, wall: Time, before: Duration) -> Duration {
         let ahead = wall.since(self.now());
         if ahead < SET_MIN || ahead.abs_diff(before) > SAME_MAX {
@@ -101,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wall_clock_that_was_set_forward_is_believed_when_it_stays_so() {
+    fn a_forward_jump_of_the_wall_clock_is_accepted_when_it_persists() {
         let clock = Clock::start();
         let hours = Duration::from_secs(7200);
         let right = || clock.now() + hours;

@@ -22,7 +22,7 @@ pub(crate) enum Cluster {
     /// A single node without a broker.
     Alone {
         node: NodeId,
-        /// The address of its HTTP API, if it is a single one.
+        /// The address of its HTTP API, if the API listens on one specific address.
         http: Option<HttpAddr>,
     },
     /// One of several nodes, or a node that others can join.

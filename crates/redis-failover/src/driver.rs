@@ -32,7 +32,7 @@ use crate::requests::Waiting;
 
 /// The number of the request that registers the configured groups.
 pub(crate) const FIRST_REQUEST: RequestId = 0;
-/// How often some of the groups get new ages and offsets, even if nothing has changed.
+/// How often the next few groups are published with current ages and offsets, even if nothing has changed.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum and minimum number of groups that are refreshed at once.
 const REFRESH_GROUPS_MAX: usize = 50;
@@ -304,7 +304,7 @@ impl Driver {
         }
     }
 
-    /// Gives the next few groups new ages and offsets.
+    /// Publishes the next few groups again, with current ages and offsets.
     fn refresh(&mut self, round: &mut Round) {
         let after = round.refreshed.take();
         let all = self.fleet.record().len();

@@ -29,7 +29,7 @@ use dial::ServerDialer;
 
 pub use failover_front::{Front, Role, Route, Settings};
 
-/// Clients of all fronts, if there are enough descriptors.
+/// Maximum number of clients of all fronts together, if there are enough file descriptors.
 const CLIENTS_MAX: usize = 50_000;
 /// How often the group is read without a notice. Changes of replication lag cause no notice.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_are_led_to_replicas_in_step() {
+    fn reads_are_routed_to_replicas_within_max_lag_bytes() {
         for (max_lag_bytes, count) in [(0, 3), (10, 1), (50, 2), (1, 0)] {
             let (mut guide, route) = Guide::new(max_lag_bytes);
             guide.lead(seen("a:1", false));

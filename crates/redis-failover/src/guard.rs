@@ -116,7 +116,8 @@ impl Guard {
     }
 
     /// The routes that are served at [`Config::addr`], for a server of the host: the page, `/master` and everything
-    /// below `/v1`. They have no login of their own, and can change masters.
+    /// below `/v1`. They can change masters, and need a login only if [`Config::operate_tokens_file`] or
+    /// [`Config::read_tokens_file`] is set.
     ///
     /// ```no_run
     /// # use redis_failover::Guard;

@@ -22,12 +22,12 @@ use crate::redis::{Client, Frame, Login, Logins, Unanswered};
 
 /// Where Sentinels announce themselves and their masters, every 2 s on every server.
 const CHANNEL: &str = "__sentinel__:hello";
-/// The failover has priority. The other nodes check later, in case the leader has ended.
+/// The leader waits, so that the failover has priority. The other nodes check later, in case the leader has died.
 const TOLD_AFTER: Duration = Duration::from_secs(1);
 const CHECKED_AFTER: Duration = Duration::from_secs(4);
 /// Maximum number of groups that are announced at the same time.
 const TOLD_AT_ONCE_MAX: usize = 16;
-/// Maximum time until all of them agree. What is missing then is logged.
+/// Maximum time until all Sentinels announce the new master. The number of those that do not is logged.
 const TOLD_WITHIN: Duration = Duration::from_secs(15);
 
 /// What a Sentinel announces.
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hello_is_repeated_with_a_master_that_sentinels_believe() {
+    fn a_hello_is_rewritten_with_the_new_master_and_a_higher_epoch() {
         let text = "10.0.0.1,26379,abc,3,cache,10.0.0.4,6379,5";
         let hello = Hello::read(text).expect("it is one");
         let told = hello.with_master(("10.0.0.5".to_owned(), 6380));

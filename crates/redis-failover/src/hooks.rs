@@ -6,9 +6,9 @@
 //! in the record until all hooks have received them, so that the next leader can continue. Events that only one node
 //! sees are sent by that node.
 //!
-//! `call` has the data of an event, `tell` sends it, `queue` is the queue of one hook, and `views` is their state as it
-//! is shown. `script` runs scripts with the arguments in `sentinel`, `webhook` sends requests, `local_events` has the events
-//! that a node sees itself, and `proxy` is the interface through which `xcodis` and `codis` get the new master.
+//! `call` has the data of an event, `deliver` sends it, `queue` is the queue of one hook, and `views` shows their
+//! state. `script` runs scripts with the arguments in `sentinel`, `webhook` sends requests, `local_events` has the
+//! events that a node sees itself, and `proxy` is the interface through which `xcodis` and `codis` get the new master.
 
 mod ask;
 mod call;

@@ -72,8 +72,8 @@ pub(crate) struct Arrival {
 }
 
 impl Listener {
-    /// Listens on an address. All interfaces are IPv6 with IPv4 if possible, otherwise IPv4. The certificates are shown if the
-    /// address asks for TLS.
+    /// Listens on an address. For all interfaces it tries IPv6 with IPv4 first, then IPv4 only. The certificates are
+    /// used if the address asks for TLS.
     ///
     /// # Errors
     /// The last error of the system, if no candidate of the address is free.
@@ -118,7 +118,7 @@ impl Listener {
     }
 
     /// Waits for the next connection. Cancel safe. `what` is the name of the listener in the log, and `failures` counts
-    /// refusals of the system.
+    /// failed calls of `accept`.
     pub(crate) async fn accept(&self, what: &str, failures: &mut u32) -> Arrival {
         loop {
             match self.socket.accept().await {

@@ -83,8 +83,8 @@ impl Log {
 
 /// Starts the log.
 ///
-/// A stopped terminal or a hanging log collector does not read its standard error, so that a write could wait for ever.
-/// Only a thread of its own writes there.
+/// A stopped terminal or a hanging log collector does not read standard error, so a write can block for ever.
+/// For that reason a separate thread does all writes.
 ///
 /// # Errors
 /// A sentence, if the log file or that of Raft cannot be written.
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_raft_says_goes_to_its_file_and_its_errors_to_a_log_with_details() {
+    fn raft_logs_to_its_own_file_and_its_errors_reach_the_main_log_at_debug_level() {
         for (level, has_errors) in [
             (LogLevel::Error, false),
             (LogLevel::Info, false),

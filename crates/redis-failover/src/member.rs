@@ -247,7 +247,7 @@ async fn serve(
     Peers::serve(listener, me, secret, answer, shutdown).await;
 }
 
-/// Continues to monitor the masters that the original stored in the same place.
+/// Continues to monitor the masters that the original redis-failover stored under the same path.
 async fn inherit(broker: ExternalBroker, requests: Requests, stop: Arc<watch::Sender<bool>>) {
     let mut stopped = stop.subscribe();
     let masters = tokio::select! {

@@ -2,7 +2,7 @@
 //! commands to a server that the leader cannot reach.
 //!
 //! Each call runs in a task of its own, and its result becomes an event, so that the loop never waits.
-//! `cluster::Listener` answers the calls of other nodes.
+//! `cluster::NodeListener` answers the calls of other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +79,7 @@ pub(crate) enum Reply {
     Sights(Vec<(GroupName, Testimony)>),
     /// The hint was received.
     Noted,
-    /// The result of a request, and the log index at which every node has it.
+    /// The result of a request, and the log index that a node must have applied to show it.
     Answered(Answer, u64),
     /// The result of a command.
     Commanded(CommandResult),
@@ -173,7 +173,7 @@ impl NodeCalls {
         for node in nodes {
             let (this, node) = (self.clone(), node.clone());
             tokio::spawn(async move {
-                // `cluster` calls a node that is not running again soon.
+                // If the node is not running, `cluster` calls it again soon.
                 let _ = this.call(&node, &Ask::Status, SIGHT_TIMEOUT).await;
             });
         }

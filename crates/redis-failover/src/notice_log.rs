@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_whole_node_lacks_is_not_said_of_each_group() {
+    fn a_node_without_a_leader_does_not_warn_for_each_group() {
         let mut leaderless_groups = LeaderlessGroups::default();
         let lost = |group| diagnosed(group, Diagnosis::QuorumLost, false);
         let well = |group| diagnosed(group, Diagnosis::Healthy, true);
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_problem_is_logged_whenever_the_problem_was() {
+    fn the_end_of_a_problem_is_logged_only_if_the_problem_was_logged() {
         let mut log = NoticeLog::default();
         let mut is_logged = |diagnosis| {
             let notice = diagnosed("a", diagnosis, diagnosis == Diagnosis::Healthy);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quorum_that_one_group_lacks_is_said_of_it() {
+    fn a_lost_quorum_of_one_group_is_logged_as_a_warning() {
         let lost = diagnosed("a", Diagnosis::QuorumLost, false);
         assert_eq!(LeaderlessGroups::default().level(&lost, false), NoticeLevel::Warn);
     }

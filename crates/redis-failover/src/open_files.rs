@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn something_is_kept_of_every_limit() {
+    fn a_reserve_is_subtracted_from_every_open_files_limit() {
         assert_eq!(room_below(20_000, false).instances_max, 18_750);
         assert_eq!(room_below(20_000, true).instances_max, 8_750);
         assert_eq!(room_below(256, false).instances_max, 192);

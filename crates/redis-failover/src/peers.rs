@@ -73,7 +73,7 @@ const STRANGERS_MAX: usize = 256;
 /// Each lane has connections of its own, so that a long message in one never delays the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
-    /// Raft's messages, where milliseconds decide over leadership.
+    /// Raft's messages. A short delay can start an election.
     Raft,
     /// Views, hints and forwarded requests.
     Talk,
@@ -121,8 +121,8 @@ impl Peers {
         Self { dialer, links: Arc::default() }
     }
 
-    /// Sends a body and waits at most `limit` for the answer. Never waits for room: when too many calls wait already,
-    /// because the other node does not read, this one fails at once.
+    /// Sends a body and waits at most `limit` for the answer. If the queue is full because the other node does not
+    /// read, the call fails at once.
     pub(crate) async fn call(
         &self,
         to: &Addr,
@@ -152,8 +152,8 @@ impl Peers {
         }
     }
 
-    /// Answers the calls of other nodes, who know this one as `me`, until shutdown, and then cuts their connections. The calls of one connection are
-    /// answered at the same time, at most [`CALLS_IN_FLIGHT_MAX`] of them, and in any order.
+    /// Answers the calls of other nodes, which know this one as `me`, until shutdown, and then closes their
+    /// connections. At most [`CALLS_IN_FLIGHT_MAX`] calls of one connection are answered concurrently, in any order.
     pub(crate) async fn serve<F, Fut>(
         listener: TcpListener,
         me: Addr,

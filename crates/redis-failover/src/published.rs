@@ -20,7 +20,7 @@ use crate::listen::Connections;
 use crate::redis::Unannounced;
 use crate::restored::restored;
 
-/// Text between the diagnosis of a healthy group and the reason why its next failover would fail.
+/// Text between the diagnosis of a group and the reason why its next failover would fail.
 const NEXT_WOULD_FAIL: &str = "; but the next failover would fail: ";
 
 type Cell = Arc<ArcSwap<GroupView>>;
@@ -224,7 +224,7 @@ impl Published {
         found.iter().filter(|error| !known.contains(error)).cloned().collect()
     }
 
-    /// Adds these reasons to the diagnosis of a healthy group. The diagnosis keeps its name.
+    /// Adds these reasons to the diagnosis of the group. The diagnosis keeps its name.
     fn add_errors(&self, view: &mut GroupView) {
         if let Some(errors) = self.errors.load().get(&view.name) {
             let reason = &mut view.diagnosis.reason;

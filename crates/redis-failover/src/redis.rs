@@ -2,10 +2,10 @@
 //!
 //! Nothing here decides anything: it turns bytes into facts, and decisions into commands. `instances` has all servers
 //! for the loop, `probe` is the task of one server, and `slot` is what the two share. `dial` opens a `connection`,
-//! `login` has its password, and `dialogue` knows what was asked on it. `command` carries out an `order`. `turns` decides
-//! when promoted servers save their configuration, and `snapshot` has a server copy its data. `interview` asks a server
-//! many questions on a connection of its own, and `client` is a simple connection, also for Sentinels. `resp` is the
-//! protocol, `info` reads the replies to `INFO`, and `flavor` has the commands of each kind of server.
+//! `login` has its password, and `dialogue` knows what was asked on it. `command` carries out an `order`.
+//! `rewrite_schedule` decides when promoted servers save their configuration, and `snapshot` makes a server copy its
+//! data. `interview` asks a server many questions on a connection of its own, and `client` is a simple connection, also
+//! for Sentinels. `resp` is the protocol, `info` reads `INFO`, and `flavor` has the commands of each kind of server.
 //! `unannounced` has the replicas that are hidden from Sentinel clients.
 
 mod client;

@@ -84,8 +84,8 @@ impl Requests {
         timeout(limit, self.answer_of_leader(request)).await.ok().flatten()
     }
 
-    /// Without a leader nothing is done, so that the request can be repeated: clients should not get an error because
-    /// of an election.
+    /// Retries while there is no leader, so that clients get no error because of an election. That is safe, because
+    /// nothing is done without a leader.
     async fn answer_of_leader(&self, request: Request) -> Option<Answer> {
         let mut retries = 0;
         loop {

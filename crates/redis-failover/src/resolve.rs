@@ -1,7 +1,7 @@
 //! Resolves host names. Only the connection that needs a name waits for it.
 //!
-//! Each name has at most one open question, outside the loop, and its last answer is kept. So a slow or missing name
-//! server does not delay servers that were reached before.
+//! Lookups run outside the loop, and the last answer for each name is kept. So a slow or missing name server does not
+//! delay servers that were reached before.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 
 /// Maximum time for the name server. After that the last answer is used.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum number of concurrent questions.
+/// Maximum number of concurrent lookups.
 const RESOLVING_MAX: usize = 64;
 /// Maximum number of addresses of a name that are tried. `localhost` has two; a name with many belongs to a load
 /// balancer.
@@ -76,7 +76,7 @@ impl Resolver {
         let name = addr.host().to_owned();
         let permits = Arc::clone(&self.permits);
         let target = (name.clone(), addr.port());
-        // A task of its own keeps the permit until the name server answers. After a time-out, no more questions may
+        // A task of its own keeps the permit until the name server answers. After a time-out, no more lookups may
         // pile up behind those that hang.
         let asked = tokio::spawn(async move {
             let _permit = permits.acquire_owned().await;

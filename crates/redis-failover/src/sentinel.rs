@@ -79,9 +79,10 @@ const SPOKEN_VERSION: &str = "7.2.0";
 const EVENTS_MAX: usize = 4096;
 /// Maximum time to wait for a change; after that its outcome is unknown. codis gives up after 10 s.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
-/// A node that starts names no master until it knows what the leader knows, for at most this time.
+/// After its start, a node reports no masters until it has caught up with the leader, for at most this time.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// Everything that answers are made from.
+
+/// The state that all connections share.
 #[derive(Debug)]
 pub(crate) struct SentinelState {
     published: Arc<Published>,

@@ -52,8 +52,8 @@ fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NoText
     if rest.is_empty() { Ok(text) } else { Err(NoText::behind(&text, HALF)) }
 }
 
-/// A mistake in a line that is not valid TOML, if it is a character that only looks right, and the number of bytes
-/// before it.
+/// Finds a copy-and-paste mistake in a line of invalid TOML: a Markdown fence, or a character that only looks right.
+/// Returns its byte offset and a message.
 pub(crate) fn mistaken(line: &str) -> Option<(usize, String)> {
     if line.trim_start().starts_with("```") {
         let why = "this line marks the beginning or the end of an example in Markdown, and is not a setting; remove it";
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_has_a_place() {
+    fn invalid_encoding_is_reported_with_its_position() {
         let no_text = |line, column, why| Err(NoText { line, column, why });
         assert_eq!(decode(b"a = 1\n# k\xE4se"), no_text(2, 4, NOT_UTF_8));
         assert_eq!(decode(b"a\0=\0\n\0\0\xD8x\0"), no_text(2, 1, HALF));

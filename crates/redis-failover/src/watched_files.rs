@@ -140,7 +140,8 @@ impl<S: Source> WatchedFiles<S> {
         Arc::clone(&self.last().made)
     }
 
-    /// The value of a moment ago, for callers that cannot wait.
+    /// The value of the last completed read, which may be old, for callers that cannot wait. Starts a read if one is
+    /// due.
     pub(crate) fn recent(&self) -> Arc<S::Made> {
         self.look_if_due();
         Arc::clone(&self.last().made)

@@ -92,10 +92,10 @@ pub(crate) struct Scene {
 /// The share of server faults that are ailments: the process keeps running, or restarts in an unusual way.
 const AILMENTS_PERCENT: u8 = 30;
 
-/// A fault, and how long after the beginning of its trouble it happens.
+/// A fault, and how long after the start of its incident it happens.
 pub(crate) type Planned = (Duration, Fault);
 
-/// One trouble: what happens, and how it ends.
+/// Draws one incident: one or more faults, and the events that end them.
 pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
     let mut planned = one(rng, scene);
     // Combine faults, because the interesting failovers are those with a second fault in them.
@@ -110,7 +110,7 @@ pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
     planned
 }
 
-/// The pause until the next trouble.
+/// The pause until the next incident.
 pub(crate) fn pause(rng: &mut Rng) -> Duration {
     match rng.u8(..4) {
         0 => Duration::from_millis(rng.u64(100..3_000)),

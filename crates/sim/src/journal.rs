@@ -92,10 +92,10 @@ pub(crate) fn event(event: &Event) -> String {
             Some(death) => format!("<- {node} sees the master dead ({death:?})"),
             None => format!("<- {node} does not see the master dead"),
         },
-        Event::Configured(_) => "other rules".to_owned(),
+        Event::Configured(_) => "<- new configuration".to_owned(),
         Event::Hinted { .. } => "<- a follower suspects the master".to_owned(),
         Event::NotCommitted { why, .. } => format!("<- not committed: {why}"),
-        Event::Told { number, .. } => format!("hooks were told of {number}"),
+        Event::Told { number, .. } => format!("hooks were notified of event {number}"),
         Event::Vetted { veto, .. } => match veto {
             Some(veto) => format!("<- vetoed: {veto}"),
             None => "<- vetted: no objection".to_owned(),
@@ -115,12 +115,12 @@ pub(crate) fn action(action: &Action) -> String {
         Action::Command { id, addr, command, .. } => match &**command {
             Command::Promote { .. } => format!("-> {addr} command {id}: promote"),
             Command::Follow { master, .. } => format!("-> {addr} command {id}: follow {master}"),
-            Command::Part => format!("-> {addr} command {id}: follow nobody"),
+            Command::Part => format!("-> {addr} command {id}: stop following"),
             Command::Relink => format!("-> {addr} command {id}: reconnect to your master"),
-            Command::Snapshot => format!("-> {addr} command {id}: make a new copy of all data"),
+            Command::Snapshot => format!("-> {addr} command {id}: make a new snapshot"),
             Command::Demote { master, .. } => format!("-> {addr} command {id}: demote to {master}"),
             Command::Pause { ms } => format!("-> {addr} command {id}: pause writes for {ms} ms"),
-            Command::Unpause => format!("-> {addr} command {id}: let writes go on"),
+            Command::Unpause => format!("-> {addr} command {id}: resume writes"),
             Command::Fence { set } => {
                 format!("-> {addr} command {id}: {} replicas have to acknowledge", set.to_write)
             }
@@ -146,7 +146,7 @@ fn facts(facts: &Facts) -> String {
         Role::Replica { master, link } => {
             let link = match link {
                 Link::Up { last_io_secs } => format!("up, heard {last_io_secs} s ago"),
-                Link::Down { since_secs: Some(secs) } => format!("down since {secs} s"),
+                Link::Down { since_secs: Some(secs) } => format!("down for {secs} s"),
                 Link::Down { since_secs: None } => "never up".to_owned(),
                 Link::Syncing => "syncing".to_owned(),
             };

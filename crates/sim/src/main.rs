@@ -127,7 +127,7 @@ fn replay(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -> Exit
     let differs = !scenario.trace.is_empty() && scenario.trace != outcome.trace;
     let code = verdict(&[outcome], &options, shrink, say);
     if differs {
-        say("FAILED the trace is not the one that the file expects");
+        say("FAILED the trace differs from the one in the file");
         return ExitCode::from(3);
     }
     code
@@ -138,7 +138,7 @@ fn go_through(file: File, say: &mut impl FnMut(&str)) -> ExitCode {
     match recording::replay(BufReader::new(file), &mut *say) {
         Ok(replayed) => {
             let recording::Replayed { runs, events, actions, is_torn } = replayed;
-            let torn = if is_torn { ", the last line was written in part only" } else { "" };
+            let torn = if is_torn { ", the last line is incomplete" } else { "" };
             say(&format!("ok: {runs} runs, {events} events, the same {actions} actions{torn}"));
             ExitCode::SUCCESS
         }

@@ -56,7 +56,7 @@ pub(crate) struct ModelBroker {
     last: Time,
     /// If false, proposals can fail.
     reliable: bool,
-    /// Whether proposals can then also be committed after their node was told that their outcome is unknown.
+    /// Whether unreliable proposals can also be committed after their node was told that their outcome is unknown.
     late_commits: bool,
 }
 

@@ -7,9 +7,9 @@
 //!
 //! - `replication`: replication between masters and replicas
 //! - `writes`: how a client's write is handled
-//! - `orders`: the program's commands
+//! - `commands`: the program's commands
 //! - `disk`: the state that survives a restart
-//! - `look`: its reported and its true state
+//! - `state`: its reported and its true state
 //! - `memory`: its memory limit
 //! - `ledisdb`: how LedisDB differs
 //!

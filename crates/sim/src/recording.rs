@@ -46,7 +46,7 @@ impl fmt::Display for Stopped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { line, why } = self;
         match why {
-            Why::Unreadable(why) => write!(f, "line {line} is none of a journal: {why}"),
+            Why::Unreadable(why) => write!(f, "line {line} is not a journal entry: {why}"),
             Why::Departed(departure) => write!(f, "line {line}: {departure}"),
         }
     }
@@ -89,7 +89,7 @@ pub fn replay(mut text: impl BufRead, mut say: impl FnMut(&str)) -> Result<Repla
         let readable = match &line {
             Line::Began { me, .. } => {
                 replayed.runs += 1;
-                Some(format!("the node {me} begins"))
+                Some(format!("the node {me} starts"))
             }
             Line::Happened { at, event } => {
                 replayed.events += 1;
@@ -126,14 +126,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_no_journal_is_refused_and_what_was_cut_short_is_not() {
+    fn an_invalid_journal_is_refused_and_a_truncated_one_is_accepted() {
         let of = |text: &str| replay(text.as_bytes(), |_| {});
         assert_eq!(of(""), Ok(Replayed::default()));
         let stopped = of("{\"passed\":{\"at\":1}}\n").expect_err("no beginning");
         assert_eq!(stopped, Stopped { line: 1, why: Why::Departed(Departure::NotBegun) });
         let began = r#"{"began":{"version":1,"me":"a","policies":{}}}"#;
         let stopped = of(&format!("{began}\nnonsense\n")).expect_err("nonsense");
-        assert!(stopped.to_string().starts_with("line 2 is none of a journal"), "{stopped}");
+        assert!(stopped.to_string().starts_with("line 2 is not a journal entry"), "{stopped}");
         let torn = format!("{began}\n{{\"pass");
         let replayed = Replayed { runs: 1, is_torn: true, ..Replayed::default() };
         assert_eq!(of(&torn), Ok(replayed), "its beginning counts");

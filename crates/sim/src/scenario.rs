@@ -76,7 +76,7 @@ impl Scenario {
     /// Reads a file.
     ///
     /// # Errors
-    /// A sentence that names the line.
+    /// Returns a message that names the invalid line, or says that the seed is missing.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut scenario = Self {
             about: Vec::new(),
@@ -96,35 +96,35 @@ impl Scenario {
                 "" => {}
                 "#" => scenario.about.push(rest.to_owned()),
                 "seed" => {
-                    seed = Some(rest.parse().map_err(|_| wrong("has a seed that is no number"))?);
+                    seed = Some(rest.parse().map_err(|_| wrong("has a seed that is not a number"))?);
                 }
                 "seconds" => {
                     let seconds: u64 =
-                        rest.parse().map_err(|_| wrong("has seconds that are no number"))?;
+                        rest.parse().map_err(|_| wrong("has an invalid number of seconds"))?;
                     if seconds > SECONDS_MAX {
-                        return Err(wrong("has more seconds than anybody waits for"));
+                        return Err(wrong("has too many seconds"));
                     }
                     scenario.faults_for = Duration::from_secs(seconds);
                 }
                 "flavor" => {
                     scenario.flavor =
-                        flavor(rest).ok_or_else(|| wrong("names servers that there are not"))?;
+                        flavor(rest).ok_or_else(|| wrong("names an unknown flavor"))?;
                 }
                 "late-commits" => scenario.late_commits = true,
                 "mutation" => {
                     let named = Mutation::ALL.into_iter().find(|known| known.name() == rest);
                     scenario.mutation =
-                        Some(named.ok_or_else(|| wrong("names a mutation that there is not"))?);
+                        Some(named.ok_or_else(|| wrong("names an unknown mutation"))?);
                 }
                 "deed" => {
                     let (at, deed) = rest.split_once(' ').ok_or_else(|| wrong("has no deed"))?;
-                    let at = moment(at).ok_or_else(|| wrong("has a time that is none"))?;
+                    let at = moment(at).ok_or_else(|| wrong("has an invalid time"))?;
                     let deed: Deed = serde_json::from_str(deed)
-                        .map_err(|why| wrong(&format!("has a deed that is none ({why})")))?;
+                        .map_err(|why| wrong(&format!("has an invalid deed ({why})")))?;
                     scenario.deeds.push((at, deed));
                 }
                 "trace" => scenario.trace.push(rest.to_owned()),
-                _ => return Err(wrong("begins with a word that means nothing here")),
+                _ => return Err(wrong("begins with an unknown word")),
             }
         }
         scenario.seed = seed.ok_or("it has no seed")?;
@@ -239,15 +239,15 @@ mod tests {
     }
 
     #[test]
-    fn what_means_nothing_is_named_with_its_line() {
+    fn an_invalid_line_is_reported_with_its_number() {
         for (text, expected) in [
             ("seconds 3", "no seed"),
             ("seed x", "line 1 has a seed"),
-            ("seed 1\n\nverse 3", "line 3 begins with a word"),
-            ("seed 1\ndeed 3 {}", "line 2 has a time"),
-            ("seed 1\ndeed 3.000001 {\"fault\":\"flood\"}", "line 2 has a deed"),
-            ("seed 1\nmutation none", "line 2 names a mutation"),
-            ("seed 1\nflavor vanilla", "line 2 names servers"),
+            ("seed 1\n\nverse 3", "line 3 begins with an unknown word"),
+            ("seed 1\ndeed 3 {}", "line 2 has an invalid time"),
+            ("seed 1\ndeed 3.000001 {\"fault\":\"flood\"}", "line 2 has an invalid deed"),
+            ("seed 1\nmutation none", "line 2 names an unknown mutation"),
+            ("seed 1\nflavor vanilla", "line 2 names an unknown flavor"),
         ] {
             let why = Scenario::parse(text).expect_err(text);
             assert!(why.contains(expected), "{why}");
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_the_same_without_drawing() {
+    fn a_scenario_replays_the_random_run_that_it_was_made_from() {
         let options =
             Options { faults_for: Duration::from_secs(120), journal: true, ..Options::default() };
         for seed in 0..30 {

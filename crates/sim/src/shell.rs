@@ -195,7 +195,7 @@ impl Shell {
         busy.map(|busy| &busy.order).filter(|order| order.id == id)
     }
 
-    /// A command was held back by the fence.
+    /// A command failed the lease check, and was not sent.
     pub(crate) fn not_sent(&mut self, now: Time, server: usize, id: CommandId) -> Vec<Wish> {
         let mut wishes = Vec::new();
         if self.on_its_way(server, id).is_some() {
@@ -374,7 +374,7 @@ impl Shell {
         }
     }
 
-    /// Something arrives while no command is on its way.
+    /// Handles a reply while no command is in flight.
     fn take(&mut self, now: Time, server: usize, reply: ServerMessage, wishes: &mut Vec<Wish>) {
         let line = &mut self.lines[server];
         let conn = reply.conn();

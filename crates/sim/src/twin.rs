@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_twin_that_was_not_told_everything_departs() {
+    fn a_twin_that_missed_events_diverges() {
         assert_eq!(departed(true), None);
         let why = departed(false).expect("it refuses what the other one proposes");
         assert!(why.contains("something else"), "{why}");

@@ -88,7 +88,7 @@ pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions,
             }
             "--scenario" | "--journal" | "--mutation" | "--flavor" => {
                 let value =
-                    value.or_else(|| args.next()).ok_or_else(|| format!("{flag} wants a value"))?;
+                    value.or_else(|| args.next()).ok_or_else(|| format!("{flag} needs a value"))?;
                 match flag.as_str() {
                     "--scenario" => scenario = Some(value),
                     "--journal" => journal = Some(value),
@@ -105,9 +105,9 @@ pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions,
             other => return Err(format!("there is no flag {other}")),
         };
         let value =
-            value.or_else(|| args.next()).ok_or_else(|| format!("{flag} wants a number"))?;
+            value.or_else(|| args.next()).ok_or_else(|| format!("{flag} needs a number"))?;
         let number: u64 =
-            value.parse().map_err(|_| format!("{flag} wants a number, not {value:?}"))?;
+            value.parse().map_err(|_| format!("{flag} needs a number, not {value:?}"))?;
         *place = Some(number);
     }
     let minutes = minutes.unwrap_or(10);
@@ -134,7 +134,7 @@ pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions,
         (false, None, None, Some(what)) => what,
         _ => {
             return Err(
-                "one of --seed, --seeds, --scenario, --journal and --list is wanted".to_owned()
+                "give exactly one of --seed, --seeds, --scenario, --journal, --list".to_owned()
             );
         }
     };

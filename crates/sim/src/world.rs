@@ -77,7 +77,7 @@ enum Happening {
     Write,
     /// A deed is due, unless the faults of its round have ended. A drawn deed is preceded by some writes.
     Due { deed: Deed, round: u32, drawn: bool },
-    /// New trouble is drawn.
+    /// The next incident is drawn.
     Trouble,
     /// An operator looks at the group, and resumes it when it is halted.
     Operator,
@@ -193,10 +193,10 @@ impl World {
                     .unwrap_or_else(|why| panic!("{why}"))
             })
             .collect();
-        let spared = rng.usize(..SERVERS);
+        let banned = rng.usize(..SERVERS);
         let priority = |rng: &mut Rng, index: usize| match rng.u8(..10) {
             // At most one server gets priority 0, so that another one can be promoted.
-            0 if options.draw && index == spared => 0,
+            0 if options.draw && index == banned => 0,
             1 | 2 if options.draw => 50,
             _ => 100,
         };
@@ -386,7 +386,7 @@ impl World {
                 Err(_) => settled_since = None,
             }
         }
-        let why = self.settled().err().unwrap_or_else(|| "it never stayed so".to_owned());
+        let why = self.settled().err().unwrap_or_else(|| "it never stayed healthy".to_owned());
         let leader = self.broker.leader().map(|index| &self.nodes[index]);
         let view =
             leader.and_then(|node| node.shell.fleet.view(node.pace.local(self.now), &self.group));

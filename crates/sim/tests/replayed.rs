@@ -15,7 +15,7 @@ fn files() -> Vec<PathBuf> {
 }
 
 #[test]
-fn what_was_found_once_is_mended_and_stays_so() {
+fn recorded_scenarios_have_no_violation_and_keep_their_trace() {
     let files = files();
     assert!(files.len() >= 4);
     let bless = std::env::var_os("BLESS").is_some();

@@ -10,7 +10,7 @@ fn short() -> Options {
 }
 
 #[test]
-fn three_hundred_seeds_hold() {
+fn three_hundred_seeds_have_no_violation() {
     let seeds: Vec<u64> = (0..300).collect();
     on_all_cores(&seeds, |seed| {
         let outcome = run(*seed, &short());
@@ -34,7 +34,7 @@ fn seeds_hold_when_proposals_are_committed_after_their_outcome_was_unknown() {
 }
 
 #[test]
-fn a_seed_is_the_whole_run() {
+fn the_same_seed_gives_the_same_run() {
     let options = Options { journal: true, ..short() };
     let (first, second) = (run(42, &options), run(42, &options));
     assert!(first.journal.len() > 1000);
@@ -76,7 +76,7 @@ fn demotions_that_are_not_done_are_found() {
 }
 
 #[test]
-fn a_group_that_is_never_whole_again_is_found() {
+fn a_group_that_never_recovers_is_found() {
     assert!(found(Wrong::TurnDeaf).contains(&"liveness"));
 }
 

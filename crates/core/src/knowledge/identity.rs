@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_name_of_the_master_is_known_by_its_history_or_its_list() {
+    fn an_unknown_master_address_is_recognized_by_history_or_replica_list() {
         let mut entry = GroupEntry::new(addr(1));
         entry.lineage = vec![id("h"), id("before")];
         entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_on_another_host_is_told_a_loopback_address() {
+    fn a_server_on_another_host_is_never_given_a_loopback_address() {
         let elsewhere = Addr::new("10.0.0.3", 1).expect("an address");
         let mut entry = GroupEntry::new(addr(1));
         assert_eq!(entry.address_for(&addr(2), &addr(1)), Some(addr(1)), "it is on the same host");

@@ -33,7 +33,7 @@ fn heard() -> Watch {
 }
 
 #[test]
-fn a_refusal_is_down_at_once_and_an_accepted_connection_takes_it_back() {
+fn a_refusal_means_down_at_once_and_an_accepted_connection_clears_it() {
     let mut watch = heard();
     watch.ended(at(10));
     let (seq, fresh) = watch.due(at(10), &policy()).expect("asked at once");
@@ -49,7 +49,7 @@ fn a_refusal_is_down_at_once_and_an_accepted_connection_takes_it_back() {
 }
 
 #[test]
-fn a_host_that_is_taking_a_dead_process_apart_is_tried_again_at_once_and_once() {
+fn a_connection_that_is_accepted_and_closed_is_retried_at_once_only_once() {
     let mut watch = heard();
     watch.ended(at(10));
     let (seq, _) = watch.due(at(10), &policy()).expect("asked at once");
@@ -99,7 +99,7 @@ fn silence_counts_from_the_first_unanswered_probe_and_only_after_a_fresh_connect
 }
 
 #[test]
-fn silence_that_is_shorter_is_nothing() {
+fn a_short_silence_leaves_the_instance_up() {
     let mut watch = heard();
     let sent = pass(&mut watch, 2, 900);
     assert_eq!(watch.state(), State::Up);
@@ -110,7 +110,7 @@ fn silence_that_is_shorter_is_nothing() {
 }
 
 #[test]
-fn silence_of_our_own_pause_proves_nothing() {
+fn silence_while_this_node_was_paused_is_ignored() {
     let mut watch = heard();
     pass(&mut watch, 2, 200);
     watch.discard(Duration::from_secs(5), at(5200), &policy());
@@ -133,7 +133,7 @@ fn reconnects_are_dense_and_bounded() {
 }
 
 #[test]
-fn reconnects_of_a_crowd_leave_room_for_what_is_to_be_done() {
+fn reconnects_slow_down_when_many_instances_are_down() {
     let reconnects = |crowd| {
         let mut watch = heard();
         watch.ended(at(10));
@@ -166,7 +166,7 @@ fn a_refusal_that_only_repeats_changes_nothing() {
 }
 
 #[test]
-fn regular_probes_keep_the_interval_and_their_place() {
+fn regular_probes_keep_their_interval_without_drifting() {
     let mut watch = heard();
     let mut sent = Vec::new();
     for ms in 2..1002 {
@@ -181,7 +181,7 @@ fn regular_probes_keep_the_interval_and_their_place() {
 }
 
 #[test]
-fn a_reply_that_was_overtaken_by_the_end_says_nothing() {
+fn a_reply_that_arrives_after_the_connection_ended_is_ignored() {
     let mut watch = heard();
     let sent = pass(&mut watch, 2, 160);
     watch.ended(at(161));
@@ -190,7 +190,7 @@ fn a_reply_that_was_overtaken_by_the_end_says_nothing() {
 }
 
 #[test]
-fn loading_after_a_restart_is_told_from_loading() {
+fn loading_after_a_restart_is_distinguished_from_loading_at_the_first_probe() {
     let loading = |asked| Probed::Replied {
         health: Health::Loading,
         facts: Some(Box::new(Facts { run_id: Some("another".into()), ..master(asked) })),
@@ -238,7 +238,7 @@ fn keys_are_counted_again_when_other_data_took_their_place() {
 }
 
 #[test]
-fn a_master_that_begins_another_history_by_itself_has_the_keys_that_it_had() {
+fn a_master_that_starts_a_new_history_by_itself_keeps_its_key_count() {
     for (second, keys) in [(None, Some(7)), (Some("of another master"), None)] {
         let mut watch = Watch::new(at(0), &addr(1), &policy());
         watch.read(at(1), Facts { keys: Some(7), ..master(at(1)) });
@@ -289,7 +289,7 @@ fn a_master_keeps_the_priority_that_it_named_as_a_replica() {
 }
 
 #[test]
-fn news_of_the_master_are_dated() {
+fn a_replicas_last_contact_with_its_master_is_dated_by_last_io_and_offset() {
     let mut watch = Watch::new(at(0), &addr(2), &policy());
     let facts = |ms, last_io_secs, offset| Facts {
         offset,
@@ -315,7 +315,7 @@ fn unanswered_probes_are_bounded() {
 }
 
 #[test]
-fn what_was_down_before_our_own_pause_is_looked_at_again() {
+fn an_instance_that_was_down_before_this_node_was_paused_is_probed_again() {
     let mut watch = heard();
     watch.ended(at(10));
     let (seq, _) = watch.due(at(10), &policy()).expect("asked");
@@ -331,7 +331,7 @@ fn what_was_down_before_our_own_pause_is_looked_at_again() {
 }
 
 #[test]
-fn a_want_of_our_own_is_no_silence_of_theirs() {
+fn probes_that_this_node_could_not_send_do_not_count_as_silence() {
     let mut watch = heard();
     for ms in 2..3000 {
         if let Some((seq, _)) = watch.due(at(ms), &policy()) {
@@ -368,7 +368,7 @@ fn a_new_connection_that_this_node_opens_late_gets_time_to_answer() {
 }
 
 #[test]
-fn one_that_answers_without_a_word_about_itself_is_not_asked_as_fast_as_it_answers() {
+fn a_server_that_replies_without_facts_is_not_probed_in_a_busy_loop() {
     let mut watch = heard();
     let mut asked = 0;
     for ms in 2..=1_000 {
@@ -385,7 +385,7 @@ fn one_that_answers_without_a_word_about_itself_is_not_asked_as_fast_as_it_answe
 }
 
 #[test]
-fn a_node_without_a_connection_to_give_is_not_asked_for_one_as_fast_as_it_says_so() {
+fn probes_that_cannot_be_sent_are_not_retried_in_a_busy_loop() {
     let mut watch = heard();
     let mut sent = 0;
     for ms in 100..200 {
@@ -399,7 +399,7 @@ fn a_node_without_a_connection_to_give_is_not_asked_for_one_as_fast_as_it_says_s
 }
 
 #[test]
-fn a_question_on_a_fresh_connection_that_is_given_up_is_no_silence() {
+fn a_cancelled_probe_on_a_fresh_connection_does_not_count_as_silence() {
     let mut watch = heard();
     let (old, _) = pass(&mut watch, 1, 140)[0];
     watch.ask_keys(at(141), at(141));
@@ -429,7 +429,7 @@ fn a_replica_with_its_link_up_is_asked_less_often() {
 }
 
 #[test]
-fn our_own_pause_is_taken_off_a_refusal_and_does_not_restart_it() {
+fn a_pause_of_this_node_extends_crash_down_time_without_restarting_it() {
     let policy = Policy { crash_down_time: Duration::from_secs(1), ..policy() };
     let mut watch = heard();
     watch.ended(at(10));
@@ -445,7 +445,7 @@ fn our_own_pause_is_taken_off_a_refusal_and_does_not_restart_it() {
 }
 
 #[test]
-fn a_refusal_from_before_our_own_pause_says_nothing_of_when_it_came_back() {
+fn a_refusal_queued_while_this_node_was_paused_does_not_date_the_comeback() {
     let mut watch = heard();
     watch.ended(at(10));
     let (seq, _) = watch.due(at(10), &policy()).expect("asked");

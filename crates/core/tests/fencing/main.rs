@@ -85,7 +85,7 @@ fn without_fencing_nothing_is_set_and_nothing_recorded() {
 }
 
 #[test]
-fn a_candidate_is_opened_by_its_promotion_and_fenced_when_another_follows_it() {
+fn a_candidate_is_unfenced_by_its_promotion_and_fenced_when_a_replica_follows() {
     with_every_leader_change(
         || Desk::fenced(2),
         |desk, doing| {
@@ -157,7 +157,7 @@ fn a_failover_of_an_opened_master_says_that_the_old_one_is_not_fenced() {
 }
 
 #[test]
-fn the_last_replica_that_is_lost_opens_its_master_and_the_next_closes_it() {
+fn a_master_is_unfenced_when_its_last_replica_is_lost_and_fenced_on_its_return() {
     with_every_leader_change(
         || Desk::fenced(1),
         |desk, doing| {
@@ -191,7 +191,7 @@ fn the_last_replica_that_is_lost_opens_its_master_and_the_next_closes_it() {
 }
 
 #[test]
-fn a_master_that_cannot_write_its_setting_down_is_opened_as_soon_as_its_last_replica_is_lost() {
+fn a_master_without_a_config_file_is_unfenced_when_its_last_replica_is_lost() {
     let mut desk = Desk::new(1);
     desk.server(1).file = None;
     desk.configure(fenced());
@@ -213,7 +213,7 @@ fn the_loss_of_one_of_two_replicas_changes_nothing() {
 
 /// A replica in a full sync cannot be promoted, and its master must not wait for it.
 #[test]
-fn a_replica_that_copies_everything_is_as_good_as_lost() {
+fn a_replica_in_a_full_sync_counts_as_lost() {
     let mut desk = Desk::fenced(1);
     desk.server(2).copies = true;
     desk.pass(1_000);
@@ -252,7 +252,7 @@ fn desk_of_three(b: Option<State>, c: Option<State>) -> Desk {
 }
 
 #[test]
-fn a_master_is_opened_only_when_a_quorum_sees_its_replica_lost_and_nobody_sees_it_alive() {
+fn unfencing_needs_a_quorum_that_sees_the_replica_down_and_no_node_that_sees_it_up() {
     let cases = [
         (Some(State::Down), Some(State::Down), true),
         (Some(State::Down), None, true),
@@ -284,7 +284,7 @@ fn a_server_that_is_probed_late_has_time_to_answer() {
 }
 
 #[test]
-fn a_leader_that_cannot_commit_opens_nobody() {
+fn a_leader_that_cannot_commit_does_not_unfence_the_master() {
     let mut desk = Desk::fenced(1);
     desk.fates.extend([Fate::Lose; 1000]);
     desk.kill(2);
@@ -327,7 +327,7 @@ fn an_old_master_that_cannot_read_a_copy_of_the_new_one_keeps_its_data_and_takes
 }
 
 #[test]
-fn a_group_that_is_removed_gives_its_servers_their_settings_back() {
+fn removing_a_group_restores_the_settings_of_its_servers() {
     with_every_leader_change(
         || Desk::fenced(2),
         |desk, doing| {
@@ -356,7 +356,7 @@ impl Desk {
 }
 
 #[test]
-fn a_group_that_leaves_is_seen_by_nobody_and_can_be_added_again() {
+fn a_group_that_is_being_removed_is_hidden_and_can_be_added_again() {
     let mut desk = Desk::fenced(2);
     desk.server(3).mood = Mood::Silent;
     desk.pass(10);
@@ -444,7 +444,7 @@ fn a_switchover_leaves_a_master_that_takes_writes_under_any_leader() {
 
 /// Its replicas can follow it again only after it is a master.
 #[test]
-fn a_master_that_is_brought_back_after_a_change_by_hand_is_open_until_then() {
+fn a_master_restored_after_a_manual_change_is_unfenced_until_its_replica_is_back() {
     let mut desk = Desk::fenced(1);
     desk.server(1).follows = Some(2);
     desk.server(2).copies = true;
@@ -457,7 +457,7 @@ fn a_master_that_is_brought_back_after_a_change_by_hand_is_open_until_then() {
 }
 
 #[test]
-fn a_server_that_cannot_be_set_is_named_and_asked_ever_less_often() {
+fn a_server_that_refuses_the_setting_is_reported_and_retried_with_backoff() {
     let mut desk = Desk::new(2);
     desk.server(2).may_be_set = false;
     desk.configure(fenced());
@@ -472,7 +472,7 @@ fn a_server_that_cannot_be_set_is_named_and_asked_ever_less_often() {
 }
 
 #[test]
-fn a_server_without_a_file_is_fenced_and_said_to_be_so_only_until_its_restart() {
+fn a_server_without_a_config_file_is_fenced_and_reported_as_not_durable() {
     let mut desk = Desk::new(2);
     desk.server(2).file = None;
     desk.configure(fenced());
@@ -495,7 +495,7 @@ fn a_server_without_a_file_is_fenced_and_said_to_be_so_only_until_its_restart() 
 }
 
 #[test]
-fn a_flavor_without_the_setting_is_said_to_be_unfenced() {
+fn a_flavor_without_the_setting_is_reported_as_unfenced() {
     let mut desk = Desk::new(2);
     for port in 1..=3 {
         desk.server(port).set = None;
@@ -511,7 +511,7 @@ fn a_flavor_without_the_setting_is_said_to_be_unfenced() {
 }
 
 #[test]
-fn what_somebody_else_changes_is_set_again_ever_less_often_unless_it_opens_a_lonely_master() {
+fn manual_changes_are_undone_with_backoff_unless_they_unfence_a_lone_master() {
     let mut desk = Desk::fenced(2);
     let by_hand = MinReplicas { to_write: 2, max_lag_secs: 7 };
     for _ in 0..200 {
@@ -559,7 +559,7 @@ fn a_replica_that_is_forgotten_keeps_its_setting_and_the_history_says_so() {
 }
 
 #[test]
-fn a_name_that_goes_and_comes_back_in_one_request_leaves_no_server_fenced_and_forgotten() {
+fn one_request_cannot_replace_a_fenced_group_with_another_of_the_same_name() {
     let mut desk = Desk::fenced(2);
     let another = desk.servers[&1].clone();
     desk.servers.insert(9, another);
@@ -577,7 +577,7 @@ fn a_name_that_goes_and_comes_back_in_one_request_leaves_no_server_fenced_and_fo
 }
 
 #[test]
-fn a_setting_of_which_nothing_is_heard_keeps_nobody_busy() {
+fn an_unanswered_fence_command_causes_no_busy_loop() {
     let mut desk = Desk::new(2);
     desk.unheard = true;
     desk.configure(fenced());

@@ -23,7 +23,7 @@ fn why(desk: &Desk) -> String {
 }
 
 #[test]
-fn a_replica_that_was_made_a_master_by_hand_is_one_for_ten_seconds() {
+fn a_manually_promoted_replica_is_demoted_after_ten_seconds() {
     let mut desk = Desk::new();
     desk.promote_by_hand(2);
     desk.pass(8_000);
@@ -38,7 +38,7 @@ fn a_replica_that_was_made_a_master_by_hand_is_one_for_ten_seconds() {
 }
 
 #[test]
-fn a_change_that_is_taken_back_in_time_is_nobodys_business() {
+fn a_manual_change_that_is_reverted_within_ten_seconds_is_ignored() {
     let mut desk = Desk::new();
     for _ in 0..3 {
         desk.promote_by_hand(2);
@@ -74,7 +74,7 @@ fn a_short_silence_does_not_hide_a_change_by_hand() {
 }
 
 #[test]
-fn what_is_changed_again_and_again_is_undone_three_times_an_hour_also_by_another_leader() {
+fn a_repeated_change_is_undone_at_most_three_times_an_hour_across_leaders() {
     let mut desk = Desk::new();
     for count in 1..=5 {
         desk.promote_by_hand(2);
@@ -103,7 +103,7 @@ fn a_change_that_could_not_be_undone_does_not_count() {
 }
 
 #[test]
-fn a_master_that_was_made_a_replica_of_another_new_master_by_hand_is_followed_there() {
+fn a_manually_promoted_master_is_adopted_when_the_old_master_follows_it() {
     let mut desk = Desk::new();
     desk.promote_by_hand(2);
     desk.server(1).follows = Some(2);
@@ -118,7 +118,7 @@ fn a_master_that_was_made_a_replica_of_another_new_master_by_hand_is_followed_th
 
 /// No server accepts writes until the end of the chain is the recorded master.
 #[test]
-fn a_master_that_took_over_another_ones_data_through_a_third_one_is_followed_there() {
+fn the_end_of_a_chain_is_adopted_when_the_master_has_copied_its_data() {
     let mut desk = Desk::new();
     desk.promote_by_hand(2);
     desk.server(2).second = None;
@@ -142,7 +142,7 @@ fn a_master_that_was_made_a_replica_of_its_replica_is_made_a_master_again() {
 }
 
 #[test]
-fn a_master_that_took_over_anothers_data_is_left_to_people() {
+fn a_master_that_copied_a_foreign_servers_data_is_left_to_the_operator() {
     let mut desk = Desk::new();
     desk.server(1).follows = Some(99);
     desk.server(1).history = "of another world".to_owned();
@@ -254,7 +254,7 @@ fn one_replica_is_copied_at_a_time() {
 }
 
 #[test]
-fn the_end_of_a_chain_stays_when_its_middle_goes_astray_and_a_ring_is_undone() {
+fn only_the_middle_of_a_misdirected_chain_is_repointed_and_a_ring_is_broken() {
     let mut desk = Desk::new();
     desk.server(3).follows = Some(2);
     desk.pass(1_000);
@@ -310,7 +310,7 @@ fn a_master_that_restarts_as_a_replica_of_its_replica_is_a_master_again_at_once(
 }
 
 #[test]
-fn and_when_it_lost_its_data_its_replica_is_the_next_master() {
+fn a_master_that_restarts_empty_as_a_replica_of_its_replica_is_replaced_by_it() {
     let desk = ring(|desk| desk.server(1).keys = 0);
     assert_eq!(desk.master(), 2, "{}", desk.view().diagnosis.reason);
     assert!(desk.servers.values().all(|server| server.keys == 10));
@@ -318,7 +318,7 @@ fn and_when_it_lost_its_data_its_replica_is_the_next_master() {
 }
 
 #[test]
-fn a_master_that_a_failover_elsewhere_left_behind_was_not_made_one_by_hand() {
+fn a_master_replaced_by_another_leader_is_not_treated_as_a_manual_change() {
     // This node saw the old master all the time, at first as a replica. Another node did not see
     // it, and replaced it.
     let mut desk = Desk::new();
@@ -350,7 +350,7 @@ fn a_chain_that_two_failovers_elsewhere_left_behind_was_not_made_by_hand() {
 }
 
 #[test]
-fn a_master_that_cannot_be_made_one_again_is_told_so_ever_less_often() {
+fn a_master_that_refuses_to_be_restored_is_retried_with_backoff() {
     let mut desk = ring(|desk| desk.server(1).refuses_commands = true);
     desk.pass(600_000);
     let asked = told(&desk).len();
@@ -381,7 +381,7 @@ fn another_groups_server_that_takes_an_address_within_a_moment_is_left_alone() {
 }
 
 #[test]
-fn a_master_is_not_made_one_again_beside_another() {
+fn the_recorded_master_is_not_restored_while_there_is_another_master() {
     // The recorded master follows one instance because of its old file, and a different instance
     // was promoted.
     let desk = ring(|desk| {
@@ -400,7 +400,7 @@ fn a_master_is_not_made_one_again_beside_another() {
 }
 
 #[test]
-fn a_leader_does_not_adopt_by_what_it_saw_before_it_led() {
+fn a_leader_does_not_adopt_a_master_based_on_what_it_saw_as_a_follower() {
     let mut desk = Desk::new();
     desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("b") }));
     desk.promote_by_hand(2);
@@ -416,7 +416,7 @@ fn a_leader_does_not_adopt_by_what_it_saw_before_it_led() {
 }
 
 #[test]
-fn the_ten_seconds_of_a_change_start_over_under_another_leadership_and_after_a_pause() {
+fn the_ten_second_wait_restarts_under_a_new_leadership_and_after_a_pause() {
     for pause in [false, true] {
         let mut desk = Desk::new();
         desk.promote_by_hand(2);
@@ -499,7 +499,7 @@ fn back_in_old_roles(change: impl FnOnce(&mut Desk)) -> Desk {
 }
 
 #[test]
-fn a_master_that_restarts_as_a_replica_of_the_one_before_it_is_a_master_again_before_it_is_wiped() {
+fn a_master_that_restarts_as_a_replica_of_the_old_master_is_restored_in_time() {
     let desk = back_in_old_roles(|_| {});
     assert_eq!(told(&desk), [(2, None), (1, Some(2))], "{}", desk.view().diagnosis.reason);
     assert_eq!((desk.master(), desk.server_keys()), (2, [40, 40, 40]));
@@ -507,7 +507,7 @@ fn a_master_that_restarts_as_a_replica_of_the_one_before_it_is_a_master_again_be
 }
 
 #[test]
-fn and_when_it_restarts_without_its_data_the_one_before_it_takes_over() {
+fn a_master_that_restarts_empty_as_a_replica_of_the_old_master_is_replaced_by_it() {
     let desk = back_in_old_roles(|desk| {
         desk.server(2).keys = 0;
         desk.server(3).keys = 0;
@@ -517,7 +517,7 @@ fn and_when_it_restarts_without_its_data_the_one_before_it_takes_over() {
 }
 
 #[test]
-fn what_it_took_over_from_the_one_before_is_not_given_to_a_replica_that_has_more() {
+fn data_copied_from_the_old_master_does_not_overwrite_a_replica_that_has_more() {
     let desk = back_in_old_roles(|desk| {
         desk.server(2).broken = false;
         desk.server(3).priority = 0;
@@ -529,7 +529,7 @@ fn what_it_took_over_from_the_one_before_is_not_given_to_a_replica_that_has_more
 }
 
 #[test]
-fn a_switchover_by_hand_is_adopted_whenever_its_second_half_comes() {
+fn a_manual_switchover_that_promotes_first_is_adopted_at_any_timing() {
     let mut adopted = 0;
     for delay in (8_000..12_500).step_by(100) {
         let mut desk = Desk::new();
@@ -548,7 +548,7 @@ fn a_switchover_by_hand_is_adopted_whenever_its_second_half_comes() {
 }
 
 #[test]
-fn a_switchover_by_hand_that_begins_with_the_old_master_is_adopted_whenever_it_ends() {
+fn a_manual_switchover_that_demotes_first_is_adopted_at_any_timing() {
     let mut adopted = 0;
     for delay in (8_000..12_500).step_by(100) {
         let mut desk = Desk::new();
@@ -567,7 +567,7 @@ fn a_switchover_by_hand_that_begins_with_the_old_master_is_adopted_whenever_it_e
 }
 
 #[test]
-fn a_repair_of_the_master_that_another_leader_decided_does_not_make_a_second_one() {
+fn a_repair_decided_by_another_leader_does_not_create_a_second_master() {
     let mut desk = Desk::new();
     desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("b") }));
     desk.server(1).follows = Some(2);
@@ -615,7 +615,7 @@ fn a_repair_of_the_master_that_another_leader_decided_does_not_make_a_second_one
 }
 
 #[test]
-fn a_master_that_was_pointed_elsewhere_and_restarts_as_that_is_made_one_again_at_once() {
+fn a_master_that_was_made_a_replica_and_restarts_as_one_is_restored_at_once() {
     let mut desk = Desk::new();
     desk.server(1).follows = Some(2);
     desk.pass(2_000);
@@ -626,7 +626,7 @@ fn a_master_that_was_pointed_elsewhere_and_restarts_as_that_is_made_one_again_at
 }
 
 #[test]
-fn the_clock_of_an_earlier_leader_that_was_days_ahead_lets_nothing_stand_for_days() {
+fn future_timestamps_of_an_earlier_leader_do_not_block_repairs() {
     let mut desk = Desk::new();
     let ahead = desk.now + Duration::from_secs(3 * 86_400);
     desk.commit(|entry| entry.drifts_undone = vec![ahead; 3]);
@@ -636,7 +636,7 @@ fn the_clock_of_an_earlier_leader_that_was_days_ahead_lets_nothing_stand_for_day
 }
 
 #[test]
-fn a_master_that_loads_while_another_one_is_to_follow_it_is_not_asked_without_a_pause() {
+fn a_loading_master_is_not_probed_in_a_busy_loop_during_a_repair() {
     let mut desk = Desk::new();
     let now = desk.now;
     desk.handle(Event::Leadership(Leadership::None));

@@ -95,7 +95,7 @@ fn the_replica_with_the_newest_history_of_a_restarted_master_takes_over_from_it(
 }
 
 #[test]
-fn what_was_deleted_long_ago_is_not_held_against_a_copy_of_a_master_that_nobody_reached() {
+fn an_outdated_key_count_does_not_disqualify_a_copy_of_a_restarted_master() {
     for held in [10, 1_000] {
         let mut desk = patient();
         desk.server(1).keys = held;
@@ -121,7 +121,7 @@ fn what_was_deleted_long_ago_is_not_held_against_a_copy_of_a_master_that_nobody_
 }
 
 #[test]
-fn what_a_replica_was_before_it_hung_is_no_news_of_its_masters_history() {
+fn a_late_answer_of_a_hung_replica_does_not_change_the_masters_history() {
     let mut desk = restarted(10, |desk| desk.hang(3));
     // Its history is now so old that the record no longer stores it.
     for history in ["one", "two", "three", "four"] {
@@ -229,7 +229,7 @@ fn an_unknown_history_is_judged_by_its_offset_if_the_replicas_lost_their_links_l
 }
 
 #[test]
-fn nobody_is_promoted_for_data_that_everybody_lost_and_the_history_says_so() {
+fn when_all_servers_lost_the_data_none_is_promoted_and_the_loss_is_recorded() {
     let mut desk = restarted(0, |desk| {
         for port in [2, 3] {
             desk.server(port).broken = false;
@@ -244,7 +244,7 @@ fn nobody_is_promoted_for_data_that_everybody_lost_and_the_history_says_so() {
 }
 
 #[test]
-fn what_a_master_lost_is_in_the_history_also_when_it_has_something() {
+fn a_partial_data_loss_of_the_master_is_recorded_in_the_history() {
     // (keys, where its file ends, what the history says, how many bytes)
     let cases = [
         (4, None, Some("4 keys, after 10 keys at the last count"), None),
@@ -278,7 +278,7 @@ fn what_a_master_lost_is_in_the_history_also_when_it_has_something() {
 }
 
 #[test]
-fn an_empty_master_is_not_followed_while_somebody_who_may_have_the_data_is_away() {
+fn an_empty_master_is_not_accepted_while_a_replica_that_may_have_data_is_down() {
     let mut desk = wiped_or_gone();
     desk.pass(3000);
     assert_eq!((desk.master(), desk.commands.len()), (1, 0));
@@ -291,7 +291,7 @@ fn an_empty_master_is_not_followed_while_somebody_who_may_have_the_data_is_away(
 }
 
 #[test]
-fn an_empty_master_that_restarts_once_more_is_not_taken_for_one_with_its_data() {
+fn an_empty_master_that_restarts_again_still_counts_as_emptied() {
     let mut desk = wiped_or_gone();
     desk.pass(3000);
     let master = desk.server(1);
@@ -307,7 +307,7 @@ fn an_empty_master_that_restarts_once_more_is_not_taken_for_one_with_its_data() 
 }
 
 #[test]
-fn one_that_has_read_its_data_is_asked_how_much_that_is_before_an_empty_master_is_kept() {
+fn a_replica_that_finished_loading_is_counted_before_an_empty_master_is_kept() {
     let mut desk = wiped_or_gone();
     desk.counting_always = false;
     desk.pass(3000);
@@ -336,7 +336,7 @@ fn a_master_that_was_filled_again_meanwhile_is_counted_before_it_is_replaced() {
 }
 
 #[test]
-fn a_master_that_is_silent_for_a_moment_is_not_replaced_for_what_it_held_long_ago() {
+fn a_briefly_silent_master_is_not_replaced_because_of_an_old_key_count() {
     let mut desk = wiped_or_gone();
     desk.counting_always = false;
     // Its keys were counted half a second ago, and are counted once a second.
@@ -368,7 +368,7 @@ fn a_master_that_was_filled_again_before_it_could_be_replaced_stays() {
 }
 
 #[test]
-fn a_master_that_came_back_with_nothing_is_counted_while_others_are_waited_for() {
+fn an_empty_master_is_counted_again_while_its_replicas_are_awaited() {
     let mut desk = wiped_or_gone();
     desk.counting_always = false;
     desk.pass(3000);
@@ -380,7 +380,7 @@ fn a_master_that_came_back_with_nothing_is_counted_while_others_are_waited_for()
 }
 
 #[test]
-fn nobody_is_wiped_by_a_candidate_that_was_wiped_right_before_it_was_promoted() {
+fn a_candidate_that_was_wiped_just_before_its_promotion_wipes_no_replica() {
     let mut desk = restarted(0, |desk| {
         desk.counting_always = false;
         for (port, keys) in [(2, 6000), (3, 5000)] {
@@ -439,7 +439,7 @@ fn an_old_master_with_data_is_not_demoted_to_one_that_came_back_empty() {
 }
 
 #[test]
-fn one_that_returned_is_not_left_alone_for_an_old_count_of_the_master() {
+fn a_returned_master_is_demoted_or_kept_by_a_fresh_key_count_of_the_new_one() {
     for (filled, demoted) in [(5000, true), (10, false)] {
         let mut desk = Desk::new();
         // Each server was counted with ten keys. From now on, servers report their key count only
@@ -494,7 +494,7 @@ fn an_old_master_that_was_filled_before_it_hung_is_counted_before_it_is_demoted(
 }
 
 #[test]
-fn one_with_data_of_no_known_history_is_neither_promoted_nor_wiped() {
+fn a_server_with_data_of_an_unknown_history_is_neither_promoted_nor_wiped() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.pass(1000);
@@ -634,7 +634,7 @@ fn a_master_with_an_old_snapshot_that_is_seen_a_moment_before_its_replicas_is_re
 }
 
 #[test]
-fn a_master_that_restarted_with_data_waits_only_a_moment_for_who_is_away() {
+fn a_master_that_restarted_with_data_waits_only_briefly_for_down_replicas() {
     let mut desk = restarted(10, |desk| {
         for port in [2, 3] {
             desk.server(port).mood = Mood::Refuses;
@@ -647,7 +647,7 @@ fn a_master_that_restarted_with_data_waits_only_a_moment_for_who_is_away() {
 }
 
 #[test]
-fn a_pause_is_kept_also_by_a_master_that_restarts_empty() {
+fn a_master_that_restarts_empty_is_not_replaced_during_a_pause() {
     let mut desk = Desk::new();
     desk.pause(None);
     let master = desk.server(1);
@@ -720,7 +720,7 @@ fn replicas_that_take_a_moment_to_answer_are_waited_for() {
 }
 
 #[test]
-fn a_replica_of_long_ago_does_not_replace_a_master_that_lost_nothing() {
+fn a_stale_replica_does_not_replace_a_master_that_lost_nothing() {
     // The group is a cache. The keys of the stale replica expired long ago, and its link has been
     // down since then.
     let mut desk = Desk::new();
@@ -744,7 +744,7 @@ fn a_replica_of_long_ago_does_not_replace_a_master_that_lost_nothing() {
 }
 
 #[test]
-fn a_master_with_next_to_nothing_waits_for_who_may_have_more() {
+fn an_almost_empty_master_waits_for_replicas_that_may_have_more() {
     // Clients wrote a key before its replicas were back from the power cut.
     let mut desk = Desk::new();
     for port in [1, 2, 3] {
@@ -778,7 +778,7 @@ fn a_master_with_next_to_nothing_waits_for_who_may_have_more() {
 }
 
 #[test]
-fn one_that_has_the_data_comes_before_one_that_took_over_nothing_when_the_empty_master_dies() {
+fn when_an_empty_master_dies_a_replica_with_data_wins_over_a_wiped_one() {
     let mut desk = restarted(0, |desk| {
         let wiped = desk.server(3);
         wiped.broken = false;
@@ -828,7 +828,7 @@ fn replicas_are_asked_about_a_master_that_died_while_the_group_was_held_up() {
 }
 
 #[test]
-fn an_old_master_that_loads_is_demoted_when_it_serves_although_another_replica_still_syncs() {
+fn an_old_master_is_demoted_after_loading_even_while_another_replica_syncs() {
     let policy = Policy { parallel_syncs: 2, ..Policy::default() };
     let mut desk = Desk::with(policy);
     desk.server(3).broken = true;
@@ -846,7 +846,7 @@ fn an_old_master_that_loads_is_demoted_when_it_serves_although_another_replica_s
 }
 
 #[test]
-fn an_old_master_that_reads_its_data_is_demoted_as_soon_as_it_has_it() {
+fn an_old_master_is_demoted_as_soon_as_it_has_loaded_its_data() {
     for loads_for in [300, 1_700, 4_200] {
         let mut desk = Desk::new();
         desk.kill(1);
@@ -875,7 +875,7 @@ fn an_old_master_that_reads_its_data_is_demoted_as_soon_as_it_has_it() {
 }
 
 #[test]
-fn a_repair_that_was_decided_of_one_that_reads_its_data_now_keeps_no_old_master_up() {
+fn a_pending_repair_of_a_loading_replica_does_not_delay_a_demotion() {
     let mut desk = Desk::new();
     desk.counting_always = false;
     desk.server(3).refuses_commands = true;

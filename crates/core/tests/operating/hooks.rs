@@ -10,7 +10,7 @@ fn events(desk: &Desk) -> Vec<HookEvent> {
 }
 
 #[test]
-fn a_failover_is_told_once_and_leaves_nothing_in_the_record() {
+fn hooks_are_notified_of_a_failover_once_and_nothing_stays_in_the_record() {
     let mut desk = Desk::new();
     desk.kill(1);
     assert_eq!(desk.master(), 2);
@@ -30,7 +30,7 @@ fn a_failover_is_told_once_and_leaves_nothing_in_the_record() {
 }
 
 #[test]
-fn what_a_leader_could_not_tell_is_told_by_the_next_one() {
+fn the_next_leader_delivers_pending_notifications() {
     let mut desk = Desk::new();
     desk.hooks_answer = false;
     desk.kill(1);
@@ -52,7 +52,7 @@ fn what_a_leader_could_not_tell_is_told_by_the_next_one() {
 }
 
 #[test]
-fn hooks_that_never_answer_hold_up_nothing_and_are_kept_within_a_bound() {
+fn hooks_that_never_answer_block_nothing_and_their_queue_is_bounded() {
     let mut desk = Desk::new();
     desk.hooks_answer = false;
     for _ in 0..UNTOLD_PER_GROUP_MAX {
@@ -69,7 +69,7 @@ fn hooks_that_never_answer_hold_up_nothing_and_are_kept_within_a_bound() {
 }
 
 #[test]
-fn a_failed_failover_is_told_and_recorded_as_told_while_the_next_one_waits() {
+fn a_failed_failover_is_notified_and_marked_delivered_before_the_retry() {
     let mut desk = Desk::new();
     for port in [2, 3] {
         desk.server(port).refuses_commands = true;
@@ -82,7 +82,7 @@ fn a_failed_failover_is_told_and_recorded_as_told_while_the_next_one_waits() {
 }
 
 #[test]
-fn replicas_that_go_and_come_are_told() {
+fn hooks_are_notified_when_a_replica_goes_down_and_comes_back() {
     let mut desk = Desk::new();
     desk.kill(3);
     desk.pass(5000);
@@ -93,7 +93,7 @@ fn replicas_that_go_and_come_are_told() {
 }
 
 #[test]
-fn a_switchover_is_told_when_the_new_master_is_recorded() {
+fn hooks_are_notified_of_a_switchover_when_the_new_master_is_recorded() {
     let mut desk = Desk::new();
     let timeout = Duration::from_secs(5);
     let to = Some(addr(3));
@@ -108,7 +108,7 @@ fn a_switchover_is_told_when_the_new_master_is_recorded() {
 }
 
 #[test]
-fn what_no_hook_wants_costs_no_record() {
+fn events_without_a_hook_are_not_recorded() {
     let mut desk = Desk::new();
     desk.fleet = Fleet::new(NodeId::new("me"), Policies::default());
     desk.lead();

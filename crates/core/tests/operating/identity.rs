@@ -3,7 +3,7 @@
 use super::desk::*;
 
 #[test]
-fn a_process_that_took_the_place_of_another_is_not_told_what_was_decided_for_that_one() {
+fn a_command_decided_for_one_process_is_not_applied_to_its_replacement() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.pass(2_000);
@@ -70,7 +70,7 @@ fn another_server_at_the_address_of_a_dead_replica_is_not_wiped() {
 }
 
 #[test]
-fn a_server_with_nothing_at_the_address_of_a_dead_replica_takes_its_place() {
+fn an_empty_server_at_the_address_of_a_dead_replica_takes_its_place() {
     let desk = given_to_another(|server| {
         server.follows = None;
         server.keys = 0;
@@ -91,9 +91,9 @@ fn a_replica_that_comes_back_as_a_master_without_a_write_of_its_own_is_brought_b
 }
 
 #[test]
-fn a_master_that_stood_in_for_a_dead_one_keeps_what_it_took() {
+fn a_replica_promoted_by_hand_while_the_master_was_dead_keeps_its_writes() {
     let mut desk = Desk::new();
-    // This prevents its promotion: nothing identifies a restarted replica.
+    // The replicas die first. Server 2 restarts with an unknown history, so the program does not promote it.
     desk.kill(3);
     desk.kill(2);
     desk.kill(1);
@@ -113,7 +113,7 @@ fn a_master_that_stood_in_for_a_dead_one_keeps_what_it_took() {
 }
 
 #[test]
-fn an_old_master_that_wrote_down_its_new_role_is_not_expected_back_as_a_master() {
+fn a_master_at_the_address_of_a_server_that_saved_its_replica_role_is_left_alone() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.start(1);
@@ -161,9 +161,9 @@ fn with_a_name() -> (Desk, Addr) {
 }
 
 #[test]
-fn the_server_that_a_name_led_to_is_remembered_when_the_name_goes_to_the_new_master() {
+fn the_old_master_is_remembered_when_its_host_name_moves_to_the_new_master() {
     let (mut desk, db) = with_a_name();
-    // Three times in a row, and back.
+    // Three failovers in a row. Each time, the name moves to the new master and the old master returns.
     for _ in 0..3 {
         desk.pass(120_000);
         let old = desk.master();
@@ -184,7 +184,7 @@ fn the_server_that_a_name_led_to_is_remembered_when_the_name_goes_to_the_new_mas
 }
 
 #[test]
-fn replicas_are_told_where_a_master_is_that_got_another_address_with_its_name() {
+fn replicas_are_repointed_when_the_masters_host_name_gets_a_new_address() {
     let (mut desk, db) = with_a_name();
     desk.pause(None);
     desk.kill(1);

@@ -11,7 +11,7 @@ use desk::*;
 use failover_core::view::Severity;
 
 #[test]
-fn to_a_paused_group_nothing_is_done_and_everything_is_seen_also_after_a_restart() {
+fn a_paused_group_is_monitored_but_not_changed_even_after_a_restart() {
     let mut desk = Desk::new();
     desk.pause(None);
     desk.kill(1);
@@ -32,7 +32,7 @@ fn to_a_paused_group_nothing_is_done_and_everything_is_seen_also_after_a_restart
 }
 
 #[test]
-fn a_group_says_who_would_take_over_and_how_much_attention_it_needs() {
+fn a_group_shows_its_successor_and_its_severity() {
     let mut desk = Desk::new();
     let healthy = desk.view();
     assert_eq!(healthy.severity, Severity::Ok);
@@ -111,7 +111,7 @@ fn a_master_that_was_changed_by_hand_during_a_pause_is_adopted() {
 /// Another program may manage the group during a pause, and clients still ask this node for the
 /// master.
 #[test]
-fn a_master_that_somebody_else_makes_during_a_pause_is_named_and_nothing_is_done() {
+fn a_master_promoted_by_another_program_during_a_pause_is_adopted_without_commands() {
     let mut desk = Desk::new();
     let leave = Request::LeaveToOthers { group: group(), reason: None };
     assert_eq!(desk.ask(leave), Answer::Done);
@@ -171,7 +171,7 @@ fn a_master_that_was_replaced_by_hand_and_is_down_is_adopted_too_and_the_others_
 }
 
 #[test]
-fn what_leaves_a_doubt_is_not_adopted() {
+fn an_ambiguous_manual_change_is_not_adopted() {
     // Two masters.
     let mut desk = Desk::new();
     desk.pause(None);
@@ -211,7 +211,7 @@ fn what_leaves_a_doubt_is_not_adopted() {
 }
 
 #[test]
-fn what_is_being_done_is_finished_before_a_pause_and_a_halted_group_is_not_paused() {
+fn a_busy_or_halted_group_cannot_be_paused() {
     let mut desk = Desk::new();
     desk.servers.insert(2, Server { broken: true, ..desk.servers[&2].clone() });
     desk.servers.insert(3, Server { broken: true, ..desk.servers[&3].clone() });
@@ -312,7 +312,7 @@ fn a_replica_that_waits_for_its_first_copy_is_called_broken_after_ten_seconds() 
 }
 
 #[test]
-fn a_replica_that_comes_and_goes_floods_nothing_and_pushes_no_failover_out() {
+fn a_flapping_replica_neither_floods_the_history_nor_evicts_a_failover() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.pass(1000);
@@ -336,7 +336,7 @@ fn a_replica_that_comes_and_goes_floods_nothing_and_pushes_no_failover_out() {
 }
 
 #[test]
-fn the_old_master_of_a_failover_is_no_replica_that_went_down() {
+fn the_old_master_of_a_failover_causes_no_replica_event() {
     let mut desk = Desk::new();
     desk.kill(1);
     desk.pass(70_000);
@@ -355,7 +355,7 @@ fn demotion(desk: &Desk) -> (HistoryEntry, Vec<String>) {
 }
 
 #[test]
-fn what_a_master_takes_that_was_only_silent_is_in_the_history_when_it_is_demoted() {
+fn writes_to_a_master_that_was_only_silent_are_recorded_at_its_demotion() {
     let mut desk = Desk::new();
     desk.hang(1);
     desk.pass(5000);
@@ -376,7 +376,7 @@ fn what_a_master_takes_that_was_only_silent_is_in_the_history_when_it_is_demoted
 }
 
 #[test]
-fn a_master_that_takes_nothing_before_it_is_demoted_lost_nothing() {
+fn a_master_without_writes_before_its_demotion_lost_nothing() {
     let mut desk = Desk::new();
     desk.hang(1);
     desk.pass(5000);
@@ -388,7 +388,7 @@ fn a_master_that_takes_nothing_before_it_is_demoted_lost_nothing() {
 }
 
 #[test]
-fn what_a_master_took_is_not_known_where_it_does_not_count_bytes_or_nobody_saw_it_begin() {
+fn lost_writes_are_unknown_if_bytes_are_not_counted_or_the_start_was_missed() {
     for (counts, seen) in [(false, true), (true, false)] {
         let mut desk = Desk::new();
         desk.hang(1);
@@ -413,7 +413,7 @@ fn what_a_master_took_is_not_known_where_it_does_not_count_bytes_or_nobody_saw_i
 }
 
 #[test]
-fn a_returned_master_goes_before_a_straggler() {
+fn a_returned_master_is_demoted_before_a_stale_replica_is_repointed() {
     let mut desk = Desk::new();
     let another = desk.servers[&3].clone();
     desk.servers.insert(4, another);
@@ -479,7 +479,7 @@ fn replaced_after(desk: &mut Desk, limit_ms: u64) -> Option<u64> {
 }
 
 #[test]
-fn after_three_failovers_within_a_minute_a_refusal_has_to_last_too() {
+fn after_three_failovers_in_a_minute_a_refusal_must_last_for_max_down_time() {
     let mut desk = Desk::new();
     for count in 1..=3 {
         let took = replaced_after(&mut desk, 5000).expect("it is replaced");
@@ -508,7 +508,7 @@ fn after_three_failovers_within_a_minute_a_refusal_has_to_last_too() {
 }
 
 #[test]
-fn one_that_restarts_in_time_is_kept_while_the_group_is_flapping() {
+fn a_master_that_restarts_in_time_is_kept_while_the_group_is_flapping() {
     let mut desk = Desk::new();
     for _ in 0..3 {
         replaced_after(&mut desk, 5000).expect("it is replaced");
@@ -560,7 +560,7 @@ fn a_cooldown_delays_a_master_that_is_silent_and_says_so() {
 }
 
 #[test]
-fn a_node_that_just_started_takes_the_failovers_of_others_for_recent_and_dates_its_own() {
+fn after_a_restart_the_cooldown_starts_over_only_for_failovers_of_other_nodes() {
     let mut desk = Desk::new();
     replaced_after(&mut desk, 5000).expect("it is replaced");
     desk.pass(100_000);
@@ -580,7 +580,7 @@ fn a_node_that_just_started_takes_the_failovers_of_others_for_recent_and_dates_i
 }
 
 #[test]
-fn a_candidate_that_refuses_is_not_told_so_in_a_busy_loop_while_another_is_in_doubt() {
+fn a_candidate_that_refuses_is_not_retried_in_a_busy_loop_while_another_is_in_doubt() {
     let policy = Policy {
         max_down_time: Duration::from_secs(2),
         crash_down_time: Duration::from_secs(2),
@@ -614,7 +614,7 @@ fn hangs_for(desk: &mut Desk) -> u128 {
 }
 
 #[test]
-fn a_setting_that_was_changed_at_run_time_counts_until_it_is_taken_back() {
+fn a_setting_changed_at_run_time_applies_until_it_is_reset() {
     let mut desk = Desk::new();
     let tune = |desk: &mut Desk, setting, value| {
         desk.ask(Request::Tune { group: group(), changes: vec![(setting, value)] })
@@ -632,7 +632,7 @@ fn a_setting_that_was_changed_at_run_time_counts_until_it_is_taken_back() {
 }
 
 #[test]
-fn other_rules_of_the_configuration_count_at_once_and_what_was_set_on_request_before_them() {
+fn a_new_configuration_applies_at_once_but_run_time_settings_override_it() {
     let mut desk = Desk::new();
     let configure = |desk: &mut Desk, max_down_time: u64| {
         let mut policies = Policies::default();

@@ -126,7 +126,7 @@ fn after_a_hint_a_voter_that_saw_the_master_up_is_asked_at_once() {
 }
 
 #[test]
-fn a_follower_that_stood_still_does_not_testify_with_what_it_saw_before() {
+fn a_follower_that_was_paused_does_not_vote_with_its_old_view() {
     let mut desk = Desk::new();
     desk.handle(Event::Leadership(Leadership::Follower { leader: node("b") }));
     desk.kill_master();
@@ -186,7 +186,7 @@ fn a_candidate_that_lets_only_another_node_in_is_commanded_through_it() {
 }
 
 #[test]
-fn what_another_node_read_before_the_death_is_waited_for_again() {
+fn another_nodes_reading_from_before_the_masters_death_must_be_refreshed() {
     let mut desk = Desk::new();
     desk.servers.insert(OTHER, Server::Silent);
     desk.pass(3_500);
@@ -210,7 +210,7 @@ fn what_another_node_read_before_the_death_is_waited_for_again() {
 }
 
 #[test]
-fn what_another_node_read_before_a_candidate_was_lost_here_is_waited_for_again() {
+fn another_nodes_reading_from_before_a_candidate_was_lost_must_be_refreshed() {
     let mut desk = Desk::new();
     desk.kill_master();
     desk.servers.insert(REPLICA, Server::Refuses);
@@ -230,7 +230,7 @@ fn what_another_node_read_before_a_candidate_was_lost_here_is_waited_for_again()
 }
 
 #[test]
-fn what_was_said_of_the_master_before_is_no_word_about_its_successor() {
+fn votes_about_the_old_master_do_not_apply_to_its_successor() {
     let mut desk = Desk::new();
     for port in [REPLICA, OTHER] {
         desk.servers.insert(port, Server::Silent);
@@ -304,7 +304,7 @@ fn a_replica_that_only_another_node_reaches_can_veto() {
 }
 
 #[test]
-fn a_master_that_restarted_empty_needs_the_voters_too_and_a_follower_says_so_of_it() {
+fn a_master_that_restarted_empty_needs_a_quorum_too_and_followers_report_it() {
     let restarted = |desk: &mut Desk| {
         desk.emptied = true;
         for port in [REPLICA, OTHER] {
@@ -329,7 +329,7 @@ fn a_master_that_restarted_empty_needs_the_voters_too_and_a_follower_says_so_of_
 }
 
 #[test]
-fn one_that_took_over_nothing_does_not_come_before_one_with_the_data_when_an_empty_master_dies() {
+fn a_wiped_replica_does_not_outrank_one_with_data_when_an_empty_master_dies() {
     let mut desk = Desk::new();
     desk.emptied = true;
     desk.wiped = Some(OTHER);
@@ -346,7 +346,7 @@ fn one_that_took_over_nothing_does_not_come_before_one_with_the_data_when_an_emp
 }
 
 #[test]
-fn a_repointing_that_was_not_sent_is_put_off_without_a_busy_loop() {
+fn a_repoint_that_was_not_sent_is_retried_without_a_busy_loop() {
     let mut desk = Desk::new();
     desk.kill_master();
     desk.testify("b", 1, desk.now, Some(Death::Refusing));
@@ -367,7 +367,7 @@ fn a_repointing_that_was_not_sent_is_put_off_without_a_busy_loop() {
 }
 
 #[test]
-fn a_request_that_waits_for_answers_keeps_nobody_busy_while_the_master_is_heard_of() {
+fn a_switchover_request_that_waits_for_silent_replicas_causes_no_busy_loop() {
     let mut desk = Desk::new();
     for port in [REPLICA, OTHER] {
         desk.servers.insert(port, Server::Silent);
@@ -382,7 +382,7 @@ fn a_request_that_waits_for_answers_keeps_nobody_busy_while_the_master_is_heard_
 }
 
 #[test]
-fn a_connection_that_ends_for_a_moment_settles_nothing_of_a_master_that_lost_its_data() {
+fn a_master_that_lost_its_data_is_replaced_despite_brief_replica_disconnects() {
     let mut desk = Desk::new();
     (desk.emptied, desk.keys_left) = (true, 4);
     for port in [REPLICA, OTHER] {
@@ -407,7 +407,7 @@ fn a_connection_that_ends_for_a_moment_settles_nothing_of_a_master_that_lost_its
 }
 
 #[test]
-fn a_leader_that_is_cut_off_learns_from_the_replicas_that_its_master_began_another_history() {
+fn a_leader_that_is_cut_off_learns_the_masters_new_history_from_the_replicas() {
     // The master restarted while this node could not reach it. One replica reconnected to it; the
     // other is cut off too.
     let mut desk = Desk::new();
@@ -450,7 +450,7 @@ fn a_history_that_began_after_the_master_was_read_is_the_newest_also_before_it_f
 }
 
 #[test]
-fn a_leader_that_is_cut_off_takes_no_history_for_its_masters_that_another_one_calls_its_own() {
+fn a_leader_that_is_cut_off_does_not_record_another_masters_history() {
     // The master was made a replica while this node could not reach it, and forwards the stream
     // that it receives.
     let mut desk = Desk::new();
@@ -557,7 +557,7 @@ fn replicas_of_an_unreachable_master_reconnect_before_their_links_count() {
 }
 
 #[test]
-fn replicas_are_asked_again_when_the_path_to_an_unreachable_master_is_whole_and_it_hangs() {
+fn replicas_are_read_again_when_an_unreachable_master_turns_out_to_hang() {
     let mut desk = Desk::new();
     desk.servers.insert(MASTER, Server::Unreachable);
     desk.pass(1_750);
@@ -608,7 +608,7 @@ fn a_replica_that_was_copying_when_the_master_died_is_read_again() {
 }
 
 #[test]
-fn a_decision_whose_master_is_neither_dead_nor_back_keeps_nobody_busy() {
+fn a_decision_whose_master_is_neither_dead_nor_back_causes_no_busy_loop() {
     let mut desk = Desk::new();
     desk.slow = true;
     desk.kill_master();
@@ -627,7 +627,7 @@ fn a_decision_whose_master_is_neither_dead_nor_back_keeps_nobody_busy() {
 }
 
 #[test]
-fn what_a_replica_said_half_a_second_ago_is_asked_again_before_it_is_promoted() {
+fn a_replica_read_half_a_second_ago_is_read_again_before_its_promotion() {
     let mut desk = Desk::new();
     desk.kill_master();
     // The replica is wiped: it follows another old master, which returned empty.

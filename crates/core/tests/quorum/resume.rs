@@ -54,7 +54,7 @@ fn a_failover_whose_reason_is_gone_is_undone() {
 /// The candidate was a replica at its last probe, but the command may still be waiting in its
 /// socket.
 #[test]
-fn an_old_master_that_comes_back_as_a_replica_undoes_no_promotion_that_may_have_been_sent() {
+fn an_old_master_returning_as_a_replica_halts_a_resumed_failover() {
     let follows = Server::Is(Role::Replica { master: addr(OTHER), link: down() });
     for (is, outcome) in [(master(&[OTHER]), Outcome::Undone), (follows, Outcome::Failed)] {
         let mut desk = Desk::new();
@@ -116,7 +116,7 @@ fn an_answer_from_before_does_not_prove_that_an_abandoned_promotion_did_not_happ
 }
 
 #[test]
-fn a_decision_of_unknown_fate_does_no_harm_when_it_is_committed_after_all() {
+fn a_decision_with_unknown_outcome_does_no_harm_when_it_is_committed_late() {
     let mut desk = Desk::new();
     desk.slow = true;
     desk.kill_master();
@@ -159,7 +159,7 @@ fn a_candidate_that_may_have_been_replaced_in_the_record_is_not_promoted() {
 }
 
 #[test]
-fn a_request_of_unknown_fate_is_answered_as_such() {
+fn a_request_with_unknown_outcome_is_answered_as_unknown() {
     let mut desk = Desk::new();
     desk.slow = true;
     desk.answers.clear();
@@ -174,7 +174,7 @@ fn a_request_of_unknown_fate_is_answered_as_such() {
 }
 
 #[test]
-fn a_restored_record_tells_nothing_that_is_old() {
+fn a_restored_record_publishes_no_old_notices() {
     let mut desk = Desk::new();
     let record = desk.fleet.record().clone();
     let mut fleet = Fleet::new(node("b"), Policies::default());
@@ -197,7 +197,7 @@ fn a_restored_record_tells_nothing_that_is_old() {
 }
 
 #[test]
-fn an_election_alarms_nobody_and_a_lost_quorum_does() {
+fn an_election_raises_no_alarm_and_a_lost_quorum_does() {
     let mut desk = Desk::new();
     desk.handle(Event::Leadership(Leadership::None));
     desk.pass(1_000);
@@ -227,7 +227,7 @@ fn a_resumed_failover_does_not_halt_before_everyone_was_asked() {
 }
 
 #[test]
-fn a_failover_whose_candidate_restarted_ends_also_where_the_old_master_is_a_replica_and_not_dead() {
+fn a_failover_halts_if_its_candidate_restarted_and_the_old_master_is_a_replica() {
     let mut desk = Desk::new();
     // Another leader promoted the candidate, which has restarted since.
     let record = changed(desk.decided_elsewhere(), |saga| {
@@ -246,7 +246,7 @@ fn a_failover_whose_candidate_restarted_ends_also_where_the_old_master_is_a_repl
 }
 
 #[test]
-fn a_decision_that_the_voters_do_not_carry_any_more_is_undone() {
+fn a_decision_that_the_voters_no_longer_support_is_undone() {
     let mut desk = Desk::new();
     let record = desk.decided_elsewhere();
     desk.succeed(record);
@@ -286,7 +286,7 @@ fn changed(mut record: Record, change: impl FnOnce(&mut Saga)) -> Record {
 }
 
 #[test]
-fn what_another_leader_began_is_timed_by_the_own_clock() {
+fn a_failover_begun_by_another_leader_is_timed_by_this_nodes_clock() {
     let mut desk = Desk::new();
     let record = of_another_clock(desk.decided_elsewhere());
     desk.servers.insert(REPLICA, master(&[]));
@@ -301,7 +301,7 @@ fn what_another_leader_began_is_timed_by_the_own_clock() {
 }
 
 #[test]
-fn nobody_is_demoted_for_a_master_that_the_new_leader_has_not_heard() {
+fn no_server_is_demoted_until_the_recorded_master_answers_the_new_leader() {
     let mut desk = Desk::new();
     let record = desk.decided_elsewhere();
     desk.servers.insert(REPLICA, master(&[]));
@@ -323,7 +323,7 @@ fn nobody_is_demoted_for_a_master_that_the_new_leader_has_not_heard() {
 }
 
 #[test]
-fn a_node_that_was_far_behind_tells_of_a_new_master() {
+fn a_node_that_was_far_behind_publishes_the_new_master() {
     let mut desk = Desk::new();
     let mut record = desk.fleet.record().clone();
     let mut entry = GroupEntry::clone(record.entry(&group()).expect("it is guarded"));
@@ -344,7 +344,7 @@ fn a_node_that_was_far_behind_tells_of_a_new_master() {
 }
 
 #[test]
-fn a_start_alarms_nobody_before_a_leader_could_be_elected() {
+fn a_start_raises_no_alarm_before_a_leader_could_be_elected() {
     let mut desk = Desk::new();
     let record = desk.fleet.record().clone();
     desk.fleet = Fleet::new(node("a"), Policies::default());
@@ -358,7 +358,7 @@ fn a_start_alarms_nobody_before_a_leader_could_be_elected() {
 }
 
 #[test]
-fn what_hooks_were_told_is_recorded_while_the_others_see_the_master_well() {
+fn hook_deliveries_are_recorded_while_only_this_node_sees_the_master_dead() {
     let mut desk = Desk::with_hooks(&[HookEvent::Resumed]);
     desk.kill_master();
     let pause = Request::Pause { group: Some(group()), reason: None, until: None };

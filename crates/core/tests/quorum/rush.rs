@@ -166,7 +166,7 @@ fn healthy_and_dead_servers_are_probed_less_while_many_masters_are_replaced() {
 }
 
 #[test]
-fn that_a_failover_is_over_is_recorded_when_the_others_have_their_masters() {
+fn the_end_of_a_failover_is_recorded_later_while_many_masters_are_replaced() {
     let mut site = Site::new(true);
     site.kill(3);
     site.pass(10);
@@ -180,7 +180,7 @@ fn that_a_failover_is_over_is_recorded_when_the_others_have_their_masters() {
 }
 
 #[test]
-fn a_follower_fetches_more_than_its_own_word_only_for_a_leader_that_asks_again() {
+fn a_busy_follower_reads_the_replicas_only_when_the_leader_asks_again() {
     let mut site = Site::new(false);
     site.kill(DYING);
     assert!(site.asked(1, 900) <= 3, "it is known to be dead");
@@ -199,7 +199,7 @@ fn a_follower_fetches_more_than_its_own_word_only_for_a_leader_that_asks_again()
 }
 
 #[test]
-fn a_hint_does_not_repeat_a_question_that_is_on_its_way() {
+fn a_hint_does_not_repeat_a_pending_vote_request_while_many_masters_are_dead() {
     let asked = |dying: u16| {
         let mut site = Site::new(true);
         site.handle(Event::Voters(["me", "b", "c"].map(node).into()));

@@ -15,7 +15,7 @@ fn stand_still(desk: &mut Desk, ms: u64) {
 }
 
 #[test]
-fn a_node_that_stands_still_again_and_again_replaces_a_master_on_answers_that_take_long() {
+fn a_node_that_is_paused_repeatedly_still_replaces_a_master_with_slow_votes() {
     for still_ms in [60, 200, 400, 700] {
         let mut desk = Desk::new();
         desk.kill_master();
@@ -31,7 +31,7 @@ fn a_node_that_stands_still_again_and_again_replaces_a_master_on_answers_that_ta
 }
 
 #[test]
-fn a_master_that_was_down_before_this_node_stood_still_has_to_refuse_once_more() {
+fn a_master_that_was_down_before_this_node_was_paused_must_refuse_again() {
     let mut desk = Desk::new();
     desk.kill_master();
     desk.now = desk.now + Duration::from_secs(5);
@@ -69,14 +69,14 @@ fn decided_late() -> Desk {
 }
 
 #[test]
-fn a_decision_waits_for_voters_that_say_nothing_while_this_node_is_refused() {
+fn a_decision_waits_for_silent_voters_while_the_master_refuses_connections() {
     let mut desk = decided_late();
     desk.testify("c", 1, desk.now - Duration::from_millis(600), Some(Death::Refusing));
     assert_eq!((desk.promotions(), desk.epoch()), (vec![REPLICA], 1));
 }
 
 #[test]
-fn a_decision_that_waited_is_another_one_when_another_replica_has_more_by_then() {
+fn a_delayed_decision_is_replaced_when_another_replica_is_ahead_by_then() {
     let mut desk = decided_late();
     desk.ahead = BTreeMap::from([(OTHER, 50)]);
     desk.pass(1_000);
@@ -134,7 +134,7 @@ fn fail_in_a_row(desk: &mut Desk, times: usize) -> Vec<u64> {
 }
 
 #[test]
-fn a_failover_that_changed_nothing_is_tried_again_soon_and_then_ever_later() {
+fn a_failover_that_changed_nothing_is_retried_with_backoff() {
     let mut desk = Desk::new();
     desk.servers.insert(OTHER, Server::Refuses);
     desk.handle(Event::Ended { addr: addr(OTHER) });

@@ -58,7 +58,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             self.note_refusal(Refusal::NotMaster);
         }
         if self.refused.is_some() {
-            // Other replies may follow in `frame`, and a frame without a whole line is judged again.
+            // Other replies may follow in `frame`, and a frame without a complete line is classified again.
             return line(frame).map(|(first, _)| self.skip(first)).transpose();
         }
         let reply = head.map_or(OwedReply::Servers, |head| head.reply);

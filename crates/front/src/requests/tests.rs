@@ -52,7 +52,7 @@ fn expect(requests: &mut PendingRequests, refused: usize, sent: &str, told: &str
 }
 
 #[test]
-fn requests_are_counted_however_they_are_cut() {
+fn requests_are_counted_however_they_are_split() {
     let all = [
         written("GET a|SET b 1"),
         b"\r\nPING\r\n".to_vec(),
@@ -91,7 +91,7 @@ fn requests_are_counted_however_they_are_cut() {
 }
 
 #[test]
-fn a_long_string_is_sent_before_it_is_whole() {
+fn a_long_string_is_forwarded_before_it_is_complete() {
     let mut requests = PendingRequests::new(false);
     requests.buffer().extend_from_slice(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\nxxx");
     requests.read().expect("a beginning");
@@ -105,7 +105,7 @@ fn a_long_string_is_sent_before_it_is_whole() {
 }
 
 #[test]
-fn what_is_no_request_is_an_error() {
+fn a_malformed_request_is_an_error() {
     for bytes in [&b"*1\r\nGET\r\n"[..], b"*a\r\n", b"*1\r\n$-1\r\n"] {
         let mut requests = PendingRequests::new(false);
         requests.buffer().extend_from_slice(bytes);
@@ -122,7 +122,7 @@ fn a_dead_server_leaves_reads_to_repeat_and_writes_unknown() {
 }
 
 #[test]
-fn what_was_refused_goes_to_the_next_server_in_its_order() {
+fn refused_requests_go_to_the_next_server_in_order() {
     expect(&mut sent("INCR a|GET a|INCR a"), 3, "INCR a|GET a|INCR a", "- - -");
     // The last one had no answer.
     expect(&mut sent("INCR a|GET a|INCR a"), 2, "INCR a|GET a", "- - Unknown");
@@ -194,7 +194,7 @@ fn a_refusal_of_the_front_inside_a_transaction_is_given_once() {
 }
 
 #[test]
-fn after_a_multi_that_was_refused_requests_stand_alone() {
+fn requests_after_a_refused_multi_are_not_queued() {
     let mut requests = sent("MULTI|INCR a");
     requests.answered(true);
     expect(&mut requests, 0, "", "Unknown");
@@ -228,7 +228,7 @@ fn while_writes_wait_reads_go_on() {
 }
 
 #[test]
-fn what_is_too_much_to_be_kept_ends_with_its_server() {
+fn requests_too_large_to_keep_cannot_move_to_another_server() {
     let mut requests = sent("SET a 1|GET a");
     requests.forget_sent();
     assert_eq!(requests.kept_bytes(), 0);
@@ -237,7 +237,7 @@ fn what_is_too_much_to_be_kept_ends_with_its_server() {
 }
 
 #[test]
-fn what_waited_too_long_is_answered() {
+fn requests_that_waited_too_long_get_an_error() {
     let mut requests = PendingRequests::new(false);
     come(&mut requests, "INCR a|GET a");
     assert_eq!(requests.give_up(FrontReply::NotInTime), Ok(()));

@@ -77,7 +77,7 @@ async fn requests_wait_for_a_master_and_not_for_ever() {
 }
 
 #[tokio::test]
-async fn no_more_waits_than_there_is_room_for() {
+async fn requests_beyond_hold_bytes_max_are_refused() {
     let settings = Settings { hold_bytes_max: 100, ..Settings::default() };
     let rig = Rig::start(settings).await;
     let route = rig.route.send_replace(Route::default());
@@ -92,7 +92,7 @@ async fn no_more_waits_than_there_is_room_for() {
 }
 
 #[tokio::test]
-async fn what_waits_for_a_client_that_went_is_dropped() {
+async fn held_requests_of_a_client_that_disconnected_are_dropped() {
     let rig = Rig::start(Settings::default()).await;
     let route = rig.route.send_replace(Route::default());
     let mut client = rig.client().await;

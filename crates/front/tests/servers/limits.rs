@@ -79,7 +79,7 @@ async fn an_error_of_a_script_is_not_taken_for_a_refusal() {
 }
 
 #[tokio::test]
-async fn readers_pass_over_a_dead_replica() {
+async fn readers_skip_a_dead_replica() {
     let rig = Rig::start(Settings { role: Role::Replica, ..Settings::default() }).await;
     let dead = tokio::net::TcpSocket::new_v4().unwrap();
     dead.bind("127.0.0.1:0".parse().unwrap()).unwrap();

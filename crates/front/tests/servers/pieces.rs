@@ -84,7 +84,7 @@ async fn an_error_of_the_front_waits_for_the_end_of_a_message() {
 }
 
 #[tokio::test]
-async fn a_line_of_spaces_is_no_request() {
+async fn a_line_of_spaces_is_not_a_request() {
     let (mut client, server, mut servers) = after(" \t\r\nINCR a\r\n", ":1\r\n").await;
     drop(server);
     client.send("GET a\r\n").await;
@@ -136,7 +136,7 @@ async fn a_server_that_is_busy_gets_the_session_later() {
 }
 
 #[tokio::test]
-async fn refused_requests_are_repeated_however_their_replies_are_cut() {
+async fn refused_requests_are_repeated_however_their_replies_are_split() {
     let requests = "INCR a\r\nEXISTS a\r\nINCR b\r\nEVAL x 0\r\n";
     let replies = "-REDIRECT master:2\r\n:1\r\n-REDIRECT master:2\r\n\
                    -READONLY You can't write against a read only replica. script: ad06, on @user_script:1.\r\n";

@@ -54,7 +54,7 @@ async fn in_step(cases: &[(&str, &str, &str, &str)], rig: &mut Rig, is_announced
 }
 
 #[tokio::test]
-async fn what_waits_during_an_announced_change_is_done_by_the_new_master() {
+async fn requests_held_during_an_announced_change_run_on_the_new_master() {
     let mut rig = Rig::start(Settings::default()).await;
     // `FLUSHALL` comes last, when the others have their answers.
     in_step(&CASES[..CASES.len() - 1], &mut rig, true).await;
@@ -62,7 +62,7 @@ async fn what_waits_during_an_announced_change_is_done_by_the_new_master() {
 }
 
 #[tokio::test]
-async fn what_the_old_master_held_back_is_done_by_the_new_one() {
+async fn requests_paused_by_the_old_master_run_on_the_new_one() {
     let mut rig = Rig::start(Settings::default()).await;
     in_step(&CASES[..CASES.len() - 1], &mut rig, false).await;
     in_step(&CASES[CASES.len() - 1..], &mut rig, false).await;
@@ -110,7 +110,7 @@ async fn a_client_that_waits_for_an_element_gets_it_from_the_new_master() {
 }
 
 #[tokio::test]
-async fn subscribers_hear_the_new_master() {
+async fn subscribers_get_messages_from_the_new_master() {
     let mut rig = Rig::start(Settings::default()).await;
     let mut subscriber = rig.client().await;
     subscriber.send("SUBSCRIBE a b|PSUBSCRIBE c*|UNSUBSCRIBE b").await;
@@ -129,7 +129,7 @@ async fn subscribers_hear_the_new_master() {
 }
 
 #[tokio::test]
-async fn a_change_that_is_given_up_costs_nobody_anything() {
+async fn held_requests_run_on_the_old_master_when_a_change_is_cancelled() {
     let rig = Rig::start(Settings::default()).await;
     let mut client = rig.client().await;
     assert_eq!(client.ask("INCR a").await, ":1");

@@ -35,7 +35,7 @@ async fn clients_are_spread_over_the_replicas_and_leave_one_that_falls_behind() 
 }
 
 #[tokio::test]
-async fn the_master_stands_in_and_takes_no_writes_there() {
+async fn without_a_replica_the_master_serves_reads_and_writes_are_refused() {
     let rig = Rig::start(Settings { role: Role::PreferReplica, ..Settings::default() }).await;
     let mut client = rig.client().await;
     assert!(rig.master.addr.ends_with(&port_of(&mut client).await));

@@ -33,7 +33,7 @@ async fn a_client_that_sends_everything_first_gets_every_answer() {
 }
 
 #[tokio::test]
-async fn what_only_servers_say_is_refused_and_the_rest_goes_on() {
+async fn replication_commands_are_refused_and_the_connection_continues() {
     let rig = Rig::start(Settings::default()).await;
     let mut client = rig.client().await;
     client.send("INCR a|REPLICAOF NO ONE|PSYNC ? -1|INCR a").await;
@@ -55,7 +55,7 @@ async fn a_connection_ends_when_the_client_says_so() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_followed_passes_until_the_master_changes() {
+async fn untraceable_connections_work_until_the_master_changes() {
     let mut rig = Rig::start(Settings::default()).await;
     let mut client = rig.client().await;
     client.send("INCR a|CLIENT REPLY SKIP|INCR a|INCR a").await;

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_take_such_a_file_or_one_with_a_token_alone() {
+    fn commands_accept_a_tokens_file_or_a_file_with_only_a_token() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("token");
         for text in ["secret", "secret\n", "alice secret\nbob other\n", "# mine\nalice secret\n"] {

@@ -1,9 +1,9 @@
 //! The brokers `etcd` and `zk`, whose servers run apart from this program.
 //!
 //! Both store small values under paths, and remove the values of a session when it ends. Everything else is built on
-//! that: the oldest candidate leads (`standing`), each group is a value that only the leader writes (`groups`,
+//! that: the oldest candidate leads (`cluster_state`), each group is a value that only the leader writes (`groups`,
 //! `write`), every node reads each change (`run`), and members are values that outlive their sessions (`members`).
-//! `store` has the terms that the two share, and `session` passes each call to `zk` or `etcd`. `layout` defines what is
+//! `store` has the types that the two share, and `session` passes each call to `zk` or `etcd`. `layout` defines what is
 //! stored where.
 
 mod absent;
@@ -96,7 +96,7 @@ pub(crate) struct OwnNode {
 }
 
 impl OwnNode {
-    /// The address that tools of the original are shown.
+    /// The address for tools of the original: that of the HTTP API, or else that for other nodes.
     fn shown(&self) -> String {
         self.http.as_ref().map_or(&self.addr, |http| &http.addr).to_string()
     }
@@ -129,7 +129,7 @@ struct ExternalInner {
     problem: Mutex<Option<String>>,
     /// The last change of the store that was sent to the core.
     applied: watch::Sender<u64>,
-    /// Changes with the members.
+    /// Incremented when the members change.
     joined: watch::Sender<u64>,
     secret: watch::Sender<Option<SecretString>>,
     /// The masters that the original stored, as soon as they are read.

@@ -78,7 +78,7 @@ pub(crate) struct RaftSettings {
     /// The initial members of a new cluster, with or without this node. For an existing cluster, the nodes that should be
     /// members.
     pub(crate) cluster: Vec<Addr>,
-    /// Whether saved members that are not in `cluster` are cut off.
+    /// Whether saved members that are not in `cluster` are removed at the start.
     pub(crate) cut_off: bool,
     /// The interval between heartbeats of the leader.
     pub(crate) heartbeat_ms: u64,
@@ -88,7 +88,7 @@ pub(crate) struct RaftSettings {
 }
 
 impl RaftSettings {
-    /// The nodes of the cluster with this one, each once, in their order.
+    /// The configured nodes including this one, sorted and without duplicates.
     fn list(&self) -> Vec<Addr> {
         let mut list = self.cluster.clone();
         list.push(self.addr.clone());

@@ -51,5 +51,5 @@ fn summary(config: &Config) -> String {
         1 => "1 group".to_owned(),
         count => format!("{count} groups"),
     };
-    format!("the settings are right: {groups}, broker {}", config.broker)
+    format!("the settings are valid: {groups}, broker {}", config.broker)
 }

@@ -42,7 +42,7 @@ impl Consent {
         self.is_given
     }
 
-    /// Shows the plan, and returns if the user agrees.
+    /// Shows the plan, and returns `Ok` if the user agrees.
     ///
     /// Everything is written to standard error, so that standard output has only the result of the command.
     ///
@@ -52,11 +52,11 @@ impl Consent {
         if self.is_given {
             return Ok(());
         }
-        confirm(&plan.in_words(output), "Go on?")
+        confirm(&plan.in_words(output), "Continue?")
     }
 }
 
-/// The same for a plan that is already written as lines.
+/// Like [`Consent::ask`], for a plan that is already written as lines.
 ///
 /// # Errors
 /// If the user does not agree, or there is no terminal to ask.

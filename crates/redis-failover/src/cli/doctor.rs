@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_instance_is_told_first() {
+    fn the_worst_instance_is_printed_first() {
         let finding = |severity, addr: Option<&str>, message: &str| ShownFinding {
             code: "a_code".to_owned(),
             severity,

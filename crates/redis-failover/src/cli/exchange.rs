@@ -18,7 +18,7 @@ use crate::http_addr::HttpAddr;
 
 /// Maximum time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum time for the rest of an answer.
+/// Maximum time to read the body of an answer.
 const REST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum length of an answer in bytes. A list of ten thousand groups with one replica each takes about a third of it.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -31,7 +31,7 @@ pub(super) enum NoAnswer {
     Unknown(String),
 }
 
-/// Waits for the answer to a change. After Ctrl-C the change may continue, and the user is told so.
+/// Waits for the answer to a change, or for Ctrl-C. After Ctrl-C the outcome is unknown: the change may continue.
 pub(super) async fn uninterrupted<T>(
     answer: impl Future<Output = Result<T, NoAnswer>>,
 ) -> Result<T, NoAnswer> {

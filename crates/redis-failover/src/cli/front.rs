@@ -57,7 +57,7 @@ pub(super) fn command() -> Command {
                 .default_value("127.0.0.1:6379")
                 .help("where clients connect"),
         )
-        .arg(Arg::new(GROUP).long(GROUP).value_name("GROUP").required(true).help("its name"))
+        .arg(Arg::new(GROUP).long(GROUP).value_name("GROUP").required(true).help("group name"))
         .args(settings)
         .args(server_settings().map(|setting| {
             let arg = Arg::new(setting.key).long(setting.key).value_name(setting.shown);

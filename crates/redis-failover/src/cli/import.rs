@@ -33,7 +33,7 @@ const REASON: &str = "imported from Sentinel, which still acts; see redis-failov
 const AFTER_HELP: &str = "\
 The groups are paused: the nodes watch them, and the Sentinels continue to act. Then run redis-failover takeover.
 Sentinels do not report the passwords of the servers. Set redis_password_file on the nodes first.
-Exit status: 0 done, 1 no answer, 2 bad call, 3 refused or something was found, 4 outcome unknown.";
+Exit status: 0 done, 1 no answer, 2 bad arguments, 3 refused or a problem was found, 4 outcome unknown.";
 
 pub(super) fn command() -> Command {
     let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue);
@@ -103,7 +103,7 @@ impl Import {
             true => "They are paused: only the Sentinels act.".to_owned(),
             false => "They are active: no Sentinel may act on them any more.".to_owned(),
         });
-        consent::ask(&self.matches, &plan, "Go on?")?;
+        consent::ask(&self.matches, &plan, "Continue?")?;
         let mut exit = Exit::Done;
         for group in &found {
             if !self.register(group).await? {
@@ -183,7 +183,7 @@ impl Import {
             match self.nodes.ask(&Method::PATCH, &path, Some(&body), CHANGE_TIMEOUT).await {
                 Ok(_) => {}
                 Err(failure) if matches!(failure.exit, Exit::Refused | Exit::BadCall) => {
-                    notes.push(format!("{setting} is not {value}: {}", failure.message));
+                    notes.push(format!("cannot set {setting} to {value}: {}", failure.message));
                 }
                 Err(failure) => return Err(failure),
             }

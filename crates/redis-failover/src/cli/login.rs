@@ -35,7 +35,7 @@ pub(super) struct NodeLogin(Rc<GivenLogin>);
 struct GivenLogin {
     token: Option<SecretString>,
     tls: TlsConfig,
-    /// Made for the first node that speaks TLS: others need no authorities.
+    /// Created on first use, so that no CA certificates are loaded if no node uses TLS.
     outgoing: OnceCell<Result<Outgoing, String>>,
 }
 

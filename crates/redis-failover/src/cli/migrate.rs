@@ -197,7 +197,7 @@ impl BrokerUrl {
         }
     }
 
-    /// The record, and whether nodes use it.
+    /// The record, and the number of nodes that use it (always 0 for Raft).
     async fn record(&self) -> Result<(Record, usize), String> {
         match self {
             Self::External { place, .. } => {
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_rests_is_copied() {
+    fn only_a_record_whose_groups_are_paused_and_idle_is_copied() {
         let mut record = Record::default();
         assert!(may_be_copied(&record).expect_err("empty").contains("no group"));
         let mut entry = GroupEntry::new("127.0.0.1:1".parse().expect("an address"));

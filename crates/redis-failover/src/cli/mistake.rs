@@ -124,7 +124,7 @@ mod tests {
     use crate::cli::load;
 
     #[test]
-    fn a_mistake_is_named_with_what_would_be_right() {
+    fn a_usage_error_suggests_the_correction() {
         for (line, sentence) in [
             (
                 "stauts",

@@ -59,11 +59,11 @@ impl NodeAnswer {
 /// Whether the answering node knows a leader. Answers without this field count as if it does.
 #[derive(Deserialize)]
 struct LeaderField {
-    #[serde(default = "some")]
+    #[serde(default = "assume_leader")]
     leader: Option<IgnoredAny>,
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "it stands for a key that is missing")]
-fn some() -> Option<IgnoredAny> {
+fn assume_leader() -> Option<IgnoredAny> {
     Some(IgnoredAny)
 }

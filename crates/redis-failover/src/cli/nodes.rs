@@ -119,7 +119,7 @@ impl Nodes {
         self.ask(&Method::GET, path, None, READ_TIMEOUT).await
     }
 
-    /// Sends a request that may take a node up to `limit`. Without a `body` none is sent.
+    /// Sends a request with an optional JSON `body`. Each node has up to `limit` to begin its answer.
     ///
     /// # Errors
     /// If no node answers, or one refuses. [`Exit::Unknown`]: the request may have been carried out, or may still be.

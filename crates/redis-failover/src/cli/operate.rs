@@ -75,7 +75,7 @@ pub(super) fn instance(matches: &ArgMatches) -> String {
     matches.get_one::<String>(INSTANCE).cloned().unwrap_or_default()
 }
 
-/// The groups in words.
+/// The name of a single group, or "all N groups".
 pub(super) fn which(groups: &[ShownGroup]) -> String {
     match groups {
         [group] => group.name.clone(),
@@ -152,7 +152,7 @@ impl Expiry {
             None => Ok(Self::Never),
             Some(Some(at)) => Ok(Self::At(at)),
             Some(None) => {
-                Err(Origin::Flag { name: UNTIL }.error("write a moment as 2030-01-31T23:59:00Z"))
+                Err(Origin::Flag { name: UNTIL }.error("write a time as 2030-01-31T23:59:00Z"))
             }
         }
     }
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_a_time_or_a_moment() {
+    fn an_expiry_is_a_duration_or_a_timestamp() {
         assert_eq!(end(&[]), Ok(Expiry::Never));
         assert_eq!(end(&["--for", "30m"]), Ok(Expiry::After(Duration::from_secs(1800))));
         assert_eq!(end(&["--for", "1h 30m"]), Ok(Expiry::After(Duration::from_secs(5400))));

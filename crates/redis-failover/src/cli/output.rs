@@ -52,7 +52,7 @@ pub(super) fn arg() -> Arg {
         .value_name("FORMAT")
         .value_parser(PossibleValuesParser::new(["table", "json"]))
         .default_value("table")
-        .help("for people, or the answer of the HTTP API")
+        .help("table: for people; json: the answer of the HTTP API")
 }
 
 impl Output {
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_a_terminal_obeys_is_left() {
+    fn terminal_control_characters_are_escaped() {
         for (text, cleaned) in [
             ("shop-ü 東京", "shop-ü 東京"),
             ("a\u{1b}[2Jb", "a\\u{1b}[2Jb"),
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_are_as_exact_as_it_matters() {
+    fn ages_and_sizes_are_rounded_for_display() {
         for (seconds, text) in [
             (0, "0 s"),
             (119, "119 s"),

@@ -63,7 +63,8 @@ pub(super) fn args(command: Command) -> Command {
         .arg(output::arg())
 }
 
-/// A change of master of this `kind`, with the other fields of its request. It may take `longer` than others.
+/// Builds the job for a change of master of this `kind`, from the fields of the request that only this kind has.
+/// `longer` is added to the time-out of the request.
 pub(super) fn read(
     (matches, environment): (&ArgMatches, Environment<'_>),
     kind: &'static str,

@@ -110,7 +110,7 @@ impl SentinelAccess {
                 Ok::<_, String>((sentinel, id, is_ours, others))
             };
             match asked.await {
-                // A node of this program, or the same Sentinel at another address.
+                // Skip nodes of this program. Below, skip a Sentinel that was already seen at another address.
                 Ok((_, _, true, _)) => {}
                 Ok((sentinel, id, false, others)) => {
                     next.extend(others);
@@ -219,7 +219,7 @@ impl Monitored {
         self.quorum < u64::from(DISARMED)
     }
 
-    /// Its real quorum.
+    /// The configured quorum, without the amount that `takeover` adds.
     pub(super) fn quorum(&self) -> u64 {
         self.quorum % u64::from(DISARMED)
     }

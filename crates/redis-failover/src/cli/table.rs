@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_as_wide_as_they_are_seen() {
+    fn columns_are_aligned_by_display_width() {
         assert_eq!(
             table().lines(&Output::for_tests(40)),
             [
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_wide_flows_and_nothing_is_cut() {
+    fn a_table_that_is_too_wide_wraps_and_is_not_truncated() {
         assert_eq!(
             table().lines(&Output::for_tests(24)),
             [

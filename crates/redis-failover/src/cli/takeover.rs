@@ -30,7 +30,7 @@ const GROUP: &str = "group";
 const BACK: &str = "back";
 const GONE: &str = "gone";
 
-/// Maximum time to wait for the end of a failover, and until all of them name the same master.
+/// Maximum time to wait for the end of a failover, and until all Sentinels name the same master.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
@@ -38,7 +38,7 @@ const AFTER_HELP: &str = "\
 The nodes must know the group; redis-failover import registers it. Afterwards the Sentinels continue to answer clients.
 Stop them one by one, and do not start them again from their old files. --back lets them act again.
 If the command is interrupted, everything is undone. If it is killed, run it again, in either direction.
-Exit status: 0 done, 1 no answer, 2 bad call, 3 refused and undone, 4 outcome unknown.";
+Exit status: 0 done, 1 no answer, 2 bad arguments, 3 refused and undone, 4 outcome unknown.";
 
 pub(super) fn command() -> Command {
     Command::new("takeover")
@@ -132,14 +132,14 @@ impl Takeover {
             );
         }
         plan.push(format!(
-            "- {} get a quorum that they cannot reach, so that they start no failover.",
+            "- {} will get an unreachable quorum, which prevents failovers.",
             listed(&sentinel_groups)
         ));
         plan.push(
             "- When all of them have it and no failover is in progress, the nodes act.".to_owned(),
         );
         plan.push("In between no failover is possible, usually for less than a second.".to_owned());
-        consent::ask(&self.matches, &plan, "Go on?")?;
+        consent::ask(&self.matches, &plan, "Continue?")?;
         let mut signals = signals();
         self.pause(&group).await?;
         let mut changed = Vec::new();
@@ -190,10 +190,10 @@ impl Takeover {
             ),
             "- The nodes pause the group. They continue to watch it and to answer clients."
                 .to_owned(),
-            format!("- {} are told the present master.", listed(&sentinel_groups)),
+            format!("- {} will be told the current master.", listed(&sentinel_groups)),
             "- When all of them see it, they get their old quorums, and act.".to_owned(),
         ];
-        consent::ask(&self.matches, &plan, "Go on?")?;
+        consent::ask(&self.matches, &plan, "Continue?")?;
         let mut signals = signals();
         self.pause(&group).await?;
         let armed = tokio::select! {
@@ -286,7 +286,7 @@ impl Takeover {
     async fn rearm(&self, changed: &[ChangedQuorum], why: &str) -> Failure {
         let group = OurGroup::get(&self.nodes, &self.group).await;
         if group.is_ok_and(|group| !group.is_paused()) {
-            return refused(format!("{why}. The nodes act, so the Sentinels were not told to"));
+            return refused(format!("{why}. The nodes act, so the Sentinels stay disabled"));
         }
         let mut left = Vec::new();
         for (addr, name, quorum) in changed {
@@ -385,7 +385,7 @@ fn why_master_uncertain(group: &OurGroup, sentinel_groups: &[SentinelGroup]) -> 
     })
 }
 
-/// Why the change cannot begin now, if it cannot: an operation is in progress.
+/// Why the change cannot begin now: the nodes see a problem in the group, or a Sentinel sees the master down.
 fn why_not_ready(group: &OurGroup, sentinel_groups: &[SentinelGroup]) -> Option<String> {
     let down = |entry: &&SentinelGroup| entry.monitored.is_down();
     let down = sentinel_groups.iter().find(down).map(|entry| &entry.sentinel.addr);

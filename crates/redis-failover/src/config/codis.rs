@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_product_is_where_xcodis_has_it() {
+    fn a_product_has_the_zookeeper_path_that_xcodis_uses() {
         assert_eq!(whole().base(), "/zk/codis/db_test");
         let elsewhere = XcodisConfig { zk_path: Some("/other/".to_owned()), ..whole() };
         assert_eq!(elsewhere.base(), "/other/db_test");
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_off_and_half_is_a_mistake() {
+    fn an_empty_config_is_valid_and_an_incomplete_one_is_an_error() {
         assert!(XcodisConfig::default().check().is_ok() && CodisConfig::default().check().is_ok());
         assert!(whole().check().is_ok());
         let wrong = [

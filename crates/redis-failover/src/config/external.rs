@@ -34,7 +34,7 @@ pub struct ZkConfig {
     pub tls: Option<TlsConfig>,
     /// The node below which everything is stored; `None`: `/zk/redis/failover`.
     pub base_dir: Option<String>,
-    /// Time after which a silent node loses its place. The servers grant between 2 and 20 of their ticks.
+    /// Time after which the session of a silent node expires. The servers grant between 2 and 20 of their ticks.
     pub session_timeout: Duration,
     /// The user for the login (`digest`). Only this user can change the stored data then; `None`: no login, and
     /// everyone can.
@@ -52,7 +52,7 @@ pub struct EtcdConfig {
     pub tls: TlsConfig,
     /// The beginning of all keys; `None`: `/redis/failover`.
     pub prefix: Option<String>,
-    /// Time after which a silent node loses its place, in whole seconds.
+    /// Time after which the lease of a silent node expires, in whole seconds.
     pub lease_ttl: Duration,
     /// The user for the login; `None`: no login.
     pub user: Option<String>,
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named() {
+    fn an_invalid_setting_is_named() {
         let zk = ZkConfig { addr: vec!["a".to_owned()], ..ZkConfig::default() };
         assert!(zk.check().is_ok());
         let wrong = [

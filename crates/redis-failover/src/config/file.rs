@@ -297,7 +297,7 @@ impl<'a> TomlReader<'a> {
                 return Err(entry.key_at.error(format!("unknown key \"{key}\" in [[front]]")));
             }
         }
-        let Some(listen) = listen else { return Err(origin.error("this front has no listen")) };
+        let Some(listen) = listen else { return Err(origin.error("this front has no listen address")) };
         if front.group.is_empty() {
             return Err(origin.error("this front has no group"));
         }

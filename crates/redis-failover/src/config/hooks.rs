@@ -175,7 +175,7 @@ impl Config {
             let bad = |c: char| c.is_whitespace() || c.is_control();
             if name.is_empty() || name.len() > GROUP_NAME_BYTES_MAX || name.chars().any(bad) {
                 return Err(format!(
-                    "the name of a webhook has 1 to {GROUP_NAME_BYTES_MAX} bytes and no spaces, unlike {name:?}"
+                    "the name of a webhook must have 1 to {GROUP_NAME_BYTES_MAX} bytes and no spaces: {name:?}"
                 ));
             }
             let ours = name.starts_with("handler-")

@@ -42,7 +42,7 @@ impl ListenAddr {
         self.port
     }
 
-    /// Whether the system can open only one of the two.
+    /// Whether the two addresses conflict, so that only one of them can be bound.
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let same_host = self.host.is_none() || other.host.is_none() || self.host == other.host;
         same_host && self.port == other.port && self.port != 0

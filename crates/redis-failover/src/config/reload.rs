@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_rules_passwords_and_the_log_level_are_taken_over() {
+    fn groups_rules_passwords_and_the_log_level_are_reloaded() {
         let old = "redis_password = \"old\"\n[[group]]\nname = \"a\"\nmaster = \"a:1\"\nredis_password = \"x\"\n";
         let new = "redis_password = \"new\"\nmasters = [\"c:1\"]\nlog_level = \"debug\"\nquorum = 1\n\
                    [[group]]\nname = \"a\"\nmaster = \"a:1\"\nredis_password = \"y\"\nmax_down_time = 9\n\
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_at_the_start_only_is_named_and_kept() {
+    fn settings_that_need_a_restart_are_named_and_keep_their_values() {
         let raft =
             "broker = \"raft\"\ncluster_secret = \"s\"\n[raft]\naddr = \"a:1\"\ndata_dir = \"d\"\n";
         for (old, new, name) in [

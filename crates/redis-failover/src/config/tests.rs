@@ -346,7 +346,7 @@ fn help_and_version() {
 }
 
 #[test]
-fn what_is_no_flag_is_refused() {
+fn invalid_flags_and_values_are_refused() {
     for (args, expected) in [
         (&["-adr=:1"][..], "there is no flag --adr, but there is --addr; "),
         (&["-x"], "there is no flag -x; "),
@@ -583,7 +583,7 @@ fn group_names() {
 }
 
 #[test]
-fn groups_override_what_holds_for_all() {
+fn group_settings_override_the_global_ones() {
     let text = "
         masters = 'bare:1, bare:2'
         max_down_time = 5
@@ -754,7 +754,7 @@ fn with_raft_error(more: &[&str]) -> String {
 }
 
 #[test]
-fn the_broker_is_inferred_and_never_a_silent_single_node() {
+fn the_broker_is_inferred_and_never_falls_back_to_a_single_node() {
     for (args, kind) in [
         (&["-zk_addr=a:1", "-raft_addr="][..], BrokerKind::Zk),
         (&["-etcd_addr=http://a:1"], BrokerKind::Etcd),
@@ -830,7 +830,7 @@ fn ms(ms: u64) -> Duration {
 }
 
 #[test]
-fn raft_is_told_all_it_needs_or_is_not_started() {
+fn incomplete_or_invalid_raft_settings_are_refused() {
     for (args, expected) in [
         (&["-broker=raft"][..], "flag -broker: the broker \"raft\" needs raft_addr"),
         (
@@ -978,8 +978,8 @@ fn the_secret_of_the_cluster_is_given_like_a_password() {
 }
 
 #[test]
-fn what_follows_from_being_a_member() {
-    // The own address need not be in the list, and an empty list stays empty: nothing was said about others.
+fn raft_settings_determine_the_members_the_quorum_limit_and_the_command_timeout() {
+    // The node's own address is added to the list if it is missing. An empty list stays empty: the others are unknown.
     let others = with_raft(&["-raft_cluster=127.0.0.1:12001,127.0.0.1:12002"]);
     let all = addrs(&["127.0.0.1:12001", "127.0.0.1:12002", "127.0.0.1:12000"]);
     assert_eq!(others.raft.cluster, all);
@@ -1070,7 +1070,7 @@ fn a_config_built_in_code_is_checked_the_same() {
 }
 
 #[test]
-fn the_most_groups_are_read_and_one_more_is_refused() {
+fn the_maximum_number_of_groups_is_read_and_one_more_is_refused() {
     let groups = |count: usize| {
         let group = |n| format!("[[group]]\nname = 'g{n}'\nmaster = 'host-{n}:6379'\nquorum = 1\n");
         (0..count).map(group).collect::<String>()
@@ -1127,7 +1127,7 @@ fn scripts_are_set_for_all_groups_and_for_one() {
 }
 
 #[test]
-fn webhooks_have_tables_of_their_own_and_hide_what_is_secret() {
+fn webhooks_have_their_own_tables_and_hide_their_secrets() {
     let config = file_ok(
         "[[webhook]]\nurl = 'http://pager.example:8080/v2/T0KEN'\nsecret = 's3cret'\n\
          events = ['after_failover', 'halted']\ngroups = ['cache']\ntimeout_ms = 250\n\
@@ -1159,7 +1159,7 @@ fn webhooks_have_tables_of_their_own_and_hide_what_is_secret() {
 }
 
 #[test]
-fn proxies_are_led_for_the_groups_that_are_named() {
+fn xcodis_and_codis_settings_apply_to_the_named_groups() {
     let config = file_ok(
         "[xcodis]\naddr = ['zk-1', 'zk-2:2182']\nproduct = 'shop'\ngroups = 'all'\nack_timeout_ms = 500\n\
          [codis]\ndashboard = '10.0.0.9:18080'\nproduct = 'shop'\ngroups = ['carts', 'sessions']",
@@ -1194,7 +1194,7 @@ fn proxies_are_led_for_the_groups_that_are_named() {
 }
 
 #[test]
-fn a_file_that_looks_right_and_is_not_toml_says_what_is_wrong_with_it() {
+fn invisible_and_pasted_characters_in_the_file_are_explained() {
     for (text, expected) in [
         ("check_interval\u{A0}= 5", ":1:15: a special space character"),
         ("# x\nmasters = “a:1”", ":2:11: a typographic quotation mark (U+201C) is here; write \""),

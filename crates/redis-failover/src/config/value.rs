@@ -77,7 +77,7 @@ impl Value {
         }
     }
 
-    /// A text. An empty text clears the value from an earlier source.
+    /// A text. An empty text gives `None`; in a `[[group]]` it clears the inherited value.
     pub(super) fn optional(&self) -> Result<Option<String>, ValueError> {
         self.text().map(|text| (!text.is_empty()).then(|| text.to_owned()))
     }
@@ -108,7 +108,7 @@ impl Value {
         self.list(|text| Ok(text.to_owned()))
     }
 
-    /// A password. An empty text clears the password from an earlier source.
+    /// A password. In a `[[group]]`, an empty text clears the inherited password.
     pub(super) fn password(&self) -> Result<Password, ValueError> {
         self.text().map(|text| match text {
             "" => Password::None,

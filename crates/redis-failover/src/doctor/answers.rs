@@ -430,7 +430,7 @@ impl Answers {
         let allowed = match (frame.text(), frame.refusal()) {
             (Some(b"OK"), _) => Allowed::Yes,
             (Some(_), _) => Allowed::No,
-            // The same error is returned for an unknown user.
+            // An unknown user also gives `ERR`, so the text of the error is checked.
             (None, Some(refusal)) if refusal.sentence().starts_with("ERR Command ") => {
                 Allowed::Unknown
             }

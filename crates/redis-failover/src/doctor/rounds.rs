@@ -61,7 +61,7 @@ impl Rounds {
         let Some(found) = found else { return Vec::new() };
         let errors = found.iter().filter(|finding| finding.is_hidden_error());
         let errors: Vec<String> =
-            errors.map(|error| format!("{} To fix it: {}.", error.message, error.fix)).collect();
+            errors.map(|error| format!("{}. To fix it: {}.", error.message, error.fix)).collect();
         for error in self.published.note_errors(&group.name, &errors) {
             tracing::warn!(group = %group.name, "the next failover would fail: {error}");
         }

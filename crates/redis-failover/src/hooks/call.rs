@@ -116,7 +116,7 @@ impl HookCall {
 
     /// The JSON for scripts and webhooks.
     pub(super) fn json(&self) -> String {
-        serde_json::to_string(self).expect("its keys are texts")
+        serde_json::to_string(self).expect("its keys are strings")
     }
 }
 

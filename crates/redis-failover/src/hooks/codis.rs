@@ -313,7 +313,7 @@ mod tests {
     use failover_core::node::GroupName;
 
     #[test]
-    fn the_dashboard_is_shown_what_it_wants_to_see() {
+    fn xauth_matches_the_token_that_the_dashboard_expects() {
         assert_eq!(xauth("codis-demo"), "95b62887719520f17e312eaa76d28f2b");
     }
 
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_is_not_done_again() {
+    fn a_finished_promotion_is_not_repeated() {
         let group = |servers: &str, promoting: &str| {
             let servers: Vec<String> = servers
                 .split(' ')

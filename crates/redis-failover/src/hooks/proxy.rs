@@ -19,7 +19,7 @@ pub type ProxyFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// A handler for a proxy, or anything else that routes clients. Register it with [`Builder::proxy`](crate::Builder::proxy).
 ///
 /// Clients write to the old master until the proxy is updated. So unlike other handlers, a failed update is repeated at least
-/// every 10 s and without a last attempt, and a change of master is dropped when there is a newer one.
+/// every 10 s with no limit on attempts, and a change of master is dropped when there is a newer one.
 ///
 /// ```
 /// use redis_failover::{Proxy, ProxyError, ProxyFuture, ProxyUpdate};

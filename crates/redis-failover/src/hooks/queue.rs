@@ -21,7 +21,7 @@ const RUNNING_MAX: usize = 8;
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 /// The longest pause.
 const RETRY_LONGEST: Duration = Duration::from_secs(300);
-/// The longest pause if clients keep writing to the old master meanwhile.
+/// The longest pause for a proxy, whose clients keep writing to the old master meanwhile.
 const LEADING_RETRY_LONGEST: Duration = Duration::from_secs(10);
 /// Maximum number of attempts for a script, as in Sentinel.
 const SCRIPT_TRIES_MAX: u32 = 10;
@@ -243,7 +243,7 @@ impl HookQueue {
                 self.last_error = Some(why.clone());
                 self.changed = true;
             }
-            None => tracing::info!("{name}: all its groups are in order"),
+            None => tracing::info!("{name}: no problems found in its groups"),
         }
         self.foreseen = found;
     }

@@ -20,7 +20,7 @@ use crate::config::ScriptLimits;
 const STDERR_BYTES_MAX: usize = 4096;
 /// Maximum time to wait for the end of standard error, if a child process keeps it open.
 const STDERR_END_LIMIT: Duration = Duration::from_millis(50);
-/// Variables that every script has in its environment. Programs need them to be found, and for their language.
+/// Variables that every script has in its environment. They are needed to find programs, and for the locale.
 const ENVIRONMENT: [&str; 9] =
     ["PATH", "HOME", "USER", "LOGNAME", "SHELL", "TMPDIR", "TZ", "LANG", "LC_ALL"];
 /// The variable with the event as JSON.
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_hangs_is_killed_with_what_it_started() {
+    async fn a_script_that_hangs_is_killed_with_its_children() {
         let dir = tempfile::tempdir().expect("a directory");
         let pid_file = dir.path().join("pid");
         let body = format!("sleep 600 & echo $! > {}; wait", pid_file.display());
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_it_says_is_cut_and_printable_and_never_stops_it() {
+    async fn stderr_is_truncated_and_printable_and_never_blocks_the_script() {
         let body = r"printf 'no\033[31m: \n' >&2; yes | head -c 1000000 >&2; exit 1";
         let (code, stderr) = exited(run(body, ScriptLimits::default()).await.0);
         assert_eq!((code, stderr.chars().count()), (1, super::super::REASON_CHARS_MAX));
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_background_child_that_keeps_the_pipe_holds_nobody_up() {
+    async fn a_background_child_that_keeps_the_pipe_open_is_not_waited_for() {
         // The child lives until the script is deleted, which happens after the run.
         let body = r#"while [ -e "$0" ]; do sleep 0.1; done & echo done >&2; exit 0"#;
         let running = timeout(Duration::from_secs(5), run(body, ScriptLimits::default()));
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_started_is_said() {
+    async fn a_script_that_cannot_be_started_is_reported() {
         let path = Path::new("/nonexistent/script");
         let deadline = Instant::now() + Duration::from_secs(5);
         let end = script(ScriptLimits::default()).run(path, &[], "{}", deadline).await;

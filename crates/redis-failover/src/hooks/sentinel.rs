@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn words_and_messages_are_sentinels() {
+    fn event_types_and_messages_match_those_of_sentinel() {
         let said = |event| notification(&call(event));
         let switched = "cache 10.0.0.1 6379 ::1 6380".to_owned();
         assert_eq!(said(HookEvent::AfterFailover), ("+switch-master", switched));

@@ -59,7 +59,7 @@ fn failed() -> AttemptResult {
 }
 
 #[test]
-fn a_handler_is_told_of_one_group_in_order_and_of_others_meanwhile() {
+fn deliveries_are_ordered_within_a_group_and_parallel_across_groups() {
     let mut line = HookQueue::new(Arc::new(handler()));
     for (group, number) in [("a", 1), ("a", 2), ("b", 3)] {
         assert!(line.push(job(group, number)).is_none());
@@ -73,7 +73,7 @@ fn a_handler_is_told_of_one_group_in_order_and_of_others_meanwhile() {
 }
 
 #[test]
-fn pauses_grow_and_end() {
+fn retry_delays_grow_until_the_delivery_is_given_up() {
     let mut line = HookQueue::new(Arc::new(script(Path::new("/bin/true"))));
     let mut pauses = Vec::new();
     for tries in 0..10 {
@@ -103,7 +103,7 @@ fn pauses_grow_and_end() {
 }
 
 #[test]
-fn what_needs_another_leadership_is_dropped() {
+fn deliveries_of_another_leadership_are_dropped() {
     let mut line = HookQueue::new(Arc::new(handler()));
     assert!(line.push(job("a", 1)).is_none());
     let of_node = Delivery { token: None, ..job("b", 2) };

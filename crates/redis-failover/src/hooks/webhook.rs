@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_signed_as_everybody_else_does_it() {
+    fn a_body_is_signed_with_hmac_sha256() {
         // printf '{"a":1}' | openssl dgst -sha256 -hmac key
         let digest = "sha256=88a67f24bbcdaed0e6c997404bb79a743baf44c6bab2f4c27328e3009d22e342";
         assert_eq!(signature(&SecretString::from("key"), br#"{"a":1}"#), digest);

@@ -5,7 +5,7 @@
 //! of xcodis, in one transaction with an action for the proxies. Then it waits until they have confirmed it. If it is
 //! interrupted, the next attempt reads the state first and continues from there.
 //!
-//! `tree` has the paths and values, `ask` looks for problems before a failover, `link` is the session, `lock` is the
+//! `tree` has the paths and values, `problems` checks before a failover, `link` is the session, `lock` is the
 //! lock that other programs use as well, and `acks` reads the confirmations of the proxies.
 
 mod acks;
@@ -159,7 +159,7 @@ impl Xcodis {
         switched
     }
 
-    /// Continues under the lock. Other programs can no longer change the group.
+    /// Switches the master while the lock is held, so that other programs cannot change the group.
     async fn switch_locked(
         &self,
         client: &Client,

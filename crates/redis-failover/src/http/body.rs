@@ -52,7 +52,7 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     serde_json::from_slice(body).map_err(|error| bad(&format!(": {error}")))
 }
 
-/// Reads an integer. A decimal point is allowed, because some programs write all numbers with one.
+/// Reads a non-negative integer. A decimal point is allowed, because some programs write all numbers with one.
 pub(super) fn whole(number: &Number) -> Option<u64> {
     /// Above this value, `f64` cannot represent every integer.
     const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
@@ -60,7 +60,7 @@ pub(super) fn whole(number: &Number) -> Option<u64> {
     number.as_u64().or_else(|| number.as_f64().filter(is_whole).map(|number| number as u64))
 }
 
-/// Like [`whole`], for a field that may be missing or null.
+/// Like [`integer`], for a field that may be missing or null.
 pub(super) fn optional_whole<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<u64>, D::Error> {

@@ -23,7 +23,7 @@ use super::ApiState;
 use super::reply::{ErrorCode, Problem};
 use crate::feed::{Feed, News};
 
-/// After this time without an event, an empty line is sent, so that both sides notice a dead connection.
+/// After this time without an event, an empty comment is sent, so that both sides notice a dead connection.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
@@ -169,7 +169,7 @@ impl Subscriber {
 
     fn event(&mut self, kind: &str, data: &impl Serialize) -> Bytes {
         self.id += 1;
-        let data = serde_json::to_string(data).expect("views have no keys that are not texts");
+        let data = serde_json::to_string(data).expect("all map keys in views are strings");
         // The JSON contains no line ends.
         Bytes::from(format!("id: {}\nevent: {kind}\ndata: {data}\n\n", self.id))
     }

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_own_page_changes_something() {
+    fn changes_from_pages_of_another_origin_are_refused() {
         let names = ["redis.example".to_owned()];
         let asked = |method: Method, origin: Option<&str>, host: &str| {
             let mut headers = HeaderMap::new();

@@ -91,8 +91,8 @@ pub(super) fn find(request: &Request) -> Option<Response<Body>> {
     Some(answer(file.kind, content, request.headers()))
 }
 
-/// Redirects to the path with a slash, which the relative addresses need. A host program that serves the router at
-/// `/redis` does not pass on `/redis/`.
+/// Redirects to `page/` below the path, because the relative addresses need a final slash. A host program that serves
+/// the router at `/redis` does not pass on `/redis/`.
 fn redirect_with_slash(path: &str) -> Response<Body> {
     let last = path.rsplit('/').next().unwrap_or_default();
     let to = format!("./{last}/page/");

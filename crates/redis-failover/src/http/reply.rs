@@ -190,7 +190,7 @@ pub(super) async fn list(
 }
 
 pub(super) fn json(status: StatusCode, content: &impl Serialize) -> Response<Body> {
-    let bytes = serde_json::to_vec(content).expect("views have no keys that are not texts");
+    let bytes = serde_json::to_vec(content).expect("all map keys in views are strings");
     let kind = HeaderValue::from_static("application/json");
     (status, [(header::CONTENT_TYPE, kind)], bytes).into_response()
 }

@@ -25,7 +25,7 @@ use super::{ApiState, HEAD_BYTES_MAX, Limits, router};
 use crate::auth::Peer;
 use crate::listen::{Arrival, Listener};
 
-/// If its place is needed, a new connection must send its first request within this time.
+/// A new connection that is chosen for closing still has this much time to send its first request.
 const FIRST_REQUEST_WITHIN: Duration = Duration::from_millis(100);
 
 /// The answer for clients without TLS at a port with TLS.
@@ -123,7 +123,7 @@ async fn hold(arrival: Arrival, router: Router, client: Arc<HttpClient>, limits:
         stream = arrival.begin(&WITHOUT_TLS) => stream,
         () = async {
             client.leave.notified().await;
-            // The connection may already wait for this, or will do so later.
+            // Restores the notification, because the code after the handshake waits for it, too.
             client.leave.notify_one();
             first_request_within.as_mut().await;
         } => return,

@@ -1,5 +1,5 @@
-//! Logs repeated notices less and less often. A damaged server that is restarted whenever it dies would fill a disk in
-//! a few days, and hide everything else.
+//! Limits the rate of repeated notices in the log. A damaged server that is restarted whenever it dies would fill a
+//! disk in a few days, and hide everything else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,11 +8,11 @@ use failover_core::node::GroupName;
 use failover_core::notice::{Notice, What};
 use failover_core::time::Time;
 
-/// The first notices of a kind that are all logged.
+/// This many notices of a kind are logged before the limit applies.
 const AT_ONCE: u32 = 5;
-/// After that, one is logged in each such time.
+/// After that, one notice is logged per interval.
 const AGAIN: Duration = Duration::from_secs(15 * 60);
-/// Number of remembered kinds from which old ones are removed.
+/// Old kinds are removed only when at least this many are stored.
 const REMEMBERED_MIN: usize = 1024;
 
 /// How often each kind was logged lately.

@@ -56,7 +56,7 @@ pub(super) fn join(
 }
 
 fn begin(side: Side, secret: &SecretString, hello: &[u8]) -> Result<HandshakeState, snow::Error> {
-    // No proof for an earlier release is made from these bytes: all of those begin with a length.
+    // This input differs from that of every proof for an earlier release, because those begin with a length.
     let key = Hmac::<Sha256>::new_from_slice(secret.expose_secret().as_bytes())
         .expect("HMAC takes a key of any length")
         .chain_update(b"key of the Noise protocol")
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invitation_tells_a_stranger_nothing_of_the_secret() {
+    fn an_invitation_does_not_reveal_whether_a_guessed_secret_is_right() {
         let (_, key) = Invitation::new(&secret("a secret"), HELLO).expect("there is randomness");
         // It does not show whether a guessed secret is right.
         for guess in ["a secret", "another"] {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_secret_and_the_same_first_message_agree() {
+    fn the_key_exchange_needs_the_same_secret_and_the_same_first_message() {
         for (other, hello, agree) in [
             ("a secret", HELLO, true),
             ("another", HELLO, false),
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_fits_only_once_at_its_place_unaltered() {
+    fn a_frame_is_accepted_only_once_in_order_and_unaltered() {
         let (mut caller, mut answerer) = agreed();
         let first = sealed(&mut caller.outgoing, b"first");
         let second = sealed(&mut caller.outgoing, b"second");
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_that_was_cut_between_pieces_or_joined_does_not_fit() {
+    fn a_frame_that_was_truncated_or_joined_with_another_is_rejected() {
         let long = vec![b'x'; 3 * PIECE_BYTES_MAX];
         for cut in [PIECE_BYTES_MAX, 2 * PIECE_BYTES_MAX] {
             let (mut caller, mut answerer) = agreed();

@@ -124,7 +124,7 @@ pub(super) struct LocalEndpoint<'a> {
     pub(super) local: SocketAddr,
 }
 
-/// The answering side. `admit` gives a proven caller its place, before the caller learns that it may send.
+/// The answering side. `admit` gives an authenticated caller a permit, before the caller learns that it may send.
 pub(super) async fn accept(
     wire: &mut Wire,
     here: LocalEndpoint<'_>,
@@ -332,7 +332,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_for_another_address_is_not_for_here() {
+    fn a_call_for_another_address_is_not_accepted() {
         let v4 = "127.0.0.1:12000".parse().expect("an address");
         let mapped = "[::ffff:127.0.0.1]:12000".parse().expect("an address");
         for (asked, me, local, is) in [

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_is_of_one_side_one_secret_and_one_connection() {
+    fn a_proof_is_valid_for_one_side_one_secret_and_one_connection() {
         let (secret, other) = (SecretString::from("a secret"), SecretString::from("another"));
         let of = transcript(&secret);
         let proof = of.proof(Side::Caller);
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn earlier_releases_compute_the_same() {
+    fn proofs_and_seals_match_those_of_earlier_releases() {
         let secret = SecretString::from("a secret");
         let of = transcript(&secret);
         assert_eq!(of.proof(Side::Caller)[..8], [0x6f, 0xdc, 0xae, 0x29, 0x99, 0xed, 0x30, 0x09]);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_fits_only_once_at_its_place_unaltered() {
+    fn a_frame_is_accepted_only_once_in_order_and_unaltered() {
         let secret = SecretString::from("a secret");
         let of = transcript(&secret);
         let mut sender = of.seal(Side::Caller);

@@ -25,7 +25,7 @@ pub(super) type Reader = FramedRead<ReadHalf<TcpStream>, LengthDelimitedCodec>;
 pub(super) type Writer =
     FramedWrite<Pin<Box<TimeoutWriter<WriteHalf<TcpStream>>>>, LengthDelimitedCodec>;
 
-/// Both directions of a connection, which takes only short frames until [`Wire::open_up`].
+/// Both directions of a connection, which takes only short frames until [`Wire::allow_large_frames`].
 pub(super) struct Wire {
     pub(super) reader: Reader,
     pub(super) writer: Writer,

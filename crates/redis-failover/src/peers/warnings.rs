@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_is_heard_once_a_minute_and_memory_is_bounded() {
+    fn each_warning_is_logged_once_a_minute_and_memory_is_bounded() {
         let warnings = Warnings::new(Clock::start());
         let at = Time::from_millis;
         assert!(warnings.is_due(1, at(0)));

@@ -274,7 +274,7 @@ pub(super) fn take_answer(mut frame: BytesMut) -> Option<(u64, CallStatus, Vec<u
     Some((number, status, frame.into()))
 }
 
-/// Reads any bytes as each kind of frame. What is understood must be written as it came.
+/// Reads any bytes as each kind of frame. A message that is decoded must encode to the same bytes.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn check(input: &[u8]) {
     if let Ok(message) = Greeting::decode(input) {
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn earlier_releases_write_the_same() {
+    fn the_encoding_matches_that_of_earlier_releases() {
         let hello = Greeting { lane: Lane::Raft, ..hello() }.encode();
         let expected = [
             &b"rf-node\n\0\x01\x01\0\x01"[..],
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn invalid_messages_are_refused() {
         let (hello, welcome) =
             (hello().encode(), HelloReply::Refused(HandshakeRefusal::Full).encode());
         for length in 0..hello.len() {
@@ -394,7 +394,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_bytes_make_it_panic(bytes: Vec<u8>, at in 0..120_usize, byte: u8) {
+        fn decoding_arbitrary_bytes_does_not_panic(bytes: Vec<u8>, at in 0..120_usize, byte: u8) {
             let _ = Greeting::decode(&bytes);
             let _ = HelloReply::decode(&bytes);
             let _ = take_answer(BytesMut::from(&bytes[..]));

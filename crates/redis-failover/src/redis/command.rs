@@ -105,7 +105,7 @@ pub(super) async fn carry_out(
         && allowed()
     {
         let again = talk.carry_out((&server, None), &older, command, remembers).await;
-        // If both names are refused, the newer one is reported, because it is the one that needs a right.
+        // If both names are refused, the newer one is reported, because it needs the ACL permission.
         if !matches!(&again, Ok(Err(why)) if older.is_refused(why)) {
             done = again;
         }
@@ -379,7 +379,7 @@ impl CommandExchange<'_> {
         Ok(replies)
     }
 
-    /// The state of a server, from its answers to [`Words::standing`].
+    /// The state of a server, from its answers to [`CommandSet::state_queries`].
     fn facts(&mut self, known: &Words, replies: &[Frame], asked_at: Time) -> Result<Facts, Broken> {
         let refused = || Broken::Garbage("INFO was refused after the command".to_owned());
         let (replication, role) = match replies {

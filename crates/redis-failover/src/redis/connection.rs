@@ -102,8 +102,8 @@ impl ServerConnection {
         self.write(&commands).await
     }
 
-    /// The same, and the server saves its new role before it answers or accepts a write. If it died without that, it
-    /// would come back as a replica of its old master, and replace its data with older ones.
+    /// Sends commands and `CONFIG REWRITE`: the server saves its new role before it answers or accepts a write. If it
+    /// died without that, it would come back as a replica of its old master, and replace its data with older data.
     pub(super) async fn command_and_rewrite(
         &mut self,
         commands: &[Vec<Bytes>],
@@ -271,7 +271,7 @@ impl Lent {
     }
 }
 
-/// The bytes to send for a text.
+/// Encrypts the bytes if the connection uses TLS.
 fn encrypted<'a>(tls: &mut Option<TlsSession>, text: &'a [u8]) -> Cow<'a, [u8]> {
     match tls {
         Some(tls) => Cow::Owned(tls.encrypt(text)),

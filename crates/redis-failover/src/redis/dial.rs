@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_not_delivered_when_a_connection_is_closed_never_is() {
+    async fn dropping_a_connection_resets_it_instead_of_closing_it_gracefully() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("it is bound");
         let mut connection = connect_first(&[addr]).await.ok().expect("it accepts");

@@ -131,12 +131,12 @@ impl Dialogue {
         }
     }
 
-    /// Sets that the server was reached by a name, so that its address is reported as well.
+    /// Records that the server was reached by a host name, so that its address is reported as well.
     pub(super) fn reached_by_name(&mut self) {
         self.other_name = Some(Arc::new(self.socket.into()));
     }
 
-    /// Sets where the answers to probes note whether the server is announced to clients.
+    /// Sets where probe replies record whether the server is announced to clients.
     pub(super) fn report_to(&mut self, announcement: Announcement) {
         self.announcement = Some(announcement);
     }
@@ -161,7 +161,7 @@ impl Dialogue {
         self.last_reply
     }
 
-    /// Logs in and sends the first question, in one write.
+    /// The bytes of the login and the first probe, for one write.
     pub(super) fn greet(&mut self, login: &Login, seq: ProbeSeq, now: Time) -> Bytes {
         let mut out = BytesMut::new();
         if let Some(password) = &login.password {
@@ -203,7 +203,7 @@ impl Dialogue {
 
     fn expect_usual(&mut self, seq: ProbeSeq, asked_at: Time) {
         if self.expected.is_empty() {
-            // Clearing keeps the memory, so that the next entries use it again.
+            // `clear` moves the ring buffer back to its start, so that the next entries use the same memory again.
             self.expected.clear();
         }
         self.expected.push_back(ExpectedReply::Ping);
@@ -236,7 +236,7 @@ impl Dialogue {
             encode_command(out, &["CONFIG", "GET", MIN_REPLICAS_NAMES]);
             self.expected.push_back(ExpectedReply::MinReplicas);
         }
-        // The first answer on a connection is the most urgent one.
+        // The first probe on a connection leaves this out, because its answer is urgent.
         if has_split_state == Some(false)
             && self.memory_asked_at.is_none_or(|at| asked_at.since(at) >= MEMORY_INTERVAL)
         {
@@ -252,7 +252,7 @@ impl Dialogue {
         }
     }
 
-    /// Sets the name of the connection, if the server supports that. This is known after its first answer.
+    /// The bytes that name the connection; empty if the server cannot do that. This is known after its first answer.
     pub(super) fn introduce(&mut self) -> Bytes {
         let mut out = BytesMut::new();
         if self.words().is_some_and(|words| words.client_name) {
@@ -262,7 +262,7 @@ impl Dialogue {
         out.freeze()
     }
 
-    /// Sends commands. Each is answered as [`ReplyMeaning::Command`].
+    /// Encodes commands. Each is answered as [`ReplyMeaning::Command`].
     pub(super) fn command(&mut self, commands: &[Vec<Bytes>]) -> Bytes {
         let mut out = BytesMut::new();
         for command in commands {
@@ -272,7 +272,7 @@ impl Dialogue {
         out.freeze()
     }
 
-    /// Tells the server to save its new role in its configuration file, if it can. A refusal is only logged.
+    /// The bytes of `CONFIG REWRITE`; empty if the server cannot save its role. A refusal is only logged.
     pub(super) fn rewrite(&mut self) -> Bytes {
         let mut out = BytesMut::new();
         if self.words().is_some_and(|words| words.config_rewrite) {
@@ -308,7 +308,7 @@ impl Dialogue {
         }
     }
 
-    /// Finds the question that a reply belongs to.
+    /// Matches a reply to the oldest open question, and interprets it.
     pub(super) fn take(&mut self, frame: Frame, now: Time) -> Result<ReplyMeaning, Broken> {
         let Some(expect) = self.expected.pop_front() else {
             // A server that refuses a client sends the reason before any question.

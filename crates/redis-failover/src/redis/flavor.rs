@@ -221,7 +221,7 @@ impl Words {
         }
     }
 
-    /// The same commands with the older name of the refused one. Rights are given to names, and Sentinel's
+    /// The same commands with the older name of the refused one. ACLs allow commands by name, and Sentinel's
     /// documentation lists the older one. `None` if there is no older name, or the reason was different.
     #[must_use]
     pub(crate) fn older_for(&self, refusal: &str) -> Option<Self> {
@@ -255,7 +255,7 @@ impl Words {
     }
 }
 
-/// Whether a server is Valkey, or a Redis that is at least as new.
+/// Whether a server is Valkey, or a Redis whose version `number` is at least `version`.
 #[must_use]
 pub(crate) fn is_from(flavor: Flavor, number: Version, version: Version) -> bool {
     match flavor {
@@ -269,10 +269,10 @@ fn command(words: &[&str]) -> Vec<Bytes> {
     words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect()
 }
 
-/// Reads the settings of [`Words::min_replicas`] under all of their names. Newer servers have both.
+/// Reads the settings of [`CommandSet::min_replicas`] under all of their names. Newer servers have both.
 pub(crate) const MIN_REPLICAS_NAMES: &str = "min-*";
 
-/// The values in the reply to that.
+/// Parses the reply to `CONFIG GET` with [`MIN_REPLICAS_NAMES`].
 pub(crate) fn min_replicas(pairs: &[Frame]) -> Option<MinReplicas> {
     let text =
         |frame: &Frame| frame.text().and_then(|text| str::from_utf8(text).ok().map(str::to_owned));
@@ -294,7 +294,7 @@ pub(crate) fn min_replicas(pairs: &[Frame]) -> Option<MinReplicas> {
 pub(crate) enum ErrorKind {
     /// It is running, and reads its data from disk.
     Loading,
-    /// It is running, and is a replica without a connection to its master that was set not to answer with old data.
+    /// It is running, and is a replica that has lost the link to its master and is set not to serve stale data.
     /// This includes `PING`.
     MasterDown,
     /// It is running, and refuses writes because it cannot save.

@@ -353,8 +353,8 @@ fn ledisdb_role(fields: &ReplicationFields<'_>, is_master: bool) -> Result<Role,
         Some(text) => joined_addr(text).ok_or_else(|| InfoError::BadMaster(excerpt(text)))?,
     };
     // During a full copy, `INFO` reports that the link is up, and all ids are 0. Only `ROLE` tells this from a pair
-    // without any writes (see `settle`), so it counts as a copy until then. If the link is down, an id means that a
-    // copy was completed before. `INFO` does not say when the link was lost.
+    // without any writes (see `apply_role_reply`), so it counts as a copy until then. If the link is down, an id means
+    // that a copy was completed before. `INFO` does not say when the link was lost.
     let has_data = ledisdb_offset(fields)? > 0;
     let link = match (fields.link_is_up(), has_data) {
         (true, true) => Link::Up { last_io_secs: 0 },

@@ -42,7 +42,7 @@ pub(crate) struct Instances {
     logins: Logins,
     places: FxHashMap<Addr, usize>,
     all: Slab<InstanceEntry>,
-    /// Waits for data on the lent connections. The data of an event is the number of the place.
+    /// Waits for data on the lent connections. The data of an event is the index in `all`.
     poll: AsyncFd<OwnedFd>,
     /// More connections may have data than were read at once.
     has_more: bool,
@@ -126,7 +126,7 @@ impl Instances {
         })
     }
 
-    /// Whether the tasks have not yet begun many of their probes.
+    /// Whether too many probes are waiting for their tasks to run.
     pub(crate) fn is_behind(&self) -> bool {
         self.backlog.probes() > BACKLOG_MAX
     }

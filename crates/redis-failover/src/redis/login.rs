@@ -102,7 +102,7 @@ impl Login {
         self
     }
 
-    /// Replaces an older login. Its clones receive the new password.
+    /// Replaces an older login. The clones of the older login receive the new password.
     pub(super) fn succeed(&mut self, before: &Self) {
         before.passwords.learn(self.password.clone());
         self.passwords = Arc::clone(&before.passwords);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_with_a_space_too_many_is_tried_without_it() {
+    async fn a_password_with_trailing_whitespace_is_also_tried_without_it() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("password");
         fs::write(&path, "secret \n\n").expect("the directory is ours");

@@ -86,7 +86,7 @@ struct Task {
     fresh: Option<NewConnection>,
     /// The last probe that this task was asked for.
     newest_probe: ProbeSeq,
-    /// The time until a promoted server has to save its configuration, on a later connection if necessary.
+    /// Expires when a promoted server has to save its configuration, on a later connection if necessary.
     turn: Option<Pin<Box<Sleep>>>,
     /// A running request for a copy of all data.
     snapshot: Option<JoinSet<()>>,

@@ -3,7 +3,7 @@
 //! Reads RESP2 and RESP3, because a server may be set up to answer in either. The decoder keeps its place between
 //! calls, so that a reply that arrives in a thousand pieces costs no more than one that arrives whole, and it builds
 //! elements only from bytes that are there: an announced length reserves nothing. Streamed RESP3 types (`$?`) and
-//! inline commands are not here: no server that we ask sends them.
+//! inline commands are not supported: no server that this program asks sends them.
 
 use std::fmt::Write as _;
 
@@ -85,7 +85,7 @@ pub(crate) enum ProtocolError {
     #[error("a string is longer than its announced length")]
     BulkEnd,
     /// An invalid number, length or boolean.
-    #[error("a number, length or truth value cannot be read")]
+    #[error("a number, length or boolean cannot be read")]
     Value,
     /// A line without an end.
     #[error("a line is longer than {0} bytes")]

@@ -52,10 +52,10 @@ macro_rules! plays {
 plays! {
     a_chain_of_promotions: "promotions",
     restarts_with_a_log: "restarts with a log",
-    restarts_with_what_was_saved: "restarts with what was saved",
+    restarts_with_a_snapshot: "restarts with what was saved",
     servers_that_hang: "hangs",
     copies_that_are_not_finished: "unfinished copies",
-    what_writes_depend_on: "writes",
+    writes_with_fences_pauses_and_disk_errors: "writes",
     servers_that_load: "loading",
     replicas_of_replicas: "chains",
 }

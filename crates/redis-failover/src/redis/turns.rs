@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Time between two servers.
+/// Minimum time between the `CONFIG REWRITE` commands of two servers.
 const GAP: Duration = Duration::from_millis(5);
 
 /// Minimum delay if another server was promoted a moment ago: more masters may be dying, and saving files takes
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_writes_at_once_and_the_others_one_after_the_other() {
+    fn the_first_turn_is_immediate_and_the_others_are_spaced_out() {
         let (turns, now) = (Turns::default(), Instant::now());
         assert_eq!(turns.take(now), None);
         assert_eq!(turns.take(now), Some(now + REST));

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_is_in_order() {
+    fn the_table_is_sorted() {
         assert!(COMMANDS.is_sorted_by_key(|command| command.name));
         for command in COMMANDS {
             assert!(command.within.is_sorted_by_key(|(name, _)| *name), "{}", command.name);

@@ -13,7 +13,7 @@ use crate::auth::Rights;
 const WHILE_SUBSCRIBED: &[&str] =
     &["subscribe", "psubscribe", "unsubscribe", "punsubscribe", "ping", "quit"];
 
-/// Commands for which the password of clients is not enough.
+/// Commands that change something, and are refused for read-only clients.
 const CHANGES: &[&str] = &[
     "client|kill",
     "sentinel|failover",

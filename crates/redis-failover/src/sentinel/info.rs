@@ -82,7 +82,7 @@ fn sentinel(context: &SentinelState, info: &mut String) {
     let sentinels = context.cluster.neighbours().len() + 1;
     put(info, format_args!("# Sentinel"));
     put(info, format_args!("sentinel_masters:{}", groups.len()));
-    // This program has no TILT mode, see ARCHITECTURE.md.
+    // This program has no TILT mode, see docs/sentinel.md.
     put(info, format_args!("sentinel_tilt:0"));
     put(info, format_args!("sentinel_tilt_since_seconds:-1"));
     put(info, format_args!("sentinel_running_scripts:0"));

@@ -73,7 +73,7 @@ impl ClientLogins {
         Some(Caller { name: name.into(), rights })
     }
 
-    /// Everybody can be a user without a password, so tokens limit it like a client that has not logged in.
+    /// Anyone can log in as a user without a password, so such a user gets at most the rights of an anonymous client.
     fn rights_of(&self, user: &SentinelUser, peer: Peer) -> Rights {
         let rights = if user.may_change { Rights::All } else { Rights::Read };
         if user.digests.is_some() { rights } else { rights.min(self.access.of_stranger(peer)) }

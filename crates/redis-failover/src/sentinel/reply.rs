@@ -111,7 +111,7 @@ impl Fields {
 
     pub(super) fn put(&mut self, name: &str, value: impl Display) {
         self.value.clear();
-        write!(self.value, "{value}").expect("a text takes everything");
+        write!(self.value, "{value}").expect("writing to a String cannot fail");
         put_bulk(&mut self.body, name.as_bytes());
         put_bulk(&mut self.body, self.value.as_bytes());
         self.pairs += 1;
@@ -149,7 +149,7 @@ fn put_bulk(out: &mut BytesMut, bytes: &[u8]) {
 
 fn put_number(out: &mut BytesMut, kind: u8, number: impl Display) {
     out.put_u8(kind);
-    write!(out, "{number}\r\n").expect("a buffer takes everything");
+    write!(out, "{number}\r\n").expect("writing to a BytesMut cannot fail");
 }
 
 /// The text may contain words of the request. A line end in them must not end the reply.
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_resp2_has_no_type_for_is_a_plain_list_or_text() {
+    fn resp3_types_are_written_as_arrays_or_strings_in_resp2() {
         let map = ClientReply::Map(vec![(ClientReply::text("a"), ClientReply::Integer(1))]);
         assert_eq!(written(&map, Proto::Resp2), "*2\r\n$1\r\na\r\n:1\r\n");
         assert_eq!(written(&map, Proto::Resp3), "%1\r\n$1\r\na\r\n:1\r\n");

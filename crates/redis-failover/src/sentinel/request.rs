@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_request_or_too_long_is_refused() {
+    fn malformed_or_oversized_requests_are_refused() {
         for (text, why) in [
             ("*x\r\n", "invalid multibulk length"),
             ("*99999\r\n", "invalid multibulk length"),

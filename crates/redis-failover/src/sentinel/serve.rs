@@ -18,7 +18,7 @@ use super::{SentinelState, commands, request};
 use crate::auth::Peer;
 use crate::listen::{Arrival, Stream, WITHOUT_TLS};
 
-/// Maximum time in which a client reads nothing of what it is sent.
+/// Maximum time that a write may block because the client does not read.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Replies to pipelined requests are written together, up to this size.
 const GATHERED_BYTES_MAX: usize = 64 * 1024;

@@ -80,7 +80,7 @@ fn context() -> Arc<SentinelState> {
 }
 
 #[test]
-fn flags_say_what_clients_act_on() {
+fn master_flags_reflect_the_state_of_the_master() {
     for (state, how, flags) in [
         (State::Up, How::Replied, "master"),
         (State::Down, How::Refusing, "s_down,o_down,master,disconnected"),
@@ -128,9 +128,9 @@ async fn the_list_of_masters_is_written_once_and_again_only_where_it_changed() {
     assert!(fewer.starts_with(b"*4999\r\n%20\r\n$4\r\nname\r\n$5\r\ng0001\r\n"));
 }
 
-/// Some clients look as soon as they hear that a master is down, and wait for a second when there is no other one yet.
+/// Some clients ask for the master as soon as they get `+sdown`, and wait for a second if there is no new one yet.
 #[tokio::test]
-async fn that_a_master_is_down_is_told_with_the_new_one_or_a_moment_later() {
+async fn sdown_of_a_master_is_published_with_the_new_master_or_after_a_delay() {
     let context = context();
     let published = Arc::clone(&context.published);
     let (notices, _) = broadcast::channel(16);

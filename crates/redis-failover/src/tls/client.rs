@@ -81,7 +81,7 @@ pub(crate) struct TlsSession {
 impl TlsSession {
     /// The bytes to send for this text. Before the handshake has ended, they contain only the handshake.
     pub(crate) fn encrypt(&mut self, text: &[u8]) -> Vec<u8> {
-        // The buffer has no limit.
+        // rustls buffers up to 64 KiB. A longer text would be cut off here.
         let _ = self.tls.writer().write_all(text);
         self.take_outgoing()
     }
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_of_no_use_is_named() {
+    fn an_unusable_file_is_named() {
         let dir = tempfile::tempdir().expect("a directory");
         let missing = Some(dir.path().join("missing"));
         let text = written(dir.path(), "text", "no certificate");

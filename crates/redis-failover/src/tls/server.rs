@@ -43,9 +43,9 @@ struct Worker {
 struct Files(ListenTlsConfig);
 
 struct Configs {
-    /// For clients that need a certificate, if any are accepted.
+    /// Requires a client certificate, if `tls_client_ca_file` is set.
     strict: Arc<ServerConfig>,
-    /// For clients that may have one.
+    /// Also accepts clients without a certificate.
     lenient: Arc<ServerConfig>,
 }
 

@@ -69,7 +69,7 @@ fn wait_for_all_masters(cluster: &Cluster, addrs: &[&String]) {
 /// Any node answers 200 only after the commit, and concurrent requests behave as if they were
 /// sequential. The result survives a restart of every node.
 #[test]
-fn what_was_agreed_is_read_on_every_node_and_stays() {
+fn committed_changes_are_visible_on_every_node_and_survive_restarts() {
     on_each_broker(|agree| {
         let mut cluster = start_three(agree);
         let (_ports, addrs) = nobodies(9);
@@ -112,7 +112,7 @@ fn what_was_agreed_is_read_on_every_node_and_stays() {
 
 /// A node without a broker decides alone, and keeps its state until it exits.
 #[test]
-fn a_node_that_is_alone_keeps_the_part_of_it_that_has_a_meaning() {
+fn a_node_without_a_broker_leads_itself_and_registers_masters() {
     let (_ports, addrs) = nobodies(2);
     let node = Daemon::start(&[]);
     for addr in &addrs {
@@ -156,7 +156,7 @@ fn leadership_is_handed_over_and_tokens_grow() {
 /// A leader is paused with a request in its socket, and resumes when another node leads. Its answer
 /// must be true: either the new leader executed the request, or it was refused and not executed.
 #[test]
-fn a_leader_that_was_deposed_while_it_stood_still_writes_nothing() {
+fn a_leader_that_was_deposed_while_paused_writes_nothing() {
     on_each_broker(|agree| {
         let mut cluster = start_three(agree);
         let (_ports, addrs) = nobodies(2);
@@ -265,7 +265,7 @@ fn a_broker_that_is_away_is_waited_for() {
 
 /// The store's servers restart within a session, so nothing is lost and the leader stays the same.
 #[test]
-fn a_broker_that_restarts_quickly_costs_nobody_its_place() {
+fn a_quick_restart_of_the_broker_keeps_the_leader_and_the_term() {
     on_each_outer(|agree| {
         let mut store = Store::start(agree, 1);
         let mut cluster = Cluster::plan_through(&store, 3);
@@ -377,7 +377,7 @@ fn a_leader_that_is_cut_off_from_the_store_stops_before_another_one_leads() {
 /// A remote store answers each request after 60 ms. Everything is slower but still works: the nodes
 /// learn of each other and of the group, and the leader's decisions are committed.
 #[test]
-fn a_store_that_is_far_away_is_heard_all_the_same() {
+fn a_failover_works_through_a_store_with_high_latency() {
     on_each_outer(|agree| {
         let store = Store::shared(agree);
         let mut group = Group::start(ServerKind::Redis, 1);
@@ -402,7 +402,7 @@ fn a_store_that_is_far_away_is_heard_all_the_same() {
 /// The last of three nodes becomes the leader in the store, but is not a majority: dead nodes stay
 /// members until they are removed.
 #[test]
-fn two_dead_nodes_never_make_a_majority_of_the_third() {
+fn the_last_of_three_nodes_is_not_a_majority() {
     on_each_outer(|agree| {
         let mut group = Group::start(ServerKind::Redis, 1);
         let name = group.master.addr();

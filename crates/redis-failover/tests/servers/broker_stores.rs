@@ -91,7 +91,7 @@ fn a_node_that_could_not_join_at_first_joins_later() {
 /// The original's tools can still read the list of masters, the leader and the candidates. The
 /// groups that the original guarded stay guarded without being registered again.
 #[test]
-fn zookeeper_has_what_the_original_had_and_its_masters_are_taken_over() {
+fn zookeeper_keeps_the_original_programs_layout_and_its_masters_are_imported() {
     if !Agree::Zk.is_there() {
         return;
     }
@@ -217,7 +217,7 @@ fn a_node_begins_while_the_first_etcd_server_hangs() {
 /// Two installations with the same location in a store form one cluster. Both report that, and how
 /// to separate them.
 #[test]
-fn a_second_installation_in_the_same_place_is_told_so_and_can_be_parted() {
+fn a_second_installation_at_the_same_path_is_reported_and_can_be_removed() {
     on_each_outer(|agree| {
         let (group, other) =
             (Group::start(ServerKind::Redis, 1), Group::start(ServerKind::Redis, 1));
@@ -365,7 +365,7 @@ fn a_record_moves_from_broker_to_broker_while_groups_are_paused() {
 }
 
 #[test]
-fn what_is_no_broker_is_no_place_to_move_to() {
+fn migrate_refuses_missing_or_invalid_brokers() {
     for (args, word) in [
         (&["migrate"][..], "--from and --to"),
         (&["migrate", "--from", "zk://a/b"], "--from and --to"),
@@ -419,7 +419,7 @@ fn many_groups_are_registered_at_once() {
 /// A node that is no longer the leader in the store writes nothing. A tool that deletes its
 /// candidate entry ends its leadership.
 #[test]
-fn a_candidate_that_is_taken_away_does_not_lead() {
+fn a_leader_whose_candidate_entry_is_deleted_stops_leading() {
     if !Agree::Zk.is_there() {
         return;
     }

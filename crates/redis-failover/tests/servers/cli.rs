@@ -125,7 +125,7 @@ fn check_looks_for_mistakes_and_starts_nothing() {
     let busy = write(dir.path(), "busy.toml", "masters = [\"127.0.0.1:1\"]\n");
     let wrong = write(dir.path(), "wrong.toml", "masters = [\"127.0.0.1:1\"]\nquorum = \"x\"\n");
     let config = |path| [("REDIS_FAILOVER_CONFIG", path)];
-    let right = "the settings are right: ";
+    let right = "the settings are valid: ";
     for (args, env, code, words) in [
         (&["check", &idle][..], &[][..], 0, format!("{right}no groups, broker none\n")),
         (&["check"], &config(busy.as_str()), 0, format!("{right}1 group, broker none\n")),
@@ -145,7 +145,7 @@ fn check_looks_for_mistakes_and_starts_nothing() {
 }
 
 #[test]
-fn nobody_reading_the_help_is_no_failure() {
+fn help_with_a_closed_stdout_exits_with_0() {
     let mut command = child::command(Daemon::binary());
     command.arg("--help").stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut process = Owned::start(command).expect("the program can be started");
@@ -214,7 +214,7 @@ fn a_bad_setting_is_one_sentence_and_status_2() {
 }
 
 #[test]
-fn a_broker_that_lacks_something_is_named_and_never_a_single_node() {
+fn incomplete_broker_settings_are_refused_instead_of_starting_a_single_node() {
     for (args, env, word) in [
         (&["-broker=zk"][..], &[][..], "zk_addr"),
         (&["-broker=etcd"], &[], "etcd_addr"),
@@ -233,7 +233,7 @@ fn a_broker_that_lacks_something_is_named_and_never_a_single_node() {
 }
 
 #[test]
-fn raft_without_what_it_needs_is_status_2_and_says_what_that_is() {
+fn incomplete_raft_settings_exit_with_2_and_name_the_setting() {
     const DIR: &str = "-raft_data_dir=/no/such/directory";
     for (args, env, words) in [
         (&["-broker=raft"][..], &[][..], &["raft_addr"][..]),
@@ -259,7 +259,7 @@ fn raft_without_what_it_needs_is_status_2_and_says_what_that_is() {
 }
 
 #[test]
-fn a_bad_fault_point_is_status_2_and_a_good_one_is_shouted() {
+fn a_bad_fault_point_exits_with_2_and_a_valid_one_is_logged_as_an_error() {
     for (value, word) in [
         ("no-such-point=exit", "no-such-point"),
         ("before-repoint=explode", "explode"),

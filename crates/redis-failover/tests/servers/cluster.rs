@@ -80,7 +80,7 @@ fn nodes_that_are_started_seconds_apart_form_a_cluster() {
 /// once on the node that answered, a moment later on all nodes, and again after all were killed.
 /// The second start has no `masters` argument, and the order of the starts does not matter.
 #[test]
-fn what_any_node_was_told_all_remember_also_after_all_were_killed() {
+fn a_change_at_any_node_reaches_all_and_survives_a_kill_of_all() {
     let servers = masters(4);
     let addrs: Vec<String> = servers.iter().map(Server::addr).collect();
     let mut cluster = Cluster::plan(3);
@@ -149,7 +149,7 @@ fn without_a_leader_a_write_is_refused_and_never_done() {
 /// With one address, the node is its own majority. It stores the same state as three nodes,
 /// including the failovers.
 #[test]
-fn one_address_is_a_single_node_that_remembers() {
+fn a_cluster_of_one_node_keeps_its_record_across_restarts() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let replica = group.replicas[0].addr();
@@ -231,7 +231,7 @@ fn holds_quiet_of(cluster: &Cluster, name: &str, master: &str) {
 
 /// `existing`, the default, adds the new entries of the list and changes nothing else.
 #[test]
-fn masters_of_the_command_line_are_added_to_what_is_remembered() {
+fn masters_of_the_command_line_are_added_to_the_record() {
     let group = Group::start(ServerKind::Redis, 1);
     let servers = masters(2);
     let [first, second] = [0, 1].map(|at: usize| servers[at].addr());

@@ -128,7 +128,7 @@ at_each_point! {
     before_the_decision_is_committed: "before-decision-commit",
     after_the_decision_is_committed: "after-decision-commit",
     before_it_promotes: "before-promote-send",
-    after_it_told_the_candidate: "after-promote-send",
+    after_it_sent_the_promotion: "after-promote-send",
     after_it_saw_the_candidate_promoted: "after-promote-verify",
     before_the_result_is_committed: "before-result-commit",
     after_the_result_is_committed: "after-result-commit",

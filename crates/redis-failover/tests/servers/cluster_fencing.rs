@@ -114,7 +114,7 @@ fn the_next_leader_opens_a_master_whose_last_replica_is_lost() {
 /// A master that is cut off from the program and its replicas, but not from its clients, stops
 /// accepting writes by itself. When it is back, it accepts no write before it becomes a replica.
 #[test]
-fn a_master_that_is_cut_off_stops_by_itself_and_does_not_begin_again() {
+fn a_master_that_is_cut_off_stops_accepting_writes_and_never_resumes() {
     let Some(network) = Network::start(4) else { return };
     let on = |host| Options::new().on(host).set("repl-ping-replica-period", "1");
     let servers: Vec<Options> = network.hosts()[1..].iter().map(on).collect();

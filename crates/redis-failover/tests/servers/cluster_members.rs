@@ -67,7 +67,7 @@ fn with_history(group: &mut Group, cluster: &Cluster) -> String {
 /// The new node is given the others' addresses, and waits until they add it. It then has their
 /// record, votes, and counts towards the majority when others die.
 #[test]
-fn a_node_that_is_added_catches_up_and_counts() {
+fn an_added_node_catches_up_and_counts_towards_the_majority() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let mut cluster = guard(&group, &[]);
@@ -218,7 +218,7 @@ fn changes_of_the_members_that_make_no_sense_are_refused() {
 /// The node's disk was replaced, so it has lost its data. The others still have a majority and all
 /// commits, and add it again under its old name.
 #[test]
-fn a_member_that_lost_its_data_is_taken_in_again() {
+fn a_member_that_lost_its_data_rejoins() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let mut cluster = guard(&group, &[]);
@@ -351,7 +351,7 @@ fn a_directory_that_cannot_be_written_is_refused() {
 /// others are a majority. When it has space again, it continues with its data or as an empty
 /// member.
 #[test]
-fn a_full_disk_is_said_and_the_others_go_on() {
+fn a_node_with_a_full_disk_reports_it_and_the_others_continue() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let replica = group.replicas[0].addr();
     let mut cluster = guard(&group, &[]);
@@ -445,9 +445,9 @@ fn with_raft_cluster_state_new_a_survivor_goes_on_alone() {
     });
 }
 
-/// The same with two survivors of three. The list names both, and they form a cluster of two.
+/// `raft_cluster_state=new` with two survivors of three. The list names both, and they form a cluster of two.
 #[test]
-fn servers_that_were_registered_are_in_the_record_of_who_survives() {
+fn two_survivors_form_a_new_cluster_and_keep_the_registered_masters() {
     let server = Server::start(ServerKind::Redis, &Options::new());
     let mut cluster = Cluster::plan(3);
     cluster.start_all();

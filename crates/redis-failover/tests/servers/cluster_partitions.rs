@@ -194,7 +194,7 @@ fn a_leader_that_is_cut_from_its_peers_but_not_from_redis_acts_on_nothing() {
 /// The leader receives messages, but its own are lost. Its followers elect another leader. Its
 /// proposals do not count, because they are never acknowledged.
 #[test]
-fn a_leader_that_hears_and_is_not_heard_is_replaced() {
+fn a_leader_that_can_receive_but_not_send_is_replaced() {
     let Some(stage) = Stage::set(3, 1) else { return };
     let old = stage.cluster.leader();
     let others = stage.others(&[old]);
@@ -265,7 +265,7 @@ fn a_master_that_the_leader_and_the_replica_miss_stays_master() {
 /// would be a majority, and no replica would contradict them. But the master was never down for two
 /// nodes at the same time.
 #[test]
-fn a_follower_does_not_testify_with_what_it_saw_before_it_was_stopped() {
+fn a_follower_does_not_vote_with_its_view_from_before_it_was_stopped() {
     let Some(mut stage) = Stage::set(3, 1) else { return };
     let leader = stage.cluster.leader();
     let follower = stage.others(&[leader])[0];

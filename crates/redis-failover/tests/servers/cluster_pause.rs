@@ -46,7 +46,7 @@ fn assert_nothing_is_done(cluster: &Cluster, group: &Group, name: &str) {
 }
 
 #[test]
-fn a_pause_outlasts_its_leader_and_what_was_needed_meanwhile_is_done_at_its_end() {
+fn a_pause_survives_its_leader_and_the_pending_failover_runs_at_its_end() {
     common::scenario::on_each_kind(|kind| {
         let mut group = Group::start(kind, 2);
         let name = group.master.addr();

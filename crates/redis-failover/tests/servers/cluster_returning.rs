@@ -49,7 +49,7 @@ fn settles(cluster: &Cluster, group: &Group, master: &str) {
 }
 
 #[test]
-fn one_that_is_restarted_follows_and_every_node_tells_what_it_took() {
+fn a_restarted_old_master_is_demoted_and_every_node_reports_it() {
     common::scenario::on_each_kind(|kind| {
         let mut group = Group::start(kind, 2);
         let name = group.master.addr();
@@ -68,7 +68,7 @@ fn one_that_is_restarted_follows_and_every_node_tells_what_it_took() {
 
 /// There is no leader when the old master returns. The next leader demotes it.
 #[test]
-fn one_that_comes_back_between_two_leaders_is_demoted_by_the_next() {
+fn an_old_master_that_returns_between_two_leaders_is_demoted_by_the_next() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let mut cluster = guard(&group, &[]);
@@ -87,7 +87,7 @@ fn one_that_comes_back_between_two_leaders_is_demoted_by_the_next() {
 
 /// The leader is paused from before the old master resumes until another leader has demoted it.
 #[test]
-fn one_that_was_stopped_is_demoted_while_the_leader_stands_still() {
+fn a_stopped_old_master_that_resumes_is_demoted_while_the_leader_is_paused() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let mut cluster = guard(&group, &[]);
@@ -161,7 +161,7 @@ fn the_next_leader_records_a_demotion_that_was_carried_out() {
 /// The old master kept accepting writes behind the cut. The leader that replaced it is gone when it
 /// is reachable again.
 #[test]
-fn one_that_was_cut_off_is_demoted_by_the_next_leader() {
+fn an_old_master_that_was_cut_off_is_demoted_by_the_next_leader() {
     let Some(network) = Network::start(5) else { return };
     let on = |host: &Host| Options::new().on(host).set("repl-ping-replica-period", "1");
     let [old, replica] = [3, 4].map(|number| network.host(number));
@@ -228,7 +228,7 @@ fn without_the_recorded_master() -> (Group, Cluster, String) {
 }
 
 #[test]
-fn while_the_recorded_master_is_gone_nobody_demotes_or_promotes_it_but_a_person() {
+fn while_the_recorded_master_is_down_only_an_operator_changes_the_old_master() {
     let (group, cluster, name) = without_the_recorded_master();
     let path = format!("/v1/groups/{name}/failover");
     let follower = cluster.node(cluster.follower());
@@ -243,7 +243,7 @@ fn while_the_recorded_master_is_gone_nobody_demotes_or_promotes_it_but_a_person(
 }
 
 #[test]
-fn it_follows_the_recorded_master_when_that_one_is_back() {
+fn when_the_recorded_master_returns_the_old_master_follows_it() {
     let (mut group, cluster, name) = without_the_recorded_master();
     let new = group.replicas[0].addr();
     group.replicas[0].restart();

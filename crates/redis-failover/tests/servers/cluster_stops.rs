@@ -26,7 +26,7 @@ const BOTH_MAX: Duration = Duration::from_secs(5);
 /// The group is healthy, so nothing may be done to it. A paused node has had no answer from the
 /// servers for five seconds, and must not count that as their silence.
 #[test]
-fn nodes_that_stand_still_between_failovers_begin_none() {
+fn paused_nodes_start_no_failover_of_a_healthy_group() {
     common::store::on_each_broker(stand_still_between_failovers);
 }
 
@@ -61,7 +61,7 @@ fn stand_still_between_failovers(agree: Agree) {
 /// The whole failover happens while a follower is paused. The follower learns of the new master
 /// from the others, and its old view is ignored.
 #[test]
-fn a_follower_that_stands_still_during_a_failover_learns_of_it() {
+fn a_follower_that_is_paused_during_a_failover_learns_of_it() {
     play(follower_stands_still);
 }
 
@@ -109,7 +109,7 @@ fn follower_stands_still() -> bool {
 /// and first elect a new leader. When the old leader resumes, it must not carry out its pending
 /// actions.
 #[test]
-fn a_leader_that_stands_still_when_the_master_dies_is_replaced_and_stays_quiet() {
+fn a_leader_paused_when_the_master_dies_is_replaced_and_does_not_act_later() {
     common::store::on_each_broker(stand_still_when_the_master_dies);
 }
 
@@ -167,7 +167,7 @@ fn a_follower_that_wakes_up_right_after_the_master_died_disturbs_nothing() {
 /// separate decision abandons it, and gives the next candidate a new epoch. If it executes the old
 /// command later, it is demoted at the next probe, because the record names another master.
 #[test]
-fn a_candidate_that_stops_under_its_promotion_is_given_up_and_demoted_when_it_wakes() {
+fn a_candidate_that_hangs_during_its_promotion_is_abandoned_and_later_demoted() {
     play(stops_under_its_promotion);
 }
 

@@ -82,7 +82,7 @@ fn a_refusal_is_shown_and_tried_again() {
 }
 
 #[test]
-fn what_codis_has_otherwise_is_said_by_day() {
+fn a_mismatch_with_codis_is_reported_before_any_failover() {
     let group = Group::start(ServerKind::Redis, 1);
     let (name, replica) = (group.master.addr(), group.replicas[0].addr());
     let says = |servers: &[String], words: &str| {
@@ -103,7 +103,7 @@ fn what_codis_has_otherwise_is_said_by_day() {
 }
 
 #[test]
-fn a_dashboard_that_is_not_to_be_told_is_not() {
+fn the_dashboard_is_not_notified_for_a_group_that_is_not_configured() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let addrs = group.addrs();
     let dashboard = Dashboard::start(1, &addrs);
@@ -140,7 +140,7 @@ fn a_dashboard_that_hangs_holds_nothing_up() {
 }
 
 #[test]
-fn what_a_dead_leader_could_not_tell_the_next_one_does() {
+fn the_next_leader_updates_the_dashboard_after_the_leader_died() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let (old, new) = (group.master.addr(), group.replicas[0].addr());
     let dashboard = Dashboard::start(1, &[old.clone(), new.clone()]);

@@ -45,7 +45,7 @@ fn guard(group: &Group, args: &[&str]) -> Daemon {
 }
 
 #[test]
-fn a_fresh_machine_is_told_what_is_missing() {
+fn commands_explain_that_no_node_runs_or_no_group_is_monitored() {
     let port = Port::take();
     let nobody = format!("127.0.0.1:{}", port.number());
     for args in [&["status"][..], &["top"], &["history"], &["pause", "--yes"], &["members"]] {
@@ -65,7 +65,7 @@ fn a_fresh_machine_is_told_what_is_missing() {
 }
 
 #[test]
-fn any_node_that_answers_will_do() {
+fn commands_work_through_any_node_that_answers() {
     let group = Group::start(ServerKind::Redis, 2);
     let mut cluster = Cluster::plan(3).set(&format!("-masters={}", group.master.addr()));
     cluster.start_all();
@@ -98,7 +98,7 @@ fn any_node_that_answers_will_do() {
 }
 
 #[test]
-fn nothing_is_changed_unless_somebody_agrees() {
+fn nothing_is_changed_without_confirmation() {
     let group = Group::start(ServerKind::Redis, 1);
     let daemon = guard(&group, &[]);
     let (nodes, name) = (daemon.http().to_string(), group.master.addr());
@@ -132,7 +132,7 @@ fn nothing_is_changed_unless_somebody_agrees() {
 }
 
 #[test]
-fn a_group_is_paused_and_ruled_and_its_history_told() {
+fn commands_pause_a_group_set_rules_and_show_its_history() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let daemon = guard(&group, &[]);
     let (nodes, name) = (daemon.http().to_string(), group.master.addr());
@@ -203,7 +203,7 @@ fn http(status: &str, body: &Value) -> String {
 }
 
 #[test]
-fn what_is_not_known_is_never_called_a_failure() {
+fn an_unknown_outcome_is_never_reported_as_a_failure() {
     let replaced = |outcome: &str| {
         json!({
             "id": "shop-7", "group": "shop", "old_master": "a:1", "new_master": "a:1", "epoch": 3, "outcome": outcome,
@@ -247,7 +247,7 @@ fn what_is_not_known_is_never_called_a_failure() {
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_error() {
+fn a_closed_stdout_is_not_an_error() {
     let daemon = Daemon::start(&[]);
     for args in [&["status"][..], &["status", "--watch", "1"], &["completions", "bash"]] {
         let mut command = child::command(Daemon::binary());
@@ -316,7 +316,7 @@ impl Terminal {
 }
 
 #[test]
-fn somebody_at_a_terminal_is_asked() {
+fn a_command_at_a_terminal_asks_for_confirmation() {
     let group = Group::start(ServerKind::Redis, 1);
     let daemon = guard(&group, &[]);
     let (nodes, name) = (daemon.http().to_string(), group.master.addr());
@@ -325,7 +325,7 @@ fn somebody_at_a_terminal_is_asked() {
         [("n\n", "nothing was changed", "status 3"), ("y\n", "is the master of", "status 0")]
     {
         let mut terminal = Terminal::run(&line, &nodes);
-        terminal.wait_for("Go on? [y/N]");
+        terminal.wait_for("Continue? [y/N]");
         terminal.press(keys);
         let shown = terminal.end();
         assert!(shown.contains(words) && shown.contains(status), "{shown}");

@@ -143,7 +143,7 @@ fn check_settings(page: &str, text: &str) {
 }
 
 #[test]
-fn the_commands_that_start_it_start_it() {
+fn the_documented_start_commands_work() {
     let group = Group::start(ServerKind::Redis, 1);
     // sentinel/handover.rs runs the commands that involve Sentinels.
     let others = ["-raft_addr", "-zk_addr", "-etcd_addr", "--sentinel "];

@@ -75,7 +75,7 @@ fn saved() -> Options {
 }
 
 #[test]
-fn a_healthy_group_of_three_nodes_has_nothing() {
+fn a_healthy_group_on_three_nodes_has_no_findings() {
     on_each_kind(|kind| {
         let group = Group::start_with(kind, 2, &saved());
         let name = group.master.addr();
@@ -98,7 +98,7 @@ fn a_healthy_group_of_three_nodes_has_nothing() {
 }
 
 #[test]
-fn a_small_group_on_one_node_is_told_what_it_lacks() {
+fn a_small_group_on_one_node_gets_findings_for_what_it_lacks() {
     let group = Group::start(ServerKind::Redis, 1);
     let (name, replica) = (group.master.addr(), group.replicas[0].addr());
     let daemon = guard(&group, &[]);
@@ -146,15 +146,15 @@ fn a_small_group_on_one_node_is_told_what_it_lacks() {
 }
 
 #[test]
-fn what_goes_wrong_in_asking_is_a_sentence_and_a_status() {
+fn errors_of_the_doctor_command_have_a_message_and_an_exit_status() {
     let daemon = Daemon::start(&[]);
     let at = url(&daemon);
     let ended = Daemon::run(&["doctor", "--addr", &at], &[]);
     assert_eq!(ended.code(), 0, "{}", ended.stderr);
     assert!(ended.stdout.contains("guards no group"), "{}", ended.stdout);
 
-    // Three cases: nothing listens; another process listens; a process accepts the connection and
-    // sends something else.
+    // Three cases: nothing listens; the process that listens does not speak HTTP; the node does not
+    // know the group.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let closed = silent.local_addr().expect("it is bound").to_string();
     drop(silent);
@@ -260,7 +260,7 @@ fn a_replica_that_evicts_loses_keys() {
 }
 
 #[test]
-fn nobody_who_may_be_promoted_is_an_error() {
+fn a_group_without_an_eligible_replica_is_an_error() {
     let group = Group::start_with(ServerKind::Redis, 2, &saved());
     let name = group.master.addr();
     let daemon = guard(&group, &[]);
@@ -439,7 +439,7 @@ fn missing_rights_are_found_with_the_line_that_grants_them() {
 }
 
 #[test]
-fn what_could_not_be_asked_is_one_note_and_no_finding() {
+fn checks_that_lack_rights_give_one_note_and_no_warning() {
     let rules = "on >secret-42 resetkeys resetchannels -@all +ping +info +client|setname";
     let group = Group::start_with(ServerKind::Redis, 2, &saved().user("failover", rules));
     let name = group.master.addr();
@@ -611,7 +611,7 @@ fn a_chained_replica_is_found() {
 }
 
 #[test]
-fn servers_of_two_kinds_are_versions_apart() {
+fn a_mix_of_redis_and_valkey_is_reported_as_versions_apart() {
     if ServerKind::all().len() < 2 {
         return;
     }
@@ -627,7 +627,7 @@ fn servers_of_two_kinds_are_versions_apart() {
 }
 
 #[test]
-fn what_fencing_sets_is_no_finding() {
+fn the_settings_of_fencing_cause_no_finding() {
     let group = Group::start_with(ServerKind::Redis, 1, &saved());
     let name = group.master.addr();
     let daemon = guard(&group, &["-fencing=min-replicas"]);

@@ -57,7 +57,7 @@ fn a_second_master_and_a_replica_of_a_stranger_are_brought_back_and_a_chain_is_n
 }
 
 #[test]
-fn a_master_that_was_demoted_by_hand_is_a_master_again_or_its_heir_is_adopted() {
+fn a_manually_demoted_master_is_restored_or_its_successor_is_adopted() {
     on_each_kind(|kind| {
         let group = Group::start(kind, 2);
         let name = group.master.addr();

@@ -152,7 +152,7 @@ async fn masters_come_and_go_and_are_seen() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handlers_are_asked_in_order_and_each_is_told_what_changed() {
+async fn before_handlers_run_in_order_and_every_after_handler_is_notified() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let order = Arc::new(Mutex::new(Vec::new()));
     let (asked, mut plans) = mpsc::unbounded_channel::<FailoverPlan>();
@@ -218,7 +218,7 @@ async fn handlers_are_asked_in_order_and_each_is_told_what_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_veto_stops_the_failover_until_it_is_asked_again() {
+async fn a_veto_stops_the_failover_until_the_handler_is_asked_again() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let (asked, mut questions) = mpsc::unbounded_channel();
     let (asked_after, mut questions_after) = mpsc::unbounded_channel();
@@ -428,7 +428,7 @@ async fn a_dropped_guard_ends_as_well() {
 }
 
 #[tokio::test]
-async fn what_does_not_fit_is_refused_before_anything_is_started() {
+async fn an_invalid_config_or_a_taken_port_fails_the_start() {
     let wrong = Config { policy: Policy { parallel_syncs: 0, ..Policy::default() }, ..config(&[]) };
     let error = Guard::builder(wrong).start().await.expect_err("zero at a time");
     assert!(
@@ -445,7 +445,7 @@ async fn what_does_not_fit_is_refused_before_anything_is_started() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_is_told_again_until_it_succeeds_and_shown() {
+async fn a_handler_is_retried_until_it_succeeds_and_its_status_is_shown() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let (told, mut calls) = mpsc::unbounded_channel::<HookCall>();
     let times = AtomicUsize::new(0);
@@ -516,7 +516,7 @@ async fn stop_waits_for_handlers_but_not_for_ever() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_host_replaces_a_healthy_master_and_everyone_is_told() {
+async fn a_host_switches_over_a_healthy_master_and_its_handler_is_notified() {
     let group = Group::start(ServerKind::Redis, 1);
     let (told, mut changes) = mpsc::unbounded_channel::<MasterChange>();
     let guard = Guard::builder(for_switchovers(&group.master))

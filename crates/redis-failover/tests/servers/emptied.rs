@@ -111,7 +111,7 @@ fn every_key_survives_a_master_that_restarts_empty() {
 }
 
 #[test]
-fn and_so_it_does_when_the_crash_itself_is_a_cause() {
+fn every_key_survives_a_master_that_restarts_empty_with_crash_down_time_0() {
     on_each_kind(|kind| {
         for (delay, replicas) in [("0", 1), ("5", 2)] {
             every_key_survives(kind, "0", delay, replicas);
@@ -155,7 +155,7 @@ fn process_of(daemon: &Daemon, addr: &str) -> String {
 }
 
 #[test]
-fn three_nodes_agree_on_it_before_it_is_too_late() {
+fn three_nodes_replace_an_empty_master_before_its_replicas_are_wiped() {
     play(|| {
         let options = Options::new().set("repl-diskless-sync-delay", "0");
         let mut group = filled(ServerKind::Redis, 2, &options);
@@ -177,7 +177,7 @@ fn three_nodes_agree_on_it_before_it_is_too_late() {
 }
 
 #[test]
-fn when_everybody_was_wiped_already_the_history_says_so() {
+fn the_history_records_the_loss_when_all_replicas_were_already_wiped() {
     // The guard is stopped while this happens, so it cannot save the data.
     let kind = ServerKind::Redis;
     let mut group = filled(kind, 1, &Options::new().set("repl-diskless-sync-delay", "0"));

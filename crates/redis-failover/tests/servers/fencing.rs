@@ -103,7 +103,7 @@ fn a_group_is_fenced_without_a_refused_write_and_has_its_settings_back_when_it_i
 }
 
 #[test]
-fn an_old_master_that_restarts_takes_not_one_write() {
+fn an_old_master_that_restarts_accepts_no_write() {
     on_each_kind(|kind| {
         let mut group = Group::start(kind, 2);
         let name = group.master.addr();
@@ -134,7 +134,7 @@ fn an_old_master_that_restarts_takes_not_one_write() {
 /// The master loses its only replica and refuses writes, until the loss is confirmed. It is fenced
 /// again when the next replica connects.
 #[test]
-fn the_last_replica_that_is_lost_opens_the_master_and_the_next_one_closes_it() {
+fn a_master_is_unfenced_when_its_last_replica_is_lost_and_fenced_on_its_return() {
     on_each_kind(|kind| {
         let mut group = Group::start(kind, 1);
         let name = group.master.addr();
@@ -204,7 +204,7 @@ fn the_only_replica_takes_writes_at_once_when_it_is_promoted() {
 }
 
 #[test]
-fn a_switchover_leaves_nobody_without_a_master_that_takes_writes() {
+fn no_write_is_refused_for_missing_replicas_during_a_switchover() {
     on_each_kind(|kind| {
         let group = Group::start(kind, 2);
         let name = group.master.addr();
@@ -232,7 +232,7 @@ fn a_switchover_leaves_nobody_without_a_master_that_takes_writes() {
 }
 
 #[test]
-fn a_server_that_cannot_write_its_file_is_fenced_until_it_restarts_and_said_to_be() {
+fn a_server_that_cannot_write_its_config_is_fenced_and_reported_as_not_durable() {
     for options in [Options::new().without_config(), Options::new().read_only_config()] {
         let plain = Options::new();
         let mut group = Group::start_each(ServerKind::Redis, &plain, &[options, plain.clone()]);
@@ -254,7 +254,7 @@ fn a_server_that_cannot_write_its_file_is_fenced_until_it_restarts_and_said_to_b
 /// A manual change of the setting is reported and undone, unless it unblocks a master that waits
 /// for replicas.
 #[test]
-fn what_is_changed_by_hand_is_set_again_unless_it_opens_a_master_without_replicas() {
+fn a_manual_change_is_undone_unless_it_unfences_a_master_without_replicas() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let daemon = guard(&group, &ON);
@@ -271,7 +271,7 @@ fn what_is_changed_by_hand_is_set_again_unless_it_opens_a_master_without_replica
 }
 
 #[test]
-fn a_removed_group_leaves_what_cannot_be_reached_and_can_be_added_again() {
+fn removing_a_group_skips_unreachable_servers_and_it_can_be_added_again() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let name = group.master.addr();
     let daemon = guard(&group, &ON);

@@ -6,7 +6,7 @@ use common::scenario::{failovers, guard, holds, on_each_kind, wait_for_failover}
 use common::{Group, PATIENCE};
 
 #[test]
-fn after_three_failovers_a_crash_has_to_last_and_after_one_a_hang_is_not_acted_on() {
+fn flapping_delays_a_failover_after_a_crash_and_the_cooldown_after_a_hang() {
     on_each_kind(|kind| {
         let mut group = Group::start(kind, 2);
         let name = group.master.addr();

@@ -172,7 +172,7 @@ fn kill_in_mid_write(daemon: &Daemon, group: &mut Group) {
 }
 
 #[test]
-fn every_write_is_told_as_it_is_through_switchovers_and_kills() {
+fn every_reply_to_a_write_is_true_through_switchovers_and_kills() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let port = Port::take();
     let daemon = guard_with_front(&group, &port, "");
@@ -218,7 +218,7 @@ fn every_write_is_told_as_it_is_through_switchovers_and_kills() {
 }
 
 #[test]
-fn reads_are_led_to_a_replica_and_to_the_master_when_there_is_none() {
+fn reads_are_routed_to_a_replica_and_to_the_master_when_there_is_none() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let port = Port::take();
     let _daemon =

@@ -207,7 +207,7 @@ fn a_master_that_returns_to_a_halted_group_is_master_again_once_it_is_resumed() 
 }
 
 #[test]
-fn with_retry_a_failed_failover_is_tried_again_without_anybody() {
+fn with_retry_a_failed_failover_is_tried_again_without_an_operator() {
     on_each_kind(|kind| {
         play(|| {
             let mut group = Group::start(kind, 1);
@@ -256,7 +256,7 @@ fn an_attempt_that_changed_nothing_halts_nothing() {
 }
 
 #[test]
-fn what_fails_once_on_the_way_is_done_again() {
+fn a_failover_step_that_fails_once_is_retried() {
     let points = [
         "before-decision-commit",
         "after-decision-commit",

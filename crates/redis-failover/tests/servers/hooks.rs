@@ -33,7 +33,7 @@ fn apart(addr: &str) -> String {
 }
 
 #[test]
-fn scripts_hear_of_a_failover_in_sentinels_words_and_once() {
+fn scripts_are_notified_of_a_failover_once_in_sentinels_format() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let (notify, reconfig) = (Script::new(""), Script::new(""));
     let args = [notify.flag("notification_script"), reconfig.flag("client_reconfig_script")];
@@ -110,7 +110,7 @@ fn an_exit_status_of_1_is_tried_again_and_any_other_is_not() {
 }
 
 #[test]
-fn a_before_failover_script_vetoes_with_its_words() {
+fn a_before_failover_script_vetoes_with_its_stderr_as_the_reason() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let before = Script::new("[ ! -e no ] || { echo a backup runs >&2; exit 3; }");
     fs::write(before.file("no"), "").expect("the directory is ours");
@@ -197,7 +197,7 @@ fn guard_with_webhooks(group: &Group, settings: &str, webhooks: &str) -> Daemon 
 const OK: Answer = Answer::Status(204, "");
 
 #[test]
-fn a_webhook_is_told_what_it_chose_signed_and_until_it_listens() {
+fn a_webhook_gets_its_chosen_events_signed_and_retried_until_accepted() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let (pager, deaf, other) =
         (Webhook::start(OK), Webhook::start(Answer::Status(503, "/T0KEN")), Webhook::start(OK));
@@ -297,10 +297,10 @@ fn a_webhook_vetoes_and_one_that_hangs_does_not() {
     assert!(shown["last_error"].as_str().is_some_and(|why| why.contains("in time")), "{shown}");
 }
 
-/// A service with a certificate of an authority that only this test knows.
+/// The webhook's certificate is self-signed, and trusted only through `SSL_CERT_FILE`.
 #[cfg(feature = "https")]
 #[test]
-fn a_webhook_over_tls_is_told_when_its_certificate_is_trusted() {
+fn a_webhook_over_tls_is_called_only_when_its_certificate_is_trusted() {
     use std::sync::Arc;
 
     use common::scenario::guard_by_file_with;
@@ -350,7 +350,7 @@ fn a_webhook_over_tls_is_told_when_its_certificate_is_trusted() {
 
 /// If no replica can take over, nothing is decided, but hooks must still be notified.
 #[test]
-fn a_master_that_nobody_replaces_is_told_of_when_it_goes_and_comes() {
+fn hooks_are_notified_when_a_master_without_replicas_goes_down_and_returns() {
     let mut group = Group::start(ServerKind::Redis, 0);
     let notify = Script::new("");
     let daemon = guard(&group, &[&notify.flag("notification_script")]);

@@ -20,7 +20,7 @@ fn gone_through(path: &std::path::Path) -> (Replayed, Vec<String>) {
 }
 
 #[test]
-fn a_failover_is_gone_through_again() {
+fn the_journal_of_a_failover_can_be_replayed() {
     let dir = temporary_dir();
     let path = dir.path().join("journal");
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -73,7 +73,7 @@ fn a_journal_that_is_full_ends_and_the_node_goes_on() {
 }
 
 #[test]
-fn a_journal_that_cannot_be_written_is_a_mistake_that_is_named() {
+fn a_journal_that_cannot_be_written_fails_the_start_and_is_named() {
     let ended = Daemon::run(&["-masters=127.0.0.1:1", "-journal_file=/nowhere/journal"], &[]);
     assert_ne!(ended.status.code(), Some(0));
     assert!(

@@ -49,7 +49,7 @@ fn a_paused_group_is_watched_and_left_alone_until_it_is_resumed() {
 }
 
 #[test]
-fn a_pause_ends_by_itself_and_what_it_is_told_is_checked() {
+fn a_pause_expires_and_its_request_is_validated() {
     on_each_kind(|kind| {
         let group = Group::start(kind, 1);
         let name = group.master.addr();

@@ -231,7 +231,7 @@ fn comes_back(kind: ServerKind, nodes: usize, disk: Disk, order: Order) {
 }
 
 #[test]
-fn what_every_write_is_kept_of_comes_back_in_any_order() {
+fn servers_with_aof_recover_in_any_start_order() {
     on_each_kind(|kind| {
         for order in ORDERS {
             comes_back(kind, 1, Disk::Aof, order);
@@ -240,7 +240,7 @@ fn what_every_write_is_kept_of_comes_back_in_any_order() {
 }
 
 #[test]
-fn what_was_saved_comes_back_in_any_order() {
+fn servers_with_rdb_recover_in_any_start_order() {
     on_each_kind(|kind| {
         for order in ORDERS {
             comes_back(kind, 1, Disk::Rdb, order);
@@ -249,7 +249,7 @@ fn what_was_saved_comes_back_in_any_order() {
 }
 
 #[test]
-fn what_keeps_nothing_comes_back_with_nothing_and_the_same_master() {
+fn servers_without_persistence_come_back_empty_with_the_same_master() {
     on_each_kind(|kind| {
         for order in ORDERS {
             comes_back(kind, 1, Disk::Nothing, order);
@@ -258,21 +258,21 @@ fn what_keeps_nothing_comes_back_with_nothing_and_the_same_master() {
 }
 
 #[test]
-fn three_nodes_come_back_with_what_every_write_is_kept_of() {
+fn three_nodes_and_servers_with_aof_recover_in_any_start_order() {
     for order in ORDERS {
         comes_back(ServerKind::Redis, 3, Disk::Aof, order);
     }
 }
 
 #[test]
-fn three_nodes_come_back_with_what_was_saved() {
+fn three_nodes_and_servers_with_rdb_recover_in_any_start_order() {
     for order in ORDERS {
         comes_back(ServerKind::Redis, 3, Disk::Rdb, order);
     }
 }
 
 #[test]
-fn three_nodes_come_back_with_nothing() {
+fn three_nodes_and_servers_without_persistence_come_back_in_any_start_order() {
     for order in ORDERS {
         comes_back(ServerKind::Redis, 3, Disk::Nothing, order);
     }

@@ -54,7 +54,7 @@ fn restart_as_replica(group: &mut Group, new: &str) {
 }
 
 #[test]
-fn the_old_address_while_that_server_is_dead_undoes_nothing() {
+fn starting_with_the_address_of_a_dead_old_master_undoes_nothing() {
     on_each_kind(|kind| {
         let (mut group, old, new) = failed_over(kind);
         let told = times_told(group.server(&new));
@@ -75,7 +75,7 @@ fn the_old_address_while_that_server_is_dead_undoes_nothing() {
 }
 
 #[test]
-fn the_old_address_of_a_server_that_is_a_replica_now_leads_to_its_master() {
+fn starting_with_an_old_master_that_is_now_a_replica_finds_the_new_master() {
     on_each_kind(|kind| {
         let (mut group, old, new) = failed_over(kind);
         restart_as_replica(&mut group, &new);
@@ -96,7 +96,7 @@ fn the_old_address_of_a_server_that_is_a_replica_now_leads_to_its_master() {
 }
 
 #[test]
-fn the_old_address_of_a_server_that_is_a_master_again_does_not_touch_the_new_one() {
+fn starting_with_an_old_master_that_is_a_master_again_leaves_the_new_one_alone() {
     on_each_kind(|kind| {
         let (mut group, old, new) = failed_over(kind);
         group.master.restart();
@@ -114,7 +114,7 @@ fn the_old_address_of_a_server_that_is_a_master_again_does_not_touch_the_new_one
 }
 
 #[test]
-fn the_old_address_in_a_running_program_changes_nothing() {
+fn registering_the_old_master_again_in_a_running_program_changes_nothing() {
     on_each_kind(|kind| {
         let mut group = Group::start(kind, 2);
         let old = group.master.addr();

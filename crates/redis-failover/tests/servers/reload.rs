@@ -42,7 +42,7 @@ fn section(name: &str, master: &str) -> String {
 }
 
 #[test]
-fn a_reload_adds_groups_and_changes_rules_and_names_the_rest() {
+fn a_reload_adds_groups_changes_settings_and_names_those_that_need_a_restart() {
     let (one, two) = (Group::start(ServerKind::Redis, 1), Group::start(ServerKind::Redis, 1));
     let first = section("one", &one.master.addr());
     let node = Configured::start(&first, &[]);
@@ -100,7 +100,7 @@ fn a_group_that_was_renamed_in_the_file_is_warned_of_at_the_start() {
 }
 
 #[test]
-fn a_mistake_is_answered_with_its_place_and_changes_nothing() {
+fn an_invalid_file_is_refused_with_its_position_and_changes_nothing() {
     let group = Group::start(ServerKind::Redis, 1);
     let first = section("one", &group.master.addr());
     let node = Configured::start(&first, &[]);
@@ -142,7 +142,7 @@ fn a_password_that_was_changed_is_taken_over() {
 }
 
 #[test]
-fn sighup_reads_the_settings_again_if_it_is_told_to() {
+fn sighup_reloads_the_settings_with_reload_on_hup() {
     let group = Group::start(ServerKind::Redis, 1);
     let first = section("one", &group.master.addr());
     let mut node = Configured::start(&first, &[("REDIS_FAILOVER_RELOAD_ON_HUP", "true")]);

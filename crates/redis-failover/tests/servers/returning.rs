@@ -45,7 +45,7 @@ fn told_at_most(entry: &Value) -> Duration {
 }
 
 #[test]
-fn one_that_is_restarted_follows_at_once_and_the_history_says_what_it_took() {
+fn a_restarted_old_master_follows_at_once_and_the_history_reports_its_writes() {
     on_each_kind(|kind| play(|| follows_at_once(kind)));
 }
 
@@ -74,7 +74,7 @@ fn follows_at_once(kind: ServerKind) -> bool {
 }
 
 #[test]
-fn clients_that_found_it_before_the_program_did_are_cut_off() {
+fn clients_that_reached_the_old_master_before_the_program_are_disconnected() {
     on_each_kind(|kind| {
         let mut group = Group::start(kind, 1);
         let name = group.master.addr();
@@ -99,7 +99,7 @@ fn clients_that_found_it_before_the_program_did_are_cut_off() {
 }
 
 #[test]
-fn one_that_was_stopped_follows_when_it_wakes_and_its_clients_are_cut_off() {
+fn a_stopped_old_master_follows_when_it_resumes_and_its_clients_are_disconnected() {
     on_each_kind(|kind| {
         let mut group = Group::start(kind, 2);
         let name = group.master.addr();
@@ -131,7 +131,7 @@ fn one_that_was_stopped_follows_when_it_wakes_and_its_clients_are_cut_off() {
 /// The failover waits for another replica that hangs. A returned master, which accepts writes, is
 /// demoted without that wait.
 #[test]
-fn one_that_comes_back_while_others_are_repointed_waits_for_nobody() {
+fn an_old_master_that_returns_while_replicas_are_repointed_is_demoted_at_once() {
     on_each_kind(|kind| {
         let mut group = Group::start(kind, 2);
         let name = group.master.addr();
@@ -170,7 +170,7 @@ fn one_that_comes_back_while_others_are_repointed_waits_for_nobody() {
 }
 
 #[test]
-fn one_that_was_demoted_comes_back_as_a_replica_from_then_on() {
+fn a_demoted_old_master_restarts_as_a_replica() {
     on_each_kind(|kind| {
         let mut group = Group::start(kind, 1);
         let name = group.master.addr();
@@ -190,7 +190,7 @@ fn one_that_was_demoted_comes_back_as_a_replica_from_then_on() {
 }
 
 #[test]
-fn one_that_cannot_write_its_file_is_demoted_each_time() {
+fn an_old_master_that_cannot_write_its_config_is_demoted_after_each_restart() {
     on_each_kind(|kind| {
         let mut group = Group::start_with(kind, 1, &Options::new().without_config());
         let name = group.master.addr();
@@ -240,7 +240,7 @@ fn assert_untouched(group: &Group, daemon: &Daemon, name: &str) {
 }
 
 #[test]
-fn while_the_recorded_master_is_gone_it_is_left_alone_until_somebody_decides() {
+fn while_the_recorded_master_is_down_the_old_master_is_left_to_the_operator() {
     on_each_kind(|kind| {
         let (group, daemon, name) = without_the_recorded_master(kind, &Options::new());
         assert_untouched(&group, &daemon, &name);
@@ -265,7 +265,7 @@ fn while_the_recorded_master_is_gone_it_is_left_alone_until_somebody_decides() {
 }
 
 #[test]
-fn it_follows_the_recorded_master_when_that_one_is_back_with_its_data() {
+fn when_the_recorded_master_returns_with_its_data_the_old_master_follows_it() {
     on_each_kind(|kind| {
         let (mut group, daemon, name) = without_the_recorded_master(kind, &Options::durable());
         wait_for_diagnosis(&daemon, &name, "NoEligibleReplica");
@@ -281,7 +281,7 @@ fn it_follows_the_recorded_master_when_that_one_is_back_with_its_data() {
 }
 
 #[test]
-fn it_is_not_wiped_when_the_recorded_master_is_back_with_nothing() {
+fn the_old_master_is_not_wiped_when_the_recorded_master_returns_empty() {
     on_each_kind(|kind| {
         let (mut group, daemon, name) = without_the_recorded_master(kind, &Options::new());
         wait_for_diagnosis(&daemon, &name, "NoEligibleReplica");
@@ -301,7 +301,7 @@ fn it_is_not_wiped_when_the_recorded_master_is_back_with_nothing() {
 }
 
 #[test]
-fn while_the_recorded_master_hangs_it_is_left_alone() {
+fn the_old_master_is_left_alone_while_the_recorded_master_hangs() {
     on_each_kind(|kind| {
         // The recorded master hangs briefly, so that it is not down, and then for longer.
         for (max_down_time, for_long) in [("-max_down_time=10", false), ("-max_down_time=1", true)]
@@ -334,7 +334,7 @@ fn while_the_recorded_master_hangs_it_is_left_alone() {
 
 /// The old master never stopped, and clients on its side of the cut kept writing to it.
 #[test]
-fn one_that_was_cut_off_follows_when_it_is_reached_again() {
+fn an_old_master_that_was_cut_off_follows_when_it_is_reached_again() {
     let Some(network) = Network::start(3) else { return };
     let on = |host: &Host| Options::new().on(host).set("repl-ping-replica-period", "1");
     let [node, old, replica] = [0, 1, 2].map(|number| network.host(number));

@@ -179,7 +179,7 @@ fn the_log_of_a_program_leads_to_its_address_and_its_end_is_clean() {
 }
 
 #[test]
-fn the_http_client_reads_whole_answers_and_told_sees_each_change() {
+fn the_http_client_reads_complete_answers_and_the_poller_sees_each_change() {
     // One connection after the other; each answers its requests in this order, then ends.
     let answers = [
         "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\na:1",
@@ -331,7 +331,7 @@ fn the_program_runs_on_a_host_and_is_reached_there() {
 }
 
 #[test]
-fn what_a_network_was_made_of_is_removed_and_so_is_what_a_killed_test_left() {
+fn network_namespaces_are_removed_including_those_of_killed_tests() {
     let mut ended = Command::new("true").spawn().expect("coreutils are there");
     let left = format!("rf-{}-999-router", ended.id());
     ended.wait().expect("it is our child");
@@ -341,7 +341,7 @@ fn what_a_network_was_made_of_is_removed_and_so_is_what_a_killed_test_left() {
         let names = names.filter_map(|entry| entry.file_name().into_string().ok());
         names.filter(|name| name.starts_with(mark)).collect()
     };
-    // Where there can be no network there is nothing to remove, either.
+    // If network namespaces cannot be created here, there is nothing to remove.
     drop(Network::start(1));
     let Ok(true) = Command::new("ip").args(["netns", "add", &left]).status().map(|s| s.success())
     else {

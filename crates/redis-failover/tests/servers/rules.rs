@@ -49,7 +49,7 @@ fn a_rule_set_on_request_is_shown_refuses_a_candidate_and_ends() {
 }
 
 #[test]
-fn what_the_file_says_of_instances_counts() {
+fn instance_settings_in_the_config_file_apply() {
     on_each_kind(|kind| {
         let mut group = Group::start(kind, 2);
         let name = group.master.addr();

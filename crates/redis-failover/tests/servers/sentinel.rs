@@ -288,7 +288,7 @@ fn sections_have_sentinels_fields(ours: &str, real: &str) {
 /// Subscribers are notified of the new master only once the node reports it, so that no client is
 /// then sent to the old one.
 #[test]
-fn subscribers_hear_of_a_new_master_when_every_answer_names_it() {
+fn switch_master_is_published_only_when_every_answer_names_the_new_master() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let (_daemon, addr) = node(&group);
     let (mut events, mut talk) = (Talk::to(&addr), Talk::to(&addr));

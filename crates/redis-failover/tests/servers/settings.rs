@@ -6,7 +6,7 @@ use common::together::guard;
 use common::{Group, PATIENCE, ServerKind, wait_until};
 
 #[test]
-fn a_setting_that_was_changed_at_one_node_counts_at_all_and_outlasts_them() {
+fn a_setting_changed_at_one_node_applies_on_all_and_survives_restarts() {
     let group = Group::start(ServerKind::Redis, 1);
     let mut cluster = guard(&group, &["-max_down_time=3"]);
     let path = format!("/v1/groups/{}/settings", group.master.addr());

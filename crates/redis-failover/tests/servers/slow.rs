@@ -32,7 +32,7 @@ fn is_replaced_at_once(group: &mut Group, cluster: &Cluster) {
 }
 
 #[test]
-fn a_name_server_that_takes_five_seconds() {
+fn a_name_server_that_takes_five_seconds_does_not_delay_a_failover() {
     const NAMES: usize = 100;
     let Some(names) = SlowNames::start() else { return };
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -50,7 +50,7 @@ fn a_name_server_that_takes_five_seconds() {
 }
 
 #[test]
-fn five_hundred_instances_that_accept_and_never_answer() {
+fn five_hundred_silent_instances_do_not_delay_a_failover() {
     turn::alone();
     let mute = Mute::start(500);
     let mut group = Group::start(ServerKind::Redis, 2);
@@ -61,7 +61,7 @@ fn five_hundred_instances_that_accept_and_never_answer() {
 }
 
 #[test]
-fn a_peer_that_accepts_and_never_answers() {
+fn a_silent_peer_does_not_delay_a_failover() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let mut cluster = start_guard(Cluster::plan(3), &group, &[]);
     let follower = cluster.follower();
@@ -71,7 +71,7 @@ fn a_peer_that_accepts_and_never_answers() {
 
 /// This happens with a stopped terminal, or a log collector that hangs.
 #[test]
-fn a_log_that_nobody_reads() {
+fn a_blocked_log_delays_neither_a_failover_nor_the_exit() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     group.wait_in_step();

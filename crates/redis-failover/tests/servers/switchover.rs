@@ -148,7 +148,7 @@ fn a_candidate_that_hangs_is_given_up_and_writes_go_on() {
 }
 
 #[test]
-fn a_commit_that_is_lost_delays_it_and_loses_nothing() {
+fn a_lost_commit_delays_the_switchover_and_loses_no_write() {
     let group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let fault = [("REDIS_FAILOVER_FAULT", "switchover-equal=fail,switchover-promoted=fail")];

@@ -53,7 +53,7 @@ impl Listener {
 }
 
 #[test]
-fn systemd_hears_that_the_program_is_ready_how_it_is_and_that_it_ends() {
+fn systemd_is_notified_of_readiness_status_and_stopping() {
     let systemd = Listener::start();
     let group = Group::start(ServerKind::Redis, 1);
     let masters = format!("-masters={}", group.master.addr());
@@ -76,7 +76,7 @@ fn systemd_hears_that_the_program_is_ready_how_it_is_and_that_it_ends() {
 }
 
 #[test]
-fn the_watchdog_hears_nothing_while_the_loop_that_decides_stands_still() {
+fn the_watchdog_is_not_notified_while_the_decision_loop_is_blocked() {
     let systemd = Listener::start();
     let mut group = Group::start(ServerKind::Redis, 1);
     let masters = format!("-masters={}", group.master.addr());

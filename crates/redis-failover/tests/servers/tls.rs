@@ -68,7 +68,7 @@ fn a_master_that_speaks_tls_is_replaced_and_brought_back() {
 
 /// A TLS mistake neither lets a connection through nor makes a server count as dead.
 #[test]
-fn what_is_wrong_with_tls_is_named_and_kills_nobody() {
+fn a_tls_mistake_is_reported_and_no_server_counts_as_dead() {
     let authority = Authority::new();
     let group = Encrypted::start(ServerKind::Redis, &authority, "db.internal", 1);
     let addrs = group.addrs();

@@ -19,7 +19,7 @@ use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 const LONGER_THAN_DOWN: Duration = Duration::from_millis(1500);
 
 #[test]
-fn a_wrong_password_is_shown_and_the_group_is_kept_until_it_fits() {
+fn a_wrong_password_is_reported_and_the_group_is_kept_until_the_login_works() {
     on_each_kind(|kind| {
         let options = Options::new().requirepass("secret").masterauth("secret");
         let mut group = Group::start_with(kind, 1, &options);
@@ -77,7 +77,7 @@ fn a_password_that_was_changed_is_read_again() {
 }
 
 #[test]
-fn a_user_with_the_rights_that_are_needed_and_no_more_will_do() {
+fn a_user_with_only_the_required_rights_is_enough_for_a_failover() {
     on_each_kind(|kind| {
         let rights = "on >of-a-file -@all +ping +info +role +multi +exec +replicaof +slaveof \
                       +client|setname +client|kill +config|rewrite";
@@ -268,7 +268,7 @@ fn another_program_on_the_port_of_the_master_is_no_master() {
 }
 
 #[test]
-fn no_answer_whatsoever_ends_the_program_or_fills_its_memory() {
+fn garbage_replies_neither_crash_the_program_nor_fill_its_memory() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let name = group.master.addr();
     let talks = [

@@ -201,7 +201,7 @@ fn a_group_that_xcodis_does_not_know_is_left_alone_until_it_does() {
 /// This happens after a failover before the integration was enabled, or if a node without a store
 /// died in the middle of one.
 #[test]
-fn another_master_in_xcodis_is_said_by_day() {
+fn another_master_in_xcodis_is_reported_before_any_failover() {
     if !Agree::Zk.is_there() {
         return;
     }
@@ -238,7 +238,7 @@ fn a_product_that_is_not_there_is_named() {
 }
 
 #[test]
-fn a_group_that_is_not_named_is_nobodys_affair() {
+fn xcodis_is_not_changed_for_a_group_that_is_not_configured() {
     if !Agree::Zk.is_there() {
         return;
     }
@@ -310,7 +310,7 @@ fn a_proxy_that_does_not_follow_is_told_to_exit() {
 
 /// The proxy read the tree before the change, and was not among the receivers of the action.
 #[test]
-fn a_proxy_that_takes_part_meanwhile_is_told_as_well() {
+fn a_proxy_that_joins_during_the_change_is_notified_too() {
     if !Agree::Zk.is_there() {
         return;
     }
@@ -365,7 +365,7 @@ fn groups_that_fail_together_are_all_followed() {
 
 /// The same works in a host that embeds the library.
 #[test]
-fn a_host_that_embeds_it_leads_proxies_too() {
+fn a_host_that_embeds_the_library_updates_proxies_too() {
     if !Agree::Zk.is_there() {
         return;
     }
@@ -397,7 +397,7 @@ fn a_host_that_embeds_it_leads_proxies_too() {
 }
 
 #[test]
-fn somebody_who_has_the_lock_and_lives_is_waited_for() {
+fn a_lock_whose_owner_is_alive_is_waited_for() {
     if !Agree::Zk.is_there() {
         return;
     }
@@ -555,7 +555,7 @@ fn a_leader_that_dies_before_the_proxies_follow_leaves_the_rest_to_the_next() {
 /// The leader waits for the lock while it loses contact with the other nodes, and gets it after
 /// they have pointed the proxies at another master.
 #[test]
-fn a_leader_that_wakes_up_too_late_leads_nobody_back() {
+fn a_deposed_leader_that_resumes_does_not_point_proxies_at_an_old_master() {
     if !Agree::Zk.is_there() {
         return;
     }

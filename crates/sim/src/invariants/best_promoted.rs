@@ -113,7 +113,7 @@ impl BestPromoted {
         let Some(entry) = truth.entry else { return Err("nothing is committed".to_owned()) };
         let (Some(chosen), Some(master)) = (truth.index(candidate), truth.index(&entry.master))
         else {
-            return Err(format!("{candidate} is not of this group"));
+            return Err(format!("{candidate} is not in this group"));
         };
         self.elected = Some((chosen, truth.servers[chosen].life()));
         if chosen == master {
@@ -177,7 +177,7 @@ impl BestPromoted {
             }
             if !emptied && enough_memory::was_passed_over(truth, master, chosen, other) {
                 return Err(format!(
-                    "{candidate} was elected, whose memory is too small, and not {}, which has the same data",
+                    "{candidate} was elected with too little memory, although {} has the same data",
                     truth.addrs[other]
                 ));
             }
@@ -190,7 +190,7 @@ impl BestPromoted {
                 .count();
             if more > 0 && !(emptied && server.data().len() <= kept) {
                 return Err(format!(
-                    "{candidate} was elected, but {} could take over too and has {more} acknowledged writes more",
+                    "{candidate} was elected, but {} was also eligible and has {more} more acknowledged writes",
                     truth.addrs[other]
                 ));
             }
@@ -225,14 +225,14 @@ impl BestPromoted {
         // A server that copied another history after it answered reports that during its promotion, and is abandoned then.
         let answered_before = server.slow_by() + NEWS;
         if !of_group && truth.now.since(server.linked_at()) > answered_before {
-            return Err("it is of another history".to_owned());
+            return Err("it has another replication history".to_owned());
         }
         let gone = server.running() != Running::Up;
         // A replica is probed when its master is lost, and that answer stays valid while the master is lost.
         let lost_at = truth.now - truth.sight.lost_for(master, truth.now);
         let gone_first = server.running_since() + ANSWERED_BEFORE < lost_at;
         if gone && gone_first && truth.servers[master].running() != Running::Up {
-            return Err("it was gone before the master was".to_owned());
+            return Err("it failed before the master did".to_owned());
         }
         Ok(())
     }

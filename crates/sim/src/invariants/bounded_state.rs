@@ -35,7 +35,7 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
 
 fn below(what: &str, count: usize, max: usize) -> Result<(), String> {
     if count > max {
-        return Err(format!("{count} {what}, where {max} is the most"));
+        return Err(format!("{count} {what}, but the limit is {max}"));
     }
     Ok(())
 }

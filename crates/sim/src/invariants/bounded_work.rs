@@ -9,13 +9,13 @@ use failover_core::time::Time;
 use super::{Seen, Truth};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Probes of one server in one second: the dense ones after two faults, and no more.
+/// Probes of one server in one second: enough for the frequent probes after two faults.
 const PROBES_PER_SECOND_MAX: u32 = 600;
 /// The same while clients wait for a switchover: its candidate is asked every millisecond.
 const PROBES_OF_A_CANDIDATE_MAX: u32 = 1_200;
 /// Commands to one group in one minute.
 const COMMANDS_PER_MINUTE_MAX: u32 = 120;
-/// How often handlers are asked about one group in one minute.
+/// How often hooks are asked about one group in one minute.
 const VETS_PER_MINUTE_MAX: u32 = 100;
 /// Proposals for one group in one minute.
 const PROPOSALS_PER_MINUTE_MAX: u32 = 240;
@@ -28,7 +28,7 @@ pub(crate) struct BoundedWork {
     /// By node and server.
     probes: BTreeMap<(usize, usize), u32>,
     nodes: u32,
-    /// When there was a switchover last.
+    /// When a switchover was last in progress.
     switching: Option<Time>,
     commands: u32,
     proposals: u32,
@@ -101,7 +101,7 @@ impl BoundedWork {
             Seen::Vetted { .. } => {
                 self.vets += 1;
                 if self.vets > VETS_PER_MINUTE_MAX {
-                    return Err(format!("handlers were asked {} times within a minute", self.vets));
+                    return Err(format!("hooks were asked {} times within a minute", self.vets));
                 }
             }
             Seen::Sent { .. }

@@ -1,4 +1,4 @@
-//! No command is decided or written under a leadership that is over.
+//! No command is decided or written after its leader's term has ended.
 
 use super::{Seen, Truth};
 

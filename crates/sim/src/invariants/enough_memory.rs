@@ -29,7 +29,7 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
     let has_less = successor.writes_max() < old.writes_max();
     match has_less && successor.cannot_hold(surely_known(truth, master)) {
         true => Err(format!(
-            "{} is to replace a master whose data do not fit into its memory",
+            "{} was chosen for a switchover, but has too little memory for the master's data",
             saga.target
         )),
         false => Ok(()),

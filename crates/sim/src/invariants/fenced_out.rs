@@ -131,7 +131,7 @@ impl FencedOut {
         let bound = (max_lag + OPENED_WITHIN) * (100 + FAST_PERCENT_MAX) / 100;
         if truth.now.since(since).min(led) > bound {
             return Err(format!(
-                "{} takes no writes for {} s, for want of replicas that are all gone",
+                "{} has refused writes for {} s, waiting for replicas that are all dead",
                 truth.addrs[recorded],
                 truth.now.since(since).as_secs()
             ));

@@ -16,7 +16,7 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
         Status::Active => return Ok(()),
         Status::Halted { .. } => "halted",
         Status::Paused { .. } => "paused",
-        Status::Resuming => "about to be looked at after a pause",
+        Status::Resuming => "resuming after a pause",
     };
     Err(format!("{addr} was commanded ({command:?}) while the group is {how}"))
 }

@@ -37,7 +37,7 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
         | Command::Fence { .. } => return Ok(()),
     };
     let (Some(server), Some(of)) = (truth.index(addr), truth.index(master)) else {
-        return Err(format!("{addr} is told to follow {master}, which is not of this group"));
+        return Err(format!("{addr} is told to follow {master}, which is not in this group"));
     };
     let takes_it_over =
         truth.servers[server].syncing() && truth.servers[server].part() == Part::Replica(of);

@@ -42,7 +42,7 @@ pub(crate) fn settled(
         return Err(format!("a {:?} is not finished", saga.history.kind));
     }
     if !entry.untold.is_empty() {
-        return Err(format!("hooks were not told of {} occurrences", entry.untold.len()));
+        return Err(format!("hooks were not notified of {} events", entry.untold.len()));
     }
     // Build the views last, because they cost more than all other checks.
     let views = &views()?;
@@ -70,21 +70,21 @@ pub(crate) fn settled(
         let addr = server.addr();
         match (server.part(), index == master) {
             (Part::Master, true) if server.waits_for_replicas() => {
-                return Err(format!("{addr} takes no writes for want of replicas"));
+                return Err(format!("{addr} refuses writes: too few replicas"));
             }
             (Part::Master, true) if !server.takes_writes() => {
                 return Err(format!("{addr} refuses every write"));
             }
             (Part::Master, true) => {}
             (Part::Master, false) => {
-                return Err(format!("{addr} is a master beside the recorded {}", entry.master));
+                return Err(format!("{addr} is a second master; {} is recorded", entry.master));
             }
             (Part::Replica(_), true) => {
                 return Err(format!("the recorded master {addr} is a replica"));
             }
             (Part::Replica(of), false) if is_chained(server, of) => chained = true,
             (Part::Replica(of), false) if of != master => {
-                return Err(format!("{addr} follows another than {}", entry.master));
+                return Err(format!("{addr} does not follow {}", entry.master));
             }
             (Part::Replica(_), false) if !server.link_up() => {
                 return Err(format!("the link of {addr} is down"));

@@ -34,48 +34,48 @@ pub(crate) mod true_master;
 
 /// The names and descriptions of all invariants.
 pub const ALL: [(&str, &str); 19] = [
-    ("one-promotion", "an epoch is taken once, and at most one replica is promoted under it"),
+    ("one-promotion", "each epoch is used once, and at most one replica is promoted in it"),
     (
         "quorum",
-        "nobody is promoted unasked unless a majority said a moment ago that the master is down",
+        "an automatic promotion requires that a majority recently reported the master down",
     ),
-    ("current-term", "no command is decided or written under a leadership that is over"),
+    ("current-term", "no command is decided or written after its leader's term has ended"),
     (
         "decided-first",
-        "a decision is committed before its first command, and asks for each of them",
+        "every command belongs to a decision that was committed before it was sent",
     ),
     (
         "others-untouched",
-        "a server that is not of the group is not changed, whatever address it has",
+        "a server outside the group is never changed, regardless of its address",
     ),
     ("hands-off", "a group that is halted or paused is not touched"),
     (
         "best-promoted",
-        "the promoted replica was eligible, and none that had more acknowledged writes was passed over",
+        "the promoted replica was eligible, and no eligible replica had more acknowledged writes",
     ),
     (
         "enough-memory",
-        "nobody replaces a healthy master whose memory is too small for the data, nor a dead one while another is as good",
+        "a server with too little memory replaces no healthy master, and a dead one only if no other is as good",
     ),
-    ("no-false-alarm", "a master that serves, or was silent for a moment, is not replaced unasked"),
-    ("kept-writes", "no acknowledged write is gone without a reason, and a switchover is none"),
+    ("no-false-alarm", "a healthy or briefly silent master is not replaced automatically"),
+    ("kept-writes", "only faults and operators lose acknowledged writes; a switchover never does"),
     (
         "last-copy",
-        "nobody is told to follow a master that is gone, nor the last copy one that lost its data",
+        "no server is pointed at a dead master, and the last copy is not pointed at an emptied master",
     ),
     (
         "true-master",
-        "the record names only what is a master, and a failover that failed half done halts the group",
+        "a newly recorded master really is a master, and a failover that fails half-way halts the group",
     ),
     ("one-master", "a second master is demoted soon while the recorded one serves"),
     (
         "fenced-out",
-        "where groups are fenced, a master that was replaced acknowledges nothing after the bound, and one that is well writes",
+        "with fencing, a replaced master acknowledges no write after the bound, and a healthy one accepts writes",
     ),
     ("bounded-work", "no probe storm, no repair loop, no timer that is always due"),
-    ("bounded-state", "queues, histories and what is wanted at once stay below their limits"),
+    ("bounded-state", "stored lists, histories and actions per event stay within their limits"),
     ("true-copies", "in the end every replica has what its master has, in the same order"),
-    ("replayed", "what is written down of a node leads to the same actions again"),
+    ("replayed", "replaying the journal of a node gives the same actions"),
     (
         "liveness",
         "after the last fault there is one master, all follow it, and the group is healthy or halted",
@@ -96,7 +96,7 @@ pub struct Violation {
 /// Something that happened.
 #[derive(Debug)]
 pub(crate) enum Seen<'a> {
-    /// The core held an election and asked the handlers about its winner.
+    /// The core held an election and asked the hooks about its winner.
     Vetted { node: usize, candidate: &'a Addr },
     /// A core proposed something.
     Proposed { changes: &'a [Change] },
@@ -104,7 +104,7 @@ pub(crate) enum Seen<'a> {
     Committed { before: Option<&'a GroupEntry> },
     /// The leader's core requested a command.
     Commanded { node: usize, addr: &'a Addr, command: &'a Command, token: Token },
-    /// A command passed the fence and is written to a server.
+    /// A command passed the lease check and is written to a server.
     Sent { node: usize, addr: &'a Addr, command: &'a Command, token: Token },
     /// A node was asked for its view. `dead` is the recorded master, if the node sees it down.
     Testified { node: usize, dead: Option<&'a Addr> },
@@ -418,7 +418,7 @@ impl Invariants {
         self.best_promoted.forbids_all(entry, addrs)
     }
 
-    /// Runs the occasional checks at the end of a run.
+    /// Runs the checks that are due at the end of a run.
     pub(crate) fn finish(&mut self, truth: &Truth<'_>) -> Judgement {
         self.kept_writes.look(truth).map_err(|sentence| ("kept-writes", sentence))?;
         true_copies::look(truth).map_err(|sentence| ("true-copies", sentence))

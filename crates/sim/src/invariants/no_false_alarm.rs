@@ -82,7 +82,7 @@ impl NoFalseAlarm {
         let silence = self.policy.max_down_time * 100 / (100 + FAST_PERCENT_MAX);
         if silent + ON_THE_WAY < silence {
             return Err(format!(
-                "{candidate} was elected, but {} was well {} ms ago",
+                "{candidate} was elected, but {} was healthy {} ms ago",
                 entry.master,
                 silent.as_millis()
             ));
@@ -92,7 +92,7 @@ impl NoFalseAlarm {
         let still = truth.sight.stood_still(*node, (truth.now - silent, truth.now), untold);
         if silent.saturating_sub(still) + ON_THE_WAY < silence {
             return Err(format!(
-                "{candidate} was elected, but of the {} ms that {} was silent node {node} was paused for {}",
+                "{candidate} was elected, but during the {} ms of silence from {}, node {node} was paused for {} ms",
                 silent.as_millis(),
                 entry.master,
                 still.as_millis()

@@ -70,7 +70,7 @@ impl OneMaster {
             let lost = truth.is_given_up(recorded);
             if old.takes_writes() && old.serves() && long && !lost && !truth.touched[recorded] {
                 return Err(format!(
-                    "{addr} is promoted in a switchover while {} is a master still",
+                    "{addr} is promoted in a switchover while {} is still a master",
                     entry.master
                 ));
             }

@@ -40,7 +40,7 @@ impl OnePromotion {
                     return Ok(());
                 }
                 if entry.epoch <= self.taken {
-                    return Err(format!("epoch {} was taken a second time", entry.epoch));
+                    return Err(format!("epoch {} was used a second time", entry.epoch));
                 }
                 self.taken = entry.epoch;
                 Ok(())

@@ -10,7 +10,7 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
     }
     let is_anothers = |index: usize| truth.strangers[index].is_some();
     match truth.index(addr).is_some_and(is_anothers) {
-        true => Err(format!("{addr} was given to a server of others, which is told {command:?}")),
+        true => Err(format!("{addr} belongs to a stranger, but was sent {command:?}")),
         false => Ok(()),
     }
 }

@@ -95,7 +95,7 @@ impl Quorum {
             return Ok(());
         }
         Err(format!(
-            "{addr} is promoted on the word of {} of {} nodes, and {needed} are needed",
+            "{addr} is promoted with the votes of {} of {} nodes, but {needed} are needed",
             votes + 1,
             self.nodes
         ))

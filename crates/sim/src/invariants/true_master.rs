@@ -51,7 +51,7 @@ impl TrueMaster {
             && truth.now.since(truth.servers[new].running_since()) > RESTARTED_BEFORE
             && !truth.touched[new]
         {
-            return Err(format!("{} is recorded as the master, and is a replica", entry.master));
+            return Err(format!("{} is recorded as the master, but is a replica", entry.master));
         }
         let failed = before.saga.as_ref().is_some_and(|saga| {
             saga.phase == Phase::Decided
@@ -86,7 +86,7 @@ impl TrueMaster {
         });
         if sent && !retries && !serves && entry.status == Status::Active {
             return Err(format!(
-                "the failover of {} was given up after a promotion was sent, and the group goes on",
+                "the failover of {} was abandoned after a promotion was sent, but the group is not halted",
                 before.master
             ));
         }

@@ -7,7 +7,7 @@ pub enum Wrong {
     SkipCommit,
     /// It promotes a second replica with each promotion.
     PromoteTwice,
-    /// It never demotes or repoints a server.
+    /// It refuses every `Follow` command, so it repoints no replica and demotes no second master.
     RefuseFollow,
     /// It inverts the offsets of replicas, so that a replica that is behind appears to be ahead.
     TurnOffsets,

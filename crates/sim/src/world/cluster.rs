@@ -185,7 +185,7 @@ impl World {
         }
     }
 
-    /// An operator comes some time after the group was halted.
+    /// If the group was just halted, counts the halt and schedules an operator for later.
     fn operator_looks(&mut self, before: Option<&GroupEntry>) {
         let halted = |entry: &GroupEntry| matches!(entry.status, Status::Halted { .. });
         if self.agreed().is_some_and(halted) && !before.is_some_and(halted) {

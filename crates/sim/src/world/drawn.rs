@@ -15,11 +15,11 @@ use crate::model_redis::Server;
 
 /// Draws whether masters are fenced.
 const FENCING_SALT: u64 = 0xfe9cf1;
-/// Draws which servers have no configuration file. In all saved scenarios, every server has one.
+/// Draws which servers have no configuration file.
 const FILES_SALT: u64 = 0x10_04df;
 /// In one run out of this many, about half of the servers have no file.
 const FILELESS_RUNS: u8 = 4;
-/// Draws whether servers have different locations. No saved scenario has them.
+/// Draws whether servers have different locations.
 const PLACES_SALT: u64 = 0x91a5b;
 /// One run in this many has locations.
 const PLACED_RUNS: u8 = 12;
@@ -103,7 +103,7 @@ fn draw_memories(seed: u64, servers: &mut [Server]) {
     }
 }
 
-/// Draws the settings of individual servers, and the maximum lag of a replica.
+/// Draws the location and the rule of each server, the policy across locations, and the maximum lag of a replica.
 fn draw_places(seed: u64, policy: &mut Policy, addrs: &[Addr]) {
     let mut rng = Rng::with_seed(seed ^ PLACES_SALT);
     if rng.u8(..PLACED_RUNS) != 0 {

@@ -236,7 +236,7 @@ impl World {
             let late = self.now.since(timer).as_micros();
             self.violate(
                 "bounded-work",
-                format!("the core asks again and again to be woken {late} µs ago"),
+                format!("the core keeps setting a timer that was due {late} µs ago"),
             );
         }
         self.now = now;
@@ -274,7 +274,7 @@ impl World {
             self.journal.sum(|| shell.fleet.view(pace.local(self.now), &self.group));
         }
         if let Some(why) = departed(&self.nodes[node].shell.fleet) {
-            let why = format!("the journal of node {node} does not lead to what it did: {why}");
+            let why = format!("the journal of node {node} replays to different actions: {why}");
             self.violate("replayed", why);
         }
     }
@@ -328,7 +328,7 @@ impl World {
                 }
             }
             Action::Vet { group, id, candidate, .. } => {
-                // A deposed leader may hold an election, but the fence blocks all its effects.
+                // A deposed leader may hold an election, but the lease check blocks all its effects.
                 if self.broker.allows(node, self.nodes[node].token, self.now) {
                     self.observe(&Seen::Vetted { node, candidate: &candidate });
                 }

@@ -17,7 +17,7 @@ use crate::operations::{BY_HAND_MAX, IdleRequest, Operation};
 
 /// The timeout of a switchover request.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a group is not guarded when it is taken away and added again.
+/// How long a group is not guarded when it is removed and added again.
 const UNGUARDED: Duration = Duration::from_millis(700);
 
 impl World {

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_is_asked_for_a_moment_when_it_has_come() {
+    fn local_time_of_a_skewed_clock_converts_back_to_world_time() {
         let start = Time::from_millis(1_000_000_000);
         for (ahead_ms, fast_ppm) in [(0, 0), (-90_000, 30_001), (300_000, -50_000), (17, 199)] {
             let pace = Pace::new(start, Clock { ahead_ms, fast_ppm });

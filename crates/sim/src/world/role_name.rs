@@ -12,7 +12,7 @@ use crate::faults::Fault;
 use crate::names::{named, role_name};
 use crate::operations::Operation;
 
-/// Draws whether the run has such a name. No saved scenario has one.
+/// Draws whether the run has such a name.
 const SALT: u64 = 0x0a3e;
 /// One run in this many has such a name.
 const RUNS: u8 = 8;

@@ -11,11 +11,11 @@ use crate::deed::{Deed, Timed};
 use crate::faults::{Fault, Scene};
 use crate::stranger::{Guise, Stranger};
 
-/// Draws whether addresses are given away. That happens in no saved scenario.
+/// Draws whether addresses are given away.
 const SALT: u64 = 0x57a4;
 /// One run in this many gives addresses away.
 const RUNS: u8 = 8;
-/// In such a run, one trouble in this many gives an address away.
+/// In such a run, one incident in this many gives an address away.
 const RARITY: u8 = 4;
 
 /// The unrelated servers that hold addresses of the group's servers.

@@ -10,7 +10,7 @@ use crate::deed::{Deed, Timed};
 use crate::faults::{self, Scene};
 use crate::operations::{self, Operation};
 
-/// Each kind of rare deed accompanies one trouble in this many.
+/// Each kind of rare deed accompanies one incident in this many.
 const BESIDES_RARITY: u8 = 12;
 /// The same for the rarest deeds.
 const RAREST: u8 = 24;
@@ -70,7 +70,7 @@ impl World {
         self.after(Duration::from_secs(3), Happening::Operator);
     }
 
-    /// New trouble begins.
+    /// Draws and schedules the deeds of one incident, and schedules the next incident.
     pub(super) fn draw_trouble(&mut self) {
         if !self.troubles {
             return;

@@ -51,7 +51,7 @@ impl World {
                 }
                 Effect::Died => {
                     let addr = &self.addrs[server];
-                    self.journal.note(self.now, || format!("** {addr} gives itself up"));
+                    self.journal.note(self.now, || format!("** {addr} exits"));
                     self.look_around();
                     self.supervise(server);
                 }

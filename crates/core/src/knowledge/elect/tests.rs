@@ -82,7 +82,7 @@ fn among_equals_the_lower_priority_wins_then_the_run_id() {
 }
 
 #[test]
-fn the_most_advanced_wins_over_a_better_priority_and_says_so() {
+fn the_most_advanced_replica_wins_over_a_better_priority_with_a_note() {
     let mut case = Case::new();
     case.replica(2, |facts| facts.priority = 1).replica(3, |facts| facts.offset = 150);
     let election = case.elect();
@@ -105,7 +105,7 @@ fn priority_0_is_never_promoted() {
 }
 
 #[test]
-fn another_history_is_refused_and_an_older_one_of_ours_is_not() {
+fn a_foreign_history_is_refused_and_an_older_one_of_the_group_is_accepted() {
     let mut case = Case::new();
     case.replica(2, |facts| facts.replication_id = Some(id("other")));
     assert!(case.refusal(2).contains("another replication history"));
@@ -153,15 +153,15 @@ fn a_replica_that_finished_a_copy_of_a_master_that_is_gone_has_its_history() {
     }
 }
 
-/// A master that restarted, and was lost again before it said what it has: its replicas may have a copy of it.
+/// The master restarted, and was lost again before it reported its data. Its replicas may have a copy of that data.
 #[test]
-fn what_a_restarted_master_has_is_told_by_a_whole_copy_that_came_from_it() {
+fn a_complete_copy_from_a_restarted_master_counts_as_its_newest_history() {
     let up = || Link::Up { last_io_secs: 0 };
     for (link, keys, chosen) in [
         (up(), 10, 3),
         (up(), 2, 2),
         (Link::Down { since_secs: Some(0) }, 10, 3),
-        // It was pointed at this master for nine seconds when it was read, and lost its link to another one before.
+        // When it was read, it had followed this master for nine seconds. The lost link was to its previous master.
         (Link::Down { since_secs: Some(9) }, 10, 2),
     ] {
         let mut case = Case::new();
@@ -205,9 +205,9 @@ fn a_replica_that_missed_several_masters_has_no_newer_history() {
     assert!(case.refusal(3).contains("another replication history"), "{}", case.refusal(3));
 }
 
-/// It has that from another master, which may have begun it beside the group's.
+/// The restarted master got that history from another master, where it may have diverged from the group's history.
 #[test]
-fn what_a_restarted_master_passes_on_as_a_replica_is_not_its_history() {
+fn a_history_that_a_restarted_master_forwards_as_a_replica_is_not_its_own() {
     let up = |port| Role::Replica { master: addr(port), link: Link::Up { last_io_secs: 0 } };
     for (role, chosen) in [(master(at(0)).role, 3), (up(4), 2)] {
         let mut case = Case::new();
@@ -223,7 +223,7 @@ fn what_a_restarted_master_passes_on_as_a_replica_is_not_its_history() {
 }
 
 #[test]
-fn a_copy_of_what_a_master_without_its_data_has_now_is_no_rescue() {
+fn a_replica_that_copied_the_emptied_master_is_refused() {
     let mut case = Case { emptied: true, ..Case::new() };
     case.hear(1, Facts { replication_id: Some(id("new")), ..master(at(9)) });
     case.entry.lineage.insert(0, id("new"));
@@ -266,7 +266,7 @@ fn a_former_master_that_came_back_is_no_candidate_but_one_promoted_by_hand_is() 
 }
 
 #[test]
-fn what_a_master_made_by_hand_took_does_not_count_for_what_the_group_acknowledged() {
+fn writes_to_a_manually_promoted_replica_do_not_count_in_the_election() {
     let mut case = Case::new();
     let by_hand = |facts: &mut Facts, offset| {
         facts.role = Role::Master { replicas: Vec::new() };
@@ -300,7 +300,7 @@ fn never_synced_syncing_and_long_lost_links_are_refused() {
 }
 
 #[test]
-fn one_that_was_not_read_since_the_death_or_was_tried_is_refused() {
+fn a_replica_not_read_since_the_death_or_already_tried_is_refused() {
     let mut case = Case::new();
     case.replica(2, |facts| facts.asked_at = at(3));
     assert!(case.refusal(2).contains("did not answer"));
@@ -337,7 +337,7 @@ fn the_newest_history_comes_before_a_larger_offset_in_an_older_one() {
 }
 
 #[test]
-fn the_history_that_the_dead_master_last_reported_is_the_newest_also_before_it_is_committed() {
+fn the_dead_masters_last_history_is_the_newest_even_if_not_committed() {
     let mut case = Case::new();
     case.entry.lineage = vec![id("old")];
     case.replica(2, |facts| {
@@ -360,7 +360,7 @@ impl Case {
 }
 
 #[test]
-fn a_rule_refuses_or_orders_equals_and_counts_before_the_priority() {
+fn a_rule_refuses_or_orders_equal_replicas_and_outranks_the_priority() {
     let mut case = Case::new();
     case.replica(2, |facts| facts.priority = 1).replica(3, |_| ());
     case.rule(3, Rule::Prefer, None);
@@ -384,7 +384,7 @@ fn a_preferred_one_that_is_behind_is_not_promoted() {
 }
 
 #[test]
-fn a_rule_of_the_configuration_counts_until_one_is_set_and_after_that_expired() {
+fn a_rule_set_on_request_overrides_the_configured_one_until_it_expires() {
     let mut case = Case::new();
     case.replica(2, |_| ()).replica(3, |facts| facts.priority = 200);
     case.set(2, InstancePolicy { rule: Some(Rule::Never), ..InstancePolicy::default() });
@@ -397,7 +397,7 @@ fn a_rule_of_the_configuration_counts_until_one_is_set_and_after_that_expired() 
 }
 
 #[test]
-fn a_priority_of_the_configuration_is_the_one_that_counts() {
+fn a_configured_priority_overrides_the_priority_of_the_server() {
     let mut case = Case::new();
     case.replica(2, |facts| facts.priority = 0).replica(3, |_| ());
     assert_eq!(case.chosen(), Some(3));
@@ -427,7 +427,7 @@ fn another_location_is_refused_or_comes_last_when_both_are_known() {
 }
 
 #[test]
-fn nobody_is_behind_for_being_read_before_the_master() {
+fn writes_after_a_replica_was_read_do_not_count_as_its_lag() {
     let mut case = Case::new();
     case.policy.max_lag_bytes = 10;
     for (offset, lag) in [(100, None), (80, Some("20 bytes behind"))] {
@@ -447,7 +447,7 @@ fn uses(used: u64, max: u64) -> Option<Memory> {
 }
 
 #[test]
-fn a_successor_whose_memory_is_too_small_comes_last_among_equals_and_is_better_than_none() {
+fn a_replica_with_too_little_memory_ranks_last_among_equals_but_is_eligible() {
     let small = |facts: &mut Facts| {
         facts.priority = 1;
         facts.memory = uses(60, 50);
@@ -462,7 +462,7 @@ fn a_successor_whose_memory_is_too_small_comes_last_among_equals_and_is_better_t
     let election = case(uses(60, 0)).elect();
     assert_eq!(election.chosen, Some(addr(2)), "nobody else is there");
     assert!(election.note.is_some_and(|note| note.contains("maxmemory")));
-    // One that is behind would lose what the other has.
+    // Promoting a replica that is behind would lose writes, so the small one wins.
     assert_eq!(case(uses(60, 0)).replica(3, |facts| facts.offset = 90).chosen(), Some(2));
     assert_eq!(case(None).replica(3, |_| ()).chosen(), Some(2), "the size of the data is unknown");
     assert_eq!(case(uses(60, 50)).replica(3, |_| ()).chosen(), Some(3), "the master was full too");
@@ -473,7 +473,7 @@ fn a_successor_whose_memory_is_too_small_comes_last_among_equals_and_is_better_t
 }
 
 #[test]
-fn among_equals_the_one_is_promoted_that_all_others_can_copy_from() {
+fn among_equals_the_replica_that_all_others_can_copy_from_is_promoted() {
     let newer = |facts: &mut Facts| {
         facts.priority = 1;
         (facts.flavor, facts.version) = (Flavor::Valkey, "8.0.1".into());

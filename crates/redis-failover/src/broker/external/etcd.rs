@@ -28,7 +28,7 @@ use crate::config::EtcdConfig;
 use crate::tls::Outgoing;
 use crate::watched_files::FileFault;
 
-/// This part of a lease is not used, because the clocks of two hosts differ.
+/// The lease is shortened by one eighth, because the clocks of two hosts differ.
 const DRIFT_PART: u32 = 8;
 /// Time that each server has to answer before the next one is asked as well, when a session begins.
 const HEAD_START: Duration = Duration::from_millis(300);
@@ -352,7 +352,7 @@ impl EtcdSession {
             .http
             .call("/v3/kv/range", &body)
             .await
-            .map_err(|error| format!("etcd does not name the leader: {error}"))?;
+            .map_err(|error| format!("the leader cannot be read from etcd: {error}"))?;
         Ok(found.kvs.first().map(|kv| kv.create_revision))
     }
 
@@ -367,7 +367,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_keys_and_come_back() {
+    fn paths_round_trip_through_keys() {
         let keys = Keys { prefix: "/redis/failover".to_owned() };
         assert_eq!(keys.of("candidates/ab"), "/redis/failover/leader/ab");
         for path in ["candidates/ab", "groups", "groups/a", "nodes/127.0.0.1:1", "masters"] {
@@ -388,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_texts_or_absent() {
+    fn numbers_are_read_from_strings_and_default_to_zero() {
         let text = r#"{"header":{"revision":"7"},"kvs":[{"key":"YQ==","create_revision":"3"}]}"#;
         let range: Range = serde_json::from_str(text).expect("an answer");
         assert_eq!((range.header.revision, range.kvs[0].create_revision), (7, 3));

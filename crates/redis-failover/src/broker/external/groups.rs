@@ -79,8 +79,8 @@ pub(super) struct StoredGroups {
 pub(super) type UnreadableValue = String;
 
 impl StoredGroups {
-    /// Takes a value from the store, of a certain change. Ignores values that do not belong to groups, and those that
-    /// are older than what this node wrote itself.
+    /// Applies a value that the store had at the change `as_of`. Ignores values that do not belong to groups, and
+    /// those that are older than what this node wrote itself.
     ///
     /// # Errors
     /// If the value cannot be read, for example because a newer release wrote it.
@@ -153,12 +153,12 @@ impl StoredGroups {
         self.own_mark = 0;
     }
 
-    /// All changes up to this one were read.
+    /// Records that all changes up to this one were read.
     pub(super) fn is_complete_up_to(&mut self, index: u64) {
         self.own.retain(|_, own| *own > index);
     }
 
-    /// The number of groups on this node, if the store has none and never had any: it lost its data.
+    /// The number of groups on this node, if the store shows no sign that it ever had a record: it lost its data.
     pub(super) fn lost(&self) -> Option<usize> {
         let sent = self.sent.as_ref().map_or(0, Record::len);
         (sent > 0 && !self.is_marked).then_some(sent)
@@ -256,7 +256,7 @@ impl StoredGroups {
         Ok(WritePlan { ops, groups, removed: Some(removed) })
     }
 
-    /// The last part of a plan: the list of masters if it changed, and the mark.
+    /// Adds the last operations to a plan: the list of masters if it changed, and the marker.
     pub(super) fn complete(&self, plan: &mut WritePlan) -> Result<(), String> {
         let is_changed = |(name, after): (&GroupName, &GroupInStore)| {
             self.seen.get(name).and_then(GroupInStore::master) != after.master()
@@ -395,7 +395,7 @@ fn after(before: &GroupInStore, record: Option<&GroupRecord>, what: &str) -> Gro
     GroupInStore { entry: Some(entry), history }
 }
 
-/// The change that leads from one state of a group to another.
+/// Adds to `ops` the operations that change the stored group from `before` to `after`.
 fn write_group(
     name: &GroupName,
     before: &GroupInStore,

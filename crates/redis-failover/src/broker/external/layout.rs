@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_paths_and_come_back() {
+    fn names_round_trip_through_paths() {
         for name in
             ["a", "127.0.0.1:6379", "[::1]:6379", ".", "..", "a.b", "100%", "käse", "\u{ffff}"]
         {
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn strange_paths_are_nobodys() {
+    fn unknown_paths_are_parsed_as_other() {
         for path in [
             "",
             "x",
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_original_wrote_is_understood() {
+    fn a_candidate_written_by_the_original_program_is_parsed() {
         let text = r#"{"addr":"127.0.0.1:11011","desc":"RunTask","pid":27626}"#;
         let info: CandidateInfo = serde_json::from_str(text).expect("the original's");
         assert_eq!(info.name(), NodeId::new("127.0.0.1:11011"));

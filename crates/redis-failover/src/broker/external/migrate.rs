@@ -95,7 +95,7 @@ impl RecordStore {
     }
 }
 
-/// The values to write, in parts that a store accepts. The mark is the last one.
+/// The values to write, in parts that a store accepts. The marker is written last.
 fn writes(record: &Record) -> Result<Vec<Vec<Op>>, String> {
     let mut all: Vec<Op> = Vec::new();
     for (name, entry) in record.entries() {

@@ -303,7 +303,7 @@ impl ExternalBroker {
         }
     }
 
-    /// The masters that the original stored, if there is no record of this program.
+    /// Publishes the masters that the original stored; an empty list if this program has groups there.
     fn inherit(&self, groups: &StoredGroups, masters: Option<Vec<u8>>) {
         if self.0.inherited.borrow().is_some() {
             return;
@@ -433,7 +433,7 @@ impl ExternalBroker {
         let _ = timeout(NOTE_TIMEOUT, served.session.close()).await;
     }
 
-    /// If nothing receives the events, the driver has ended.
+    /// Sends events to the driver. They are dropped if the driver has ended.
     async fn tell(&self, events: Vec<Event>) {
         for event in events {
             let _ = self.0.to_driver.send(event).await;

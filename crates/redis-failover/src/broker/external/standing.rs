@@ -71,14 +71,14 @@ impl ClusterState {
         self.members.clear();
     }
 
-    /// All stored values were read.
+    /// Records that all stored values were read.
     pub(super) fn is_read(&mut self) {
         if let Some(session) = &mut self.session {
             session.is_read = true;
         }
     }
 
-    /// The connection was lost, so that the values may be outdated.
+    /// Records that the connection was lost, so the values may be outdated.
     pub(super) fn is_unread(&mut self) {
         if let Some(session) = &mut self.session {
             session.is_read = false;
@@ -130,7 +130,7 @@ impl ClusterState {
         }
     }
 
-    /// The store was asked who leads.
+    /// Records which leader the store reported, for a request that was sent at that time.
     pub(super) fn confirm(&mut self, leader: Option<u64>, sent: Time) {
         self.confirmed = leader.map(|leader| (Token(leader), sent));
     }
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_acts_on_what_it_did_not_read() {
+    fn a_leader_does_not_act_before_it_has_read_the_record() {
         let mut standing = standing(&[]);
         standing.answered(at(0), Some(&fence(7)));
         assert_eq!(standing.acting(at(1)), Some(Token(7)));

@@ -281,14 +281,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_this_leadership_decided_is_written() {
+    fn only_decisions_of_the_current_leadership_are_written() {
         assert!(may_act(None, Token(1)).expect_err("none").contains("does not lead"));
         assert!(may_act(Some(Token(2)), Token(1)).expect_err("older").contains("this is term 2"));
         assert_eq!(may_act(Some(Token(2)), Token(2)), Ok(()));
     }
 
     #[test]
-    fn a_long_proposal_ends_once() {
+    fn a_proposal_in_several_parts_has_one_outcome() {
         let mut writer = ProposalWriter::default();
         let change = |at: usize| Change {
             group: failover_core::node::GroupName::new(&format!("g{at}")).expect("a name"),

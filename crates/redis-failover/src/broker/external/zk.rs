@@ -160,7 +160,7 @@ impl ZkSession {
                 }
                 Err(Error::NodeExists) => match self.client.delete(&at, None).await {
                     Ok(()) | Err(Error::NoNode) => {}
-                    Err(error) => return Err(self.broken("keeps an older entry", &error)),
+                    Err(error) => return Err(self.broken("did not delete an older entry of this node", &error)),
                 },
                 Err(error) => {
                     return Err(self.broken("did not store the entry of this node", &error));
@@ -247,7 +247,7 @@ impl ZkSession {
     }
 
     pub(super) async fn leader_now(&self) -> Result<Option<u64>, String> {
-        let broken = |error: Error| self.broken("does not name the leader", &error);
+        let broken = |error: Error| self.broken("cannot be read to find the leader", &error);
         // The server may be behind the others until it has synchronised.
         self.client.sync(&self.base).await.map_err(broken)?;
         let candidates = self.at(layout::CANDIDATES);

@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_founds_when_all_are_there() {
+    fn the_lowest_address_founds_the_cluster_when_all_nodes_answer() {
         assert_eq!(decide(1, &[(2, 0, fresh(2))], 5), BootstrapStep::Wait);
         let all = [(2, 0, fresh(2)), (3, 0, fresh(3))];
         let BootstrapStep::Found(founders) = decide(1, &all, 5) else { panic!("all are there") };
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_founds_after_a_second_without_who_is_silent() {
+    fn a_majority_founds_the_cluster_after_a_second_without_the_silent_nodes() {
         assert_eq!(decide(2, &[(3, 900, fresh(3))], 999), BootstrapStep::Wait);
         let BootstrapStep::Found(founders) = decide(2, &[(3, 900, fresh(3))], 1000) else {
             panic!("two of three are there")
@@ -372,13 +372,13 @@ mod tests {
     }
 
     #[test]
-    fn another_list_is_another_cluster() {
+    fn no_cluster_is_founded_while_a_node_has_another_list() {
         let other = LastAnswer::Fresh(Fresh { nonce: 2, list: vec![addr(1), addr(2)] });
         assert_eq!(decide(1, &[(2, 0, other), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
     }
 
     #[test]
-    fn a_founder_starts_with_nothing() {
+    fn a_node_listed_as_a_founder_starts_with_an_empty_store() {
         let about = member(&[(1, 1), (2, 2)], &[1, 2, 3]);
         let BootstrapStep::Start(found) = decide(2, &[(1, 0, about)], 5) else {
             panic!("it was seen")
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_lost_its_store_is_another_member() {
+    fn a_node_that_lost_its_store_rejoins_as_a_new_member() {
         let about = member(&[(1, 1), (2, 99), (3, 3)], &[1, 2, 3]);
         assert!(matches!(decide(2, &[(1, 0, about)], 5), BootstrapStep::Rejoin(_)));
         let about = member(&[(1, 1), (3, 3)], &[1, 2, 3]);
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_waited_for_is_said() {
+    fn a_waiting_node_says_what_it_waits_for() {
         let (own, list) = (addr(2), [1, 2, 3].map(addr));
         let newcomer = Newcomer { addr: &own, nonce: 2, list: &list, began: at(0) };
         let waits_for = |last_answers: &[(u16, LastAnswer)], now| {

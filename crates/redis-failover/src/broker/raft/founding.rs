@@ -66,7 +66,7 @@ impl RaftBroker {
         }
     }
 
-    /// Why nothing happens, if this node is a founder of a cluster that has not begun.
+    /// The problem to report, if this node is a founder of a cluster that has not started.
     pub(super) fn waits_for_founders(&self, running: &RunningRaft) -> Option<String> {
         let meta = self.meta();
         let cluster = meta.cluster?;
@@ -102,7 +102,7 @@ impl RaftBroker {
         meta.nonce = nonce;
         meta.cluster = None;
         let why = "the cluster that this node founded never started, and the other nodes belong to another one, which \
-                   expects this node: its stored data, which was empty, was moved away. Start this node again, and it joins \
+                   expects this node: its stored data (it was empty) was deleted. Start this node again, and it joins \
                    them";
         if let Err(why) = store.forget(&meta, why).await {
             tracing::error!("{why}");

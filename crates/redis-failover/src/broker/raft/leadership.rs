@@ -189,7 +189,7 @@ impl Watcher {
         self.ended.send_replace(Some(why));
     }
 
-    /// If nothing receives the event, the driver has ended.
+    /// Sends an event to the driver. It is dropped if the driver has ended.
     async fn tell(&self, event: Event) {
         let _ = self.to_driver.send(event).await;
     }

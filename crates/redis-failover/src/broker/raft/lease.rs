@@ -15,7 +15,7 @@ use openraft::Membership;
 
 use super::types::{MemberId, RaftMember};
 
-/// This part of the election time-out is not used, because the clocks of two hosts differ.
+/// The lease is one eighth shorter than the election time-out, because the clocks of two hosts differ.
 const DRIFT_PART: u32 = 8;
 
 /// The lease of this node. Clones share their state.
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn one_voter_needs_nobody() {
+    fn a_single_voter_needs_no_acknowledgement() {
         let lease = lease(&[&[1]]);
         assert!(!lease.allows(Token(4), at(0)), "it does not lead");
         lease.leads(id(1), 4);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_counts_from_when_its_requests_were_sent() {
+    fn the_lease_starts_when_the_acknowledged_requests_were_sent() {
         let lease = lease(&[&[1, 2, 3]]);
         lease.leads(id(1), 1);
         assert!(!lease.allows(Token(1), at(0)), "nobody acknowledged anything");
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_before_a_vote_says_nothing_after_it() {
+    fn a_request_sent_before_a_vote_does_not_renew_the_lease() {
         let lease = lease(&[&[1, 2, 3]]);
         lease.leads(id(1), 1);
         lease.acked(id(2), 1, at(100));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_answer_brings_no_lease_back() {
+    fn a_late_answer_does_not_restore_an_ended_lease() {
         let lease = lease(&[&[1, 2, 3]]);
         lease.leads(id(1), 4);
         lease.acked(id(2), 4, at(0));

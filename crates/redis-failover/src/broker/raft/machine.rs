@@ -65,7 +65,7 @@ impl Machine {
         Ok((Self { shared, store, ours, to_driver }, applied))
     }
 
-    /// If nothing receives the event, the driver has ended.
+    /// Sends an event to the driver. It is dropped if the driver has ended.
     async fn tell(&self, event: Event) {
         let _ = self.to_driver.send(event).await;
     }

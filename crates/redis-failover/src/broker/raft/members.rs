@@ -160,7 +160,7 @@ impl RaftBroker {
             let newcomers = self.newcomers(&running).await;
             let Ok(_alone) = self.alone() else { continue };
             if let Err(error) = self.tidy_once(&running, newcomers).await {
-                tracing::warn!("the list of members is not as requested: {error}");
+                tracing::warn!("a change of the members could not be completed: {error}");
             }
         }
     }

@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn digits_are_bytes_again() {
+    fn bytes_round_trip_through_hex_digits() {
         let bytes: Vec<u8> = (0..=255).collect();
         assert_eq!(from_digits(&to_digits(&bytes)), Some(bytes));
         for wrong in ["0", "0g", "é"] {

@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_proposal_ends_once_and_only_here() {
+    fn a_proposal_ends_once_and_only_for_its_own_process() {
         let ours = OpenProposals::new(ProcessRun(1));
         let number = ours.begin(ProposalId::Fleet(9));
         assert_eq!(ours.end(ProcessRun(2), number), None, "another process has the same number");
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_this_leadership_decided_is_proposed() {
+    fn only_decisions_of_the_current_leadership_are_proposed() {
         let (sender, acting) = watch::channel(None);
         assert!(may_act(&acting, Token(1)).expect_err("none").contains("does not lead"));
         sender.send_replace(Some(Token(2)));

@@ -135,7 +135,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_millis(45);
 
     #[tokio::test]
-    async fn it_ends_when_its_time_is_over_and_not_before() {
+    async fn a_timeout_expires_at_its_limit_and_not_before() {
         let begun = Instant::now();
         assert_eq!(Runtime::timeout(LIMIT, pending::<()>()).await, Err(TimedOut));
         assert!(begun.elapsed() >= LIMIT);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn time_in_which_nobody_was_let_run_is_no_part_of_it() {
+    async fn a_timeout_excludes_the_time_in_which_the_runtime_was_blocked() {
         let waiting = Runtime::timeout(LIMIT, pending::<()>());
         tokio::pin!(waiting);
         let mut turns = 0;

@@ -51,7 +51,7 @@ impl<News: PartialEq> Silence<News> {
 
 /// How long the silence must last until a member starts an election.
 ///
-/// If two members start an election at the same time, both may lose it. So each waits for another time, and the
+/// If two members start an election at the same time, both may lose it. So each waits for a different time, and the
 /// differences grow with each term without a leader.
 pub(super) struct ElectionDelay {
     own: MemberId,
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn it_lasts_from_the_last_news_and_is_endless_where_there_was_none() {
+    fn silence_counts_from_the_last_message_and_is_endless_without_one() {
         let mut silence = Silence::new(INTERVAL, at(0), 0);
         assert_eq!(silence.look(at(10), 0, at(0)), Duration::MAX);
         assert_eq!(silence.look(at(20), 1, at(20)), Duration::ZERO);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_in_which_this_node_stood_still_is_no_part_of_it() {
+    fn silence_excludes_the_time_in_which_this_node_was_paused() {
         let mut silence = Silence::new(INTERVAL, at(0), 0);
         silence.look(at(10), 1, at(10));
         assert_eq!(silence.look(at(5000), 1, at(10)), INTERVAL);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn elections_in_vain_part_those_who_campaign() {
+    fn failed_elections_widen_the_election_delay_up_to_a_limit() {
         let (min, max) = (Duration::from_millis(150), Duration::from_millis(300));
         let vote = |term, committed| Vote { committed, ..Vote::new(term, 1.into()) };
         let longest = |terms: std::ops::Range<u64>, committed| {

@@ -50,7 +50,7 @@ pub(crate) struct Store {
     snapshots: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The last entry that is on disk. It ends with the store.
+/// The last entry that is on disk. The channel is closed when the store ends.
 pub(crate) type Written = watch::Receiver<Option<LogId>>;
 
 /// The thread that writes.
@@ -68,7 +68,7 @@ struct CachedContent {
     members: Option<Membership>,
 }
 
-/// Entries that the log has now.
+/// Entries that were just added to the cached log, and still have to be written.
 struct AppendedEntries {
     /// The encoded entries, by index.
     entries: Vec<(u64, Vec<u8>)>,

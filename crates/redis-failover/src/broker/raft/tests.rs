@@ -200,7 +200,7 @@ async fn cluster(addrs: &[Addr], dir: &TempDir) -> Vec<RaftNode> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_node_alone_leads_and_remembers() {
+async fn a_single_node_leads_and_keeps_its_record_after_a_restart() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(1);
     let mut nodes = cluster(&addrs, &dir).await;
@@ -345,7 +345,7 @@ async fn nodes_find_each_other_in_any_order_and_again_after_all_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lost_its_store_is_another_one() {
+async fn a_member_that_lost_its_store_rejoins_with_a_new_id() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(3);
     let mut nodes = three(&addrs, &dir).await;
@@ -361,7 +361,7 @@ async fn a_member_that_lost_its_store_is_another_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_configured_node_is_taken_in_by_itself() {
+async fn a_configured_node_is_added_automatically() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(2);
     let mut nodes = vec![start(settings(&addrs[0], &addrs[..1], &dir)).await];
@@ -428,7 +428,7 @@ async fn a_record_outlasts_compaction_and_reaches_a_new_member_by_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_without_a_majority_leads_its_followers_neither() {
+async fn a_leader_without_a_majority_loses_its_remaining_follower_too() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(5);
     let mut nodes = cluster(&addrs, &dir).await;

@@ -54,7 +54,7 @@ pub(crate) type StorageError = openraft::StorageError<MemberId>;
 /// A running member.
 pub(crate) type Raft = openraft::Raft<Types>;
 
-/// The number of a member: made from its address, or random after it lost its store.
+/// The number of a member: made from its address, or random if it was invited or lost its store.
 ///
 /// A member that lost its store does not know its votes, so it must not continue under the same number. People see its
 /// [`name`] instead.
@@ -69,7 +69,7 @@ impl MemberId {
         Self(digest.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
-    /// A new number, for a member that lost its store.
+    /// A random number, for a member that was invited or that lost its store.
     ///
     /// # Errors
     /// A sentence, if this host has no random numbers.

@@ -109,7 +109,7 @@ impl Picture {
         lines.extend(self.group_lines(room, output));
         lines.resize(height.saturating_sub(told.len() + 1), String::new());
         lines.extend(told);
-        lines.push(output.paint("q leaves", Tone::Quiet));
+        lines.push(output.paint("press q to quit", Tone::Quiet));
         lines.truncate(height);
         lines
     }

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_included_where_they_stand_and_relative_to_dir() {
+    fn files_are_included_in_place_and_relative_to_dir() {
         let dir = tempfile::tempdir().expect("a directory");
         let write = |name: &str, text: &[u8]| {
             std::fs::write(dir.path().join(name), text).expect("the directory is ours");

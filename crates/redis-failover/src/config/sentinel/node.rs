@@ -14,10 +14,10 @@ const PORT: u16 = 26379;
 const LEFT_OUT: &[(&str, &str, &[&str])] = &[
     (
         "daemonize",
-        "this program stays in the foreground: start it from systemd (Type=exec) or a container",
+        "this program stays in the foreground: start it from systemd (Type=notify) or a container",
         &["no"],
     ),
-    ("supervised", "systemd needs Type=exec for this program", &["no", "auto"]),
+    ("supervised", "this program detects systemd by itself", &["no", "auto"]),
     ("pidfile", "no file is written: systemd and containers know the process", &[""]),
     (
         "syslog-enabled",

@@ -93,7 +93,7 @@ fn a_file_that_a_sentinel_wrote_has_everything_but_the_cluster() {
 }
 
 #[test]
-fn three_files_never_make_three_clusters() {
+fn a_file_that_implies_other_sentinels_needs_cluster_settings() {
     let error = load(REWRITTEN, &[]).expect_err("others guard too");
     assert!(error.starts_with("sentinel.conf:24:10: this file names other Sentinels"), "{error}");
     for flag in [
@@ -125,7 +125,7 @@ fn three_files_never_make_three_clusters() {
 }
 
 #[test]
-fn other_sources_win_and_that_is_said() {
+fn flags_override_the_file_with_a_note() {
     let flags = [
         CLUSTER,
         &[("max_down_time", "2"), ("redis_password_file", "/dev/null"), ("sentinel_addr", ":1")],
@@ -164,7 +164,7 @@ fn a_replica_that_moved_to_another_group_is_in_neither_list() {
 }
 
 #[test]
-fn what_is_not_possible_has_a_place_and_a_way_out() {
+fn an_unusable_line_is_refused_with_its_position_and_advice() {
     for (text, message) in [
         ("port x", "1:6: port is \"x\""),
         (
@@ -201,13 +201,13 @@ fn what_is_not_possible_has_a_place_and_a_way_out() {
 }
 
 #[test]
-fn servers_with_tls_are_reached_when_somebody_says_how() {
+fn tls_replication_is_accepted_when_redis_tls_is_set() {
     let text = "sentinel monitor a 10.0.0.1 6379 1\ntls-replication yes";
     assert!(load(text, &[("redis_tls", "on")]).is_ok());
 }
 
 #[test]
-fn nobody_gets_more_rights_than_before() {
+fn clients_get_no_more_rights_than_under_sentinel() {
     let users = |text: &str| {
         let config = load(text, &[("broker", "none")]).expect("it is valid");
         (config.sentinel_addr.map(|addr| addr.to_string()), config.sentinel_users)

@@ -88,7 +88,7 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
         let (severity, means, fix) = if is_master {
             (
                 FindingSeverity::Error,
-                "the master has never answered",
+                "it is the master of the group",
                 "check whether it runs, and what GET /v1/groups says about it".to_owned(),
             )
         } else {
@@ -186,7 +186,7 @@ fn loss(right: Right) -> (FindingSeverity, &'static str) {
         Right::Rewrite => (FindingSeverity::Warning, "it forgets its new role at its next restart"),
         Right::Transaction | Right::Execute => (
             FindingSeverity::Warning,
-            "its demotion and the end of its client connections are not one step",
+            "it cannot be demoted and disconnect its clients in one transaction",
         ),
         Right::CutClients => {
             (FindingSeverity::Warning, "clients stay connected to a demoted master and get errors")

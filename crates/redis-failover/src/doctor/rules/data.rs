@@ -28,7 +28,7 @@ pub(super) fn persistence(case: &Case<'_>) -> Vec<Finding> {
             Code::NothingOnDisk,
             addr,
             format!(
-                "{addr} stores nothing on disk: {when} it ends and {} at once, it comes back empty, and its replicas \
+                "{addr} stores nothing on disk: {when} it exits and {} at once, it comes back empty, and its replicas \
                  copy the empty data; a failover saves the data only if it is faster than that",
                 supervisor(answers)
             ),
@@ -45,7 +45,7 @@ pub(super) fn saving(case: &Case<'_>) -> Vec<Finding> {
     case.each(|addr, answers| {
         let failed = |field| answers.info_text(field) == Some("err");
         let saves = answers.text(Parameter::Save).is_some_and(|points| !points.is_empty());
-        let (what, log) = if failed("aof_last_write_status") {
+        let (what, refuses_writes) = if failed("aof_last_write_status") {
             ("write its AOF", true)
         } else if failed("rdb_last_bgsave_status") && saves {
             ("save to disk", answers.is(Parameter::StopWritesOnError, "yes"))
@@ -54,7 +54,7 @@ pub(super) fn saving(case: &Case<'_>) -> Vec<Finding> {
         };
         let fix = "free space on its disk, or correct the permissions of its directory (its log says which), then run BGSAVE";
         let role = if case.is_master(addr) { "" } else { ", which it would also do as a master" };
-        if log {
+        if refuses_writes {
             let message = format!("{addr} could not {what} and refuses writes{role}");
             return Some(Finding::error(Code::CannotSave, addr, message, fix));
         }

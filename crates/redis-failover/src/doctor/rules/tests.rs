@@ -183,7 +183,7 @@ fn answers(addr: &failover_core::addr::Addr, master: &failover_core::addr::Addr)
 }
 
 #[test]
-fn a_healthy_group_has_nothing() {
+fn a_healthy_group_has_no_findings() {
     assert_eq!(TestGroup::healthy().codes(), []);
 }
 
@@ -227,7 +227,7 @@ fn nodes_on_several_machines_do_not_agree_on_a_loopback_address() {
 }
 
 #[test]
-fn the_state_of_the_group_is_told() {
+fn the_state_of_the_group_is_reported() {
     let mut ward = TestGroup::healthy();
     ward.group.status = StatusView::Halted;
     ward.group.status_reason = Some("nobody could be promoted".to_owned());
@@ -269,7 +269,7 @@ fn a_replica_that_cannot_take_over_is_reported_unless_that_is_intended() {
 }
 
 #[test]
-fn one_machine_for_all_is_told_unless_it_is_a_trial() {
+fn instances_on_one_host_are_reported_unless_it_is_loopback() {
     let of = |texts: &[&str]| {
         let addrs: Vec<_> = texts.iter().map(|text| addr(text)).collect();
         common_host(addrs.iter()).map(str::to_owned)
@@ -291,7 +291,7 @@ fn one_machine_for_all_is_told_unless_it_is_a_trial() {
 }
 
 #[test]
-fn a_replica_of_a_replica_is_told() {
+fn a_replica_of_a_replica_is_reported() {
     let mut ward = TestGroup::healthy();
     let facts = ward.answers(2).facts.as_mut().expect("it has facts");
     facts.role = Role::Replica { master: addr("10.0.0.2:1"), link: Link::Up { last_io_secs: 0 } };
@@ -301,7 +301,7 @@ fn a_replica_of_a_replica_is_told() {
 }
 
 #[test]
-fn versions_apart_are_told_and_patches_are_not() {
+fn different_versions_are_reported_and_different_patch_levels_are_not() {
     let mut ward = TestGroup::healthy();
     ward.answers(1).server = Some(server("redis_version:7.0.11\r\n"));
     assert_eq!(ward.codes(), []);
@@ -364,7 +364,7 @@ fn a_rare_ping_matters_only_when_nobody_writes() {
 }
 
 #[test]
-fn a_number_of_replicas_that_the_program_keeps_is_its_own_affair() {
+fn min_replicas_set_by_fencing_is_not_reported() {
     let mut ward = TestGroup::healthy();
     ward.set_for_all(Parameter::MinReplicas, "2");
     let codes = ward.codes();
@@ -445,7 +445,7 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
 }
 
 #[test]
-fn protected_mode_matters_as_far_as_others_are_elsewhere() {
+fn protected_mode_is_reported_only_if_it_can_refuse_other_hosts() {
     let mut ward = TestGroup::healthy();
     ward.examined[1].told = Err(InterviewError::TurnedAway(
         "the server answered \"DENIED Redis is running\"".to_owned(),
@@ -478,7 +478,7 @@ fn protected_mode_matters_as_far_as_others_are_elsewhere() {
 }
 
 #[test]
-fn what_is_silent_is_told_by_how_it_is_silent() {
+fn an_instance_that_does_not_answer_is_reported_by_cause_and_role() {
     let mut ward = TestGroup::healthy();
     ward.examined[2].told = Err(InterviewError::Refused);
     let announced = ward.assert_only(
@@ -497,7 +497,7 @@ fn what_is_silent_is_told_by_how_it_is_silent() {
 }
 
 #[test]
-fn rights_are_told_once_a_severity() {
+fn missing_rights_are_reported_once_for_each_severity() {
     let mut ward = TestGroup::healthy();
     for (right, allowed) in [
         (Right::Follow, Allowed::No),
@@ -526,7 +526,7 @@ fn rights_are_told_once_a_severity() {
 }
 
 #[test]
-fn ledisdb_is_told_as_what_it_is() {
+fn ledisdb_gets_one_note_that_it_was_not_examined() {
     let mut ward = TestGroup::healthy();
     for number in 0..3 {
         let old = ward.answers(number);
@@ -552,7 +552,7 @@ fn names_are_listed_and_sizes_are_readable() {
 }
 
 #[test]
-fn old_servers_are_asked_in_their_words() {
+fn old_servers_are_asked_with_the_old_parameter_names() {
     let old = server("redis_version:4.0.14\r\n").words;
     let new = server("redis_version:7.0.15\r\n").words;
     for (parameter, in_old, in_new) in [
@@ -570,7 +570,7 @@ fn old_servers_are_asked_in_their_words() {
 }
 
 #[test]
-fn nothing_that_a_server_says_breaks_a_rule_or_a_terminal() {
+fn no_server_reply_causes_a_panic_or_control_characters_in_a_finding() {
     let most = u64::MAX.to_string();
     for value in
         ["", "-1", "no", "yes", most.as_str(), "1 2 3", "\u{1b}[2J\r\n", "slave", "slave 1"]

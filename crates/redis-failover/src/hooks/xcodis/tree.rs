@@ -188,7 +188,7 @@ pub(super) fn read<T: DeserializeOwned>(value: &[u8], path: &str) -> Result<T, S
 }
 
 pub(super) fn text(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("its keys are texts")
+    serde_json::to_vec(value).expect("its keys are strings")
 }
 
 fn or_none<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_told_apart() {
+    fn group_names_action_names_and_addresses_are_recognized() {
         assert_eq!(
             (group_id("group_12"), group_id("group_x"), group_id("12")),
             (Some(12), None, None)

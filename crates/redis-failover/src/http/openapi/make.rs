@@ -6,7 +6,7 @@ use super::operations::describe;
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/openapi/openapi.json");
 
 #[test]
-fn the_file_is_what_the_types_say() {
+fn the_openapi_file_matches_the_types() {
     let mut document = Document::new();
     describe(&mut document);
     let made = format!("{:#}\n", document.finish());

@@ -179,7 +179,7 @@ async fn a_whole_number_may_have_a_decimal_point() {
 }
 
 #[tokio::test]
-async fn refusals_of_the_loop_have_their_status() {
+async fn each_refusal_code_has_its_http_status() {
     for (code, status, name) in [
         (RefusalCode::UnknownGroup, 404, "unknown_group"),
         (RefusalCode::UnknownInstance, 404, "unknown_instance"),

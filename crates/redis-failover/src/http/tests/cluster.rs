@@ -97,7 +97,7 @@ async fn a_node_that_is_alone_is_its_only_member_and_stays_so() {
 }
 
 #[tokio::test]
-async fn members_are_taken_in_replaced_and_taken_out() {
+async fn members_are_added_replaced_and_removed() {
     let (rig, pretended) = member(Ok(()));
     let uri = "/v1/cluster/members";
     for (method, uri, body) in [
@@ -123,7 +123,7 @@ async fn members_are_taken_in_replaced_and_taken_out() {
 }
 
 #[tokio::test]
-async fn a_change_of_members_that_is_no_change_is_explained() {
+async fn an_invalid_change_of_members_is_explained() {
     let (rig, pretended) = member(Ok(()));
     for (body, why) in [
         ("", "JSON object"),
@@ -150,7 +150,7 @@ async fn a_change_of_members_that_is_no_change_is_explained() {
 }
 
 #[tokio::test]
-async fn what_is_refused_names_the_leader_to_ask_instead() {
+async fn a_refusal_names_the_leader_to_ask_instead() {
     for (code, status, name) in [
         (RefusalCode::Refused, 409, "refused"),
         (RefusalCode::Busy, 409, "busy"),

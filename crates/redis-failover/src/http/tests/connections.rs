@@ -139,7 +139,7 @@ async fn a_body_that_never_ends_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn a_client_that_sends_too_much_reads_why() {
+async fn a_client_that_sends_too_much_receives_the_413_response() {
     let rig = Rig::new(FakeLoop::Commits, &[]);
     let server = start(&rig, |_| {}).await;
     for length in [65_537, 1_000_000] {
@@ -162,7 +162,7 @@ async fn a_client_that_sends_too_much_reads_why() {
 }
 
 #[tokio::test]
-async fn a_client_that_reads_nothing_loses_its_place() {
+async fn a_client_that_reads_nothing_is_disconnected() {
     let rig = Rig::new(FakeLoop::Commits, &[]);
     // Larger than all buffers between the two.
     let mut large = group("cache", "127.0.0.1:1");
@@ -184,7 +184,7 @@ async fn a_client_that_reads_nothing_loses_its_place() {
 
 /// Mostly idle connections must not lock out a client that has a request.
 #[tokio::test]
-async fn a_connection_that_nobody_uses_makes_room_for_a_new_one() {
+async fn an_idle_connection_is_closed_to_admit_a_new_one() {
     let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let server = start(&rig, |limits| limits.connections_max = 2).await;
     let mut silent = server.connect().await;
@@ -207,7 +207,7 @@ async fn a_connection_that_nobody_uses_makes_room_for_a_new_one() {
 }
 
 #[tokio::test]
-async fn many_silent_connections_keep_nobody_out() {
+async fn many_silent_connections_do_not_lock_out_a_client() {
     let rig = Rig::new(FakeLoop::Commits, &[("cache", "127.0.0.1:1")]);
     let server = start(&rig, |limits| limits.connections_max = 4).await;
     let mut silent = Vec::new();
@@ -223,7 +223,7 @@ async fn many_silent_connections_keep_nobody_out() {
 }
 
 #[tokio::test]
-async fn more_requests_than_places_wait_and_none_is_broken_off() {
+async fn requests_beyond_the_connection_limit_wait_and_are_all_answered() {
     let rig = Rig::new(FakeLoop::Hangs, &[("cache", "127.0.0.1:1")]);
     let server = start(&rig, |limits| {
         (limits.connections_max, limits.answer_timeout) = (1, SHORT);

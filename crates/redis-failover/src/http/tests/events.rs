@@ -18,7 +18,7 @@ async fn next(body: &mut Body) -> (String, Value) {
 }
 
 #[tokio::test]
-async fn what_changes_without_being_told_is_sent_to_those_who_want_it() {
+async fn changes_without_a_notice_are_sent_to_clients_that_ask_for_updates() {
     let mut rig = Rig::new(FakeLoop::Commits, &[("a", "127.0.0.1:1"), ("b", "127.0.0.1:2")]);
     let (notices, _) = broadcast::channel(8);
     rig.context = rig.context.with_notices(notices.clone());

@@ -60,7 +60,7 @@ async fn a_token_says_what_its_owner_may_do() {
         assert_eq!(challenge, if status == 401 { "Basic" } else { "" }, "{asked:?}");
     }
     assert!(rig.asked().is_empty(), "nobody who may has changed anything");
-    // Others could read a password on its way.
+    // A Basic login is refused on a connection where others could read the password.
     let (status, challenge) = ask(&rig, read, &basic("alice:first"), Peer::FAR).await;
     assert_eq!((status, challenge.as_str()), (401, "Bearer"));
     assert_eq!(ask(&rig, read, "Bearer first", Peer::FAR).await.0, 200);

@@ -192,7 +192,7 @@ async fn history_says_what_is_wrong_with_its_query() {
 }
 
 #[tokio::test]
-async fn health_is_about_this_node_and_lists_what_ails_the_groups() {
+async fn health_is_about_this_node_and_lists_the_problems_of_the_groups() {
     let rig = full_rig();
     let version = env!("CARGO_PKG_VERSION");
     let reply = rig.get("/v1/health").await;
@@ -236,7 +236,7 @@ async fn health_is_about_this_node_and_lists_what_ails_the_groups() {
 }
 
 #[tokio::test]
-async fn what_the_next_failover_would_fail_of_goes_with_its_group() {
+async fn errors_that_would_fail_the_next_failover_are_removed_with_their_group() {
     let rig = Rig::new(FakeLoop::Commits, &[("b", "127.0.0.1:7000")]);
     let found = group("b", "127.0.0.1:7000");
     let reason =
@@ -277,7 +277,7 @@ async fn reads_say_when_there_is_no_leader_and_who_else_leads() {
 }
 
 #[tokio::test]
-async fn what_is_not_served_is_said_in_json() {
+async fn unknown_paths_and_methods_get_a_json_error() {
     let rig = full_rig();
     for path in ["/page", "/masters", "/master/", "/v1", "/v1/groups/", "/v1/groups/cache/nothing"]
     {

@@ -262,7 +262,7 @@ async fn a_flood_of_strangers_takes_nothing_from_nodes() {
 }
 
 #[tokio::test]
-async fn silent_strangers_have_a_small_room_and_are_thrown_out_of_it() {
+async fn silent_connections_before_the_handshake_are_limited_and_closed() {
     let node = PeerNode::start(None).await;
     let mut silent = Vec::new();
     for _ in 0..500 {
@@ -321,7 +321,7 @@ async fn one_byte_at_a_time_is_too_slow() {
 }
 
 #[tokio::test]
-async fn more_nodes_than_there_is_room_for_are_told_so() {
+async fn connections_beyond_the_limit_are_refused_with_a_reason() {
     let node = PeerNode::start(None).await;
     let mut open = Vec::new();
     for _ in 0..CONNECTIONS_MAX {

@@ -4,21 +4,21 @@ use super::*;
 use crate::reserved_port::reserve;
 
 #[tokio::test]
-async fn refused_is_not_sent() {
+async fn a_refused_connection_is_reported_as_not_sent() {
     let to = Addr::from(reserve());
     let why = not_sent(say(&peers(None), &to, "x").await);
     assert!(why.contains(&to.to_string()) && why.contains("cannot connect to"), "{why}");
 }
 
 #[tokio::test]
-async fn a_name_that_leads_nowhere_is_not_sent() {
+async fn a_name_that_does_not_resolve_is_reported_as_not_sent() {
     let to = "node.invalid:12000".parse().expect("an address");
     let why = not_sent(say(&peers(None), &to, "x").await);
     assert!(why.contains("node.invalid"), "{why}");
 }
 
 #[tokio::test]
-async fn an_answer_that_takes_too_long_is_unknown() {
+async fn a_call_that_times_out_is_reported_as_unknown() {
     let node = PeerNode::start(None).await;
     let peers = peers(None);
     assert_eq!(say(&peers, &node.addr, "x").await, echo("x"));
@@ -31,7 +31,7 @@ async fn an_answer_that_takes_too_long_is_unknown() {
 }
 
 #[tokio::test]
-async fn what_was_given_up_before_it_was_written_is_never_written() {
+async fn a_call_that_timed_out_before_it_was_written_is_never_written() {
     let (listener, to) = listener().await;
     let peers = peers(None);
     // The connection is open, but the handshake is not complete.
@@ -88,7 +88,7 @@ async fn a_connection_that_ends_fails_its_calls_at_once() {
 }
 
 #[tokio::test]
-async fn a_node_that_stands_still_holds_nobody_up() {
+async fn a_node_that_stops_reading_does_not_block_its_callers() {
     let (listener, to) = listener().await;
     let peers = peers(None);
     // The connection is opened first, so that the handshake does not use up the time of the calls below.

@@ -140,7 +140,7 @@ fn name(node: &PeerNode) -> Addr {
 }
 
 #[tokio::test]
-async fn what_nodes_tell_each_other_is_not_found_on_the_network() {
+async fn traffic_between_nodes_is_unreadable_when_they_have_a_secret() {
     for (secret, can_be_read) in [(Some(SECRET), false), (None, true)] {
         let node = PeerNode::start(secret).await;
         let between = RecordingProxy::start(node.socket(), unchanged, unchanged).await;
@@ -200,7 +200,7 @@ async fn this_node_calls_one_of_an_earlier_release_and_says_that_others_can_read
 }
 
 #[tokio::test]
-async fn nobody_on_the_network_makes_two_nodes_that_can_encrypt_talk_in_plain_text() {
+async fn a_proxy_cannot_downgrade_two_nodes_to_plain_text() {
     let changes: [(Change, Change); 3] =
         [(without_the_offer, unchanged), (unchanged, welcome), (without_the_offer, welcome)];
     for (hello, reply) in changes {
@@ -218,7 +218,7 @@ async fn nobody_on_the_network_makes_two_nodes_that_can_encrypt_talk_in_plain_te
 }
 
 #[tokio::test]
-async fn frames_that_are_not_encrypted_end_a_connection_that_is() {
+async fn an_unencrypted_frame_closes_an_encrypted_connection() {
     let node = PeerNode::start(Some(SECRET)).await;
     let (mut wire, _) = by_hand(&node, Some(&secret(SECRET))).await.expect("it is open");
     wire.writer.send(wire::call(1, &[b'x'; 100]).freeze()).await.expect("it reads");

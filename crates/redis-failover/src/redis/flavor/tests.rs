@@ -8,7 +8,7 @@ fn line(words: &[Bytes]) -> String {
 }
 
 #[test]
-fn a_version_is_what_its_text_begins_with() {
+fn a_version_is_parsed_from_the_start_of_its_text() {
     for (text, version) in [
         ("7.0.15", Version::new(7, 0, 15)),
         ("8.0.0-rc1", Version::new(8, 0, 0)),
@@ -26,7 +26,7 @@ fn a_version_is_what_its_text_begins_with() {
 }
 
 #[test]
-fn each_server_is_told_in_its_own_words() {
+fn each_server_gets_the_commands_of_its_flavor_and_version() {
     let master: Addr = "[::1]:6379".parse().expect("address");
     for (flavor, version, promoted, following) in [
         (Flavor::Redis, "7.0.15", "REPLICAOF NO ONE", "REPLICAOF ::1 6379"),
@@ -41,7 +41,7 @@ fn each_server_is_told_in_its_own_words() {
 }
 
 #[test]
-fn words_come_with_versions() {
+fn the_available_commands_depend_on_the_version() {
     let of = |flavor, version| Words::of(flavor, Version::parse(version));
     assert_eq!(of(Flavor::Redis, "6.2.0"), of(Flavor::Valkey, "7.2.5"));
     assert_eq!(of(Flavor::Redis, "5.0.0").replicaof, "REPLICAOF");
@@ -125,7 +125,7 @@ proptest! {
 }
 
 #[test]
-fn each_server_is_fenced_in_its_own_words_and_an_order_that_stops_nobody_in_between() {
+fn fence_commands_fit_the_flavor_and_their_order_blocks_no_writes() {
     let on = MinReplicas { to_write: 1, max_lag_secs: 3 };
     let open = MinReplicas { to_write: 0, max_lag_secs: 3 };
     let told = |flavor, version: &str, set| -> Vec<String> {
@@ -144,7 +144,7 @@ fn each_server_is_fenced_in_its_own_words_and_an_order_that_stops_nobody_in_betw
 }
 
 #[test]
-fn what_a_server_is_set_to_is_read_by_either_name() {
+fn min_replicas_settings_are_read_by_their_old_or_new_names() {
     let read = |words: &[&str]| {
         let pairs: Vec<Frame> =
             words.iter().map(|word| Frame::Bulk(Bytes::copy_from_slice(word.as_bytes()))).collect();

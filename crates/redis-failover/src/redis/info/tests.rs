@@ -61,7 +61,7 @@ fn replicas(facts: &Facts) -> Vec<String> {
 }
 
 #[test]
-fn a_server_is_what_it_answers() {
+fn flavor_and_version_are_read_from_info() {
     let redis = ServerInfo::parse(fixture!("redis-7.0-server")).expect("redis");
     assert_eq!(
         redis,
@@ -91,7 +91,7 @@ fn a_server_is_what_it_answers() {
 }
 
 #[test]
-fn a_server_of_another_name_is_told_what_the_oldest_understands() {
+fn an_unknown_server_gets_the_commands_of_the_oldest_redis() {
     let other =
         ServerInfo::parse(b"# Server\r\nhydra_version:1.2\r\nrun_id:abc\r\n").expect("facts");
     assert_eq!(
@@ -105,7 +105,7 @@ fn a_server_of_another_name_is_told_what_the_oldest_understands() {
 
 /// Valkey writes the old words, and may write new ones some day.
 #[test]
-fn primaries_and_replicas_are_masters_and_slaves() {
+fn primary_and_replica_are_read_like_master_and_slave() {
     let renamed = |text: &[u8]| {
         let text = str::from_utf8(text).expect("a text");
         let words = [
@@ -131,7 +131,7 @@ fn primaries_and_replicas_are_masters_and_slaves() {
 }
 
 #[test]
-fn what_keeps_no_data_is_no_server() {
+fn a_sentinel_or_a_reply_without_a_valid_version_is_an_error() {
     for (text, error) in [
         (&b""[..], InfoError::NoVersion),
         (b"# Server\r\nredis_version:\r\n", InfoError::NoVersion),
@@ -193,7 +193,7 @@ fn the_keys_of_all_databases_are_counted() {
 }
 
 #[test]
-fn what_counts_against_maxmemory_is_read_and_half_an_answer_is_none() {
+fn memory_is_read_as_maxmemory_counts_it_and_incomplete_info_is_ignored() {
     let text = b"# Memory\r\nused_memory:5000\r\nused_memory_human:4.88K\r\nmaxmemory:3000\r\n\
                  maxmemory_policy:allkeys-lru\r\nmem_not_counted_for_evict:400\r\n";
     assert_eq!(memory(text), Some(Memory { used: 4600, max: 3000, evicts: true }));
@@ -317,7 +317,7 @@ fn old_servers_are_read_in_their_own_way() {
 }
 
 #[test]
-fn a_link_that_is_fresh_was_heard_of_now() {
+fn a_last_io_of_minus_one_on_a_link_that_is_up_is_read_as_zero() {
     let facts = redis(format!(
         "{REPLICA}master_link_status:up\r\nmaster_last_io_seconds_ago:-1\r\nmaster_repl_offset:1\r\n"
     ));
@@ -343,7 +343,7 @@ fn replicas_that_cannot_be_read_are_skipped() {
 }
 
 #[test]
-fn what_cannot_be_acted_on_is_an_error() {
+fn incomplete_or_invalid_replication_info_is_an_error() {
     for (text, sentence) in [
         ("".to_owned(), "INFO names no role"),
         ("role:\r\n".to_owned(), "which is neither master nor slave"),
@@ -506,7 +506,7 @@ fn soup() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn no_text_is_too_odd_to_be_read(text in soup()) {
+    fn arbitrary_text_causes_no_panic_and_only_short_printable_errors(text in soup()) {
         let _ = ServerInfo::parse(&text);
         for flavor in [Flavor::Redis, Flavor::Valkey, Flavor::Ledisdb] {
             if let Err(error) = replication(&text, &server(flavor, "1"), None, ASKED_AT) {

@@ -150,7 +150,7 @@ fn replies_of_one_connection_follow_each_other() {
 }
 
 #[test]
-fn refuses_what_is_no_reply() {
+fn invalid_replies_are_refused() {
     for (text, error) in [
         (&b"HTTP/1.1 400 Bad Request"[..], ProtocolError::UnknownType(b'H')),
         (b"\r\n", ProtocolError::UnknownType(b'\r')),
@@ -177,7 +177,7 @@ fn refuses_what_is_no_reply() {
 }
 
 #[test]
-fn every_limit_is_the_last_that_passes() {
+fn every_limit_is_inclusive() {
     let text = "x".repeat(29);
     decode_all(format!("+{text}\r\n").as_bytes(), &SMALL).expect("a line of 32 bytes");
     assert_eq!(
@@ -235,7 +235,7 @@ fn an_announced_length_reserves_nothing() {
 
 /// Each of these would take minutes if the decoder started again with every piece.
 #[test]
-fn small_pieces_cost_no_more_than_one() {
+fn decoding_in_small_pieces_takes_linear_time() {
     let many = format!("*16384\r\n{}", "$50\r\n".to_owned() + &"x".repeat(50) + "\r\n");
     let many = many.clone() + &many[8..].repeat(16383);
     let large = format!("$1048576\r\n{}\r\n", "x".repeat(1024 * 1024));
@@ -403,7 +403,7 @@ fn damaged_replies_are_read_or_refused() {
 
 proptest! {
     #[test]
-    fn what_is_written_is_read(frame in prop_oneof![resp2_frame(), resp3_frame()]) {
+    fn encoded_frames_round_trip(frame in prop_oneof![resp2_frame(), resp3_frame()]) {
         prop_assert_eq!(one(&encoded(&frame)), frame);
     }
 

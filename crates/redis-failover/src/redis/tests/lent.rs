@@ -121,7 +121,7 @@ impl LendingLoop {
 }
 
 #[test]
-fn the_loop_asks_on_the_connection_until_something_else_is_wanted() {
+fn the_loop_probes_on_the_lent_connection_until_a_command_needs_it() {
     on_each_kind(|kind: ServerKind| {
         let mut server = Server::start(kind, &Options::new());
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");

@@ -18,7 +18,7 @@ fn told(happened: &[What]) -> Vec<String> {
 }
 
 #[test]
-fn a_failover_is_told_as_sentinel_tells_it_and_clients_hear_of_the_master_first() {
+fn a_failover_publishes_sentinels_events_with_switch_master_before_the_repoints() {
     let (old, new, other) = (addr("10.0.0.1:1"), addr("10.0.0.2:2"), addr("10.0.0.3:3"));
     let said = told(&[
         What::InstanceDown { addr: old.clone() },
@@ -64,7 +64,7 @@ fn a_failover_is_told_as_sentinel_tells_it_and_clients_hear_of_the_master_first(
 }
 
 #[test]
-fn what_subscribers_know_is_not_told_again() {
+fn events_that_subscribers_already_know_are_not_repeated() {
     let (old, new) = (addr("10.0.0.1:1"), addr("10.0.0.2:2"));
     assert_eq!(
         told(&[What::InstanceUp { addr: old.clone() }, What::InstanceFound { addr: new }]),

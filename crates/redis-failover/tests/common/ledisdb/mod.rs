@@ -28,7 +28,7 @@ use store::Store;
 /// This variable holds the settings of a stand-in process, one per line.
 pub const PROCESS: &str = "LEDISDB_STAND_IN";
 /// The test in each test program that serves as the entry point of the process.
-pub const ENTRY: &str = "ledisdb::stand_in::a_process_is_a_stand_in_or_tests_one";
+pub const ENTRY: &str = "ledisdb::stand_in::replies_match_ledisdb_or_this_process_is_the_stand_in";
 
 /// How many full copies a stand-in was asked for, by its log, over all its runs.
 pub fn full_copies(server: &super::Server) -> usize {

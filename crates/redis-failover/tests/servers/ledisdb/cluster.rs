@@ -159,7 +159,7 @@ fn a_master_that_is_cut_off_is_replaced_and_copies_when_it_is_back() {
 }
 
 #[test]
-fn a_master_that_only_the_node_cannot_reach_is_left_while_its_slaves_hear_of_it() {
+fn an_unreachable_master_is_not_replaced_while_its_slaves_receive_writes() {
     let Some((cluster, group, network)) = apart() else { return };
     let name = group.master.addr();
     let _writer = Writer::start(&group);

@@ -12,7 +12,7 @@ use crate::common::{Daemon, Group, Options, PATIENCE, Server, ServerKind};
 const KIND: ServerKind = ServerKind::Ledisdb;
 
 #[test]
-fn a_master_on_a_port_that_nobody_can_follow_is_refused_with_a_sentence() {
+fn a_master_on_a_port_above_32767_is_refused_with_a_reason() {
     let server = Server::start(KIND, &Options::new().high_port());
     let addr = server.addr();
     let daemon = Daemon::start(&["-check_interval=100"]);
@@ -44,7 +44,7 @@ fn a_master_on_a_port_that_nobody_can_follow_is_refused_with_a_sentence() {
 }
 
 #[test]
-fn a_slave_on_such_a_port_is_never_promoted() {
+fn a_slave_on_a_port_above_32767_is_never_promoted() {
     let mut group =
         Group::start_each(KIND, &Options::new(), &[Options::new(), Options::new().high_port()]);
     let name = group.master.addr();
@@ -85,7 +85,7 @@ fn priorities_are_ours() -> bool {
 }
 
 #[test]
-fn a_password_lets_us_in_and_a_wrong_one_is_told() {
+fn the_right_password_logs_in_and_a_wrong_one_is_reported() {
     let server = Server::start(KIND, &Options::new().requirepass("right"));
     let addr = server.addr();
     let config = format!("addr = \"127.0.0.1:0\"\ncheck_interval = 100\nmasters = [\"{addr}\"]\n");
@@ -107,7 +107,7 @@ fn a_password_lets_us_in_and_a_wrong_one_is_told() {
 }
 
 #[test]
-fn the_doctor_says_what_is_true_and_what_it_cannot_know() {
+fn the_doctor_reports_its_findings_and_what_it_cannot_check() {
     let group = Group::start(KIND, 2);
     let name = group.master.addr();
     let daemon = guard(&group, &[]);
@@ -127,7 +127,7 @@ fn the_doctor_says_what_is_true_and_what_it_cannot_know() {
 }
 
 #[test]
-fn a_plan_says_what_will_be_done_here() {
+fn a_dry_run_shows_the_steps_for_ledisdb() {
     let group = Group::start(KIND, 1);
     let name = group.master.addr();
     let daemon = guard(&group, &["-check_interval=1000"]);

@@ -189,7 +189,7 @@ fn a_stopped_master_is_replaced_although_its_slaves_say_up() {
 }
 
 #[test]
-fn slaves_that_the_master_has_forgotten_are_known_all_the_same() {
+fn slaves_that_the_master_no_longer_lists_can_still_take_over() {
     let mut group = Group::start(KIND, 2);
     let name = group.master.addr();
     let daemon = guard(&group, &[]);
@@ -222,7 +222,7 @@ fn a_slave_in_a_full_copy_is_not_elected() {
 }
 
 #[test]
-fn one_that_is_ahead_of_the_chosen_one_copies_everything() {
+fn a_slave_that_is_ahead_of_the_new_master_takes_a_full_copy() {
     let mut group = Group::start(KIND, 2);
     let name = group.master.addr();
     let barred = group.replicas[0].addr();
@@ -300,7 +300,7 @@ fn a_replica_that_restarts_with_an_old_master_in_its_flags_copies_and_follows() 
 }
 
 #[test]
-fn a_master_that_lost_its_data_is_replaced_by_who_has_them() {
+fn a_master_that_lost_its_data_is_replaced_by_a_slave_that_has_it() {
     let mut group = Group::start(KIND, 2);
     let name = group.master.addr();
     let daemon = guard(&group, &["-crash_down_time=3"]);
@@ -362,7 +362,7 @@ fn a_switchover_loses_nothing_and_goes_back() {
 }
 
 #[test]
-fn a_switchover_to_one_that_hangs_is_undone_and_writes_go_on() {
+fn a_switchover_to_a_hung_slave_is_undone_and_writes_continue() {
     let mut group = Group::start(KIND, 1);
     let name = group.master.addr();
     let daemon = guard(&group, &["-max_down_time=10"]);

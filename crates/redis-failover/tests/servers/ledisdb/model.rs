@@ -151,7 +151,7 @@ impl Both {
 }
 
 #[test]
-fn a_replica_goes_on_from_its_own_place_and_a_copy_is_repeated_until_it_is_parted() {
+fn the_model_matches_the_servers_through_promotions_copies_and_a_flush() {
     let mut both = Both::start(3);
     both.write(0, 3);
     both.follow(1, 0, Keep::Common);

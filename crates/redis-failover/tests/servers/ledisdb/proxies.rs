@@ -39,7 +39,7 @@ fn proxies_of_xcodis_follow() {
 
 /// The codis dashboard would send commands that LedisDB does not support.
 #[test]
-fn codis_is_refused_in_words() {
+fn codis_is_refused_with_a_reason() {
     let mut group = Group::start(KIND, 1);
     let addrs = group.addrs();
     let dashboard = Dashboard::start(1, &addrs);

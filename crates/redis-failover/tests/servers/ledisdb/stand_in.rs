@@ -64,7 +64,7 @@ fn listed(port: u16, acknowledged: u64) -> String {
 }
 
 #[test]
-fn a_process_is_a_stand_in_or_tests_one() {
+fn replies_match_ledisdb_or_this_process_is_the_stand_in() {
     serve_if_told();
     let server = Server::start(KIND, &Options::new());
     let mut client = Client::of(&server);
@@ -127,7 +127,7 @@ fn a_process_is_a_stand_in_or_tests_one() {
 }
 
 #[test]
-fn a_group_says_what_was_recorded() {
+fn a_group_replies_as_in_the_recording() {
     let mut group = Group::start(KIND, 2);
     let (master, slaves) = (group.master.port(), [0, 1].map(|n| group.replicas[n].port()));
     let mut sorted = slaves;
@@ -186,7 +186,7 @@ fn a_group_says_what_was_recorded() {
 }
 
 #[test]
-fn a_password_is_wanted_before_anything_else() {
+fn a_password_is_required_before_any_known_command() {
     let server = Server::start(KIND, &Options::new().requirepass("pw"));
     let mut client = Client::of(&server);
     for (line, reply) in [
@@ -224,7 +224,7 @@ pub(crate) fn make_forgotten(master: &Server, slaves: &[&Server]) {
 }
 
 #[test]
-fn slaves_vanish_when_they_are_told_twice_and_come_back_after_a_pause() {
+fn a_master_forgets_a_slave_after_a_second_slaveof_until_it_is_reattached() {
     let group = Group::start(KIND, 1);
     let slave = &group.replicas[0];
     assert_eq!(role(&group.master).len(), 5);
@@ -249,7 +249,7 @@ fn slaves_vanish_when_they_are_told_twice_and_come_back_after_a_pause() {
 }
 
 #[test]
-fn nobody_looks_whether_two_have_the_same_beginning() {
+fn replication_does_not_check_for_a_common_history() {
     let mut group = Group::start(KIND, 1);
     group.master.kill9();
     let new = &group.replicas[0];
@@ -302,7 +302,7 @@ fn nobody_looks_whether_two_have_the_same_beginning() {
 }
 
 #[test]
-fn an_order_for_a_full_copy_is_obeyed_again_whenever_the_link_is_lost() {
+fn a_requested_full_copy_is_repeated_whenever_the_link_is_lost() {
     let mut group = Group::start(KIND, 1);
     let (ip, port) = (group.master.ip(), group.master.port().to_string());
     group.replicas[0].cmd(&["SLAVEOF", &ip, &port, "RESTART"]);
@@ -337,7 +337,7 @@ fn a_promotion_that_waits_for_a_hung_master_happens_when_that_wakes() {
 }
 
 #[test]
-fn a_full_copy_takes_its_time_and_shows_nothing_meanwhile() {
+fn a_slave_that_loads_a_full_copy_reports_offset_0() {
     let options = Options::new().set("-load_ms", "5000");
     let group = Group::start_each(KIND, &Options::new(), &[options]);
     let slave = &group.replicas[0];
@@ -376,7 +376,7 @@ fn copied_up_to(master: &Server, command: &str) -> u64 {
 }
 
 #[test]
-fn a_copy_is_an_old_one_unless_a_new_one_is_wanted() {
+fn fullsync_sends_the_old_snapshot_unless_a_new_one_is_requested() {
     let mut group = Group::start(KIND, 1);
     let master = &group.master;
     assert_eq!(copied_up_to(master, "FULLSYNC"), 1);
@@ -401,7 +401,7 @@ fn a_copy_is_an_old_one_unless_a_new_one_is_wanted() {
 }
 
 #[test]
-fn an_old_copy_that_its_log_does_not_go_on_from_is_taken_over_for_ever() {
+fn a_snapshot_older_than_the_log_is_copied_again_and_again() {
     let mut group = Group::start(KIND, 2);
     assert_eq!(copied_up_to(&group.replicas[0], "FULLSYNC"), 1);
     for _ in 0..5 {
@@ -425,7 +425,7 @@ fn an_old_copy_that_its_log_does_not_go_on_from_is_taken_over_for_ever() {
 }
 
 #[test]
-fn an_order_ends_the_process_of_a_slave_that_reads_a_copy() {
+fn slaveof_crashes_a_slave_that_is_loading_a_copy() {
     let (sends, loads) = ("-full_copy_ms", "-load_ms");
     for is_sent in [true, false] {
         let survives = is_sent;

@@ -60,10 +60,10 @@ fn client(addr: &str) -> impl Iterator<Item = String> + use<> {
     })
 }
 
-/// Each node takes over the file and the port of a Sentinel. The kind that has two of the three
-/// acts.
+/// Each node takes over the file and the port of a Sentinel. Sentinels act while two of the three
+/// processes are Sentinels, and nodes act once two are nodes.
 #[test]
-fn sentinels_are_replaced_one_by_one_and_never_do_both_act() {
+fn sentinels_are_replaced_one_by_one_and_never_act_together_with_nodes() {
     let mut group = Group::start(ServerKind::Redis, 2);
     let mut sentinels = three(ServerKind::Redis, &group);
     let addrs = sentinels.each_ref().map(Sentinel::addr);
@@ -224,7 +224,7 @@ fn nodes_do_not_begin_to_act_beside_sentinels_by_accident() {
 }
 
 #[test]
-fn a_sentinel_is_told_after_a_pause_and_with_a_new_password() {
+fn a_sentinel_learns_the_new_master_after_a_pause_and_a_password_change() {
     let mut group = Group::start(ServerKind::Redis, 1);
     for server in std::iter::once(&mut group.master).chain(&mut group.replicas) {
         server.change_password("new");
@@ -308,7 +308,7 @@ fn a_master_that_dies_during_a_takeover_is_replaced_once() {
 }
 
 #[test]
-fn what_sentinels_monitor_is_printed_as_a_config_file() {
+fn the_groups_of_a_sentinel_are_printed_as_a_config_file() {
     let group = Group::start(ServerKind::Valkey, 1);
     let sentinel = Sentinel::start(ServerKind::Valkey, &group, 2, "requirepass secret\n");
     let from = format!("--from={}", sentinel.addr());

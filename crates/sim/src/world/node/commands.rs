@@ -68,7 +68,7 @@ impl World {
         self.grant(node, server, wishes);
     }
 
-    /// Checks the fence right before the write. Returns the token and the command if the command may be sent.
+    /// Checks the lease right before the write. Returns the token and the command if the command may be sent.
     pub(super) fn may_send(
         &self,
         node: usize,

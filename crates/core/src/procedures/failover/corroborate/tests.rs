@@ -79,7 +79,7 @@ fn a_replica_that_had_no_time_to_answer_yet_may_have_its_link_up() {
 }
 
 #[test]
-fn a_replica_that_contradicts_for_long_is_asked_less_often_also_when_all_are_asked_again() {
+fn a_replica_that_keeps_contradicting_is_asked_less_often_even_in_a_new_round() {
     let mut case = Replicas::new();
     case.hear(2, &[down(600)]).hear(3, &[up(600, 0, 100)]);
     let Corroboration::Ask(questions) = case.verdict(Death::Refusing, 599, 601) else {
@@ -89,7 +89,7 @@ fn a_replica_that_contradicts_for_long_is_asked_less_often_also_when_all_are_ask
 }
 
 #[test]
-fn an_answer_from_before_does_not_count_and_one_that_never_comes_is_not_waited_for() {
+fn an_old_answer_is_ignored_and_the_wait_for_a_new_one_is_limited() {
     let mut case = Replicas::new();
     case.hear(2, &[down(99)]);
     assert!(matches!(case.verdict(Death::Refusing, SIGN, 103), Corroboration::Ask(_)));
@@ -97,7 +97,7 @@ fn an_answer_from_before_does_not_count_and_one_that_never_comes_is_not_waited_f
 }
 
 #[test]
-fn a_hung_master_needs_no_replicas_word_but_its_offsets() {
+fn a_hung_master_is_dead_once_its_replicas_are_read_even_with_links_up() {
     let mut case = Replicas::new();
     case.hear(2, &[up(1100, 0, 100)]);
     assert_eq!(case.verdict(Death::Hung, 1100, 1101), Corroboration::Dead);
@@ -105,7 +105,7 @@ fn a_hung_master_needs_no_replicas_word_but_its_offsets() {
 }
 
 #[test]
-fn a_master_that_never_answered_anybody_is_no_hung_one_while_it_feeds_a_replica() {
+fn a_master_that_never_answered_is_not_dead_while_it_feeds_a_replica() {
     let mut case = Replicas::new();
     case.entry.master_run_id = None;
     case.hear(2, &[up(1100, 0, 100)]);
@@ -124,7 +124,7 @@ fn a_master_that_never_answered_anybody_is_no_hung_one_while_it_feeds_a_replica(
 }
 
 #[test]
-fn news_of_an_unreachable_master_are_a_veto() {
+fn a_replica_that_still_hears_from_an_unreachable_master_vetoes() {
     let mut case = Replicas::new();
     case.hear(2, &[up(1000, 0, 100), up(1200, 1, 150)]);
     let Corroboration::Contradicted { why, .. } = case.verdict(Death::Unreachable, 1100, 1201)
@@ -132,7 +132,7 @@ fn news_of_an_unreachable_master_are_a_veto() {
         panic!("its offset grew after the silence began");
     };
     assert!(why.contains("127.0.0.1:2"), "{why}");
-    // Heard a second ago, read five seconds into the silence.
+    // The replica is read five seconds into the silence, and heard from the master a second before.
     case.hear(2, &[up(5100, 1, 100)]);
     assert!(matches!(
         case.verdict(Death::Unreachable, 1100, 5101),
@@ -141,7 +141,7 @@ fn news_of_an_unreachable_master_are_a_veto() {
 }
 
 #[test]
-fn an_idle_unreachable_master_is_given_its_ping_period() {
+fn an_idle_unreachable_master_is_dead_only_after_its_ping_period() {
     let mut case = Replicas::new();
     case.hear(2, &[up(6000, 9, 100)]);
     assert!(matches!(
@@ -150,14 +150,14 @@ fn an_idle_unreachable_master_is_given_its_ping_period() {
     ));
     case.hear(2, &[up(12_200, 13, 100)]);
     assert_eq!(case.verdict(Death::Unreachable, 1100, 12_201), Corroboration::Dead);
-    // One that says how often it pings is believed.
+    // If the master reported its ping period, that period is used.
     case.hear(1, &[Facts { ping_period_secs: Some(1), ..master(at(0)) }]);
     case.hear(2, &[up(3200, 4, 100)]);
     assert_eq!(case.verdict(Death::Unreachable, 1100, 3201), Corroboration::Dead);
 }
 
 #[test]
-fn a_link_that_is_down_needs_no_wait_and_strangers_have_no_say() {
+fn a_down_link_confirms_at_once_and_servers_that_do_not_follow_are_ignored() {
     let mut case = Replicas::new();
     case.hear(2, &[down(1100)]);
     case.hear(3, &[replica(at(1100), &addr(9), Link::Up { last_io_secs: 0 })]);
@@ -176,7 +176,7 @@ fn a_refusal_that_a_replica_contradicts_for_long_is_judged_like_unreachable() {
 }
 
 #[test]
-fn a_hung_master_that_cannot_be_reached_any_more_lives_while_a_replica_has_news_of_it() {
+fn a_hung_master_that_turns_unreachable_is_alive_while_a_replica_hears_from_it() {
     let mut case = Replicas::new();
     let mut watch = Watch::new(at(0), &addr(1), &case.policy);
     watch.ended(at(SIGN));

@@ -82,7 +82,7 @@ pub(super) struct EtcdClient {
 
 impl fmt::Debug for EtcdClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Http").field("servers", &self.servers).finish_non_exhaustive()
+        f.debug_struct("EtcdClient").field("servers", &self.servers).finish_non_exhaustive()
     }
 }
 
@@ -196,12 +196,13 @@ impl EtcdClient {
         timeout(STREAM_TIMEOUT, begin).await.map_err(late)?
     }
 
-    /// A stream ended with a refusal.
+    /// Handles the refusal that ended a stream.
     pub(super) fn ended(&self, streamed: &Streamed, refusal: EtcdRefusal) -> RequestError {
         self.refused(streamed.server, &streamed.token, refusal)
     }
 
-    /// A stream was refused without a reason. In older releases an expired login looks like this.
+    /// Makes the next request log in again, after a stream was refused without a reason. In older releases of etcd an
+    /// expired login looks like this.
     pub(super) fn log_in_again(&self, streamed: &Streamed) {
         self.forget(&streamed.token);
     }

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_is_known_for_each() {
+    fn each_error_has_its_remedy() {
         let at_top =
             |code: u64, message: &str| format!(r#"{{"message":"{message}","code":{code}}}"#);
         for (code, message, expected) in [

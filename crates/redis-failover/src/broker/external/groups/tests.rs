@@ -126,7 +126,7 @@ fn record_of(events: &[Event], mut record: Record) -> Record {
 }
 
 #[test]
-fn followers_hear_every_change_as_the_leader_made_it() {
+fn followers_receive_every_change_as_the_leader_made_it() {
     let (mut leader, mut follower, mut shelf) =
         (StoredGroups::default(), StoredGroups::default(), MemoryStore::default());
     let mut record = record_of(&load(&mut follower, &shelf), Record::default());
@@ -154,7 +154,7 @@ fn followers_hear_every_change_as_the_leader_made_it() {
 }
 
 #[test]
-fn changes_that_were_missed_are_told_with_their_history() {
+fn missed_changes_are_reported_with_their_history() {
     let (mut leader, mut follower, mut shelf) =
         (StoredGroups::default(), StoredGroups::default(), MemoryStore::default());
     load(&mut leader, &shelf);
@@ -180,7 +180,7 @@ fn changes_that_were_missed_are_told_with_their_history() {
 }
 
 #[test]
-fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
+fn a_state_that_no_changes_lead_to_is_reported_as_a_restored_record() {
     let (mut leader, mut follower, mut shelf) =
         (StoredGroups::default(), StoredGroups::default(), MemoryStore::default());
     load(&mut leader, &shelf);
@@ -207,7 +207,7 @@ fn what_cannot_be_told_by_changes_is_told_as_a_whole() {
 
 /// A node applies its own writes at once. The watch reports them later, possibly after further writes.
 #[test]
-fn what_a_leader_hears_from_before_its_own_writes_changes_nothing() {
+fn a_leader_ignores_late_watch_events_for_its_own_writes() {
     let (mut leader, mut shelf) = (StoredGroups::default(), MemoryStore::default());
     load(&mut leader, &shelf);
     let mut heard = Vec::new();
@@ -233,7 +233,7 @@ fn what_a_leader_hears_from_before_its_own_writes_changes_nothing() {
 }
 
 #[test]
-fn a_store_that_lost_everything_is_told_from_one_whose_groups_were_removed() {
+fn a_store_that_lost_everything_differs_from_one_whose_groups_were_removed() {
     let (mut groups, mut shelf) = (StoredGroups::default(), MemoryStore::default());
     load(&mut groups, &shelf);
     assert_eq!(groups.lost(), None, "there never was anything");
@@ -270,7 +270,7 @@ fn the_history_is_a_ring_in_the_store_too() {
 }
 
 #[test]
-fn what_a_newer_release_wrote_is_not_guessed() {
+fn an_entry_of_a_newer_release_is_refused() {
     let mut groups = StoredGroups::default();
     let why = groups.take("groups/a", Some((br#"{"version":"9"}"#, 1)), 1).expect_err("unknown");
     assert!(why.contains("newer release"), "{why}");

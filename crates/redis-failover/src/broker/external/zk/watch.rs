@@ -180,7 +180,7 @@ impl TreeReader {
     async fn read_dirty(&mut self) -> Result<Option<StoreNews>, Error> {
         let mut updates = Vec::new();
         if self.dirty.contains(layout::MARKER) {
-            // All events for changes before the mark arrive before the mark is read.
+            // All events for changes before the marker arrive before the marker is read.
             let marker = self.get(layout::MARKER).await?;
             if let Some(news) = self.drain() {
                 return Ok(Some(news));

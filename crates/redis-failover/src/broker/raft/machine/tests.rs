@@ -58,7 +58,7 @@ fn entry(term: u64, index: u64, proposals: Vec<Proposal>) -> LogEntry {
 }
 
 #[tokio::test]
-async fn tells_what_happened_in_its_order_and_whose_it_was() {
+async fn outcomes_are_reported_in_order_and_only_own_proposals_have_an_id() {
     let dir = TempDir::new().expect("directory");
     let (mut machine, applied, mut events) = open(&dir);
     go_live(&machine, &applied, &mut events);
@@ -88,7 +88,7 @@ async fn tells_what_happened_in_its_order_and_whose_it_was() {
 }
 
 #[tokio::test]
-async fn a_start_is_silent_and_ends_with_the_record() {
+async fn entries_applied_at_the_start_are_reported_as_one_record() {
     let dir = TempDir::new().expect("directory");
     let (mut machine, applied, mut events) = open(&dir);
     machine
@@ -106,7 +106,7 @@ async fn a_start_is_silent_and_ends_with_the_record() {
 }
 
 #[tokio::test]
-async fn a_snapshot_is_the_record_also_after_a_restart_and_for_another_member() {
+async fn a_snapshot_restores_the_record_on_another_member_and_after_a_restart() {
     let dir = TempDir::new().expect("directory");
     let (mut machine, applied, mut events) = open(&dir);
     machine
@@ -133,7 +133,7 @@ async fn a_snapshot_is_the_record_also_after_a_restart_and_for_another_member() 
 }
 
 #[tokio::test]
-async fn a_snapshot_that_is_none_changes_nothing() {
+async fn an_invalid_snapshot_changes_nothing() {
     let dir = TempDir::new().expect("directory");
     let (mut machine, applied, mut events) = open(&dir);
     let garbage = Box::new(Cursor::new(b"{}".to_vec()));

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lease_is_no_longer_than_what_its_followers_keep_to() {
+    async fn a_lease_is_no_longer_than_its_followers_promise() {
         let addr: Addr = "127.0.0.1:12000".parse().expect("address");
         for (keeps_ms, holds) in [(8000, true), (60_000, true), (7900, true), (300, false)] {
             let network = network(watch::channel(None).1);
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_another_member_has_counts_when_this_disk_has_it_too() {
+    async fn a_followers_acknowledgement_counts_only_when_the_local_disk_has_the_entry() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = Addr::from(listener.local_addr().expect("address"));
         let reply = RaftReply::Append { reply: AppendEntriesResponse::Success, keeps_ms: 8000 };

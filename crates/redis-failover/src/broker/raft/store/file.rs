@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_is_what_it_was() {
+    fn each_kind_of_change_round_trips_through_a_frame() {
         let parts = [
             VOTE,
             StoreChange::Entry(u64::MAX, b""),
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_a_power_cut_interrupted_never_was() {
+    fn a_write_torn_by_a_power_cut_is_discarded() {
         let (whole, starts) = written(&TempDir::new().expect("directory"));
         assert_eq!(entries(&whole), Ok(3));
         let last = starts[2];
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_and_is_gone_is_damage() {
+    fn loss_of_acknowledged_data_is_reported_as_damage() {
         let (whole, starts) = written(&TempDir::new().expect("directory"));
         for at in (0..starts[2] + 1200).step_by(7).filter(|at| whole[*at] != 0) {
             let mut flipped = whole.clone();
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_room_is_followed_by_another_with_what_counts() {
+    fn a_full_file_is_compacted_into_a_new_one() {
         let dir = TempDir::new().expect("directory");
         let path = dir.path().join("file");
         let mut file = StoreFile::create(path.clone(), &StoreContent::default()).expect("create");

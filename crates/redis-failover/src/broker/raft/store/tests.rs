@@ -105,7 +105,7 @@ async fn keeps_everything_when_it_is_opened_again() {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_outlasts_a_kill() {
+async fn acknowledged_writes_survive_a_kill() {
     let (dir, after) = (TempDir::new().expect("directory"), TempDir::new().expect("directory"));
     let Opened { mut store, .. } = open(dir.path());
     store.save_vote(&Vote::new(2, 7.into())).await.expect("vote");
@@ -146,7 +146,7 @@ async fn the_file_stays_small() {
 }
 
 #[tokio::test]
-async fn a_follower_is_sent_no_more_than_fits() {
+async fn a_batch_for_a_follower_is_limited_in_bytes() {
     let dir = TempDir::new().expect("directory");
     let Opened { mut store, .. } = open(dir.path());
     store.blocking_append((0..3).map(entry)).await.expect("append");
@@ -179,7 +179,7 @@ async fn damage_is_an_error_and_never_a_fresh_start() {
 }
 
 #[tokio::test]
-async fn what_a_kill_left_of_a_new_store_is_no_store() {
+async fn a_half_written_new_store_is_ignored() {
     let dir = TempDir::new().expect("directory");
     fs::write(dir.path().join("record.new"), b"half").expect("write");
     open(dir.path());
@@ -202,7 +202,7 @@ async fn a_part_that_cannot_be_read_is_named() {
 }
 
 #[tokio::test]
-async fn two_cannot_have_one_store() {
+async fn a_store_cannot_be_opened_twice() {
     let dir = TempDir::new().expect("directory");
     let first = open(dir.path());
     let why = refused(dir.path());
@@ -245,7 +245,7 @@ fn a_directory_that_cannot_be_made_is_named() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_the_end_and_says_so() {
+async fn a_full_disk_fails_the_store_permanently_with_a_reason() {
     let dir = TempDir::new().expect("directory");
     let lock = || disk::StoreLock(File::create(dir.path().join("lock")).expect("file"));
     let full = StoreFile::full("/data/record.log".into());
@@ -275,7 +275,7 @@ async fn leading(dir: &TempDir, voters: &[u64]) -> (Store, StoreThread) {
 }
 
 #[tokio::test]
-async fn a_leader_waits_for_its_disk_only_where_it_agrees_alone() {
+async fn a_leader_waits_for_its_disk_only_when_it_is_the_only_voter() {
     let others = TempDir::new().expect("directory");
     let alone = TempDir::new().expect("directory");
     for (dir, voters, ahead) in [(&others, &[7, 8, 9][..], true), (&alone, &[7][..], false)] {
@@ -321,7 +321,7 @@ async fn the_members_are_known_after_a_snapshot_replaced_the_entries() {
 }
 
 #[tokio::test]
-async fn it_says_what_is_on_disk() {
+async fn the_store_reports_the_last_entry_on_disk() {
     let dir = TempDir::new().expect("directory");
     let (mut store, _thread) = leading(&dir, &[7, 8]).await;
     let mut written = store.written();

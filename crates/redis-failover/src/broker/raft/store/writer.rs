@@ -183,7 +183,7 @@ impl WriteJob {
         }
     }
 
-    /// Reports the result, if somebody still waits for it.
+    /// Reports the result, if the caller still waits for it.
     fn end(self, written: Result<(), String>) {
         match self {
             Self::Append { flushed, .. } => {

@@ -29,7 +29,7 @@ fn sorted(count: usize) -> Vec<Addr> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_others_begin_what_the_founder_did_not() {
+async fn the_others_start_the_cluster_when_the_founder_is_gone() {
     let dir = TempDir::new().expect("directory");
     let addrs = sorted(3);
     founded(&[&addrs[0], &addrs[1], &addrs[2]], &addrs, &dir).await;
@@ -46,7 +46,7 @@ async fn the_others_begin_what_the_founder_did_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founder_that_nobody_heard_of_gives_its_cluster_up() {
+async fn a_founder_that_no_other_node_knows_abandons_its_cluster() {
     let dir = TempDir::new().expect("directory");
     let addrs = sorted(3);
     founded(&[&addrs[0]], &addrs, &dir).await;
@@ -68,7 +68,7 @@ async fn a_founder_that_nobody_heard_of_gives_its_cluster_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founder_that_the_others_may_still_follow_gives_nothing_up() {
+async fn a_founder_keeps_its_cluster_while_the_others_may_still_join() {
     let dir = TempDir::new().expect("directory");
     let addrs = sorted(3);
     founded(&[&addrs[0], &addrs[1]], &addrs, &dir).await;

@@ -10,7 +10,7 @@ const ELECTION_MS: u64 = 1200;
 const READING: Duration = Duration::from_millis(3 * ELECTION_MS);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_entry_is_sent_once_and_costs_nobody_the_lead() {
+async fn a_long_entry_is_sent_once_and_causes_no_election() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(3);
     let sent = Arc::new(AtomicUsize::new(0));

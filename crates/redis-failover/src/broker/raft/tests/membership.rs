@@ -27,7 +27,7 @@ async fn patient_three(addrs: &[Addr], dir: &TempDir) -> Vec<RaftNode> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_come_and_go() {
+async fn members_are_added_removed_and_replaced() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(5);
     let mut nodes = patient_three(&addrs, &dir).await;
@@ -78,7 +78,7 @@ async fn members_come_and_go() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_can_take_itself_out() {
+async fn the_leader_can_remove_itself() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(3);
     let mut nodes = patient_three(&addrs, &dir).await;

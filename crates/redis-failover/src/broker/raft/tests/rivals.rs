@@ -21,7 +21,7 @@ async fn ask_for_vote(of: &RaftNode, candidate: MemberId) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_votes_for_nobody_while_its_lease_holds() {
+async fn a_leader_grants_no_vote_while_its_lease_holds() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(3);
     let mut nodes = Vec::new();
@@ -36,7 +36,7 @@ async fn a_leader_votes_for_nobody_while_its_lease_holds() {
     until("one leads", &mut nodes, |nodes| whole(nodes, 0)).await;
     let at = leader(&nodes).expect("leader");
     let token = nodes[at].leadership.token().expect("leads");
-    // Long after its own election, which openraft counts from.
+    // Wait until openraft's own lease has expired: it counts from the leader's election.
     sleep(Duration::from_millis(3 * ELECTION_MS)).await;
     let candidate = nodes[(at + 1) % 3].id();
     assert!(!ask_for_vote(&nodes[at], candidate).await, "it may act under its own token still");

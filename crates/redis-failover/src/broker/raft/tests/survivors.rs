@@ -53,7 +53,7 @@ async fn write(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_never_agreed_does_not_outlast_what_was() {
+async fn survivors_keep_committed_entries_and_drop_conflicting_uncommitted_ones() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(5);
     // The last leader committed the third entry. The previous leader sent a different third entry to only one member.

@@ -59,7 +59,7 @@ async fn a_server_that_cannot_serve_is_left_for_another_one() {
 }
 
 #[tokio::test]
-async fn a_login_that_is_out_of_date_is_made_again_once() {
+async fn an_expired_login_is_renewed_once() {
     let login = Some(("guard".to_owned(), SecretString::from("pw")));
     let renewed = server(|path, login| match (path, login) {
         ("/v3/auth/authenticate", "") => (200, r#"{"token":"new"}"#),
