@@ -28,11 +28,11 @@ mod hooks;
 mod merge;
 mod proposals;
 mod requests;
-mod seat;
+mod slot;
 
 pub use crate::policies::Policies;
 use proposals::{Proposals, Purpose};
-use seat::Seat;
+use slot::GroupSlot;
 
 /// All groups of one node.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub struct Fleet {
     absent: Vec<NodeId>,
     record: Record,
     /// Boxed, because a tree of large values is half empty space.
-    groups: BTreeMap<GroupName, Box<Seat>>,
+    groups: BTreeMap<GroupName, Box<GroupSlot>>,
     owners: Owners,
     timers: Timers,
     starts: StartQueue,
@@ -220,16 +220,16 @@ impl Fleet {
     }
 
     fn group(&self, name: &GroupName) -> Option<&Group> {
-        self.groups.get(name).map(|seat| &seat.group)
+        self.groups.get(name).map(|slot| &slot.group)
     }
 
     fn group_mut(&mut self, name: &GroupName) -> Option<&mut Group> {
-        self.groups.get_mut(name).map(|seat| &mut seat.group)
+        self.groups.get_mut(name).map(|slot| &mut slot.group)
     }
 
     /// All groups, except those that are being removed.
     fn all_guarded(&self) -> impl Iterator<Item = (&GroupName, &Group)> {
-        let groups = self.groups.iter().map(|(name, seat)| (name, &seat.group));
+        let groups = self.groups.iter().map(|(name, slot)| (name, &slot.group));
         groups.filter(|(_, group)| group.entry().leaving.is_none())
     }
 
@@ -273,8 +273,8 @@ impl Fleet {
         if stalled <= policy.stall_limit {
             return;
         }
-        for seat in self.groups.values_mut() {
-            seat.group.discard(now, stalled);
+        for slot in self.groups.values_mut() {
+            slot.group.discard(now, stalled);
         }
     }
 
@@ -295,8 +295,8 @@ impl Fleet {
         let (me, leadership, owners) = (&self.me, &self.leadership, &self.owners);
         let (voters, absent, merging) = (&self.voters, &self.absent, self.proposals.merging());
         let (led, crowd, rushes) = (self.led, self.crowd.size(), self.crowd.rushes(now));
-        let Some(seat) = groups.get_mut(name) else { return };
-        let group = &mut seat.group;
+        let Some(slot) = groups.get_mut(name) else { return };
+        let group = &mut slot.group;
         let ctx =
             Context { now, me, leadership, led, voters, absent, owners, crowd, rushes, merging };
         act(group, &ctx);
@@ -304,9 +304,9 @@ impl Fleet {
         if group.take_changed() {
             self.changed.insert(name.clone());
         }
-        seat.recount(now, &mut self.crowd);
-        seat.rearm(now, name, timers);
-        let group = &seat.group;
+        slot.recount(now, &mut self.crowd);
+        slot.rearm(now, name, timers);
+        let group = &slot.group;
         let is_confirmed = group.entry().confirmed;
         let has_twin = group.entry().lineage.first().is_some_and(|id| owners.is_shared(id));
         if starts.is_starting(name) && group.is_known() {
@@ -370,8 +370,8 @@ impl Fleet {
             self.changed.insert(name.clone());
             let Some(entry) = self.record.entry(&name).cloned() else { continue };
             let revision = self.record.revision(&name);
-            if let Some(seat) = self.groups.get_mut(&name) {
-                seat.group.recall(now, &self.me, &entry, self.record.history(&name));
+            if let Some(slot) = self.groups.get_mut(&name) {
+                slot.group.recall(now, &self.me, &entry, self.record.history(&name));
                 self.with_group(now, &name, |group, ctx| group.restored(ctx, entry, revision));
             } else {
                 self.begin_group(now, &name, entry, revision);
@@ -389,7 +389,7 @@ impl Fleet {
         let policy = self.policy_of(name);
         let mut group = Group::new(now, name.clone(), policy, entry.clone(), revision);
         group.recall(now, &self.me, &entry, self.record.history(name));
-        self.groups.insert(name.clone(), Box::new(Seat::new(group)));
+        self.groups.insert(name.clone(), Box::new(GroupSlot::new(group)));
         self.starts.push(name.clone());
         self.start_groups(now);
     }
@@ -397,7 +397,7 @@ impl Fleet {
     /// Begins to probe as many new groups as may start now.
     fn start_groups(&mut self, now: Time) {
         while let Some(name) = self.starts.pop(now) {
-            self.with_group(now, &name, Group::begin_asking);
+            self.with_group(now, &name, Group::start_probing);
         }
     }
 
@@ -405,8 +405,8 @@ impl Fleet {
         self.changed.insert(name.clone());
         self.proposals.end_merge(name);
         self.starts.release(name);
-        let Some(seat) = self.groups.remove(name) else { return false };
-        let mut group = seat.vacate(self.awake, name, &mut self.crowd, &mut self.timers);
+        let Some(slot) = self.groups.remove(name) else { return false };
+        let mut group = slot.remove(self.awake, name, &mut self.crowd, &mut self.timers);
         group.request_removed();
         self.actions.extend(group.take_actions());
         for addr in group.entry().instances.keys() {
@@ -420,7 +420,7 @@ impl Fleet {
     pub fn testify(&mut self, now: Time, name: &GroupName) -> Option<Testimony> {
         self.guard_stall(now);
         // The asking node suspects a failure, so the probes of this group must start now.
-        self.with_group(now, name, Group::begin_asking);
+        self.with_group(now, name, Group::start_probing);
         let mut testimony = None;
         self.with_group(now, name, |group, ctx| testimony = Some(group.testify(ctx)));
         testimony

@@ -237,17 +237,19 @@ impl See<'_> {
 
     /// The newest facts of an instance, from this node or from one that reaches it.
     pub(crate) fn facts_of(&self, addr: &Addr) -> Option<&Facts> {
-        self.borrowed(addr).map(|(_, facts)| facts).or_else(|| self.watches.facts(addr))
+        self.facts_from_other_node(addr)
+            .map(|(_, facts)| facts)
+            .or_else(|| self.watches.facts(addr))
     }
 
     /// The node that reaches an instance which this node does not reach, or which refuses its login; `None` when this node
     /// reaches it itself, or no node does.
     pub(crate) fn reached_by(&self, addr: &Addr) -> Option<&NodeId> {
-        self.borrowed(addr).map(|(node, _)| node)
+        self.facts_from_other_node(addr).map(|(node, _)| node)
     }
 
     /// What another node read of an instance that is out of this node's reach, and which node.
-    pub(crate) fn borrowed(&self, addr: &Addr) -> Option<(&NodeId, &Facts)> {
+    pub(crate) fn facts_from_other_node(&self, addr: &Addr) -> Option<(&NodeId, &Facts)> {
         self.watches.get(addr).filter(|watch| watch.is_out_of_reach())?;
         self.term.facts(self.now, &self.policy, addr)
     }

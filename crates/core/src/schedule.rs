@@ -29,7 +29,7 @@
 //! are. The [`Crowd`] counts the instances that are in trouble:
 //!
 //! - Those that are down share a fixed number of probes a second ([`Schedule::share_probes`]), and a refused connection is
-//!   tried again later ([`Schedule::make_room`]).
+//!   tried again later ([`Schedule::delay_after_refusal`]).
 //! - While the crowd grows quickly, which is called a *rush*, healthy instances get a [`rush_pause`] after each answer.
 //!
 //! # Overload
@@ -105,7 +105,7 @@ pub(crate) struct Schedule {
     /// A decision waits for the answer to a probe of this moment or later.
     awaited: Option<Time>,
     /// No extra probe is sent before this moment, because this node could not open a connection.
-    spared_until: Time,
+    no_extra_probe_before: Time,
     /// The pause after the next failed connection.
     backoff: Duration,
     /// The shortest pause between probes while the instance is lost.
@@ -125,7 +125,7 @@ impl Schedule {
             last_stale: 0,
             unanswered: VecDeque::new(),
             awaited: None,
-            spared_until: Time::ZERO,
+            no_extra_probe_before: Time::ZERO,
             backoff: RECONNECT_MIN,
             lost_pause: Duration::ZERO,
             phase: grid::phase_of(addr, policy),
@@ -206,7 +206,7 @@ impl Schedule {
     pub(crate) fn ask(&mut self, at: Time, since: Time, is: Condition, no_facts_at: Option<Time>) {
         let earliest = no_facts_at.map_or(at, |reply| at.max(reply + NO_FACTS_PAUSE));
         if !self.is_asked(since) && is.trouble_since().is_none() {
-            self.next_at = self.next_at.min(earliest.max(self.spared_until));
+            self.next_at = self.next_at.min(earliest.max(self.no_extra_probe_before));
         }
         self.awaited = self.awaited.max(Some(since));
     }
@@ -261,7 +261,7 @@ impl Schedule {
     /// This node could not send the probe, which says nothing about the instance.
     pub(crate) fn not_sent(&mut self, now: Time, policy: &Policy) {
         self.unanswered.clear();
-        self.spared_until = now + NO_FACTS_PAUSE;
+        self.no_extra_probe_before = now + NO_FACTS_PAUSE;
         self.next_at = now + reply_deadline(policy);
     }
 
@@ -281,7 +281,13 @@ impl Schedule {
     }
 
     /// Delays the probe after a refusal by the size of the crowd, and at least by `pause`. One refusal is proof enough.
-    pub(crate) fn make_room(&mut self, now: Time, crowd: usize, pause: Duration, policy: &Policy) {
+    pub(crate) fn delay_after_refusal(
+        &mut self,
+        now: Time,
+        crowd: usize,
+        pause: Duration,
+        policy: &Policy,
+    ) {
         let by_crowd = match u32::try_from(crowd.div_ceil(DENSE_INSTANCES_MAX)).unwrap_or(u32::MAX)
         {
             0 | 1 => Duration::ZERO,
@@ -291,14 +297,14 @@ impl Schedule {
     }
 
     /// Delays the next probe, unless a decision waits for it.
-    pub(crate) fn put_off(&mut self, until: Time) {
+    pub(crate) fn postpone(&mut self, until: Time) {
         if self.awaited.is_none() {
             self.next_at = self.next_at.max(until);
         }
     }
 
     /// This node was paused. That time does not count as silence of the instance.
-    pub(crate) fn discard(&mut self, now: Time, stalled: Duration) {
+    pub(crate) fn exclude_stall(&mut self, now: Time, stalled: Duration) {
         for (_, sent_at) in &mut self.unanswered {
             *sent_at = (*sent_at + stalled).min(now);
         }

@@ -125,7 +125,7 @@ impl Watch {
                 let changed = is_new || self.how != How::Refusing || self.detail.is_some();
                 self.how = How::Refusing;
                 self.detail = None;
-                self.absence.idle(asked_at);
+                self.absence.note_idle(asked_at);
                 self.schedule.refused(now, self.condition(), policy);
                 changed
             }
@@ -287,7 +287,7 @@ impl Watch {
             (false, _) => None,
         };
         if how == How::Loading {
-            self.absence.idle(asked_at);
+            self.absence.note_idle(asked_at);
         }
         let returned = was_away || restarted || self.state == State::Down;
         self.returned |= returned;
@@ -315,11 +315,11 @@ impl Watch {
             self.returned = false;
         }
         self.heard_master = self.heard_master.max(facts.news_of_master(self.facts()));
-        self.see_copied(&facts);
+        self.detect_copy(&facts);
         if self.facts().is_none_or(|before| before.replication_id != facts.replication_id) {
             self.history_since = facts.asked_at;
         }
-        let lost = self.see_loss(&facts);
+        let lost = self.detect_loss(&facts);
         let before = self.facts.as_ref();
         let another = before.is_none_or(|before| before.run_id != facts.run_id) || lost;
         if another || self.how == How::Loading {
@@ -347,8 +347,8 @@ impl Watch {
     /// This node was paused for `stalled`. Silence during that time proves nothing, and an earlier failure may be over: a failing
     /// instance is probed again, and is not down until it has had the time to answer.
     pub fn discard(&mut self, stalled: Duration, now: Time, policy: &Policy) {
-        self.absence.awake(now);
-        self.schedule.discard(now, stalled);
+        self.absence.note_stall(now);
+        self.schedule.exclude_stall(now, stalled);
         if let Some(loading) = &mut self.loading {
             loading.since = (loading.since + stalled).min(now);
         }

@@ -10,11 +10,11 @@ pub(crate) enum CommandClass {
     /// Runs a script or publishes a message. Replicas accept these too.
     Script,
     /// Blocks until an element is available, and removes it.
-    Pop,
+    BlockingPop,
     /// Blocks for stream entries after a given ID, and removes none.
-    Follow,
+    StreamRead,
     /// Waits for entries that are newer than the request itself.
-    FollowNew,
+    StreamReadNew,
     /// Waits until replicas have the writes of this connection.
     Wait,
     /// Changes the connection state: login, name, database, protocol.
@@ -48,7 +48,7 @@ impl CommandClass {
     pub(crate) fn is_repeatable(self) -> bool {
         match self {
             Self::Read
-            | Self::Follow
+            | Self::StreamRead
             | Self::Setting
             | Self::Multi
             | Self::Discard
@@ -60,8 +60,8 @@ impl CommandClass {
             | Self::Quit => true,
             Self::Write
             | Self::Script
-            | Self::Pop
-            | Self::FollowNew
+            | Self::BlockingPop
+            | Self::StreamReadNew
             | Self::Wait
             | Self::Exec
             | Self::Replication
@@ -71,7 +71,7 @@ impl CommandClass {
 
     /// Whether the request may change data when it is executed outside a transaction.
     pub(crate) fn may_write(self) -> bool {
-        matches!(self, Self::Write | Self::Script | Self::Pop)
+        matches!(self, Self::Write | Self::Script | Self::BlockingPop)
     }
 
     /// Whether the request ends a transaction.
@@ -80,8 +80,8 @@ impl CommandClass {
     }
 
     /// Whether the request is a blocking command.
-    pub(crate) fn waits(self) -> bool {
-        matches!(self, Self::Pop | Self::Follow | Self::FollowNew | Self::Wait)
+    pub(crate) fn is_blocking(self) -> bool {
+        matches!(self, Self::BlockingPop | Self::StreamRead | Self::StreamReadNew | Self::Wait)
     }
 }
 
@@ -91,14 +91,14 @@ pub(crate) enum NameClass {
     /// The name determines the kind.
     Kind(CommandClass),
     /// The kind depends on the arguments; see [`classify`].
-    Depends,
+    DependsOnArguments,
 }
 
 /// The longest name that is known here.
 const NAME_BYTES_MAX: usize = 20;
 
 /// Classifies a request by its name, ignoring case.
-pub(crate) fn named(name: &[u8]) -> NameClass {
+pub(crate) fn classify_name(name: &[u8]) -> NameClass {
     let mut upper = [0; NAME_BYTES_MAX];
     let Some(upper) = upper.get_mut(..name.len()) else {
         return NameClass::Kind(CommandClass::Write);
@@ -133,7 +133,7 @@ pub(crate) fn named(name: &[u8]) -> NameClass {
         b"PING" | b"ECHO" | b"TIME" | b"INFO" | b"ROLE" | b"COMMAND" | b"LASTSAVE" | b"MEMORY"
         | b"SLOWLOG" | b"LATENCY" | b"LOLWUT" | b"PUBSUB" => CommandClass::Read,
         b"BLPOP" | b"BRPOP" | b"BRPOPLPUSH" | b"BLMOVE" | b"BLMPOP" | b"BZPOPMIN" | b"BZPOPMAX"
-        | b"BZMPOP" => CommandClass::Pop,
+        | b"BZMPOP" => CommandClass::BlockingPop,
         b"EVAL" | b"EVALSHA" | b"FCALL" | b"PUBLISH" | b"SPUBLISH" => CommandClass::Script,
         b"WAIT" | b"WAITAOF" => CommandClass::Wait,
         b"AUTH" | b"HELLO" | b"SELECT" | b"READONLY" | b"READWRITE" => CommandClass::Setting,
@@ -150,7 +150,7 @@ pub(crate) fn named(name: &[u8]) -> NameClass {
             CommandClass::Replication
         }
         b"MONITOR" => CommandClass::Untraceable,
-        b"CLIENT" | b"CONFIG" | b"XREAD" | b"XREADGROUP" => return NameClass::Depends,
+        b"CLIENT" | b"CONFIG" | b"XREAD" | b"XREADGROUP" => return NameClass::DependsOnArguments,
         _ => CommandClass::Write,
     })
 }
@@ -162,7 +162,7 @@ pub(crate) fn is_http(name: &[u8]) -> bool {
 }
 
 /// Classifies a request by its name and arguments.
-pub(crate) fn kind_of(words: &[&[u8]]) -> CommandClass {
+pub(crate) fn classify(words: &[&[u8]]) -> CommandClass {
     let Some((name, arguments)) = words.split_first() else { return CommandClass::Write };
     let has = |word: &str| {
         arguments.iter().any(|argument| argument.eq_ignore_ascii_case(word.as_bytes()))
@@ -170,31 +170,27 @@ pub(crate) fn kind_of(words: &[&[u8]]) -> CommandClass {
     let is = |at: usize, word: &str| {
         arguments.get(at).is_some_and(|argument| argument.eq_ignore_ascii_case(word.as_bytes()))
     };
-    match named(name) {
+    match classify_name(name) {
         NameClass::Kind(kind) => kind,
-        NameClass::Depends if name.eq_ignore_ascii_case(b"XREADGROUP") => {
-            if has("BLOCK") {
-                CommandClass::Pop
-            } else {
-                CommandClass::Write
-            }
+        NameClass::DependsOnArguments if name.eq_ignore_ascii_case(b"XREADGROUP") => {
+            if has("BLOCK") { CommandClass::BlockingPop } else { CommandClass::Write }
         }
-        NameClass::Depends if name.eq_ignore_ascii_case(b"XREAD") => {
+        NameClass::DependsOnArguments if name.eq_ignore_ascii_case(b"XREAD") => {
             let is_new = arguments.iter().any(|argument| *argument == b"$");
             match (has("BLOCK"), is_new) {
-                (true, true) => CommandClass::FollowNew,
-                (true, false) => CommandClass::Follow,
+                (true, true) => CommandClass::StreamReadNew,
+                (true, false) => CommandClass::StreamRead,
                 (false, _) => CommandClass::Read,
             }
         }
-        NameClass::Depends if name.eq_ignore_ascii_case(b"CONFIG") => {
+        NameClass::DependsOnArguments if name.eq_ignore_ascii_case(b"CONFIG") => {
             if is(0, "GET") {
                 CommandClass::Read
             } else {
                 CommandClass::Write
             }
         }
-        NameClass::Depends => {
+        NameClass::DependsOnArguments => {
             match arguments.first().map(|word| word.to_ascii_uppercase()).as_deref() {
                 Some(b"SETNAME" | b"SETINFO" | b"NO-EVICT" | b"NO-TOUCH" | b"CAPA") => {
                     CommandClass::Setting
@@ -215,7 +211,7 @@ mod tests {
     use super::*;
 
     fn kind(request: &str) -> CommandClass {
-        kind_of(&request.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+        classify(&request.split(' ').map(str::as_bytes).collect::<Vec<_>>())
     }
 
     #[test]
@@ -238,10 +234,10 @@ mod tests {
     fn the_class_of_some_commands_depends_on_their_arguments() {
         for (request, expected) in [
             ("xread streams a 0", CommandClass::Read),
-            ("XREAD BLOCK 0 STREAMS a 1-1", CommandClass::Follow),
-            ("XREAD COUNT 1 BLOCK 0 STREAMS a b 1-1 $", CommandClass::FollowNew),
+            ("XREAD BLOCK 0 STREAMS a 1-1", CommandClass::StreamRead),
+            ("XREAD COUNT 1 BLOCK 0 STREAMS a b 1-1 $", CommandClass::StreamReadNew),
             ("XREADGROUP GROUP g c STREAMS a >", CommandClass::Write),
-            ("XREADGROUP GROUP g c block 5 STREAMS a >", CommandClass::Pop),
+            ("XREADGROUP GROUP g c block 5 STREAMS a >", CommandClass::BlockingPop),
             ("CONFIG GET a", CommandClass::Read),
             ("CONFIG SET a 1", CommandClass::Write),
             ("CLIENT SETNAME a", CommandClass::Setting),

@@ -32,18 +32,18 @@
 //! | `dial`, `server` | opens a connection to a server; restores the session on it |
 //! | `route`, `budget`, `balancer` | server addresses; memory for waiting requests; clients per server |
 
-mod carry;
+mod balancer;
+mod budget;
+mod client_task;
 mod command;
 mod dial;
-mod fate;
-mod places;
 mod relay;
 mod replies;
 mod requests;
-mod room;
 mod route;
 mod server;
 mod session;
+mod unanswered;
 mod words;
 
 use std::sync::Arc;
@@ -55,10 +55,10 @@ use tokio::sync::watch;
 pub use dial::{Connection, NotOpened, Stream};
 pub use route::{Role, Route};
 
-use carry::Carrier;
+use balancer::Balancer;
+use budget::MemoryBudget;
+use client_task::ClientTask;
 use dial::Dial;
-use places::Places;
-use room::MemoryBudget;
 
 /// The role and the limits of a front.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,8 +87,8 @@ struct Shared {
     settings: Settings,
     route: watch::Receiver<Route>,
     dial: Dial,
-    room: Arc<MemoryBudget>,
-    places: Arc<Places>,
+    budget: Arc<MemoryBudget>,
+    balancer: Arc<Balancer>,
 }
 
 impl Front {
@@ -99,8 +99,8 @@ impl Front {
     }
 
     fn with(settings: Settings, route: watch::Receiver<Route>, dial: Dial) -> Self {
-        let room = Arc::new(MemoryBudget::new(settings.hold_bytes_max));
-        Self(Arc::new(Shared { settings, route, dial, room, places: Arc::default() }))
+        let budget = Arc::new(MemoryBudget::new(settings.hold_bytes_max));
+        Self(Arc::new(Shared { settings, route, dial, budget, balancer: Arc::default() }))
     }
 
     /// Opens server connections with `open` instead of plain TCP. `open` receives an address from the route. The front
@@ -120,7 +120,7 @@ impl Front {
     where
         C: AsyncRead + AsyncWrite + Unpin,
     {
-        let mut carrier = Carrier::new(Arc::clone(&self.0), client);
+        let mut carrier = ClientTask::new(Arc::clone(&self.0), client);
         async move { carrier.run().await }
     }
 }

@@ -3,7 +3,7 @@
 //! An idle client has no buffer. Replies are read into a buffer that all connections of a thread share, and a connection
 //! keeps only the bytes that it cannot forward at once.
 
-mod judge;
+mod classify;
 mod output;
 
 use std::cell::RefCell;
@@ -17,15 +17,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 use tokio_util::io::poll_read_buf;
 
+use crate::budget::MemoryReservation;
 use crate::command::CommandClass;
 use crate::dial::Stream;
-use crate::fate::FrontReply;
-use crate::replies::{Refusal, Replies};
-use crate::requests::{Lost, OwedReply, PendingRequests};
-use crate::room::Share;
+use crate::replies::{Refusal, ReplyScanner};
+use crate::requests::{CannotResume, OwedReply, PendingRequests};
 use crate::route::Role;
 use crate::session::ClientSession;
-use judge::FrameKind;
+use crate::unanswered::FrontReply;
+use classify::FrameKind;
 
 /// Maximum size of one read from a server.
 const REPLIES_BYTES: usize = 64 << 10;
@@ -41,14 +41,14 @@ const UNREAD_BYTES_MAX: usize = 1 << 20;
 const ACCEPTED_AFTER: Duration = Duration::from_millis(250);
 
 thread_local! {
-    static SHARED: RefCell<Vec<u8>> = RefCell::new(vec![0; REPLIES_BYTES]);
+    static READ_BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; REPLIES_BYTES]);
 }
 
 /// The reason why a relay returns to its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RelayEvent {
     /// The client disconnected, or can no longer be served correctly.
-    Over,
+    Finished,
     /// There is something to send, and no server.
     ServerNeeded,
     /// The server closed the connection, or refused all requests that it was sent.
@@ -64,27 +64,27 @@ pub(crate) struct Relay<C> {
     server: Option<Stream>,
     pub(crate) session: ClientSession,
     requests: PendingRequests,
-    share: Share,
-    replies: Replies,
+    reservation: MemoryReservation,
+    replies: ReplyScanner,
     frame: FrameKind,
     /// The beginning of a frame that needs more bytes to be classified.
     received: Vec<u8>,
     /// Bytes that could not be written to the client yet.
-    back: BytesMut,
+    to_client: BytesMut,
     /// Bytes written to the client may still be buffered, for example by TLS.
-    has_to_flush: bool,
+    client_has_to_flush: bool,
     /// Bytes written to the server may still be buffered.
     server_has_to_flush: bool,
     /// The number of subscription changes confirmed so far for the oldest unanswered request.
     confirmed: usize,
     /// When the oldest unanswered request may have started to block.
-    waits_since: Option<Instant>,
+    blocked_since: Option<Instant>,
     /// The number of requests that the server refused because of its role or state.
     refused: Option<usize>,
     /// The last refusal in the current read.
     refused_now: Option<Refusal>,
     /// The server may have been a master again for a moment after a refusal, and executed a later request.
-    is_unsure: bool,
+    may_have_executed: bool,
     /// The front routes to replicas, so the refusal of a write is forwarded to the client.
     is_for_reads: bool,
     /// Writing to the server failed, but replies may still be readable.
@@ -92,35 +92,35 @@ pub(crate) struct Relay<C> {
     /// The client sends nothing more.
     client_ended: bool,
     /// The connection closes once all pending output is written to the client.
-    ends: bool,
+    is_closing: bool,
     /// A server has served the client since the last call of [`Self::take_progress`].
-    progress: bool,
+    has_progress: bool,
 }
 
 impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
-    pub(crate) fn new(client: C, role: Role, share: Share) -> Self {
+    pub(crate) fn new(client: C, role: Role, reservation: MemoryReservation) -> Self {
         Self {
             client,
             server: None,
             session: ClientSession::default(),
             requests: PendingRequests::new(role == Role::PreferReplica),
-            share,
-            replies: Replies::default(),
+            reservation,
+            replies: ReplyScanner::default(),
             frame: FrameKind::default(),
             received: Vec::new(),
-            back: BytesMut::new(),
-            has_to_flush: false,
+            to_client: BytesMut::new(),
+            client_has_to_flush: false,
             server_has_to_flush: false,
             confirmed: 0,
-            waits_since: None,
+            blocked_since: None,
             refused: None,
             refused_now: None,
-            is_unsure: false,
+            may_have_executed: false,
             is_for_reads: role != Role::Master,
             write_failed: false,
             client_ended: false,
-            ends: false,
-            progress: false,
+            is_closing: false,
+            has_progress: false,
         }
     }
 
@@ -128,19 +128,25 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     ///
     /// # Errors
     /// If they are not RESP.
-    pub(crate) fn go_on(&mut self, server: Stream, messages: &[u8]) -> Result<(), Lost> {
+    pub(crate) fn attach_server(
+        &mut self,
+        server: Stream,
+        messages: &[u8],
+    ) -> Result<(), CannotResume> {
         self.server = Some(server);
-        self.progress |= self.requests.are_none();
-        if self.session.tracks() && self.session.is_resp3() {
+        self.has_progress |= self.requests.is_empty();
+        if self.session.is_tracking() && self.session.is_resp3() {
             // The new server does not track the keys that were read from the last one.
-            self.back.extend_from_slice(b">2\r\n$10\r\ninvalidate\r\n_\r\n");
+            self.to_client.extend_from_slice(b">2\r\n$10\r\ninvalidate\r\n_\r\n");
         }
         self.frame = FrameKind::Push;
         let mut at = 0;
-        while let (taken @ 1.., _) = self.replies.take(&messages[at..]).map_err(|_| Lost)? {
+        while let (taken @ 1.., _) =
+            self.replies.advance(&messages[at..]).map_err(|_| CannotResume)?
+        {
             at += taken;
         }
-        self.back.extend_from_slice(&messages[..at]);
+        self.to_client.extend_from_slice(&messages[..at]);
         self.received = messages[at..].to_vec();
         Ok(())
     }
@@ -149,36 +155,38 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     ///
     /// # Errors
     /// If the client cannot be given a correct reply to some request.
-    pub(crate) fn leave(&mut self) -> Result<(), Lost> {
+    pub(crate) fn leave(&mut self) -> Result<(), CannotResume> {
         if self.server.take().is_none() {
             return Ok(());
         }
         // The client may already have part of a reply, or some of several confirmations.
-        let has_discarded_bytes = !self.replies.is_between() && self.frame != FrameKind::Refused
+        let has_discarded_bytes = !self.replies.is_between_replies()
+            && self.frame != FrameKind::Refused
             || self.confirmed > 0
             || self.is_abandoned()
-            || std::mem::take(&mut self.is_unsure);
-        let waited = self.waits_since.take().map_or(Duration::ZERO, |since| since.elapsed());
-        self.progress |= waited >= ACCEPTED_AFTER;
+            || std::mem::take(&mut self.may_have_executed);
+        let waited = self.blocked_since.take().map_or(Duration::ZERO, |since| since.elapsed());
+        self.has_progress |= waited >= ACCEPTED_AFTER;
         let refused = self.refused.take().unwrap_or_default();
-        self.replies = Replies::default();
+        self.replies = ReplyScanner::default();
         self.received = Vec::new();
         self.write_failed = false;
         self.server_has_to_flush = false;
         if has_discarded_bytes {
-            return Err(Lost);
+            return Err(CannotResume);
         }
         self.requests.leave(refused, waited)
     }
 
     /// Whether a server is needed now: requests are ready to be sent, or the client expects messages.
     pub(crate) fn needs_server(&self, writes_wait: bool) -> bool {
-        self.session.listens() || !self.requests.to_send(writes_wait).is_empty()
+        self.session.expects_messages() || !self.requests.to_send(writes_wait).is_empty()
     }
 
     /// Whether the server has nothing left to answer.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        !self.requests.is_in_flight(self.refused.unwrap_or_default()) && self.replies.is_between()
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.requests.is_in_flight(self.refused.unwrap_or_default())
+            && self.replies.is_between_replies()
     }
 
     /// Whether the server refused requests because of its role or state.
@@ -187,12 +195,12 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Answers the waiting requests with an error, because no server accepts them.
-    pub(crate) fn give_up(&mut self, said: FrontReply) -> Result<(), Lost> {
+    pub(crate) fn give_up(&mut self, said: FrontReply) -> Result<(), CannotResume> {
         self.requests.give_up(said)
     }
 
     /// Keeps reading requests until the client disconnects. This method is cancel safe.
-    pub(crate) async fn client_gone(&mut self) {
+    pub(crate) async fn wait_for_disconnect(&mut self) {
         poll_fn(|cx| {
             loop {
                 if self.client_ended {
@@ -212,13 +220,13 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Reserves memory for the waiting requests. Returns whether they fit in the limit.
-    pub(crate) fn has_room(&mut self) -> bool {
-        self.share.holds(self.requests.kept_bytes())
+    pub(crate) fn try_reserve_memory(&mut self) -> bool {
+        self.reservation.try_resize(self.requests.kept_bytes())
     }
 
     /// Whether a server has served the client since the last call.
     pub(crate) fn take_progress(&mut self) -> bool {
-        std::mem::take(&mut self.progress)
+        std::mem::take(&mut self.has_progress)
     }
 
     /// Relays all available bytes. With `writes_wait` it sends no possible write; with `leaves` it sends no request.
@@ -246,18 +254,18 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         leaves: bool,
         is_outdated: &impl Fn() -> bool,
     ) -> Result<bool, RelayEvent> {
-        let mut moves = self.say(cx)?;
-        if !self.back.is_empty() {
-            moves |= self.write_back(cx)?;
+        let mut moves = self.send_front_replies(cx)?;
+        if !self.to_client.is_empty() {
+            moves |= self.write_buffered(cx)?;
         }
-        if self.has_to_flush {
+        if self.client_has_to_flush {
             match Pin::new(&mut self.client).poll_flush(cx) {
-                Poll::Ready(Ok(())) => self.has_to_flush = false,
-                Poll::Ready(Err(_)) => return Err(RelayEvent::Over),
+                Poll::Ready(Ok(())) => self.client_has_to_flush = false,
+                Poll::Ready(Err(_)) => return Err(RelayEvent::Finished),
                 Poll::Pending => {}
             }
         }
-        if self.back.is_empty() && self.server.is_some() {
+        if self.to_client.is_empty() && self.server.is_some() {
             moves |= self.read_server(cx)?;
         }
         if !self.client_ended && !self.is_backed_up() {
@@ -272,21 +280,22 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             moves |= self.write_server(cx, writes_wait)?;
         }
         self.flush_server(cx);
-        let is_over = self.ends || self.client_ended && !moves && self.requests.has_no_whole();
-        if is_over && self.back.is_empty() && !self.has_to_flush {
-            return Err(RelayEvent::Over);
+        let is_over =
+            self.is_closing || self.client_ended && !moves && self.requests.are_all_answered();
+        if is_over && self.to_client.is_empty() && !self.client_has_to_flush {
+            return Err(RelayEvent::Finished);
         }
         Ok(moves)
     }
 
     fn is_backed_up(&self) -> bool {
         self.requests.to_send(false).len() >= UNSENT_BYTES_MAX
-            || self.back.len() >= UNREAD_BYTES_MAX
+            || self.to_client.len() >= UNREAD_BYTES_MAX
     }
 
     /// Whether the client has closed its side while a request blocks.
     fn is_abandoned(&self) -> bool {
-        self.client_ended && self.waits_since.is_some()
+        self.client_ended && self.blocked_since.is_some()
     }
 
     fn read_client(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
@@ -298,7 +307,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             poll_read_buf(Pin::new(&mut self.client), cx, buffer)
         } else {
             let (client, requests) = (&mut self.client, &mut self.requests);
-            SHARED.with_borrow_mut(|shared| {
+            READ_BUFFER.with_borrow_mut(|shared| {
                 let mut read = ReadBuf::new(&mut shared[..REQUESTS_BYTES]);
                 ready!(Pin::new(client).poll_read(cx, &mut read))?;
                 requests.buffer().extend_from_slice(read.filled());
@@ -307,14 +316,14 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         };
         match read {
             Poll::Pending => return Ok(false),
-            Poll::Ready(Err(_)) => return Err(RelayEvent::Over),
+            Poll::Ready(Err(_)) => return Err(RelayEvent::Finished),
             Poll::Ready(Ok(0)) => self.client_ended = true,
             Poll::Ready(Ok(_)) => {
-                self.requests.read().map_err(|_| RelayEvent::Over)?;
-                if !self.share.fits(self.requests.kept_bytes()) {
+                self.requests.parse().map_err(|_| RelayEvent::Finished)?;
+                if !self.reservation.try_resize_if_large(self.requests.kept_bytes()) {
                     self.requests.forget_sent();
                 }
-                self.trace();
+                self.stop_tracing_if_needed();
             }
         }
         Ok(true)
@@ -333,9 +342,9 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         match Pin::new(server).poll_write(cx, bytes) {
             Poll::Pending => Ok(false),
             Poll::Ready(Ok(written)) => {
-                self.requests.sent(written);
+                self.requests.mark_sent(written);
                 self.server_has_to_flush = true;
-                self.note_wait();
+                self.update_blocked_since();
                 Ok(written > 0)
             }
             // An answer may still be there to be read.
@@ -362,20 +371,20 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Records when the server received a blocking request.
-    fn note_wait(&mut self) {
-        let waits = self.requests.head().is_some_and(|head| head.kind.waits());
+    fn update_blocked_since(&mut self) {
+        let waits = self.requests.head().is_some_and(|head| head.kind.is_blocking());
         match waits {
-            true => self.waits_since = self.waits_since.or_else(|| Some(Instant::now())),
-            false => self.waits_since = None,
+            true => self.blocked_since = self.blocked_since.or_else(|| Some(Instant::now())),
+            false => self.blocked_since = None,
         }
     }
 
     fn read_server(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
-        SHARED.with_borrow_mut(|shared| {
+        READ_BUFFER.with_borrow_mut(|shared| {
             let before = self.received.len();
             if before >= REPLIES_BYTES / 2 {
                 // This is longer than any line or subscription message.
-                return Err(RelayEvent::Over);
+                return Err(RelayEvent::Finished);
             }
             let Some(server) = &mut self.server else { return Ok(false) };
             let mut read = ReadBuf::new(&mut shared[before..]);
@@ -391,7 +400,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             shared[..before].copy_from_slice(&self.received);
             self.received.clear();
             self.refused_now = None;
-            let taken = self.take(cx, &shared[..end])?;
+            let taken = self.forward_frames(cx, &shared[..end])?;
             self.received.extend_from_slice(&shared[taken..end]);
             // A server that refused a request gets no more requests.
             if self.refused_now.is_some() { Err(RelayEvent::Changed) } else { Ok(true) }
@@ -399,28 +408,28 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     }
 
     /// Parses the server's bytes and forwards the frames for the client. Returns the number of bytes consumed.
-    fn take(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<usize, RelayEvent> {
+    fn forward_frames(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<usize, RelayEvent> {
         let (mut from, mut at) = (0, 0);
         while at < bytes.len() {
             if self.requests.is_untraced() {
                 at = bytes.len();
                 break;
             }
-            if self.replies.is_between() {
-                let Some(frame) = self.judge(&bytes[at..])? else { break };
+            if self.replies.is_between_replies() {
+                let Some(frame) = self.classify_frame(&bytes[at..])? else { break };
                 self.frame = frame;
             }
             let begin = at;
             let (taken, is_whole) =
-                self.replies.take(&bytes[at..]).map_err(|_| RelayEvent::Over)?;
+                self.replies.advance(&bytes[at..]).map_err(|_| RelayEvent::Finished)?;
             at += taken;
             let is_for_client = match self.frame {
-                FrameKind::Answer { reply, .. } => reply == OwedReply::Servers,
+                FrameKind::Answer { reply, .. } => reply == OwedReply::FromServer,
                 FrameKind::Confirmation { .. } | FrameKind::Push => true,
                 FrameKind::Refused => false,
             };
             if !is_for_client {
-                self.pass(cx, &bytes[from..begin])?;
+                self.write_client(cx, &bytes[from..begin])?;
                 from = at;
             }
             if !is_whole {
@@ -428,33 +437,33 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             }
             match self.frame {
                 FrameKind::Answer { reply, is_error } => {
-                    if let OwedReply::Instead(said) = reply {
-                        self.pass(cx, said.reply(self.session.is_resp3()))?;
+                    if let OwedReply::Replaced(said) = reply {
+                        self.write_client(cx, said.to_resp(self.session.is_resp3()))?;
                     }
-                    self.answered(is_error)?;
+                    self.complete_request(is_error)?;
                 }
                 FrameKind::Confirmation { is_last: true } => {
                     self.confirmed = 0;
-                    self.answered(false)?;
+                    self.complete_request(false)?;
                 }
                 FrameKind::Confirmation { is_last: false }
                 | FrameKind::Push
                 | FrameKind::Refused => {}
             }
             if self.requests.front_answers_next() {
-                self.pass(cx, &bytes[from..at])?;
+                self.write_client(cx, &bytes[from..at])?;
                 from = at;
-                self.say(cx)?;
+                self.send_front_replies(cx)?;
             }
         }
-        self.pass(cx, &bytes[from..at])?;
+        self.write_client(cx, &bytes[from..at])?;
         Ok(at)
     }
 
     /// Stops matching replies to requests when the next request makes that impossible.
-    fn trace(&mut self) {
+    fn stop_tracing_if_needed(&mut self) {
         if self.requests.peek().is_some_and(|next| next.kind == CommandClass::Untraceable) {
-            self.requests.trace_no_more();
+            self.requests.stop_tracing();
         }
     }
 }

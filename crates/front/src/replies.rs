@@ -8,23 +8,23 @@ pub(crate) struct InvalidReply;
 
 /// Counts replies as they come in pieces. Values are counted and not kept, however deep they are nested.
 #[derive(Debug, Default)]
-pub(crate) struct Replies {
+pub(crate) struct ReplyScanner {
     /// The number of values remaining in the current reply.
     values_left: usize,
     /// The number of bytes remaining in the current string, including its CRLF.
     string_left: usize,
 }
 
-impl Replies {
+impl ReplyScanner {
     /// Whether the next byte begins a reply.
-    pub(crate) fn is_between(&self) -> bool {
+    pub(crate) fn is_between_replies(&self) -> bool {
         self.values_left == 0 && self.string_left == 0
     }
 
     /// Continues parsing one reply. Returns the number of bytes consumed, and whether the reply is complete. An incomplete
     /// line is not consumed.
-    pub(crate) fn take(&mut self, bytes: &[u8]) -> Result<(usize, bool), InvalidReply> {
-        let begins = self.is_between();
+    pub(crate) fn advance(&mut self, bytes: &[u8]) -> Result<(usize, bool), InvalidReply> {
+        let begins = self.is_between_replies();
         if begins {
             self.values_left = 1;
         }
@@ -80,7 +80,7 @@ pub(crate) enum Refusal {
     /// The server cannot serve any client at the moment.
     NotReady,
     /// The server has too many clients, and reads no requests from this one.
-    TurnedAway,
+    TooManyClients,
 }
 
 /// Recognises errors which mean that the server did not execute the request because of its current role or state.
@@ -108,7 +108,7 @@ pub(crate) fn refusal(error: &[u8]) -> Option<Refusal> {
         // The first word is not enough: a script can return it after it has written.
         Some(Refusal::NotReady)
     } else {
-        error.starts_with(b"ERR max number of clients").then_some(Refusal::TurnedAway)
+        error.starts_with(b"ERR max number of clients").then_some(Refusal::TooManyClients)
     }
 }
 
@@ -126,9 +126,9 @@ pub(crate) fn has_refusal(results: &[u8]) -> bool {
     if !header.starts_with(b"*") {
         return false;
     }
-    let mut replies = Replies::default();
+    let mut replies = ReplyScanner::default();
     while !rest.is_empty() {
-        let Ok((bytes, true)) = replies.take(rest) else { return false };
+        let Ok((bytes, true)) = replies.advance(rest) else { return false };
         if rest.starts_with(b"-") && refusal(&rest[..bytes]) == Some(Refusal::NotMaster) {
             return true;
         }
@@ -141,7 +141,7 @@ pub(crate) fn has_refusal(results: &[u8]) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ReplyOrMessage<'a> {
     /// More bytes are needed to decide.
-    More,
+    Incomplete,
     /// The reply to a request.
     Reply,
     /// A message that the server sent without a request.
@@ -156,7 +156,7 @@ pub(crate) enum ReplyOrMessage<'a> {
 }
 
 /// Classifies a push or an array by its beginning. RESP2 subscribers receive messages as arrays.
-pub(crate) fn told(frame: &[u8]) -> ReplyOrMessage<'_> {
+pub(crate) fn reply_or_message(frame: &[u8]) -> ReplyOrMessage<'_> {
     fn string(bytes: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
         let (header, rest) = line(bytes)?;
         match header.strip_prefix(b"$").and_then(number) {
@@ -165,19 +165,19 @@ pub(crate) fn told(frame: &[u8]) -> ReplyOrMessage<'_> {
         }
     }
     let is_push = frame.starts_with(b">");
-    let Some((header, rest)) = line(frame) else { return ReplyOrMessage::More };
+    let Some((header, rest)) = line(frame) else { return ReplyOrMessage::Incomplete };
     let is_empty = matches!(header, b"*0" | b"*-1");
     if is_empty || !is_push && !rest.is_empty() && !rest.starts_with(b"$") {
         return ReplyOrMessage::Reply;
     }
-    let Some((word, rest)) = string(rest) else { return ReplyOrMessage::More };
+    let Some((word, rest)) = string(rest) else { return ReplyOrMessage::Incomplete };
     match word.unwrap_or_default() {
         word @ (b"subscribe" | b"psubscribe" | b"ssubscribe" | b"unsubscribe" | b"punsubscribe"
         | b"sunsubscribe") => match string(rest) {
             Some((channel, rest)) if line(rest).is_some() => {
                 ReplyOrMessage::Subscription { word, channel }
             }
-            _ => ReplyOrMessage::More,
+            _ => ReplyOrMessage::Incomplete,
         },
         b"message" | b"pmessage" | b"smessage" => ReplyOrMessage::Push,
         _ if is_push => ReplyOrMessage::Push,
@@ -212,12 +212,13 @@ mod tests {
         let all = REPLIES.concat();
         for piece in 1..=all.len() {
             let (mut replies, mut ends, mut held, mut at) =
-                (Replies::default(), Vec::new(), Vec::new(), 0);
+                (ReplyScanner::default(), Vec::new(), Vec::new(), 0);
             for piece in all.chunks(piece) {
                 held.extend_from_slice(piece);
                 let mut from = 0;
                 while from < held.len() {
-                    let (taken, is_whole) = replies.take(&held[from..]).expect("they are replies");
+                    let (taken, is_whole) =
+                        replies.advance(&held[from..]).expect("they are replies");
                     from += taken;
                     if is_whole {
                         ends.push(at + from);
@@ -237,14 +238,14 @@ mod tests {
                 })
                 .collect();
             assert_eq!(ends, expected, "in pieces of {piece}");
-            assert!(replies.is_between() && held.is_empty());
+            assert!(replies.is_between_replies() && held.is_empty());
         }
     }
 
     #[test]
     fn an_invalid_reply_is_an_error() {
         for bytes in [&b"HTTP/1.1 400\r\n"[..], b"\r\n", b"$a\r\n", b"*99999999999\r\n"] {
-            assert_eq!(Replies::default().take(bytes), Err(InvalidReply));
+            assert_eq!(ReplyScanner::default().advance(bytes), Err(InvalidReply));
         }
     }
 
@@ -264,7 +265,7 @@ mod tests {
             ),
             ("-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n".into(), None),
             ("-LOADING Redis is loading the dataset in memory\r\n".into(), Some(Refusal::NotReady)),
-            ("-ERR max number of clients reached\r\n".into(), Some(Refusal::TurnedAway)),
+            ("-ERR max number of clients reached\r\n".into(), Some(Refusal::TooManyClients)),
             ("-EXECABORT Transaction discarded because of previous errors.\r\n".into(), None),
             ("-READONLY of my own\r\n".into(), None),
             ("-MISCONF Redis is configured to save\r\n".into(), None),
@@ -301,13 +302,13 @@ mod tests {
             (b">3\r\n$11\r\nunsubscribe\r\n_\r\n:0\r\n", subscription(b"unsubscribe", None)),
             (b">2\r\n$10\r\ninvalidate\r\n_\r\n", ReplyOrMessage::Push),
             (b"*2\r\n$4\r\npong\r\n$0\r\n\r\n", ReplyOrMessage::Reply),
-            (b"*3\r\n$9\r\nsubscri", ReplyOrMessage::More),
-            (b"*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1", ReplyOrMessage::More),
-            (b"*3", ReplyOrMessage::More),
+            (b"*3\r\n$9\r\nsubscri", ReplyOrMessage::Incomplete),
+            (b"*3\r\n$9\r\nsubscribe\r\n$1\r\na\r\n:1", ReplyOrMessage::Incomplete),
+            (b"*3", ReplyOrMessage::Incomplete),
             (b"*1\r\n:1\r\n", ReplyOrMessage::Reply),
             (b"*0\r\n", ReplyOrMessage::Reply),
         ] {
-            assert_eq!(told(frame), expected, "{}", String::from_utf8_lossy(frame));
+            assert_eq!(reply_or_message(frame), expected, "{}", String::from_utf8_lossy(frame));
         }
     }
 }

@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 
 use bytes::{Buf as _, BytesMut};
 
-use crate::command::{CommandClass, NameClass, is_http, kind_of, named};
-use crate::fate::{ConnectionState, FrontReply, reply_instead};
-use crate::words::{line_end, number, request, words};
+use crate::command::{CommandClass, NameClass, classify, classify_name, is_http};
+use crate::unanswered::{ConnectionState, FrontReply, reply_instead};
+use crate::words::{encode_request, line_end, number, words};
 
 /// Maximum length of a line outside a bulk string, such as an inline request.
 const LINE_BYTES_MAX: usize = 64 << 10;
@@ -35,15 +35,15 @@ pub(crate) struct PendingRequests {
     /// The number of bytes of the buffer that were written to the server.
     sent: usize,
     /// The number of bytes of the buffer that may be written to the server.
-    cleared: usize,
+    sendable: usize,
     next: IncomingRequest,
-    standing: ConnectionState,
+    state: ConnectionState,
     /// The server executed a write of this client.
-    wrote: bool,
+    has_written: bool,
     /// Keys are watched on the server.
-    watches: bool,
+    is_watching: bool,
     /// The server has accepted a `MULTI` from the current user of this connection.
-    may_begin: bool,
+    is_multi_allowed: bool,
     /// Some bytes of unanswered requests were discarded.
     has_discarded_bytes: bool,
     /// A setting was discarded before it was recorded, so the session cannot be restored on another server.
@@ -66,13 +66,13 @@ pub(crate) struct Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OwedReply {
     /// The server's reply.
-    Servers,
+    FromServer,
     /// None: the client already has a reply from a previous server.
-    Given,
+    AlreadyGiven,
     /// This reply replaces the server's reply.
-    Instead(FrontReply),
+    Replaced(FrontReply),
     /// The front gives this reply, and no server gets the request.
-    Said(FrontReply),
+    FromFront(FrontReply),
 }
 
 /// The request that is being received.
@@ -93,13 +93,13 @@ pub(crate) struct Malformed;
 
 /// The unanswered requests cannot be moved to another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Lost;
+pub(crate) struct CannotResume;
 
 impl PendingRequests {
     /// With `is_read_only`, the front refuses writes even if the server is a master.
     pub(crate) fn new(is_read_only: bool) -> Self {
         Self {
-            standing: ConnectionState { is_read_only, ..ConnectionState::default() },
+            state: ConnectionState { is_read_only, ..ConnectionState::default() },
             ..Self::default()
         }
     }
@@ -120,12 +120,12 @@ impl PendingRequests {
     }
 
     /// Whether every complete request is answered.
-    pub(crate) fn has_no_whole(&self) -> bool {
+    pub(crate) fn are_all_answered(&self) -> bool {
         self.entries.len() == self.answered
     }
 
     /// Whether nothing is kept.
-    pub(crate) fn are_none(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
@@ -136,14 +136,14 @@ impl PendingRequests {
 
     /// The first request that a server has to answer, after skipping `skipped` unanswered requests. Also returns its index
     /// among the unanswered requests.
-    pub(crate) fn for_server(&self, skipped: usize) -> Option<(usize, Entry)> {
+    pub(crate) fn next_for_server(&self, skipped: usize) -> Option<(usize, Entry)> {
         let entries = self.entries.range(self.answered..).copied().enumerate();
-        entries.skip(skipped).find(|(_, entry)| !matches!(entry.reply, OwedReply::Said(_)))
+        entries.skip(skipped).find(|(_, entry)| !matches!(entry.reply, OwedReply::FromFront(_)))
     }
 
     /// Whether the request that [`Self::next_for_server`] returns was sent completely.
     pub(crate) fn is_in_flight(&self, skipped: usize) -> bool {
-        self.for_server(skipped).is_some_and(|(index, _)| {
+        self.next_for_server(skipped).is_some_and(|(index, _)| {
             let sizes =
                 self.entries.range(..=self.answered + index).map(|entry| entry.bytes as usize);
             sizes.sum::<usize>() <= self.sent
@@ -151,9 +151,9 @@ impl PendingRequests {
     }
 
     /// Parses the appended bytes.
-    pub(crate) fn read(&mut self) -> Result<(), Malformed> {
+    pub(crate) fn parse(&mut self) -> Result<(), Malformed> {
         if self.is_untraced {
-            self.cleared = self.bytes.len();
+            self.sendable = self.bytes.len();
             return Ok(());
         }
         loop {
@@ -185,7 +185,7 @@ impl PendingRequests {
                         }
                         break;
                     };
-                    self.next.name = Some(named(word));
+                    self.next.name = Some(classify_name(word));
                 }
                 self.next.at = next;
                 self.next.arguments_left -= 1;
@@ -204,31 +204,31 @@ impl PendingRequests {
                         if name.is_some_and(is_http) {
                             return Err(Malformed);
                         }
-                        self.next.name = name.map(named);
+                        self.next.name = name.map(classify_name);
                     }
                 }
             }
         }
         let IncomingRequest { begin, at, name, .. } = self.next;
-        self.cleared = match name {
-            Some(name) if !self.has_to_be_whole(name) => at.min(self.bytes.len()),
+        self.sendable = match name {
+            Some(name) if !self.has_to_be_complete(name) => at.min(self.bytes.len()),
             Some(_) | None => begin,
         };
-        if self.cleared == begin && self.bytes.len() - begin > WHOLE_BYTES_MAX {
+        if self.sendable == begin && self.bytes.len() - begin > WHOLE_BYTES_MAX {
             return Err(Malformed);
         }
         Ok(())
     }
 
     /// Whether a request has to be known in full before any of it is sent.
-    fn has_to_be_whole(&self, name: NameClass) -> bool {
+    fn has_to_be_complete(&self, name: NameClass) -> bool {
         match name {
-            NameClass::Depends => true,
+            NameClass::DependsOnArguments => true,
             NameClass::Kind(kind) => {
                 let standing = ConnectionState {
                     wrote_elsewhere: true,
                     watched_elsewhere: true,
-                    ..self.standing
+                    ..self.state
                 };
                 reply_instead(kind, kind == CommandClass::Exec, standing).is_some()
             }
@@ -240,8 +240,8 @@ impl PendingRequests {
         let IncomingRequest { begin, at, .. } = self.next;
         let kind = match name {
             NameClass::Kind(kind) => kind,
-            NameClass::Depends => words(&self.bytes[begin..at])
-                .map_or(CommandClass::Untraceable, |words| kind_of(&words)),
+            NameClass::DependsOnArguments => words(&self.bytes[begin..at])
+                .map_or(CommandClass::Untraceable, |words| classify(&words)),
         };
         // An inline request cannot be parsed reliably for replay.
         let is_state = matches!(
@@ -259,7 +259,7 @@ impl PendingRequests {
             bytes: u32::try_from(bytes).map_err(|_| Malformed)?,
             kind,
             is_queued,
-            reply: OwedReply::Servers,
+            reply: OwedReply::FromServer,
         };
         let other = self.admit(&mut entry);
         let mut next = at;
@@ -285,23 +285,23 @@ impl PendingRequests {
     /// Checks a request before it is sent. Returns the bytes to send instead, if the request must be replaced.
     fn admit(&mut self, entry: &mut Entry) -> Option<Vec<u8>> {
         let Entry { kind, is_queued, .. } = *entry;
-        let said = reply_instead(kind, is_queued, self.standing);
+        let said = reply_instead(kind, is_queued, self.state);
         if kind == CommandClass::Exec || kind.may_write() && !is_queued {
-            self.standing.wrote_elsewhere = false;
+            self.state.wrote_elsewhere = false;
         }
         if kind.ends_transaction() || kind == CommandClass::Unwatch && !is_queued {
-            self.standing.watched_elsewhere = false;
+            self.state.watched_elsewhere = false;
         }
         let said = said?;
         let other = if said == FrontReply::Changed {
-            entry.reply = OwedReply::Instead(said);
-            request(&[b"DISCARD"])
+            entry.reply = OwedReply::Replaced(said);
+            encode_request(&[b"DISCARD"])
         } else if is_queued {
             // The server rejects this for its missing argument, and therefore aborts the transaction at `EXEC`.
-            entry.reply = OwedReply::Instead(said);
-            request(&[b"GET"])
+            entry.reply = OwedReply::Replaced(said);
+            encode_request(&[b"GET"])
         } else {
-            entry.reply = OwedReply::Said(said);
+            entry.reply = OwedReply::FromFront(said);
             Vec::new()
         };
         entry.bytes = u32::try_from(other.len()).unwrap_or_default();
@@ -310,7 +310,7 @@ impl PendingRequests {
 
     /// The bytes that may be sent now. With `writes_wait`, they end before the first request that may be a write.
     pub(crate) fn to_send(&self, writes_wait: bool) -> &[u8] {
-        let mut end = self.cleared;
+        let mut end = self.sendable;
         if writes_wait && !self.is_untraced {
             let mut at = 0;
             for entry in &self.entries {
@@ -326,7 +326,7 @@ impl PendingRequests {
     }
 
     /// Records that this many bytes were written to the server.
-    pub(crate) fn sent(&mut self, bytes: usize) {
+    pub(crate) fn mark_sent(&mut self, bytes: usize) {
         self.sent += bytes;
         if self.is_untraced {
             self.drop_sent();
@@ -346,7 +346,7 @@ impl PendingRequests {
 
     /// Whether the front answers the next request.
     pub(crate) fn front_answers_next(&self) -> bool {
-        self.peek().is_some_and(|next| matches!(next.reply, OwedReply::Said(_)))
+        self.peek().is_some_and(|next| matches!(next.reply, OwedReply::FromFront(_)))
     }
 
     /// The next unanswered request as the client wrote it.
@@ -366,21 +366,21 @@ impl PendingRequests {
     }
 
     /// Marks the next request as answered.
-    pub(crate) fn answered(&mut self, is_error: bool) {
+    pub(crate) fn mark_answered(&mut self, is_error: bool) {
         let Some(entry) = self.entries.get(self.answered).copied() else { return };
         let Entry { kind, is_queued, .. } = entry;
         let ends = kind.ends_transaction();
-        self.wrote |= kind == CommandClass::Exec || kind.may_write() && !is_queued;
-        self.watches |= kind == CommandClass::Watch && !is_queued && !is_error;
-        self.watches &= !ends && (kind != CommandClass::Unwatch || is_queued);
+        self.has_written |= kind == CommandClass::Exec || kind.may_write() && !is_queued;
+        self.is_watching |= kind == CommandClass::Watch && !is_queued && !is_error;
+        self.is_watching &= !ends && (kind != CommandClass::Unwatch || is_queued);
         if kind == CommandClass::Multi && !is_queued {
-            self.may_begin |= !is_error;
+            self.is_multi_allowed |= !is_error;
             if is_error {
-                self.was_not_begun();
+                self.handle_refused_multi();
             }
         } else if kind == CommandClass::Setting || kind == CommandClass::Reset {
             // Another user may have fewer permissions.
-            self.may_begin = false;
+            self.is_multi_allowed = false;
         }
         let begins = kind == CommandClass::Multi && !is_error;
         if begins || is_queued && !ends {
@@ -394,7 +394,7 @@ impl PendingRequests {
         self.answered_bytes = 0;
         self.bytes.advance(bytes);
         self.sent -= bytes;
-        self.cleared -= bytes;
+        self.sendable -= bytes;
         self.next.begin -= bytes;
         self.next.at -= bytes;
         if self.bytes.is_empty() {
@@ -406,7 +406,7 @@ impl PendingRequests {
     }
 
     /// Handles a refused `MULTI`: the server executes the following requests immediately.
-    fn was_not_begun(&mut self) {
+    fn handle_refused_multi(&mut self) {
         let following = self.entries.iter_mut().skip(self.answered + 1);
         for entry in following {
             entry.is_queued = false;
@@ -422,7 +422,7 @@ impl PendingRequests {
 
     /// If the front answers the next request itself, removes that request and returns the reply.
     pub(crate) fn take_front_reply(&mut self) -> Option<FrontReply> {
-        let OwedReply::Said(said) = self.peek()?.reply else { return None };
+        let OwedReply::FromFront(said) = self.peek()?.reply else { return None };
         self.entries.remove(self.answered);
         Some(said)
     }
@@ -448,23 +448,23 @@ impl PendingRequests {
         self.bytes.advance(bytes);
         self.sent = 0;
         self.answered_bytes = 0;
-        self.cleared -= bytes;
+        self.sendable -= bytes;
         self.next.begin = self.next.begin.saturating_sub(bytes);
         self.next.at -= bytes;
         self.has_discarded_bytes = true;
     }
 
     /// Stops parsing the client's bytes, starting with the next request.
-    pub(crate) fn trace_no_more(&mut self) {
+    pub(crate) fn stop_tracing(&mut self) {
         self.is_untraced = true;
         (self.entries, self.answered) = (VecDeque::new(), 0);
-        self.cleared = self.bytes.len();
+        self.sendable = self.bytes.len();
         self.drop_sent();
     }
 
     fn drop_sent(&mut self) {
         self.bytes.advance(self.sent);
-        self.cleared -= self.sent;
+        self.sendable -= self.sent;
         self.sent = 0;
     }
 }

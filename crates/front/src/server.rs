@@ -8,12 +8,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::dial::{Dial, NotOpened, Stream};
-use crate::replies::{Replies, ReplyOrMessage, refusal, told};
+use crate::replies::{ReplyOrMessage, ReplyScanner, refusal, reply_or_message};
 use crate::session::ClientSession;
-use crate::words::request;
+use crate::words::encode_request;
 
 /// Maximum time to restore a session.
-const TELL_TIMEOUT: Duration = Duration::from_secs(1);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A server connection that is ready for the client's requests.
 #[derive(Debug)]
@@ -52,13 +52,13 @@ pub(crate) async fn open(
 ) -> Result<Upstream, SetupError> {
     let mut server = Upstream { stream: dial.open(addr).await?, messages: Vec::new() };
     if is_other || !session.is_new() {
-        let telling = introduce(&mut server, session);
-        timeout(TELL_TIMEOUT, telling).await.unwrap_or(Err(SetupError::NotNow))?;
+        let telling = restore_session(&mut server, session);
+        timeout(RESTORE_TIMEOUT, telling).await.unwrap_or(Err(SetupError::NotNow))?;
     }
     Ok(server)
 }
 
-async fn introduce(server: &mut Upstream, session: &ClientSession) -> Result<(), SetupError> {
+async fn restore_session(server: &mut Upstream, session: &ClientSession) -> Result<(), SetupError> {
     let mut requests = Vec::new();
     // For each request, whether an error reply means that the client cannot continue.
     let mut essential = Vec::new();
@@ -66,7 +66,7 @@ async fn introduce(server: &mut Upstream, session: &ClientSession) -> Result<(),
         requests.extend_from_slice(setting);
         essential.push(is_essential);
     }
-    requests.extend_from_slice(&request(&[b"PING"]));
+    requests.extend_from_slice(&encode_request(&[b"PING"]));
     essential.push(false);
     for subscription in session.subscriptions() {
         requests.extend_from_slice(&subscription);
@@ -81,7 +81,9 @@ async fn introduce(server: &mut Upstream, session: &ClientSession) -> Result<(),
         // These replies are short, so each is parsed from its beginning after every read.
         let (bytes, is_whole) = match received.as_slice() {
             [] => (0, false),
-            received => Replies::default().take(received).map_err(|_| SetupError::NotNow)?,
+            received => {
+                ReplyScanner::default().advance(received).map_err(|_| SetupError::NotNow)?
+            }
         };
         if is_whole {
             let reply: Vec<u8> = received.drain(..bytes).collect();
@@ -96,7 +98,7 @@ async fn introduce(server: &mut Upstream, session: &ClientSession) -> Result<(),
                     return Err(SetupError::Rejected);
                 }
             }
-            if told(&reply) == ReplyOrMessage::Push {
+            if reply_or_message(&reply) == ReplyOrMessage::Push {
                 server.messages.extend_from_slice(&reply);
             } else {
                 next = essential.next();

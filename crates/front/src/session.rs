@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::words::{request, words};
+use crate::words::{encode_request, words};
 
 /// The settings and subscriptions that the server accepted. Passwords are kept in memory, and are never shown.
 #[derive(Default)]
@@ -12,7 +12,7 @@ pub(crate) struct ClientSession(Option<Box<SessionState>>);
 #[derive(Default)]
 struct SessionState {
     settings: BTreeMap<ClientSetting, Vec<u8>>,
-    subscriptions: BTreeSet<(Subscribed, Vec<u8>)>,
+    subscriptions: BTreeSet<(SubscriptionKind, Vec<u8>)>,
 }
 
 /// A setting that a later request can overwrite. The variants are in the order in which they must be restored.
@@ -41,7 +41,7 @@ impl ClientSetting {
 
 /// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Subscribed {
+enum SubscriptionKind {
     Channel,
     Pattern,
     Shard,
@@ -62,8 +62,8 @@ impl ClientSession {
     }
 
     /// Whether the client receives messages, and so needs a server even without requests.
-    pub(crate) fn listens(&self) -> bool {
-        self.is_subscribed() || self.tracks()
+    pub(crate) fn expects_messages(&self) -> bool {
+        self.is_subscribed() || self.is_tracking()
     }
 
     /// Whether the client has subscriptions.
@@ -72,7 +72,7 @@ impl ClientSession {
     }
 
     /// Whether the client uses tracking, so that its cache must be invalidated after a change of server.
-    pub(crate) fn tracks(&self) -> bool {
+    pub(crate) fn is_tracking(&self) -> bool {
         self.0.as_ref().is_some_and(|told| told.settings.keys().any(ClientSetting::is_tracking))
     }
 
@@ -84,12 +84,12 @@ impl ClientSession {
     }
 
     /// Records an accepted request that changes the connection state.
-    pub(crate) fn accept(&mut self, accepted: &[u8]) {
+    pub(crate) fn record_setting(&mut self, accepted: &[u8]) {
         let Some(words) = words(accepted) else { return };
         let Some((name, arguments)) = words.split_first() else { return };
         let told = self.0.get_or_insert_default();
         let mut set = |setting, words: &[&[u8]]| {
-            told.settings.insert(setting, request(words));
+            told.settings.insert(setting, encode_request(words));
         };
         match (name.to_ascii_uppercase().as_slice(), arguments) {
             (b"AUTH", _) => set(ClientSetting::Login, &words),
@@ -143,16 +143,16 @@ impl ClientSession {
     }
 
     /// Records that a subscription began or ended. `word` is the type of the confirmation, such as `psubscribe`.
-    pub(crate) fn subscription(&mut self, word: &[u8], channel: &[u8]) {
+    pub(crate) fn record_subscription(&mut self, word: &[u8], channel: &[u8]) {
         let told = self.0.get_or_insert_default();
         let (begins, word) = match word.strip_suffix(b"unsubscribe") {
             Some(kind) => (false, kind),
             None => (true, word.strip_suffix(b"subscribe").unwrap_or_default()),
         };
         let kind = match word {
-            b"p" => Subscribed::Pattern,
-            b"s" => Subscribed::Shard,
-            _ => Subscribed::Channel,
+            b"p" => SubscriptionKind::Pattern,
+            b"s" => SubscriptionKind::Shard,
+            _ => SubscriptionKind::Channel,
         };
         let subscription = (kind, channel.to_vec());
         if begins {
@@ -163,11 +163,11 @@ impl ClientSession {
     }
 
     /// How many subscriptions a request without arguments ends.
-    pub(crate) fn subscriptions_of(&self, unsubscribe: &[u8]) -> usize {
+    pub(crate) fn subscription_count(&self, unsubscribe: &[u8]) -> usize {
         let kind = match unsubscribe.first() {
-            Some(b'p' | b'P') => Subscribed::Pattern,
-            Some(b's' | b'S') => Subscribed::Shard,
-            _ => Subscribed::Channel,
+            Some(b'p' | b'P') => SubscriptionKind::Pattern,
+            Some(b's' | b'S') => SubscriptionKind::Shard,
+            _ => SubscriptionKind::Channel,
         };
         let of_kind =
             |told: &SessionState| told.subscriptions.iter().filter(|(of, _)| *of == kind).count();
@@ -190,11 +190,11 @@ impl ClientSession {
         let subscriptions = self.0.iter().flat_map(|told| &told.subscriptions);
         subscriptions.map(|(kind, channel)| {
             let name: &[u8] = match kind {
-                Subscribed::Channel => b"SUBSCRIBE",
-                Subscribed::Pattern => b"PSUBSCRIBE",
-                Subscribed::Shard => b"SSUBSCRIBE",
+                SubscriptionKind::Channel => b"SUBSCRIBE",
+                SubscriptionKind::Pattern => b"PSUBSCRIBE",
+                SubscriptionKind::Shard => b"SSUBSCRIBE",
             };
-            request(&[name, channel])
+            encode_request(&[name, channel])
         })
     }
 }
@@ -216,7 +216,9 @@ mod tests {
     fn after(requests: &[&str]) -> ClientSession {
         let mut session = ClientSession::default();
         for text in requests {
-            session.accept(&request(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>()));
+            session.record_setting(&encode_request(
+                &text.split(' ').map(str::as_bytes).collect::<Vec<_>>(),
+            ));
         }
         session
     }
@@ -245,7 +247,7 @@ mod tests {
                 "SELECT 4",
             ]
         );
-        assert!(session.is_resp3() && !session.listens());
+        assert!(session.is_resp3() && !session.expects_messages());
     }
 
     #[test]
@@ -259,11 +261,11 @@ mod tests {
         for (word, channel) in
             [("subscribe", "a"), ("psubscribe", "b*"), ("ssubscribe", "c"), ("subscribe", "d")]
         {
-            session.subscription(word.as_bytes(), channel.as_bytes());
+            session.record_subscription(word.as_bytes(), channel.as_bytes());
         }
-        assert_eq!(session.subscriptions_of(b"UNSUBSCRIBE"), 2);
-        assert_eq!(session.subscriptions_of(b"punsubscribe"), 1);
-        session.subscription(b"unsubscribe", b"a");
+        assert_eq!(session.subscription_count(b"UNSUBSCRIBE"), 2);
+        assert_eq!(session.subscription_count(b"punsubscribe"), 1);
+        session.record_subscription(b"unsubscribe", b"a");
         assert_eq!(told(&session), ["SUBSCRIBE d", "PSUBSCRIBE b*", "SSUBSCRIBE c"]);
         session.reset();
         assert!(session.is_new() && !session.is_subscribed());

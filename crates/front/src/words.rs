@@ -54,7 +54,7 @@ pub(crate) fn number(digits: &[u8]) -> Option<usize> {
 }
 
 /// Encodes a request as an array of bulk strings.
-pub(crate) fn request(words: &[&[u8]]) -> Vec<u8> {
+pub(crate) fn encode_request(words: &[&[u8]]) -> Vec<u8> {
     let mut out = format!("*{}\r\n", words.len()).into_bytes();
     for word in words {
         out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
@@ -65,7 +65,7 @@ pub(crate) fn request(words: &[&[u8]]) -> Vec<u8> {
 }
 
 /// The same request with its timeout reduced by `waited`; `None` if it has no timeout.
-pub(crate) fn with_less_time(whole: &[u8], waited: Duration) -> Option<Vec<u8>> {
+pub(crate) fn with_reduced_timeout(whole: &[u8], waited: Duration) -> Option<Vec<u8>> {
     let mut words = words(whole)?;
     let name = words.first()?.to_ascii_uppercase();
     let (at, is_ms) = match name.as_slice() {
@@ -85,7 +85,7 @@ pub(crate) fn with_less_time(whole: &[u8], waited: Duration) -> Option<Vec<u8>> 
     let left = (given - waited.as_secs_f64() * unit).max(0.001 * unit);
     let left = if is_ms { format!("{}", left.ceil()) } else { format!("{left:.3}") };
     words[at] = left.as_bytes();
-    Some(request(&words))
+    Some(encode_request(&words))
 }
 
 #[cfg(test)]
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn a_request_is_read_as_it_was_written() {
-        let written = request(&[b"SET", b"a\r\nb", b""]);
+        let written = encode_request(&[b"SET", b"a\r\nb", b""]);
         assert_eq!(written, b"*3\r\n$3\r\nSET\r\n$4\r\na\r\nb\r\n$0\r\n\r\n");
         assert_eq!(words(&written), Some(vec![&b"SET"[..], b"a\r\nb", b""]));
         assert_eq!(
@@ -117,9 +117,10 @@ mod tests {
             ("XREAD BLOCK 2000 STREAMS a 0", Some("XREAD BLOCK 500 STREAMS a 0")),
             ("XREAD BLOCK 0 STREAMS a 0", None),
         ] {
-            let written =
-                |text: &str| request(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>());
-            let got = with_less_time(&written(before), Duration::from_millis(1500));
+            let written = |text: &str| {
+                encode_request(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>())
+            };
+            let got = with_reduced_timeout(&written(before), Duration::from_millis(1500));
             assert_eq!(got, after.map(written), "{before}");
         }
     }

@@ -61,7 +61,7 @@ impl Peer {
 
     /// A client on another host, without TLS.
     #[cfg(test)]
-    pub(crate) const FAR: Self =
+    pub(crate) const REMOTE: Self =
         Self { is_private: false, is_encrypted: false, has_certificate: false };
 
     pub(crate) fn of(stream: &Stream) -> Self {
@@ -83,7 +83,7 @@ impl Peer {
 impl Access {
     pub(crate) fn new(config: &Config) -> Self {
         let file = |key, path: &Option<PathBuf>| {
-            path.clone().map(|path| WatchedFiles::or_nothing(TokenFile { key, path }))
+            path.clone().map(|path| WatchedFiles::new_or_default(TokenFile { key, path }))
         };
         Self {
             operate: file("operate_tokens_file", &config.operate_tokens_file),
@@ -98,17 +98,17 @@ impl Access {
     }
 
     /// The rights of a client that has not logged in.
-    pub(crate) fn of_stranger(&self, peer: Peer) -> Rights {
+    pub(crate) fn anonymous_rights(&self, peer: Peer) -> Rights {
         match self.has_tokens() {
             _ if peer.has_certificate => Rights::Read,
             false => Rights::All,
-            true if self.read.is_none() && !self.misses_certificate(peer) => Rights::Read,
+            true if self.read.is_none() && !self.lacks_certificate(peer) => Rights::Read,
             true => Rights::None,
         }
     }
 
     /// Whether the client was asked for a certificate, and showed none. Only a token can replace it.
-    pub(crate) fn misses_certificate(&self, peer: Peer) -> bool {
+    pub(crate) fn lacks_certificate(&self, peer: Peer) -> bool {
         self.wants_certificates && peer.is_encrypted && !peer.has_certificate
     }
 
@@ -135,7 +135,7 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
         config.sentinel_password_file.is_some() || !config.sentinel_users.is_empty();
     let is_open = |(key, addr): &(&str, &ListenAddr)| {
         !(is_read_only
-            || is_here(addr)
+            || is_local(addr)
             // Clients of a front only reach servers, which have logins of their own.
             || *key == "front"
             || (wants_certificates && addr.is_tls())
@@ -157,7 +157,7 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
     ))
 }
 
-fn is_here(addr: &ListenAddr) -> bool {
+fn is_local(addr: &ListenAddr) -> bool {
     let is_loopback = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     addr.host().is_some_and(|host| host.eq_ignore_ascii_case("localhost") || is_loopback(host))
 }
@@ -204,7 +204,10 @@ mod tests {
             (config(operate, read, true), [Nothing, Nothing, Read]),
         ] {
             let access = Access::new(&config);
-            assert_eq!([Peer::FAR, SECURE, KNOWN].map(|peer| access.of_stranger(peer)), rights);
+            assert_eq!(
+                [Peer::REMOTE, SECURE, KNOWN].map(|peer| access.anonymous_rights(peer)),
+                rights
+            );
         }
         let access = Access::new(&config(operate, read, false));
         for (name, token, rights) in [

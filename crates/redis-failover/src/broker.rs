@@ -96,11 +96,11 @@ impl Broker {
     }
 
     /// Waits until this node has applied the log up to an entry and sent the events for it.
-    pub(crate) async fn applied(&self, index: u64) {
+    pub(crate) async fn wait_applied(&self, index: u64) {
         match self {
             Self::Solo { .. } => {}
-            Self::Raft(raft) => raft.applied(index).await,
-            Self::External(external) => external.applied(index).await,
+            Self::Raft(raft) => raft.wait_applied(index).await,
+            Self::External(external) => external.wait_applied(index).await,
         }
     }
 
@@ -133,7 +133,7 @@ impl Broker {
     }
 
     /// Whether this node may send a command on behalf of the leader with this token.
-    pub(crate) fn allows_leader(&self, token: Token) -> bool {
+    pub(crate) fn allows_relayed_command(&self, token: Token) -> bool {
         match self {
             Self::Solo { .. } => false,
             Self::Raft(raft) => raft.follows(token),
@@ -143,10 +143,10 @@ impl Broker {
 
     /// Asks etcd or ZooKeeper who leads; other brokers do nothing. Called before a command is sent on behalf of a
     /// leader.
-    pub(crate) async fn confirm(&self) {
+    pub(crate) async fn confirm_leader(&self) {
         match self {
             Self::Solo { .. } | Self::Raft(_) => {}
-            Self::External(external) => external.confirm().await,
+            Self::External(external) => external.confirm_leader().await,
         }
     }
 

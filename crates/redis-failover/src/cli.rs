@@ -147,7 +147,7 @@ pub fn load<A: Into<OsString>>(
         if matches.args_present() {
             return Err(ConfigError::Usage(format!(
                 "a setting before the command {name} has no effect: the command takes {}, written after its name",
-                mistake::takes(&command)
+                mistake::accepted_args(&command)
             )));
         }
         return entry.1(of_command, &environment);
@@ -198,7 +198,7 @@ fn program() -> Command {
             command = command.arg(
                 Arg::new(setting.key)
                     .long(setting.key)
-                    .value_name(setting.shown)
+                    .value_name(setting.value_name)
                     .help(setting.help)
                     .help_heading(*heading)
                     // The setting itself refuses a negative number, with a reason.

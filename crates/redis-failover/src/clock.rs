@@ -8,11 +8,11 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::time::{Instant, sleep};
 
 /// How often the node checks whether the wall clock was set.
-const LOOK_INTERVAL: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Smaller differences are ignored. Only the ends of pauses and rules depend on the wall clock.
-const SET_MIN: Duration = Duration::from_secs(10);
+const JUMP_MIN: Duration = Duration::from_secs(10);
 /// A jump of the wall clock is followed only if two checks in a row measure the same gap, within this tolerance.
-const SAME_MAX: Duration = Duration::from_secs(1);
+const GAP_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// The time for the core. It starts with the wall clock, and is monotonic from then on.
 ///
@@ -46,17 +46,17 @@ impl Clock {
         let mut ahead = Duration::ZERO;
         let mut is_said = false;
         loop {
-            sleep(LOOK_INTERVAL).await;
+            sleep(CHECK_INTERVAL).await;
             ahead = self.measure_gap(wall(), ahead);
             let early = self.now().since(wall());
-            if early >= SET_MIN && !is_said {
+            if early >= JUMP_MIN && !is_said {
                 tracing::warn!(
                     "the clock of this system was set back by {} s since this node started; pauses and rules will end that \
                      much too early until you restart the node",
                     early.as_secs()
                 );
             }
-            is_said = early >= SET_MIN;
+            is_said = early >= JUMP_MIN;
         }
     }
 
@@ -64,7 +64,7 @@ impl Clock {
     /// and returns zero.
     fn measure_gap(&self, wall: Time, before: Duration) -> Duration {
         let ahead = wall.since(self.now());
-        if ahead < SET_MIN || ahead.abs_diff(before) > SAME_MAX {
+        if ahead < JUMP_MIN || ahead.abs_diff(before) > GAP_TOLERANCE {
             return ahead;
         }
         tracing::warn!(
@@ -107,15 +107,15 @@ mod tests {
         let hours = Duration::from_secs(7200);
         let right = || clock.now() + hours;
         let ahead = clock.measure_gap(right(), Duration::ZERO);
-        assert!(clock.now().since(wall()) < SET_MIN, "it may be a mistake");
+        assert!(clock.now().since(wall()) < JUMP_MIN, "it may be a mistake");
         let ahead = clock.measure_gap(clock.now(), ahead);
-        assert!(ahead < SET_MIN && clock.now().since(wall()) < SET_MIN, "it was one");
+        assert!(ahead < JUMP_MIN && clock.now().since(wall()) < JUMP_MIN, "it was one");
         let ahead = clock.measure_gap(right(), ahead);
         clock.measure_gap(right(), ahead);
         let forward = clock.now().since(wall());
-        assert!(forward.abs_diff(hours) < SAME_MAX, "{forward:?}");
+        assert!(forward.abs_diff(hours) < GAP_TOLERANCE, "{forward:?}");
         clock.measure_gap(wall(), Duration::ZERO);
-        assert!(clock.now().since(wall()) >= hours - SAME_MAX, "it never goes back");
+        assert!(clock.now().since(wall()) >= hours - GAP_TOLERANCE, "it never goes back");
     }
 
     #[test]

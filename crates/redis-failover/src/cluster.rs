@@ -1,7 +1,7 @@
 //! The cluster as it is shown and changed at run time: its members, and how to add or remove one.
 
 mod listener;
-mod several;
+mod multi_node;
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use failover_core::node::NodeId;
 use serde::Serialize;
 
 pub(crate) use self::listener::NodeListener;
-pub(crate) use self::several::MultiNodeCluster;
+pub(crate) use self::multi_node::MultiNodeCluster;
 use crate::broker::{MemberRole, MemberView, NotChanged};
 use crate::http_addr::HttpAddr;
 use crate::node_calls::MemberChange;
@@ -26,10 +26,10 @@ pub(crate) enum Cluster {
         http: Option<HttpAddr>,
     },
     /// One of several nodes, or a node that others can join.
-    Several(MultiNodeCluster),
+    MultiNode(MultiNodeCluster),
     /// The cluster of a test.
     #[cfg(test)]
-    Pretended(std::sync::Arc<pretended::Pretended>),
+    Fake(std::sync::Arc<fake::FakeCluster>),
 }
 
 /// What is shown of a cluster.
@@ -69,19 +69,19 @@ impl Cluster {
                     reachable: true,
                 }],
             },
-            Self::Several(several) => several.view(),
+            Self::MultiNode(several) => several.view(),
             #[cfg(test)]
-            Self::Pretended(pretended) => pretended.view.clone(),
+            Self::Fake(fake) => fake.view.clone(),
         }
     }
 
     /// Waits until this node shows everything that the leader had when it was asked. Call it after the start.
-    pub(crate) async fn caught_up(&self) {
+    pub(crate) async fn wait_caught_up(&self) {
         match self {
             Self::Alone { .. } => {}
-            Self::Several(several) => several.caught_up().await,
+            Self::MultiNode(several) => several.wait_caught_up().await,
             #[cfg(test)]
-            Self::Pretended(_) => {}
+            Self::Fake(_) => {}
         }
     }
 
@@ -89,24 +89,24 @@ impl Cluster {
     pub(crate) fn neighbours(&self) -> Vec<Neighbour> {
         match self {
             Self::Alone { .. } => Vec::new(),
-            Self::Several(several) => several.neighbours(),
+            Self::MultiNode(several) => several.neighbours(),
             #[cfg(test)]
-            Self::Pretended(_) => Vec::new(),
+            Self::Fake(_) => Vec::new(),
         }
     }
 
     /// Why a request cannot be carried out yet: its result needs fields of the record that a member of an older release would
     /// drop, or a member that did not answer yet may be one.
-    pub(crate) fn refuses(&self, request: &Request) -> Option<String> {
+    pub(crate) fn refusal_reason(&self, request: &Request) -> Option<String> {
         let needs_new_fields = matches!(
             request,
             Request::Tune { .. } | Request::LeaveToOthers { .. } | Request::AddPaused { .. }
         );
         let node = match self {
-            Self::Several(several) if needs_new_fields => several.drops_new_fields(),
-            Self::Alone { .. } | Self::Several(_) => None,
+            Self::MultiNode(several) if needs_new_fields => several.member_that_may_drop_fields(),
+            Self::Alone { .. } | Self::MultiNode(_) => None,
             #[cfg(test)]
-            Self::Pretended(_) => None,
+            Self::Fake(_) => None,
         }?;
         Some(format!(
             "{node} runs an older release that cannot store this, or has not answered yet; nothing was changed"
@@ -117,9 +117,9 @@ impl Cluster {
     pub(crate) fn leader_http(&self) -> Option<HttpAddr> {
         match self {
             Self::Alone { .. } => None,
-            Self::Several(several) => several.leader_http(),
+            Self::MultiNode(several) => several.leader_http(),
             #[cfg(test)]
-            Self::Pretended(pretended) => pretended.leader_http.clone(),
+            Self::Fake(fake) => fake.leader_http.clone(),
         }
     }
 
@@ -128,11 +128,9 @@ impl Cluster {
     pub(crate) async fn add(&self, addr: Addr, replaces: Option<Addr>) -> Result<(), NotChanged> {
         match self {
             Self::Alone { .. } => Err(NotChanged::alone()),
-            Self::Several(several) => several.change(MemberChange::Add(addr, replaces)).await,
+            Self::MultiNode(several) => several.change(MemberChange::Add(addr, replaces)).await,
             #[cfg(test)]
-            Self::Pretended(pretended) => {
-                pretended.change(format!("add {addr} {replaces:?}")).await
-            }
+            Self::Fake(fake) => fake.change(format!("add {addr} {replaces:?}")).await,
         }
     }
 
@@ -140,22 +138,22 @@ impl Cluster {
     pub(crate) async fn remove(&self, member: Addr) -> Result<(), NotChanged> {
         match self {
             Self::Alone { .. } => Err(NotChanged::alone()),
-            Self::Several(several) => several.change(MemberChange::Remove(member)).await,
+            Self::MultiNode(several) => several.change(MemberChange::Remove(member)).await,
             #[cfg(test)]
-            Self::Pretended(pretended) => pretended.change(format!("remove {member}")).await,
+            Self::Fake(fake) => fake.change(format!("remove {member}")).await,
         }
     }
 }
 
 #[cfg(test)]
-pub(crate) mod pretended {
+pub(crate) mod fake {
     use std::sync::Mutex;
 
     use super::*;
 
     /// A fake cluster that returns preset results and records its calls.
     #[derive(Debug)]
-    pub(crate) struct Pretended {
+    pub(crate) struct FakeCluster {
         pub(crate) view: ClusterView,
         pub(crate) leader_http: Option<HttpAddr>,
         /// `None`: it never answers.
@@ -163,7 +161,7 @@ pub(crate) mod pretended {
         pub(crate) asked: Mutex<Vec<String>>,
     }
 
-    impl Pretended {
+    impl FakeCluster {
         pub(super) async fn change(&self, what: String) -> Result<(), NotChanged> {
             self.asked.lock().expect("not poisoned").push(what);
             match &self.result {

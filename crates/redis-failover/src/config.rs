@@ -395,7 +395,7 @@ impl Config {
     }
 
     /// Computes the values that are derived from other settings. Idempotent.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn derive_values(&mut self) {
         let longest = match self.broker {
             BrokerKind::None => return,
             BrokerKind::Raft => self.raft.command_timeout_max(),

@@ -9,14 +9,14 @@ use failover_core::fleet::Policies;
 use failover_core::node::GroupName;
 
 use crate::config::{Config, ConfigError, GroupConfig, SavedState};
-use crate::open_files::room;
+use crate::open_files::instance_capacity;
 use crate::published::Published;
 use crate::redis::{Login, LoginsByGroup};
 use crate::start_error::StartError;
 
 /// The request that registers the configured groups, in addition to the present ones or in their place; `None` if there
 /// is nothing to do.
-pub(crate) fn wanted(config: &Config) -> Result<Option<Request>, StartError> {
+pub(crate) fn registration_request(config: &Config) -> Result<Option<Request>, StartError> {
     let specs = specs(config)?;
     if specs.is_empty() {
         // A missing list is not a request to remove all groups.
@@ -74,8 +74,11 @@ fn specs(config: &Config) -> Result<Vec<GroupSpec>, StartError> {
 
 pub(crate) fn policies(config: &Config) -> Result<Policies, StartError> {
     let default = config.policy.clone();
-    let mut policies =
-        Policies { default, room: room(!config.fronts.is_empty()), ..Policies::default() };
+    let mut policies = Policies {
+        default,
+        room: instance_capacity(!config.fronts.is_empty()),
+        ..Policies::default()
+    };
     for group in &config.groups {
         if let Some(policy) = &group.policy {
             let name = GroupName::new(&group.name).map_err(StartError::Groups)?;

@@ -33,8 +33,8 @@ pub(crate) use rounds::Rounds;
 /// Maximum number of groups that are examined at the same time. Each needs one connection for each instance.
 const GROUPS_AT_ONCE_MAX: usize = 4;
 /// Maximum number of addresses that are checked before they are registered, and the time limit for that.
-const LOOKED_AT_MAX: usize = 32;
-const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
+const PORT_CHECK_ADDRS_MAX: usize = 32;
+const PORT_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time that a group waits for its turn.
 const TURN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -61,14 +61,17 @@ impl Examiner {
 
     /// Why one of these addresses cannot be the master of a group, because its kind of server is not supported at its
     /// port. An address that does not answer in time is accepted.
-    pub(crate) async fn unfit(&self, addrs: impl Iterator<Item = &Addr>) -> Option<String> {
+    pub(crate) async fn why_unsupported(
+        &self,
+        addrs: impl Iterator<Item = &Addr>,
+    ) -> Option<String> {
         let is_doubtful = |addr: &&Addr| {
             Flavor::ALL.into_iter().any(|flavor| flavor.unfit_port(addr.port()).is_some())
         };
         let login = &self.logins.default_login();
-        let asked = addrs.filter(is_doubtful).take(LOOKED_AT_MAX).map(|addr| async move {
+        let asked = addrs.filter(is_doubtful).take(PORT_CHECK_ADDRS_MAX).map(|addr| async move {
             let interview = Interview::begin(addr, login, &self.resolver, self.clock);
-            let interview = timeout(LOOK_TIMEOUT, interview).await.ok()?.ok()?;
+            let interview = timeout(PORT_CHECK_TIMEOUT, interview).await.ok()?.ok()?;
             let why = interview.server()?.flavor.unfit_port(addr.port())?;
             Some(format!("{addr} {why}"))
         });
@@ -81,7 +84,7 @@ impl Examiner {
         group: &GroupView,
         cluster: &ClusterView,
     ) -> Option<Vec<Finding>> {
-        self.look_at(group, cluster, true).await
+        self.run_rules(group, cluster, true).await
     }
 
     /// The present rules of a group.
@@ -89,7 +92,7 @@ impl Examiner {
         self.policies.load().in_force(group).into_owned()
     }
 
-    async fn look_at(
+    async fn run_rules(
         &self,
         group: &GroupView,
         cluster: &ClusterView,

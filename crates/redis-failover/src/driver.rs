@@ -20,7 +20,7 @@ use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 use crate::broker::Broker;
 use crate::clock::Clock;
-use crate::events::{Events, Lanes};
+use crate::events::{EventReceivers, Events};
 use crate::fault;
 use crate::hooks::{Dispatcher, FailoverPlan, LocalEvents};
 use crate::journal::Journal;
@@ -28,7 +28,7 @@ use crate::node_calls::{Inbound, NodeCalls};
 use crate::notice_log::{NoticeLevel, NoticeLog};
 use crate::published::Published;
 use crate::redis::{Instances, Order, OrderedBy};
-use crate::requests::Waiting;
+use crate::requests::QueuedRequest;
 
 /// The number of the request that registers the configured groups.
 pub(crate) const FIRST_REQUEST: RequestId = 0;
@@ -47,8 +47,8 @@ pub(crate) struct Driver {
     pub(crate) broker: Broker,
     pub(crate) instances: Instances,
     pub(crate) events: Events,
-    pub(crate) lanes: Lanes,
-    pub(crate) requests: mpsc::Receiver<Waiting>,
+    pub(crate) receivers: EventReceivers,
+    pub(crate) requests: mpsc::Receiver<QueuedRequest>,
     /// Events of the broker. A single node has none.
     pub(crate) broker_events: mpsc::Receiver<Event>,
     /// Questions of other nodes.
@@ -72,14 +72,14 @@ enum DeferredMessage {
 /// The state of one round of the loop.
 struct Round {
     /// Events that are handled in the same round, without a channel.
-    at_once: VecDeque<Event>,
+    pending_events: VecDeque<Event>,
     waiting: BTreeMap<RequestId, oneshot::Sender<Answer>>,
     /// Questions for other nodes: one for all groups of a leadership.
     questions: BTreeMap<(NodeId, Token), Vec<GroupName>>,
     /// Hints for leaders: one message for all masters that this node suspects.
     hints: BTreeMap<NodeId, Vec<GroupName>>,
     next_request: RequestId,
-    refreshed: Option<GroupName>,
+    last_refreshed: Option<GroupName>,
     deferred: Vec<DeferredMessage>,
 }
 
@@ -93,12 +93,12 @@ impl Driver {
         mut stop: watch::Receiver<bool>,
     ) {
         let mut round = Round {
-            at_once: first.into(),
+            pending_events: first.into(),
             waiting: BTreeMap::from([(FIRST_REQUEST, answered)]),
             questions: BTreeMap::new(),
             hints: BTreeMap::new(),
             next_request: FIRST_REQUEST,
-            refreshed: None,
+            last_refreshed: None,
             deferred: Vec::new(),
         };
         let mut refresh = tokio::time::interval(REFRESH_INTERVAL);
@@ -107,7 +107,7 @@ impl Driver {
         tokio::pin!(timer);
         let mut timer_at = None;
         loop {
-            self.settle(&mut round).await;
+            self.run_round(&mut round).await;
             round.waiting.remove(&FIRST_REQUEST);
             let at = self.fleet.poll_timeout();
             if let Some(at) = at.filter(|_| at != timer_at) {
@@ -121,57 +121,58 @@ impl Driver {
                     biased;
                     () = stopped(&mut stop) => return,
                     // The broker's events come first, so that everything below is handled after them.
-                    Some(event) = self.broker_events.recv() => round.at_once.push_back(event),
-                    Some(event) = self.lanes.urgent.recv() => round.at_once.push_back(event),
-                    Some(inbound) = self.inbound.recv() => self.serve(&mut round, inbound).await,
-                    Some(waiting) = self.requests.recv() => self.request(&mut round, waiting),
+                    Some(event) = self.broker_events.recv() => round.pending_events.push_back(event),
+                    Some(event) = self.receivers.urgent.recv() => round.pending_events.push_back(event),
+                    Some(inbound) = self.inbound.recv() => self.handle_inbound(&mut round, inbound).await,
+                    Some(waiting) = self.requests.recv() => self.handle_request(&mut round, waiting),
                     _ = refresh.tick() => {
                         self.refresh(&mut round);
                         // The timer does not count the time in which the system was suspended.
                         timer_at = None;
                     }
-                    Some(event) = self.lanes.routine.recv(), if !answers => {
-                        round.at_once.push_back(event);
+                    Some(event) = self.receivers.routine.recv(), if !answers => {
+                        round.pending_events.push_back(event);
                         // More answers follow at once, so the senders may run before the next round.
                         answers = true;
                         continue;
                     }
-                    () = poll_fn(|cx| self.instances.poll_hear(cx, &mut round.at_once)) => {}
+                    () = poll_fn(|cx| self.instances.poll_events(cx, &mut round.pending_events)) => {}
                     // The tasks of the servers get their turn before more groups are woken.
                     () = tokio::task::yield_now(), if answers || is_due => {}
                     () = &mut timer, if !is_due => timer_at = None,
                 }
                 break;
             }
-            self.gather(&mut round);
+            self.collect_events(&mut round);
         }
     }
 
     /// Takes all other waiting events, urgent ones first. An answer that stayed unread would count as silence.
-    fn gather(&mut self, round: &mut Round) {
-        let waiting = self.broker_events.len() + self.lanes.urgent.len() + self.lanes.routine.len();
+    fn collect_events(&mut self, round: &mut Round) {
+        let waiting =
+            self.broker_events.len() + self.receivers.urgent.len() + self.receivers.routine.len();
         for _ in 0..waiting {
             let next = self.broker_events.try_recv();
-            let next = next.or_else(|_| self.lanes.urgent.try_recv());
-            round.at_once.extend(next.or_else(|_| self.lanes.routine.try_recv()));
+            let next = next.or_else(|_| self.receivers.urgent.try_recv());
+            round.pending_events.extend(next.or_else(|_| self.receivers.routine.try_recv()));
         }
-        self.instances.hear_all(&mut round.at_once);
+        self.instances.read_all_events(&mut round.pending_events);
     }
 
     /// Handles all waiting events, lets time pass, carries out every action, and publishes the changed groups.
-    async fn settle(&mut self, round: &mut Round) {
+    async fn run_round(&mut self, round: &mut Round) {
         loop {
-            while let Some(event) = round.at_once.pop_front() {
+            while let Some(event) = round.pending_events.pop_front() {
                 self.handle(round, event).await;
             }
             // Reuse the memory of the handled events.
-            round.at_once.clear();
+            round.pending_events.clear();
             // More probes would only wait, and that time would count as silence of the servers.
             if !self.instances.is_behind() {
                 self.fleet.handle_timeout(self.clock.now());
             }
-            self.drain(round).await;
-            if round.at_once.is_empty() {
+            self.run_actions(round).await;
+            if round.pending_events.is_empty() {
                 break;
             }
         }
@@ -183,16 +184,16 @@ impl Driver {
                 node_calls.hint(&leader, &groups);
             }
         }
-        self.local_events.tell_quorum(&self.hooks, &self.fleet);
+        self.local_events.report_quorum(&self.hooks, &self.fleet);
         // Clients that receive an answer or a notice must find the change published. The actions for it have already
         // been started.
         self.publish_changed();
         for word in round.deferred.drain(..) {
             match word {
                 DeferredMessage::Occurrence(group, token, occurrence) => {
-                    self.hooks.tell(group, token, occurrence);
+                    self.hooks.send_recorded(group, token, occurrence);
                 }
-                DeferredMessage::Notice(notice) => self.tell(notice),
+                DeferredMessage::Notice(notice) => self.publish_notice(notice),
                 DeferredMessage::Answer(id, answer) => {
                     if let Some(waiting) = round.waiting.remove(&id) {
                         let _ = waiting.send(answer);
@@ -204,23 +205,23 @@ impl Driver {
 
     async fn handle(&mut self, round: &mut Round, event: Event) {
         let event = after_commit(event).await;
-        self.log_standing(&event);
+        self.log_cluster_event(&event);
         if let (Event::Voters(voters), Some(node_calls)) = (&event, &self.node_calls) {
-            node_calls.greet(voters.iter().filter(|node| *node != self.fleet.me()));
+            node_calls.preconnect(voters.iter().filter(|node| *node != self.fleet.me()));
         }
         let leads = if let Event::Leadership(leads) = &event { Some(leads.token()) } else { None };
         if let Some(token) = leads {
-            self.hooks.leads(token);
+            self.hooks.set_leader_token(token);
         }
         self.fleet.handle(self.clock.now(), event);
         if leads.is_some() {
-            self.local_events.begin(&self.hooks, &self.fleet);
+            self.local_events.handle_leadership(&self.hooks, &self.fleet);
         }
-        self.drain(round).await;
+        self.run_actions(round).await;
     }
 
     /// Logs who leads and who votes. A single node does not log that.
-    fn log_standing(&self, event: &Event) {
+    fn log_cluster_event(&self, event: &Event) {
         match (event, &self.node_calls) {
             (Event::Leadership(Leadership::Leader(token)), Some(_)) => {
                 tracing::info!("this node leads the cluster in term {}", token.0);
@@ -250,7 +251,7 @@ impl Driver {
     }
 
     /// Answers a question of another node that only the loop can answer.
-    async fn serve(&mut self, round: &mut Round, inbound: Inbound) {
+    async fn handle_inbound(&mut self, round: &mut Round, inbound: Inbound) {
         match inbound {
             Inbound::Sight(groups, reply) => {
                 let mut sights = Vec::with_capacity(groups.len());
@@ -260,11 +261,13 @@ impl Driver {
                     }
                 }
                 let _ = reply.send(sights);
-                self.drain(round).await;
+                self.run_actions(round).await;
             }
             Inbound::CaughtUp(reply) => drop(reply.send(())),
             Inbound::Hint(groups) => {
-                round.at_once.extend(groups.into_iter().map(|group| Event::Hinted { group }));
+                round
+                    .pending_events
+                    .extend(groups.into_iter().map(|group| Event::Hinted { group }));
             }
             Inbound::Command { group, addr, run_id, command, token, deadline, reply } => {
                 let entry = self.fleet.record().entry(&group);
@@ -282,8 +285,8 @@ impl Driver {
     }
 
     /// Handles a request, or forwards it to the leader.
-    fn request(&mut self, round: &mut Round, waiting: Waiting) {
-        let Waiting { request, forwarded, answer } = waiting;
+    fn handle_request(&mut self, round: &mut Round, waiting: QueuedRequest) {
+        let QueuedRequest { request, forwarded, answer } = waiting;
         if let (Leadership::Follower { leader }, Some(node_calls), false) =
             (self.fleet.leadership(), &self.node_calls, forwarded)
         {
@@ -292,30 +295,30 @@ impl Driver {
         }
         round.next_request += 1;
         round.waiting.insert(round.next_request, answer);
-        round.at_once.push_back(Event::Request { id: round.next_request, request });
+        round.pending_events.push_back(Event::Request { id: round.next_request, request });
     }
 
     fn publish_changed(&mut self) {
         self.published.set_leadership(self.fleet.leadership());
-        self.published.beat();
+        self.published.mark_round();
         let changed = self.fleet.take_changed();
         if !changed.is_empty() {
-            self.show(changed);
+            self.publish_groups(changed);
         }
     }
 
     /// Publishes the next few groups again, with current ages and offsets.
     fn refresh(&mut self, round: &mut Round) {
-        let after = round.refreshed.take();
+        let after = round.last_refreshed.take();
         let all = self.fleet.record().len();
         let share = (all / REFRESH_TURNS).clamp(REFRESH_GROUPS_MIN, REFRESH_GROUPS_MAX);
         let names: Vec<GroupName> =
             self.fleet.names_after(after.as_ref()).take(share).cloned().collect();
-        round.refreshed = names.last().cloned();
-        self.show(names);
+        round.last_refreshed = names.last().cloned();
+        self.publish_groups(names);
     }
 
-    fn show(&self, names: impl IntoIterator<Item = GroupName>) {
+    fn publish_groups(&self, names: impl IntoIterator<Item = GroupName>) {
         let now = self.clock.now();
         self.published.publish(names.into_iter().map(|name| {
             let view = self.fleet.view(now, &name);
@@ -323,7 +326,7 @@ impl Driver {
         }));
     }
 
-    async fn drain(&mut self, round: &mut Round) {
+    async fn run_actions(&mut self, round: &mut Round) {
         while let Some(action) = self.fleet.poll() {
             match action {
                 Action::Probe { group, addr, seq, fresh } => {
@@ -388,16 +391,16 @@ impl Driver {
         if let Some((before, _)) = fault_points(&changes)
             && let Err(why) = fault::point(before).await
         {
-            round.at_once.push_back(Event::NotCommitted { id, why });
+            round.pending_events.push_back(Event::NotCommitted { id, why });
             return;
         }
-        round.at_once.extend(self.broker.propose(id, token, changes));
+        round.pending_events.extend(self.broker.propose(id, token, changes));
     }
 
     fn vet(&self, round: &mut Round, id: u64, plan: FailoverPlan, deadline: Time) {
         let group = plan.group.clone();
-        if self.hooks.nobody_to_ask(&group) {
-            round.at_once.push_back(Event::Vetted { group, id, veto: None });
+        if self.hooks.has_no_veto_hook(&group) {
+            round.pending_events.push_back(Event::Vetted { group, id, veto: None });
             return;
         }
         let (hooks, events) = (self.hooks.clone(), self.events.clone());
@@ -408,7 +411,7 @@ impl Driver {
         });
     }
 
-    fn tell(&mut self, notice: Notice) {
+    fn publish_notice(&mut self, notice: Notice) {
         let group = &notice.group;
         let leaderless = self.node_calls.is_some()
             && (*self.fleet.leadership() == Leadership::None || self.fleet.lacks_voters());
@@ -419,7 +422,7 @@ impl Driver {
             NoticeLevel::Warn => tracing::warn!(%group, "{sentence}"),
             NoticeLevel::Error => tracing::error!(%group, "{sentence}"),
         }
-        self.local_events.tell(&self.hooks, &self.fleet, &notice);
+        self.local_events.handle_notice(&self.hooks, &self.fleet, &notice);
         // It fails if there are no subscribers.
         let _ = self.notices.send(notice);
     }

@@ -5,7 +5,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
 /// Maximum number of events in a queue. After that the sender waits, and its instance is not probed meanwhile.
-pub(crate) const LANE_EVENTS_MAX: usize = 4096;
+pub(crate) const QUEUE_EVENTS_MAX: usize = 4096;
 
 /// The sending ends.
 #[derive(Clone, Debug)]
@@ -16,32 +16,32 @@ pub(crate) struct Events {
 
 /// The receiving ends, for the loop.
 #[derive(Debug)]
-pub(crate) struct Lanes {
+pub(crate) struct EventReceivers {
     pub(crate) urgent: mpsc::Receiver<Event>,
     pub(crate) routine: mpsc::Receiver<Event>,
 }
 
 impl Events {
-    pub(crate) fn lanes() -> (Self, Lanes) {
-        let (urgent, urgent_end) = mpsc::channel(LANE_EVENTS_MAX);
-        let (routine, routine_end) = mpsc::channel(LANE_EVENTS_MAX);
-        (Self { urgent, routine }, Lanes { urgent: urgent_end, routine: routine_end })
+    pub(crate) fn channel() -> (Self, EventReceivers) {
+        let (urgent, urgent_end) = mpsc::channel(QUEUE_EVENTS_MAX);
+        let (routine, routine_end) = mpsc::channel(QUEUE_EVENTS_MAX);
+        (Self { urgent, routine }, EventReceivers { urgent: urgent_end, routine: routine_end })
     }
 
     /// Sends an event. Does nothing if the loop has ended.
     pub(crate) async fn send(&self, event: Event) {
-        let _ = self.lane(&event).send(event).await;
+        let _ = self.queue_for(&event).send(event).await;
     }
 
     /// Sends an event, or returns it if the queue is full.
     pub(crate) fn try_send(&self, event: Event) -> Result<(), Event> {
-        match self.lane(&event).try_send(event) {
+        match self.queue_for(&event).try_send(event) {
             Err(TrySendError::Full(event)) => Err(event),
             Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
         }
     }
 
-    fn lane(&self, event: &Event) -> &mpsc::Sender<Event> {
+    fn queue_for(&self, event: &Event) -> &mpsc::Sender<Event> {
         match event {
             Event::Probed { outcome: Probed::Replied { .. }, .. }
             | Event::Accepted { .. }

@@ -21,7 +21,7 @@ pub(crate) struct Feed {
 
 /// The next item of a [`Feed`].
 #[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum FeedItem {
     /// Something happened. The groups show it already.
     Notice(Box<Notice>),
     /// The reader was too slow and lost notices. It has to read all groups again.
@@ -45,10 +45,10 @@ impl Feed {
     }
 
     /// Waits for the next item; `None` when the program is stopping. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Option<News> {
+    pub(crate) async fn next(&mut self) -> Option<FeedItem> {
         match self.notices.recv().await {
-            Ok(notice) => Some(News::Notice(Box::new(notice))),
-            Err(RecvError::Lagged(_)) => Some(News::Missed),
+            Ok(notice) => Some(FeedItem::Notice(Box::new(notice))),
+            Err(RecvError::Lagged(_)) => Some(FeedItem::Missed),
             Err(RecvError::Closed) => None,
         }
     }

@@ -20,7 +20,7 @@ use tokio_util::either::Either;
 
 use crate::config::FrontConfig;
 use crate::feed::Feed;
-use crate::listen::{Arrival, Listener, WITHOUT_TLS};
+use crate::listen::{IncomingConnection, Listener, WITHOUT_TLS};
 use crate::open_files::front_clients_max;
 use crate::redis::Logins;
 use crate::thread_priority;
@@ -32,7 +32,7 @@ pub use failover_front::{Front, Role, Route, Settings};
 /// Maximum number of clients of all fronts together, if there are enough file descriptors.
 const CLIENTS_MAX: usize = 50_000;
 /// How often the group is read without a notice. Changes of replication lag cause no notice.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The part of a group that determines the route. The fields are those of the HTTP API.
 #[derive(Clone, Debug, Deserialize)]
@@ -93,14 +93,14 @@ impl RoutedInstance {
 
 /// Derives the route from the state of a group.
 #[derive(Debug)]
-pub(crate) struct Guide {
+pub(crate) struct RouteUpdater {
     route: watch::Sender<Route>,
     max_lag_bytes: u64,
     /// The last master seen while no change was in progress.
     settled: Option<Arc<str>>,
 }
 
-impl Guide {
+impl RouteUpdater {
     pub(crate) fn new(max_lag_bytes: u64) -> (Self, watch::Receiver<Route>) {
         let (route, known) = watch::channel(Route::default());
         (Self { route, max_lag_bytes, settled: None }, known)
@@ -117,7 +117,7 @@ impl Guide {
     }
 
     /// Updates the route from the current state of the group.
-    pub(crate) fn lead(&mut self, group: RoutedGroup) {
+    pub(crate) fn update(&mut self, group: RoutedGroup) {
         let RoutedGroup { master, status, instances } = group;
         let is_replaced = status != ChangeStatus::Settled;
         if !is_replaced {
@@ -148,9 +148,9 @@ impl Guide {
     pub(crate) async fn follow(mut self, mut feed: Feed, group: String) {
         while self.is_needed() {
             if let Some(view) = feed.group(&group) {
-                self.lead(RoutedGroup::from(&*view));
+                self.update(RoutedGroup::from(&*view));
             }
-            if let Ok(None) = timeout(LOOK_INTERVAL, feed.next()).await {
+            if let Ok(None) = timeout(POLL_INTERVAL, feed.next()).await {
                 return;
             }
         }
@@ -158,7 +158,7 @@ impl Guide {
 }
 
 /// Creates a front that connects to servers with the group's TLS settings.
-pub(crate) fn to_group(
+pub(crate) fn for_group(
     config: &FrontConfig,
     route: watch::Receiver<Route>,
     logins: &Logins,
@@ -229,17 +229,17 @@ async fn accept(
         let arrival = listener.accept(&what, &mut failures).await;
         if Arc::strong_count(&places) <= clients_max {
             let counted = (Arc::clone(&counter), Arc::clone(&places));
-            tokio::spawn(carry(front.clone(), arrival, counted));
+            tokio::spawn(serve_client(front.clone(), arrival, counted));
         } else {
             tokio::spawn(arrival.refuse());
         }
     }
 }
 
-async fn carry(front: Front, arrival: Arrival, counted: (Arc<()>, Arc<()>)) {
+async fn serve_client(front: Front, arrival: IncomingConnection, counted: (Arc<()>, Arc<()>)) {
     let uncount = move |()| drop(counted);
     // Continue in a new task, so that an idle client does not keep the memory of the handshake.
-    match arrival.begin(WITHOUT_TLS).await {
+    match arrival.handshake(WITHOUT_TLS).await {
         Ok(Either::Left(client)) => drop(tokio::spawn(front.carry(client).map(uncount))),
         Ok(Either::Right(client)) => drop(tokio::spawn(front.carry(client).map(uncount))),
         Err(_) => {}
@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn writes_wait_until_a_master_that_is_replaced_has_a_successor() {
-        let (mut guide, route) = Guide::new(0);
+        let (mut guide, route) = RouteUpdater::new(0);
         let steps = [
             ("a:1", false),
             ("a:1", true),
@@ -278,7 +278,7 @@ mod tests {
             ("b:1", true),
         ];
         let waits = steps.map(|(master, is_replaced)| {
-            guide.lead(seen(master, is_replaced));
+            guide.update(seen(master, is_replaced));
             route.borrow().is_changing
         });
         assert_eq!(waits, [false, true, false, false, false, true]);
@@ -287,8 +287,8 @@ mod tests {
     #[test]
     fn reads_are_routed_to_replicas_within_max_lag_bytes() {
         for (max_lag_bytes, count) in [(0, 3), (10, 1), (50, 2), (1, 0)] {
-            let (mut guide, route) = Guide::new(max_lag_bytes);
-            guide.lead(seen("a:1", false));
+            let (mut guide, route) = RouteUpdater::new(max_lag_bytes);
+            guide.update(seen("a:1", false));
             assert_eq!(route.borrow().replicas.len(), count, "{max_lag_bytes}");
         }
     }

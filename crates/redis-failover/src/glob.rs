@@ -1,7 +1,7 @@
 //! The patterns of Redis: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a literal character.
 
 /// Whether the pattern matches the whole text. The time is at most proportional to the product of both lengths.
-pub(crate) fn fits(pattern: &[u8], text: &[u8]) -> bool {
+pub(crate) fn is_match(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern, mut text) = (pattern, text);
     // The pattern and the text after the last star, to try again with a longer match.
     let mut star: Option<(&[u8], &[u8])> = None;
@@ -11,7 +11,7 @@ pub(crate) fn fits(pattern: &[u8], text: &[u8]) -> bool {
             pattern = rest;
             continue;
         }
-        match (text.split_first(), one(pattern, text.first().copied())) {
+        match (text.split_first(), match_byte(pattern, text.first().copied())) {
             (None, _) if pattern.is_empty() => return true,
             (Some((_, rest)), Some(behind)) => (pattern, text) = (behind, rest),
             (Some(_) | None, _) => match star {
@@ -26,18 +26,18 @@ pub(crate) fn fits(pattern: &[u8], text: &[u8]) -> bool {
 }
 
 /// The rest of the pattern, if its first part matches the byte.
-fn one(pattern: &[u8], byte: Option<u8>) -> Option<&[u8]> {
+fn match_byte(pattern: &[u8], byte: Option<u8>) -> Option<&[u8]> {
     let byte = byte?;
     match pattern {
         [] => None,
         [b'?', rest @ ..] => Some(rest),
         [b'\\', own, rest @ ..] => (*own == byte).then_some(rest),
-        [b'[', rest @ ..] => class(rest, byte),
+        [b'[', rest @ ..] => match_class(rest, byte),
         [own, rest @ ..] => (*own == byte).then_some(rest),
     }
 }
 
-fn class(inside: &[u8], byte: u8) -> Option<&[u8]> {
+fn match_class(inside: &[u8], byte: u8) -> Option<&[u8]> {
     let (wanted, mut rest) = match inside {
         [b'^', rest @ ..] => (false, rest),
         rest => (true, rest),
@@ -66,7 +66,7 @@ fn class(inside: &[u8], byte: u8) -> Option<&[u8]> {
 
 #[cfg(test)]
 mod tests {
-    use super::fits;
+    use super::is_match;
 
     #[test]
     fn patterns_are_those_of_redis() {
@@ -87,9 +87,9 @@ mod tests {
             ("", "a", false),
             ("a", "", false),
         ] {
-            assert_eq!(fits(pattern.as_bytes(), text.as_bytes()), fit, "{pattern:?} {text:?}");
+            assert_eq!(is_match(pattern.as_bytes(), text.as_bytes()), fit, "{pattern:?} {text:?}");
         }
         let stars = "*a".repeat(50);
-        assert!(!fits(stars.as_bytes(), "a".repeat(49).as_bytes()));
+        assert!(!is_match(stars.as_bytes(), "a".repeat(49).as_bytes()));
     }
 }

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 
 use crate::config::{Config, FrontConfig};
 use crate::feed::Feed;
-use crate::front::{Front, Guide, to_group};
+use crate::front::{Front, RouteUpdater, for_group};
 use crate::hooks::{Dispatcher, HookView, Hooks};
 #[cfg(feature = "http")]
 use crate::http;
@@ -98,10 +98,10 @@ impl Guard {
     /// # }
     /// ```
     pub fn front(&self, config: &FrontConfig) -> Front {
-        let (guide, route) = Guide::new(config.max_lag_bytes);
+        let (guide, route) = RouteUpdater::new(config.max_lag_bytes);
         let feed = Feed::open(Arc::clone(&self.published), &self.notices);
         drop(until_stopped(&self.stop, guide.follow(feed, config.group.clone())));
-        to_group(config, route, &self.logins)
+        for_group(config, route, &self.logins)
     }
 
     /// All notices from now on. A receiver that is too slow loses the oldest, and is told how many.

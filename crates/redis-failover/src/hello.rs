@@ -16,19 +16,19 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::feed::{Feed, News};
+use crate::feed::{Feed, FeedItem};
 use crate::published::Published;
 use crate::redis::{Client, Frame, Login, Logins, Unanswered};
 
 /// Where Sentinels announce themselves and their masters, every 2 s on every server.
 const CHANNEL: &str = "__sentinel__:hello";
 /// The leader waits, so that the failover has priority. The other nodes check later, in case the leader has died.
-const TOLD_AFTER: Duration = Duration::from_secs(1);
-const CHECKED_AFTER: Duration = Duration::from_secs(4);
+const LEADER_DELAY: Duration = Duration::from_secs(1);
+const FOLLOWER_DELAY: Duration = Duration::from_secs(4);
 /// Maximum number of groups that are announced at the same time.
-const TOLD_AT_ONCE_MAX: usize = 16;
+const CONCURRENT_GROUPS_MAX: usize = 16;
 /// Maximum time until all Sentinels announce the new master. The number of those that do not is logged.
-const TOLD_WITHIN: Duration = Duration::from_secs(15);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What a Sentinel announces.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub(crate) struct Hello {
 }
 
 impl Hello {
-    fn read(text: &str) -> Option<Self> {
+    fn parse(text: &str) -> Option<Self> {
         let words: Vec<&str> = text.split(',').collect();
         let [ip, port, id, epoch, group, master_ip, master_port, master_epoch] = words[..] else {
             return None;
@@ -68,7 +68,7 @@ impl Hello {
     }
 
     /// For a single Sentinel, which accepts only announcements with another id.
-    pub(crate) fn in_another_name(self) -> Self {
+    pub(crate) fn with_other_id(self) -> Self {
         Self { id: self.id.chars().rev().collect(), ..self }
     }
 
@@ -83,20 +83,20 @@ impl Hello {
 /// Follows all changes of masters until the program stops.
 pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Logins) {
     let mut tellings = JoinSet::new();
-    let room = Arc::new(Semaphore::new(TOLD_AT_ONCE_MAX));
+    let room = Arc::new(Semaphore::new(CONCURRENT_GROUPS_MAX));
     loop {
         tokio::select! {
             Some(_) = tellings.join_next() => {}
             news = feed.next() => match news {
                 None => return,
-                Some(News::Missed) => {}
-                Some(News::Notice(notice)) => {
+                Some(FeedItem::Missed) => {}
+                Some(FeedItem::Notice(notice)) => {
                     // A pause may have begun before the Sentinels were told.
                     if !matches!(notice.what, What::MasterChanged { .. } | What::Resumed) {
                         continue;
                     }
                     let leads = published.leader().as_ref() == Some(published.node());
-                    let after = if leads { TOLD_AFTER } else { CHECKED_AFTER };
+                    let after = if leads { LEADER_DELAY } else { FOLLOWER_DELAY };
                     let (published, room) = (Arc::clone(&published), Arc::clone(&room));
                     let login = logins.of(&notice.group);
                     tellings.spawn(async move {
@@ -112,7 +112,7 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
                             !is_outdated && group.status != StatusView::Paused
                         };
                         if let Some(group) = group.filter(acts) {
-                            tell(&group, login).await;
+                            announce_master(&group, login).await;
                         }
                     });
                 }
@@ -121,15 +121,16 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
     }
 }
 
-async fn tell(group: &GroupView, login: Login) {
+async fn announce_master(group: &GroupView, login: Login) {
     let GroupView { name, master, .. } = group;
     let mut heard = Announcements::default();
-    let telling = timeout(TOLD_WITHIN, tell_all(group, master, login, &mut heard)).await;
-    let Announcements { told, stale, .. } = heard;
+    let telling =
+        timeout(ANNOUNCE_TIMEOUT, announce_until_agreed(group, master, login, &mut heard)).await;
+    let Announcements { notified, stale, .. } = heard;
     match telling {
-        _ if told.is_empty() => {}
+        _ if notified.is_empty() => {}
         _ if stale.is_empty() => {
-            tracing::info!(group = %name, "{} running Sentinels were told about the new master {master}", told.len());
+            tracing::info!(group = %name, "{} running Sentinels were told about the new master {master}", notified.len());
         }
         Ok(Err(why)) => {
             tracing::warn!(group = %name, "{} running Sentinels report a master other than {master}, and could not be updated: {why}", stale.len());
@@ -145,13 +146,13 @@ async fn tell(group: &GroupView, login: Login) {
 struct Announcements {
     agreeing: BTreeSet<String>,
     /// Sentinels that have announced another master, and those that still do.
-    told: BTreeSet<String>,
+    notified: BTreeSet<String>,
     stale: BTreeSet<String>,
 }
 
 /// Returns when the number of Sentinels that announce the master equals the number of subscribers. Other subscribers
 /// may never announce anything.
-async fn tell_all(
+async fn announce_until_agreed(
     group: &GroupView,
     master: &Addr,
     mut login: Login,
@@ -165,9 +166,9 @@ async fn tell_all(
     let mut listener = Client::log_in(master, &mut login).await?;
     listener.ask(&["SUBSCRIBE", CHANNEL]).await?;
     while heard.agreeing.len() < count {
-        let Frame::Array(message) = listener.next(TOLD_WITHIN).await? else { continue };
+        let Frame::Array(message) = listener.next(ANNOUNCE_TIMEOUT).await? else { continue };
         let text = message.get(2).and_then(Frame::text).unwrap_or_default();
-        let Some(hello) = Hello::read(&String::from_utf8_lossy(text)) else { continue };
+        let Some(hello) = Hello::parse(&String::from_utf8_lossy(text)) else { continue };
         let Ok(named) = Addr::new(&hello.master.0, hello.master.1) else { continue };
         if !group.instances.iter().any(|instance| instance.addr == named) {
             continue;
@@ -179,10 +180,10 @@ async fn tell_all(
             continue;
         }
         heard.agreeing.remove(&id);
-        heard.told.insert(id.clone());
+        heard.notified.insert(id.clone());
         heard.stale.insert(id);
         let told = hello.with_master((master.host().to_owned(), master.port()));
-        let told = if count == 1 { told.in_another_name() } else { told };
+        let told = if count == 1 { told.with_other_id() } else { told };
         told.publish(&mut client).await?;
     }
     Ok(())
@@ -195,13 +196,13 @@ mod tests {
     #[test]
     fn a_hello_is_rewritten_with_the_new_master_and_a_higher_epoch() {
         let text = "10.0.0.1,26379,abc,3,cache,10.0.0.4,6379,5";
-        let hello = Hello::read(text).expect("it is one");
+        let hello = Hello::parse(text).expect("it is one");
         let told = hello.with_master(("10.0.0.5".to_owned(), 6380));
         assert_eq!((told.epoch, told.master_epoch), (6, 6), "no epoch is above the present one");
         assert_eq!((told.master.1, told.id.as_str()), (6380, "abc"));
-        assert_eq!(told.in_another_name().id, "cba");
+        assert_eq!(told.with_other_id().id, "cba");
         for text in ["", "a,b", "10.0.0.1,x,abc,3,cache,10.0.0.4,6379,5"] {
-            assert_eq!(Hello::read(text), None, "{text}");
+            assert_eq!(Hello::parse(text), None, "{text}");
         }
     }
 }

@@ -14,13 +14,13 @@ mod ask;
 mod call;
 mod codis;
 mod context;
+mod deliver;
 mod dispatcher;
 mod local_events;
 mod proxy;
 mod queue;
 mod script;
 mod sentinel;
-mod tell;
 mod views;
 mod webhook;
 #[cfg(not(redis_failover_no_zookeeper))]
@@ -94,7 +94,7 @@ pub struct MasterChange {
 pub type HandlerError = Box<dyn Error + Send + Sync>;
 
 type Boxed<T> = Pin<Box<dyn Future<Output = Result<T, HandlerError>> + Send>>;
-type Before = Arc<dyn Fn(FailoverPlan) -> Boxed<Verdict> + Send + Sync>;
+type BeforeHandler = Arc<dyn Fn(FailoverPlan) -> Boxed<Verdict> + Send + Sync>;
 type Handler = Arc<dyn Fn(HookCall) -> Boxed<()> + Send + Sync>;
 
 /// One hook and its events.
@@ -107,7 +107,7 @@ pub(crate) struct Hook {
 
 enum Target {
     /// A handler of the host program that is asked before a failover.
-    Before(Before),
+    Before(BeforeHandler),
     /// A handler of the host program for events.
     Handler(Handler),
     /// A configured script.
@@ -130,7 +130,7 @@ impl Hooks {
         F: Fn(FailoverPlan) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Verdict, HandlerError>> + Send + 'static,
     {
-        let handler: Before = Arc::new(move |plan| Box::pin(handler(plan)));
+        let handler: BeforeHandler = Arc::new(move |plan| Box::pin(handler(plan)));
         self.add_handler(BTreeSet::from([HookEvent::BeforeFailover]), Target::Before(handler));
     }
 
@@ -209,7 +209,7 @@ impl Hooks {
                     ScriptKind::ClientReconfig => {
                         BTreeSet::from([HookEvent::AfterFailover, HookEvent::Switchover])
                     }
-                    ScriptKind::Notification => told(),
+                    ScriptKind::Notification => notification_events(),
                 };
                 let name = kind.name().to_owned();
                 self.all.push(Hook { name, events, target: Target::Script(script) });
@@ -254,20 +254,20 @@ impl Hook {
             && match &self.target {
                 Target::Before(_) | Target::Handler(_) => true,
                 Target::Script(script) => script.path(group).is_some(),
-                Target::Webhook(webhook) => webhook.is_of(group),
+                Target::Webhook(webhook) => webhook.wants_group(group),
                 Target::Proxy { proxy, .. } => group.is_some_and(|group| proxy.serves(group)),
             }
     }
 
     /// Whether it runs on every node that sees a new master, and not only on the leader. Sentinel does that with this
     /// kind of script.
-    fn observes(&self) -> bool {
+    fn runs_on_every_node(&self) -> bool {
         matches!(&self.target, Target::Script(script) if script.kind == ScriptKind::ClientReconfig)
     }
 
     /// Looks for problems that would stop this hook at the next failover, so that people can solve them before. `None`
     /// if the result is not certain, for example because a master changed meanwhile.
-    async fn objections(&self, groups: &crate::published::Published) -> Option<Vec<String>> {
+    async fn find_problems(&self, groups: &crate::published::Published) -> Option<Vec<String>> {
         let look = || -> Vec<Arc<GroupView>> {
             let all = groups.groups().into_iter();
             all.filter(|group| self.wants(HookEvent::AfterFailover, Some(&group.name))).collect()
@@ -297,7 +297,7 @@ impl Hook {
 }
 
 /// All events except the question before a failover.
-fn told() -> BTreeSet<HookEvent> {
+fn notification_events() -> BTreeSet<HookEvent> {
     HookEvent::ALL.into_iter().filter(|event| *event != HookEvent::BeforeFailover).collect()
 }
 

@@ -56,7 +56,7 @@ use crate::hooks;
 use crate::open_files::clients_max;
 use crate::published::Published;
 use crate::reload::Reloader;
-use crate::requests::{Requests, patience};
+use crate::requests::{Requests, extra_timeout};
 #[cfg(feature = "cli")]
 pub(crate) use health::problems;
 use metrics::Metrics;
@@ -67,7 +67,7 @@ pub(crate) use server::serve;
 const BODY_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of extra bytes that are read and discarded from an oversized body. Closing a connection with unread bytes
 /// resets it, and the client might never receive the error.
-const BODY_BYTES_THROWN_AWAY_MAX: usize = 1024 * 1024;
+const BODY_BYTES_DISCARDED_MAX: usize = 1024 * 1024;
 /// Maximum size of the request line and headers. The query may contain a list of masters.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of entries in a history response.
@@ -202,7 +202,7 @@ impl ApiState {
     }
 
     /// Counts events for the metrics until the program stops.
-    pub(crate) async fn count(self) {
+    pub(crate) async fn count_events(self) {
         // Drop this task's sender, or the channel would never close.
         let (feed, metrics) = (self.feed(), Arc::clone(&self.metrics));
         drop(self);
@@ -213,18 +213,18 @@ impl ApiState {
 
     /// Asks the loop and waits for the commit.
     async fn ask(&self, request: event::Request) -> Result<(), Problem> {
-        self.ask_for(request).await.map(|_| ())
+        self.ask_for_replacement(request).await.map(|_| ())
     }
 
     /// Like [`Self::ask`], but also returns the result of a change of master.
-    async fn ask_for(
+    async fn ask_for_replacement(
         &self,
         request: event::Request,
     ) -> Result<Option<Box<event::Replacement>>, Problem> {
-        if let Some(why) = self.cluster.refuses(&request) {
+        if let Some(why) = self.cluster.refusal_reason(&request) {
             return Err(Problem::new(ErrorCode::Refused, why));
         }
-        let limit = self.limits.answer_timeout + patience(&request);
+        let limit = self.limits.answer_timeout + extra_timeout(&request);
         match self.requests.ask_within(request, limit).await {
             Some(event::Answer::Done) => Ok(None),
             Some(event::Answer::Replaced(replaced)) => Ok(Some(replaced)),
@@ -264,7 +264,10 @@ pub(crate) fn router(context: ApiState) -> Router {
         .route("/v1/groups/{group}/pause", post(operate::pause))
         .route("/v1/groups/{group}/resume", post(groups::resume))
         .route("/v1/groups/{group}/replicas/{addr}", delete(operate::forget))
-        .route("/v1/groups/{group}/rules/{addr}", put(operate::set_rule).delete(operate::end_rule))
+        .route(
+            "/v1/groups/{group}/rules/{addr}",
+            put(operate::set_rule).delete(operate::remove_rule),
+        )
         .route("/v1/events", get(events::listen))
         .route("/metrics", get(metrics::show))
         .route("/v1/openapi.json", get(openapi::show))

@@ -29,7 +29,7 @@ impl Journal {
     ///
     /// # Errors
     /// A sentence, when it cannot be written.
-    pub(crate) fn wanted(config: &JournalConfig) -> Result<Option<Self>, String> {
+    pub(crate) fn from_config(config: &JournalConfig) -> Result<Option<Self>, String> {
         config.file.as_deref().map(|path| Self::open(path, config.bytes_max)).transpose()
     }
 

@@ -66,7 +66,7 @@ pub(crate) struct Listener {
 
 /// A new connection.
 #[derive(Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct IncomingConnection {
     pub(crate) socket: TcpStream,
     certificates: Option<Certificates>,
 }
@@ -119,14 +119,14 @@ impl Listener {
 
     /// Waits for the next connection. Cancel safe. `what` is the name of the listener in the log, and `failures` counts
     /// failed calls of `accept`.
-    pub(crate) async fn accept(&self, what: &str, failures: &mut u32) -> Arrival {
+    pub(crate) async fn accept(&self, what: &str, failures: &mut u32) -> IncomingConnection {
         loop {
             match self.socket.accept().await {
                 Ok((socket, _)) => {
                     set_options(&socket);
-                    return Arrival { socket, certificates: self.certificates.clone() };
+                    return IncomingConnection { socket, certificates: self.certificates.clone() };
                 }
-                Err(error) if is_of_one_connection(&error) => {}
+                Err(error) if is_connection_error(&error) => {}
                 Err(error) => {
                     if failures.is_multiple_of(FAILURES_PER_WARNING) {
                         tracing::warn!("{what} cannot accept connections now: {error}");
@@ -139,13 +139,13 @@ impl Listener {
     }
 }
 
-impl Arrival {
+impl IncomingConnection {
     /// Returns the connection, after the TLS handshake if the listener uses TLS. A client without TLS receives
     /// `refusal` then.
     ///
     /// # Errors
     /// If the handshake fails or takes too long.
-    pub(crate) async fn begin(self, refusal: &str) -> io::Result<Stream> {
+    pub(crate) async fn handshake(self, refusal: &str) -> io::Result<Stream> {
         let Self { mut socket, certificates } = self;
         let Some(certificates) = certificates else { return Ok(Either::Left(socket)) };
         let peer = socket.peer_addr()?;
@@ -172,7 +172,7 @@ impl Arrival {
     /// that it would wait in the queue of the system.
     pub(crate) async fn refuse(self) {
         let refusal = async {
-            let mut client = self.begin(WITHOUT_TLS).await?;
+            let mut client = self.handshake(WITHOUT_TLS).await?;
             client.write_all(b"-ERR max number of clients reached\r\n").await?;
             client.flush().await
         };
@@ -189,7 +189,7 @@ pub(crate) fn set_options(socket: &TcpStream) {
     let _ = SockRef::from(socket).set_tcp_keepalive(&keepalive);
 }
 
-fn is_of_one_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionAborted

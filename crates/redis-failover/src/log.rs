@@ -230,7 +230,8 @@ impl BoundedFile {
         let length = line.len() as u64;
         if self.bytes + length > self.bytes_max && self.bytes > 0 {
             self.file = None;
-            fs::rename(self.dir.join(RAFT_LOG), self.dir.join(RAFT_LOG_OLD)).or_else(is_gone)?;
+            fs::rename(self.dir.join(RAFT_LOG), self.dir.join(RAFT_LOG_OLD))
+                .or_else(ignore_not_found)?;
             self.bytes = 0;
         }
         let file = match &mut self.file {
@@ -244,7 +245,7 @@ impl BoundedFile {
 }
 
 /// If somebody else removed the file, nothing has to be moved.
-fn is_gone(error: io::Error) -> io::Result<()> {
+fn ignore_not_found(error: io::Error) -> io::Result<()> {
     if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
 }
 

@@ -26,9 +26,9 @@ fn main() -> ExitCode {
             print(&text);
             return ExitCode::SUCCESS;
         }
-        Ok(Parsed::Doctor(doctor)) => return examine(&doctor),
-        Ok(Parsed::Migrate(migrate)) => return copy(&migrate),
-        Ok(Parsed::Job(job)) => return carry_out(job),
+        Ok(Parsed::Doctor(doctor)) => return run_doctor(&doctor),
+        Ok(Parsed::Migrate(migrate)) => return run_migrate(&migrate),
+        Ok(Parsed::Job(job)) => return run_job(job),
         Err(error) => return fail(EXIT_USAGE, &error.to_string()),
     };
     let fault = match fault::arm() {
@@ -93,7 +93,7 @@ async fn run(config: Config, level: log::Level) -> Result<ExitCode, StartError> 
     }
     let systemd = Systemd::follow(&guard);
     if let Some(hangups) = hangups.take() {
-        tokio::spawn(reload_at_each(hangups, guard.reloader(), systemd.clone()));
+        tokio::spawn(reload_on_signal(hangups, guard.reloader(), systemd.clone()));
     }
     if single {
         tracing::warn!(
@@ -137,7 +137,7 @@ fn read_again() -> Result<Config, ConfigError> {
 }
 
 /// Reads the settings again at each signal. The result is logged.
-async fn reload_at_each(mut hangups: Signal, reloader: Reloader, systemd: Systemd) {
+async fn reload_on_signal(mut hangups: Signal, reloader: Reloader, systemd: Systemd) {
     while hangups.recv().await.is_some() {
         systemd.reloading();
         let _ = reloader.reload().await;
@@ -160,27 +160,27 @@ fn signals(with_hangup: bool) -> JoinSet<SignalKind> {
     waiting
 }
 
-fn examine(doctor: &Doctor) -> ExitCode {
-    match wait_for(doctor.run(print)) {
+fn run_doctor(doctor: &Doctor) -> ExitCode {
+    match block_on(doctor.run(print)) {
         Ok(Ok(Found::Nothing)) => ExitCode::SUCCESS,
         Ok(Ok(Found::Something)) => ExitCode::from(EXIT_FOUND),
         Ok(Err(why)) | Err(why) => fail(EXIT_FAILED, &why),
     }
 }
 
-fn copy(migrate: &Migrate) -> ExitCode {
-    match wait_for(migrate.run(print)) {
+fn run_migrate(migrate: &Migrate) -> ExitCode {
+    match block_on(migrate.run(print)) {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(why)) | Err(why) => fail(EXIT_FAILED, &why),
     }
 }
 
-fn carry_out(job: Job) -> ExitCode {
+fn run_job(job: Job) -> ExitCode {
     let _log = match job.is_service().then(|| log::start(&Config::default())).transpose() {
         Ok(log) => log.inspect(|_| raise_descriptor_limit()),
         Err(error) => return fail(EXIT_FAILED, &error),
     };
-    match wait_for(job.run()) {
+    match block_on(job.run()) {
         Ok(Ok(exit)) => ExitCode::from(exit.code()),
         Ok(Err(failure)) => fail(failure.exit.code(), &failure.message),
         Err(why) => fail(EXIT_FAILED, &why),
@@ -188,7 +188,7 @@ fn carry_out(job: Job) -> ExitCode {
 }
 
 /// Runs a command in the current thread.
-fn wait_for<T>(command: impl Future<Output = T>) -> Result<T, String> {
+fn block_on<T>(command: impl Future<Output = T>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
     Ok(runtime.block_on(command))

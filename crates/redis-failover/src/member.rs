@@ -70,16 +70,18 @@ impl MemberParts {
     ///
     /// # Errors
     /// If its address is in use, or its store cannot be opened.
-    pub(crate) async fn of_several(
+    pub(crate) async fn start_in_cluster(
         config: &Config,
         context: &MemberContext,
         http: Option<HttpAddr>,
     ) -> Result<(Self, Vec<JoinHandle<()>>), StartError> {
-        let place = NodeIdentity::take(config, http.as_ref().map(|http| &http.addr)).await?;
-        let sentinel = context.sentinel_port.and_then(|port| sentinel(config, &place.addr, port));
+        let place = NodeIdentity::bind(config, http.as_ref().map(|http| &http.addr)).await?;
+        let sentinel =
+            context.sentinel_port.and_then(|port| sentinel_addr(config, &place.addr, port));
         let (clock, resolver) = (context.clock, context.resolver.clone());
         let secret = Secret::default();
-        let peers = Peers::sharing(place.addr.clone(), Arc::clone(&secret), resolver, clock);
+        let peers =
+            Peers::with_shared_secret(place.addr.clone(), Arc::clone(&secret), resolver, clock);
         let is_raft = config.broker == BrokerKind::Raft;
         let shares = config.cluster_secret.is_some() || config.cluster_open || is_raft;
         if shares {
@@ -88,18 +90,18 @@ impl MemberParts {
         let unusable = |fault: FileFault| StartError::Store(fault.message);
         let (broker, broker_events) = match config.broker {
             BrokerKind::None | BrokerKind::Raft => {
-                let settings = settings(config, place.addr.clone());
+                let settings = raft_settings(config, place.addr.clone());
                 let started = RaftBroker::start(settings, peers.clone(), clock).await;
                 let (raft, broker_events) = started.map_err(StartError::Store)?;
                 (Broker::Raft(raft), broker_events)
             }
             BrokerKind::Zk => {
                 let zk = ZkPlace::of(&config.zk).map_err(unusable)?;
-                external(config, StorePlace::Zk(zk), &place, http.clone(), clock)
+                start_external_broker(config, StorePlace::Zk(zk), &place, http.clone(), clock)
             }
             BrokerKind::Etcd => {
                 let etcd = EtcdPlace::of(&config.etcd).map_err(unusable)?;
-                external(config, StorePlace::Etcd(etcd), &place, http.clone(), clock)
+                start_external_broker(config, StorePlace::Etcd(etcd), &place, http.clone(), clock)
             }
         };
         let (inbox, inbound) = node_calls::inbox();
@@ -123,11 +125,15 @@ impl MemberParts {
         if let Broker::External(external) = &broker
             && config.masters_state == SavedState::Existing
         {
-            let inherit =
-                inherit(external.clone(), context.requests.clone(), Arc::clone(&context.stop));
+            let inherit = register_inherited_masters(
+                external.clone(),
+                context.requests.clone(),
+                Arc::clone(&context.stop),
+            );
             tasks.push(tokio::spawn(inherit));
         }
-        let (node, node_calls, cluster) = (place.node, Some(node_calls), Cluster::Several(several));
+        let (node, node_calls, cluster) =
+            (place.node, Some(node_calls), Cluster::MultiNode(several));
         Ok((Self { node, broker, broker_events, inbound, node_calls, cluster }, tasks))
     }
 }
@@ -144,7 +150,7 @@ struct NodeIdentity {
 impl NodeIdentity {
     /// Listens on the configured address, or else on a free port of the host that HTTP uses. Other nodes find that port
     /// through the store. The name is an address that stays the same after each start.
-    async fn take(config: &Config, http: Option<&Addr>) -> Result<Self, StartError> {
+    async fn bind(config: &Config, http: Option<&Addr>) -> Result<Self, StartError> {
         let listen = |addr: String, error| StartError::Listen { addr, error };
         let run = random().map_err(StartError::Store)?;
         if let Some(addr) = config.raft.addr.clone() {
@@ -176,7 +182,7 @@ impl NodeIdentity {
 }
 
 /// The address for Sentinel clients. If `sentinel_addr` is all interfaces, it has the host of the node's own address.
-fn sentinel(config: &Config, node: &Addr, port: u16) -> Option<Addr> {
+fn sentinel_addr(config: &Config, node: &Addr, port: u16) -> Option<Addr> {
     let announced = config.sentinel_announce_addr.as_ref();
     let port = announced.map(ListenAddr::port).filter(|port| *port > 0).unwrap_or(port);
     if let Some(host) = announced.and_then(ListenAddr::host) {
@@ -196,17 +202,18 @@ fn host_name() -> String {
     if format!("{name}:1").parse::<Addr>().is_ok() { name } else { LOOPBACK.to_owned() }
 }
 
-fn external(
+fn start_external_broker(
     config: &Config,
     place: StorePlace,
     here: &NodeIdentity,
     http: Option<HttpAddr>,
     clock: Clock,
 ) -> (Broker, mpsc::Receiver<Event>) {
-    let who = OwnNode { node: here.node.clone(), addr: here.addr.clone(), http, run: here.run };
+    let own_node =
+        OwnNode { node: here.node.clone(), addr: here.addr.clone(), http, run: here.run };
     let needs_secret = config.cluster_secret.is_none() && !config.cluster_open;
     let masters = config.all_groups().map(|group| group.master).collect();
-    let settings = external::StoreSettings { place, who, needs_secret, masters };
+    let settings = external::StoreSettings { place, own_node, needs_secret, masters };
     let (external, broker_events) = ExternalBroker::start(settings, clock);
     (Broker::External(external), broker_events)
 }
@@ -237,7 +244,7 @@ async fn serve(
             match (lane, broker) {
                 (Lane::Raft, Broker::Raft(raft)) => raft.answer(&body).await,
                 (Lane::Raft, Broker::Solo { .. } | Broker::External(_)) => Vec::new(),
-                (Lane::Talk, _) => answer_node_call(&listener, &body).await,
+                (Lane::NodeCalls, _) => answer_node_call(&listener, &body).await,
             }
         }
     };
@@ -248,7 +255,11 @@ async fn serve(
 }
 
 /// Continues to monitor the masters that the original redis-failover stored under the same path.
-async fn inherit(broker: ExternalBroker, requests: Requests, stop: Arc<watch::Sender<bool>>) {
+async fn register_inherited_masters(
+    broker: ExternalBroker,
+    requests: Requests,
+    stop: Arc<watch::Sender<bool>>,
+) {
     let mut stopped = stop.subscribe();
     let masters = tokio::select! {
         masters = broker.inherited() => masters,
@@ -285,7 +296,7 @@ async fn stop_when_broker_ends(
             }
         }
         _ = stopped.wait_for(|stop| *stop) => {}
-        () = cluster.meet() => {}
+        () = cluster.poll_members() => {}
     }
     stop.send_replace(true);
     broker.stop().await;
@@ -320,12 +331,12 @@ pub(crate) async fn register(requests: Requests, request: Request, stop: Arc<wat
     }
 }
 
-fn settings(config: &Config, addr: Addr) -> RaftSettings {
+fn raft_settings(config: &Config, addr: Addr) -> RaftSettings {
     RaftSettings {
         addr,
         data_dir: config.raft.data_dir.clone().unwrap_or_default(),
         cluster: config.raft.cluster.clone(),
-        cut_off: config.raft.cluster_state == SavedState::New,
+        removes_unlisted_members: config.raft.cluster_state == SavedState::New,
         heartbeat_ms: millis(config.raft.heartbeat),
         election_min_ms: millis(config.raft.election_min),
         election_max_ms: millis(config.raft.election_max),

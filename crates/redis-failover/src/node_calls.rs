@@ -23,7 +23,7 @@ use crate::clock::Clock;
 use crate::events::Events;
 use crate::http_addr::HttpAddr;
 use crate::peers::{CallError, Lane, Peers};
-use crate::requests::patience;
+use crate::requests::extra_timeout;
 
 /// Maximum number of questions from other nodes that wait for the loop. Further ones are refused.
 const INBOX_MAX: usize = 1024;
@@ -169,7 +169,7 @@ impl NodeCalls {
 
     /// Connects to other nodes in advance, so that the first question about a dead master does not have to wait for a
     /// connection.
-    pub(crate) fn greet<'a>(&self, nodes: impl Iterator<Item = &'a NodeId>) {
+    pub(crate) fn preconnect<'a>(&self, nodes: impl Iterator<Item = &'a NodeId>) {
         for node in nodes {
             let (this, node) = (self.clone(), node.clone());
             tokio::spawn(async move {
@@ -269,7 +269,7 @@ impl NodeCalls {
     ) {
         let this = self.clone();
         tokio::spawn(async move {
-            let limit = FORWARD_TIMEOUT + patience(&request);
+            let limit = FORWARD_TIMEOUT + extra_timeout(&request);
             let reply = this.call(&leader, &Ask::Request(request), limit).await;
             let end = match reply {
                 Ok(Reply::Answered(end, index)) => {
@@ -301,7 +301,7 @@ impl NodeCalls {
 
     /// Waits until this node shows everything up to a log entry.
     pub(crate) async fn catch_up(&self, index: u64) {
-        self.broker.applied(index).await;
+        self.broker.wait_applied(index).await;
         let (reply, caught_up) = oneshot::channel();
         if self.inbox.send(Inbound::CaughtUp(reply)).await.is_ok() {
             let _ = caught_up.await;
@@ -320,7 +320,7 @@ impl NodeCalls {
         })?;
         let body = serde_json::to_vec(ask)
             .map_err(|error| CallError::NotSent(format!("it cannot be written: {error}")))?;
-        let reply = self.peers.call(&addr, Lane::Talk, body, limit).await?;
+        let reply = self.peers.call(&addr, Lane::NodeCalls, body, limit).await?;
         serde_json::from_slice(&reply)
             .map_err(|error| CallError::Unknown(format!("its answer cannot be read: {error}")))
     }

@@ -12,8 +12,8 @@ const KEPT_DESCRIPTORS_SHARE: u64 = 16;
 
 /// What fits below the present limit of open files. Fronts get half of it, if there are any; `None` if there is no
 /// limit.
-pub(crate) fn room(has_fronts: bool) -> Option<Room> {
-    getrlimit(Resource::Nofile).current.map(|limit| room_below(limit, has_fronts))
+pub(crate) fn instance_capacity(has_fronts: bool) -> Option<Room> {
+    getrlimit(Resource::Nofile).current.map(|limit| capacity_for_limit(limit, has_fronts))
 }
 
 /// Maximum number of clients of all fronts, up to `wanted`. Each needs two descriptors. In a node the instances need
@@ -28,21 +28,21 @@ pub(crate) fn front_clients_max(wanted: usize, is_node: bool) -> usize {
 
 /// Maximum number of clients of one kind beside the instances, up to `wanted`.
 pub(crate) fn clients_max(wanted: usize) -> usize {
-    getrlimit(Resource::Nofile).current.map_or(wanted, |limit| clients_below(limit).min(wanted))
+    getrlimit(Resource::Nofile).current.map_or(wanted, |limit| clients_for_limit(limit).min(wanted))
 }
 
 /// A quarter of the reserve for HTTP clients, and a quarter for Sentinel clients. Nodes, the store and files need the
 /// rest.
-fn clients_below(limit: u64) -> usize {
-    usize::try_from(kept_below(limit) / 4).unwrap_or(usize::MAX)
+fn clients_for_limit(limit: u64) -> usize {
+    usize::try_from(reserved_for_limit(limit) / 4).unwrap_or(usize::MAX)
 }
 
-fn kept_below(limit: u64) -> u64 {
+fn reserved_for_limit(limit: u64) -> u64 {
     (limit / KEPT_DESCRIPTORS_SHARE).max(KEPT_DESCRIPTORS_MIN)
 }
 
-fn room_below(limit: u64, has_fronts: bool) -> Room {
-    let kept = kept_below(limit) + if has_fronts { limit / 2 } else { 0 };
+fn capacity_for_limit(limit: u64, has_fronts: bool) -> Room {
+    let kept = reserved_for_limit(limit) + if has_fronts { limit / 2 } else { 0 };
     let instances_max = usize::try_from(limit.saturating_sub(kept)).unwrap_or(usize::MAX);
     let why = format!(
         "it may have {limit} files and connections open and keeps {kept} for itself; raise that limit (LimitNOFILE= of its \
@@ -58,15 +58,15 @@ mod tests {
 
     #[test]
     fn a_reserve_is_subtracted_from_every_open_files_limit() {
-        assert_eq!(room_below(20_000, false).instances_max, 18_750);
-        assert_eq!(room_below(20_000, true).instances_max, 8_750);
-        assert_eq!(room_below(256, false).instances_max, 192);
-        assert_eq!(room_below(10, false).instances_max, 0);
+        assert_eq!(capacity_for_limit(20_000, false).instances_max, 18_750);
+        assert_eq!(capacity_for_limit(20_000, true).instances_max, 8_750);
+        assert_eq!(capacity_for_limit(256, false).instances_max, 192);
+        assert_eq!(capacity_for_limit(10, false).instances_max, 0);
     }
 
     #[test]
     fn clients_leave_room_for_the_instances() {
-        assert_eq!((clients_below(256), clients_below(20_000)), (16, 312));
+        assert_eq!((clients_for_limit(256), clients_for_limit(20_000)), (16, 312));
         assert_eq!(clients_max(1), 1);
     }
 }

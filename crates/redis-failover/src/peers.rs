@@ -59,7 +59,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// A connection without a call for so long is closed by the calling side; the next call opens another.
 const IDLE_CLOSE: Duration = Duration::from_secs(60);
 /// The answering side waits longer before it closes an idle connection and frees its slot.
-const SILENT_CLOSE: Duration = Duration::from_secs(120);
+const SERVER_IDLE_CLOSE: Duration = Duration::from_secs(120);
 /// Maximum number of calls that wait to be written to one node in one lane.
 const CALLS_WAITING_MAX: usize = 256;
 /// Maximum number of calls on one connection that were written and not answered, counted on both sides.
@@ -76,7 +76,7 @@ pub(crate) enum Lane {
     /// Raft's messages. A short delay can start an election.
     Raft,
     /// Views, hints and forwarded requests.
-    Talk,
+    NodeCalls,
 }
 
 /// Why a call has no answer.
@@ -112,11 +112,16 @@ impl Peers {
         resolver: Resolver,
         clock: Clock,
     ) -> Self {
-        Self::sharing(me, Arc::new(secret.into()), resolver, clock)
+        Self::with_shared_secret(me, Arc::new(secret.into()), resolver, clock)
     }
 
     /// Like `new`, for a secret that becomes known later.
-    pub(crate) fn sharing(me: Addr, secret: Secret, resolver: Resolver, clock: Clock) -> Self {
+    pub(crate) fn with_shared_secret(
+        me: Addr,
+        secret: Secret,
+        resolver: Resolver,
+        clock: Clock,
+    ) -> Self {
         let dialer = Arc::new(Dialer::new(me, secret, resolver, clock));
         Self { dialer, links: Arc::default() }
     }

@@ -18,7 +18,7 @@ use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::listen::Connections;
 use crate::redis::Unannounced;
-use crate::restored::restored;
+use crate::restored::restored_master_warning;
 
 /// Text between the diagnosis of a group and the reason why its next failover would fail.
 const NEXT_WOULD_FAIL: &str = "; but the next failover would fail: ";
@@ -38,7 +38,7 @@ pub(crate) struct Published {
     connections: Connections,
     unannounced: Unannounced,
     /// When the loop last completed a round, in microseconds.
-    beat: AtomicU64,
+    last_round_micros: AtomicU64,
     directory: ArcSwap<BTreeMap<GroupName, Cell>>,
     /// The reasons why the next failover of a group would fail, if there are any.
     errors: ArcSwap<BTreeMap<GroupName, Vec<String>>>,
@@ -57,7 +57,7 @@ impl Published {
             leader_changes: AtomicU64::new(0),
             connections: Connections::default(),
             unannounced: Unannounced::default(),
-            beat: AtomicU64::new(clock.now().as_micros()),
+            last_round_micros: AtomicU64::new(clock.now().as_micros()),
             directory: ArcSwap::default(),
             errors: ArcSwap::default(),
             version: AtomicU64::new(0),
@@ -157,13 +157,13 @@ impl Published {
     }
 
     /// The loop has completed a round.
-    pub(crate) fn beat(&self) {
-        self.beat.store(self.clock.now().as_micros(), Ordering::Relaxed);
+    pub(crate) fn mark_round(&self) {
+        self.last_round_micros.store(self.clock.now().as_micros(), Ordering::Relaxed);
     }
 
     /// Time since the last round of the loop. There are several rounds in each second.
     pub(crate) fn since_last_round(&self) -> Duration {
-        self.clock.now().since(Time::from_micros(self.beat.load(Ordering::Relaxed)))
+        self.clock.now().since(Time::from_micros(self.last_round_micros.load(Ordering::Relaxed)))
     }
 
     /// Adds the reason why there is no leader. Only the broker knows it.
@@ -181,7 +181,7 @@ impl Published {
     fn add_repeated_problem(&self, view: &mut GroupView) {
         let diagnosis = &mut view.diagnosis;
         if diagnosis.name == Diagnosis::Flapping.name()
-            && let Some(why) = restored(&view.history, self.now())
+            && let Some(why) = restored_master_warning(&view.history, self.now())
         {
             diagnosis.reason = format!("{}; {why}", diagnosis.reason);
         }
@@ -193,7 +193,7 @@ impl Published {
     }
 
     /// Stores the reasons why the next failover of a group would fail, and returns the new ones.
-    pub(crate) fn note_errors(&self, group: &GroupName, found: &[String]) -> Vec<String> {
+    pub(crate) fn set_errors(&self, group: &GroupName, found: &[String]) -> Vec<String> {
         let known = self.errors(group);
         if known == found {
             return Vec::new();
@@ -263,7 +263,7 @@ impl Published {
                 }
                 (Some(_), None) => {
                     // A later group with this name has other servers.
-                    self.note_errors(&name, &[]);
+                    self.set_errors(&name, &[]);
                     next.get_or_insert_with(|| BTreeMap::clone(&directory)).remove(&name);
                 }
                 (None, None) => {}

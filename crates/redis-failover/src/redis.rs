@@ -22,16 +22,16 @@ mod login;
 mod order;
 mod probe;
 pub(crate) mod resp;
+mod rewrite_schedule;
 mod slot;
 mod snapshot;
 #[cfg(test)]
 mod tests;
-mod turns;
 mod unannounced;
 
 pub(crate) use client::{Client, Unanswered};
 pub(crate) use context::ProbeContext;
-pub(crate) use flavor::{ErrorKind, SLAVEOF, Version, Words, is_from};
+pub(crate) use flavor::{CommandSet, ErrorKind, SLAVEOF, Version, is_at_least};
 #[cfg(any(test, fuzzing))]
 pub(crate) use info::replication;
 pub(crate) use info::{ServerInfo, fields};
@@ -40,5 +40,5 @@ pub(crate) use interview::{Interview, InterviewError};
 pub(crate) use login::Login;
 pub(crate) use order::{Order, OrderedBy};
 pub(crate) use resp::Frame;
-pub(crate) use turns::Turns;
+pub(crate) use rewrite_schedule::RewriteSchedule;
 pub(crate) use unannounced::Unannounced;

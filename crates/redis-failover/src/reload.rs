@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::sync::Mutex;
 
 use crate::config::{Config, ConfigError, GroupConfig, SavedState};
-use crate::configured::{logins, policies, wanted};
+use crate::configured::{logins, policies, registration_request};
 use crate::events::Events;
 use crate::published::Published;
 use crate::redis::{Logins, LoginsByGroup};
@@ -33,7 +33,7 @@ type OnReloaded = Arc<dyn Fn(&Config) + Send + Sync>;
 #[derive(Clone)]
 pub(crate) struct ReloadCallbacks {
     pub(crate) read: ReadSettings,
-    pub(crate) taken: OnReloaded,
+    pub(crate) on_reloaded: OnReloaded,
 }
 
 impl fmt::Debug for ReloadCallbacks {
@@ -152,7 +152,7 @@ impl ReloaderInner {
             Err(_) => return Err(ReloadError::NotPossible),
         };
         let mut next = in_force.clone();
-        let needs_restart = next.take_over(new, &|name| self.published.named(name).is_some());
+        let needs_restart = next.apply_reload(new, &|name| self.published.named(name).is_some());
         let rules = self.rules(&next)?;
 
         let added = self.added(&next);
@@ -164,14 +164,14 @@ impl ReloaderInner {
             let is_added =
                 |group: &&GroupConfig| added.iter().any(|name| name.as_str() == group.name);
             early.groups.extend(next.groups.iter().filter(is_added).cloned());
-            self.take(self.rules(&early)?).await;
+            self.apply(self.rules(&early)?).await;
             if let Err(refused) = self.register(&next).await {
-                self.take(self.rules(&in_force)?).await;
+                self.apply(self.rules(&in_force)?).await;
                 return Err(ReloadError::Groups(refused));
             }
         }
-        self.take(rules).await;
-        (source.taken)(&next);
+        self.apply(rules).await;
+        (source.on_reloaded)(&next);
         *in_force = next;
         Ok(Reloaded { added, needs_restart })
     }
@@ -196,7 +196,7 @@ impl ReloaderInner {
         Ok((policies, logins(config).map_err(invalid)?))
     }
 
-    async fn take(&self, (policies, logins): (Policies, LoginsByGroup)) {
+    async fn apply(&self, (policies, logins): (Policies, LoginsByGroup)) {
         self.logins.replace(logins);
         self.policies.store(Arc::new(policies.clone()));
         self.events.send(Event::Configured(Box::new(policies))).await;
@@ -205,7 +205,7 @@ impl ReloaderInner {
     async fn register(&self, config: &Config) -> Result<(), Refused> {
         let refuse =
             |error: StartError| Refused { code: RefusalCode::Refused, message: error.to_string() };
-        let Some(request) = wanted(config).map_err(refuse)? else { return Ok(()) };
+        let Some(request) = registration_request(config).map_err(refuse)? else { return Ok(()) };
         match self.requests.ask_within(request, REGISTER_TIMEOUT).await {
             Some(Answer::Done | Answer::Replaced(_)) => Ok(()),
             Some(Answer::Refused { code, message }) => Err(Refused { code, message }),

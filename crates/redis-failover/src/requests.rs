@@ -11,7 +11,7 @@ pub(crate) const REQUESTS_WAITING_MAX: usize = 256;
 
 /// Maximum time to wait for the end of a change of master. A replica that needs a full copy may take longer; the
 /// history shows the end then.
-const REPLACEMENT_PATIENCE: Duration = Duration::from_secs(10);
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often a request looks for a leader, and the pause between: 1.5 s in total. An election with the default times
 /// takes 450 to 600 ms, and a second one may be necessary.
@@ -29,7 +29,7 @@ pub struct Refused {
 }
 
 /// Time that a request may take in addition to its commit. Some are answered only when the change has ended.
-pub(crate) fn patience(request: &Request) -> Duration {
+pub(crate) fn extra_timeout(request: &Request) -> Duration {
     match request {
         Request::Add(_)
         | Request::AddPaused { .. }
@@ -42,14 +42,14 @@ pub(crate) fn patience(request: &Request) -> Duration {
         | Request::Forget { .. }
         | Request::Tune { .. }
         | Request::Rule { .. } => Duration::ZERO,
-        Request::Switchover { timeout, .. } => *timeout + REPLACEMENT_PATIENCE,
-        Request::Failover { .. } => REPLACEMENT_PATIENCE,
+        Request::Switchover { timeout, .. } => *timeout + REPLACEMENT_TIMEOUT,
+        Request::Failover { .. } => REPLACEMENT_TIMEOUT,
     }
 }
 
 /// A request, with the channel for its answer.
 #[derive(Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct QueuedRequest {
     pub(crate) request: Request,
     /// Another node forwarded it to this one as the leader. It is not forwarded again.
     pub(crate) forwarded: bool,
@@ -59,37 +59,37 @@ pub(crate) struct Waiting {
 /// Hands requests to the loop.
 #[derive(Clone, Debug)]
 pub(crate) struct Requests {
-    sender: mpsc::Sender<Waiting>,
+    sender: mpsc::Sender<QueuedRequest>,
 }
 
 impl Requests {
     /// The channel for requests, and its receiving end for the loop.
-    pub(crate) fn channel() -> (Self, mpsc::Receiver<Waiting>) {
+    pub(crate) fn channel() -> (Self, mpsc::Receiver<QueuedRequest>) {
         let (sender, receiver) = mpsc::channel(REQUESTS_WAITING_MAX);
         (Self { sender }, receiver)
     }
 
     /// Sends a request, and waits until it is committed or refused.
     pub(crate) async fn ask(&self, request: Request) -> Answer {
-        self.answer_of_leader(request).await.unwrap_or_else(stopping)
+        self.send_with_retries(request).await.unwrap_or_else(stopping)
     }
 
     /// Sends a request for another node, which regards this node as the leader.
     pub(crate) async fn ask_as_leader(&self, request: Request) -> Answer {
-        self.answer(request, true).await.unwrap_or_else(stopping)
+        self.send_once(request, true).await.unwrap_or_else(stopping)
     }
 
     /// Sends a request, and waits for at most this time. `None`: the request may have been done, or may still be.
     pub(crate) async fn ask_within(&self, request: Request, limit: Duration) -> Option<Answer> {
-        timeout(limit, self.answer_of_leader(request)).await.ok().flatten()
+        timeout(limit, self.send_with_retries(request)).await.ok().flatten()
     }
 
     /// Retries while there is no leader, so that clients get no error because of an election. That is safe, because
     /// nothing is done without a leader.
-    async fn answer_of_leader(&self, request: Request) -> Option<Answer> {
+    async fn send_with_retries(&self, request: Request) -> Option<Answer> {
         let mut retries = 0;
         loop {
-            let answer = self.answer(request.clone(), false).await;
+            let answer = self.send_once(request.clone(), false).await;
             let led = !matches!(answer, Some(Answer::Refused { code: RefusalCode::NoLeader, .. }));
             if led || retries == LEADER_RETRIES_MAX {
                 return answer;
@@ -100,9 +100,9 @@ impl Requests {
     }
 
     /// `None` if the loop took the request and ended without an answer.
-    async fn answer(&self, request: Request, forwarded: bool) -> Option<Answer> {
+    async fn send_once(&self, request: Request, forwarded: bool) -> Option<Answer> {
         let (answer, receiver) = oneshot::channel();
-        if self.sender.try_send(Waiting { request, forwarded, answer }).is_err() {
+        if self.sender.try_send(QueuedRequest { request, forwarded, answer }).is_err() {
             return Some(Answer::Refused {
                 code: RefusalCode::Busy,
                 message:

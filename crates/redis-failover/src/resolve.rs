@@ -31,7 +31,7 @@ struct CachedName {
     /// In the order in which they are tried.
     sockets: Vec<SocketAddr>,
     /// A connection to them failed. The name is resolved again; without an answer they are still used.
-    doubted: bool,
+    is_stale: bool,
 }
 
 impl Resolver {
@@ -42,12 +42,12 @@ impl Resolver {
     /// The addresses of a server, at least one, in the order in which they should be tried.
     pub(crate) async fn resolve(&self, addr: &Addr) -> Result<Vec<SocketAddr>, String> {
         let known = self.lock().get(addr).cloned();
-        if let Some(CachedName { sockets, doubted: false }) = known {
+        if let Some(CachedName { sockets, is_stale: false }) = known {
             return Ok(sockets);
         }
         match (self.look_up(addr).await, known) {
             (Ok(sockets), _) => {
-                let known = CachedName { sockets: sockets.clone(), doubted: false };
+                let known = CachedName { sockets: sockets.clone(), is_stale: false };
                 self.lock().insert(addr.clone(), known);
                 Ok(sockets)
             }
@@ -66,9 +66,9 @@ impl Resolver {
     }
 
     /// Resolves the name again next time, because no address accepted a connection.
-    pub(crate) fn forget(&self, addr: &Addr) {
+    pub(crate) fn mark_stale(&self, addr: &Addr) {
         if let Some(known) = self.lock().get_mut(addr) {
-            known.doubted = true;
+            known.is_stale = true;
         }
     }
 
@@ -99,8 +99,8 @@ impl Resolver {
 
     /// Sets an answer for a test.
     #[cfg(test)]
-    pub(crate) fn pretend(&self, addr: &Addr, socket: SocketAddr) {
-        let known = CachedName { sockets: vec![socket], doubted: false };
+    pub(crate) fn set_answer(&self, addr: &Addr, socket: SocketAddr) {
+        let known = CachedName { sockets: vec![socket], is_stale: false };
         self.lock().insert(addr.clone(), known);
     }
 

@@ -14,7 +14,7 @@ const TIMES_MIN: usize = 3;
 const WINDOW: Duration = Duration::from_secs(3600);
 
 /// Which server is made a master again and again, and what to do about it: a sentence.
-pub(crate) fn restored(history: &[Arc<HistoryEntry>], now: Time) -> Option<String> {
+pub(crate) fn restored_master_warning(history: &[Arc<HistoryEntry>], now: Time) -> Option<String> {
     let mut times: BTreeMap<&Addr, usize> = BTreeMap::new();
     for entry in history {
         if entry.kind == Kind::Demotion && now.since(entry.started_at) < WINDOW {
@@ -65,9 +65,9 @@ mod tests {
     fn a_server_that_comes_back_as_a_master_again_and_again_is_named() {
         let history =
             [demotion("a:1", 90), demotion("a:1", 60), demotion("b:1", 50), demotion("a:1", 40)];
-        let why = restored(&history, at(91)).expect("it is a pattern");
+        let why = restored_master_warning(&history, at(91)).expect("it is a pattern");
         assert!(why.starts_with("a:1 came back as a master 3 times"), "{why}");
-        assert_eq!(restored(&history, at(100)), None, "the first is too long ago");
-        assert_eq!(restored(&history[1..], at(91)), None);
+        assert_eq!(restored_master_warning(&history, at(100)), None, "the first is too long ago");
+        assert_eq!(restored_master_warning(&history[1..], at(91)), None);
     }
 }

@@ -74,13 +74,13 @@ use removals::Removals;
 /// Connections at the same time, if there are enough descriptors.
 const CONNECTIONS_MAX: usize = 10_000;
 /// The Redis version in `HELLO` and `INFO`. Clients decide by it which commands they send.
-const SPOKEN_VERSION: &str = "7.2.0";
+const REPORTED_VERSION: &str = "7.2.0";
 /// Maximum number of events that a subscriber may be behind. After that it is disconnected.
 const EVENTS_MAX: usize = 4096;
 /// Maximum time to wait for a change; after that its outcome is unknown. codis gives up after 10 s.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 /// After its start, a node reports no masters until it has caught up with the leader, for at most this time.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that all connections share.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ pub(crate) struct SentinelState {
     events: broadcast::Sender<Arc<ChannelEvent>>,
     lists: Lists,
     started: Time,
-    is_informed: AtomicBool,
+    is_caught_up: AtomicBool,
     /// Different after each start, as for a server.
     run_id: String,
     connections_max: usize,
@@ -108,13 +108,13 @@ pub(crate) struct SentinelState {
 /// The listeners for Sentinel clients. A Sentinel may still use the address; that must not stop the node.
 #[derive(Debug)]
 pub(crate) struct Endpoint {
-    first: ListenPlace,
-    more: Vec<ListenPlace>,
+    first: ListenSlot,
+    more: Vec<ListenSlot>,
 }
 
 /// One address to listen on.
 #[derive(Debug)]
-struct ListenPlace {
+struct ListenSlot {
     addr: ListenAddr,
     listener: Option<Listener>,
     certificates: Option<Certificates>,
@@ -127,10 +127,10 @@ impl Endpoint {
         more: &[ListenAddr],
         certificates: Option<&Certificates>,
     ) -> Self {
-        let first = ListenPlace::open(addr, certificates).await;
+        let first = ListenSlot::open(addr, certificates).await;
         let mut others = Vec::new();
         for addr in more {
-            others.push(ListenPlace::open(addr, certificates).await);
+            others.push(ListenSlot::open(addr, certificates).await);
         }
         Self { first, more: others }
     }
@@ -143,7 +143,7 @@ impl Endpoint {
     }
 }
 
-impl ListenPlace {
+impl ListenSlot {
     async fn open(addr: &ListenAddr, certificates: Option<&Certificates>) -> Self {
         let listener = match Listener::open(addr, certificates).await {
             Ok(listener) => Some(listener),
@@ -196,7 +196,7 @@ impl SentinelState {
             events,
             lists: Lists::default(),
             started,
-            is_informed: AtomicBool::new(is_alone),
+            is_caught_up: AtomicBool::new(is_alone),
             run_id: hex_id(&run),
             connections_max: clients_max(CONNECTIONS_MAX),
             port: AtomicU16::new(0),
@@ -212,22 +212,22 @@ impl SentinelState {
     }
 
     /// Whether this node may name masters. After a start it may not know of the last failover yet.
-    fn is_informed(&self) -> bool {
-        self.is_informed.load(Ordering::Relaxed)
+    fn is_caught_up(&self) -> bool {
+        self.is_caught_up.load(Ordering::Relaxed)
     }
 
     /// Increases whenever the result of [`Self::groups`] may be different.
     fn version(&self) -> u64 {
-        self.published.version() + self.removals.changes() + u64::from(self.is_informed())
+        self.published.version() + self.removals.changes() + u64::from(self.is_caught_up())
     }
 
     fn groups(&self) -> Vec<Arc<GroupView>> {
-        if self.is_informed() { self.removals.filter(self.published.groups()) } else { Vec::new() }
+        if self.is_caught_up() { self.removals.filter(self.published.groups()) } else { Vec::new() }
     }
 
     fn group(&self, name: &str) -> Option<Arc<GroupView>> {
-        let group = self.published.named(name).filter(|_| self.is_informed())?;
-        (!self.removals.hides(&group.name)).then_some(group)
+        let group = self.published.named(name).filter(|_| self.is_caught_up())?;
+        (!self.removals.is_hidden(&group.name)).then_some(group)
     }
 
     fn scripts_waiting(&self) -> usize {
@@ -255,27 +255,27 @@ pub(crate) async fn serve(
         move || {
             // Dropped at the end, also after a panic.
             let _running = running;
-            hold_connections(endpoint, context, stopped);
+            serve_connections(endpoint, context, stopped);
         }
     });
     if let Err(error) = thread {
         tracing::error!("Sentinel clients are not answered: cannot start a thread: {error}");
     }
     let learn = async {
-        let _ = timeout(SILENCE_MAX, context.cluster.caught_up()).await;
-        context.is_informed.store(true, Ordering::Relaxed);
+        let _ = timeout(CATCH_UP_TIMEOUT, context.cluster.wait_caught_up()).await;
+        context.is_caught_up.store(true, Ordering::Relaxed);
         // Until the program stops.
         std::future::pending::<()>().await;
     };
     tokio::select! {
         _ = stopped.wait_for(|stop| *stop) => {}
-        () = events::tell(feed, Arc::clone(&context.published), context.events.clone()) => {}
+        () = events::broadcast_events(feed, Arc::clone(&context.published), context.events.clone()) => {}
         () = learn => {}
     }
     let _ = ended.await;
 }
 
-fn hold_connections(
+fn serve_connections(
     endpoint: Endpoint,
     context: Arc<SentinelState>,
     mut stopped: watch::Receiver<bool>,
@@ -298,13 +298,13 @@ fn hold_connections(
 }
 
 async fn accept_all(endpoint: Endpoint, context: Arc<SentinelState>) {
-    let places: Vec<ListenPlace> = std::iter::once(endpoint.first).chain(endpoint.more).collect();
+    let places: Vec<ListenSlot> = std::iter::once(endpoint.first).chain(endpoint.more).collect();
     let connections_max = context.connections_max / places.len();
     let accepting = places.into_iter().map(|place| accept(place, &context, connections_max));
     futures_util::future::join_all(accepting).await;
 }
 
-async fn accept(place: ListenPlace, context: &Arc<SentinelState>, connections_max: usize) {
+async fn accept(place: ListenSlot, context: &Arc<SentinelState>, connections_max: usize) {
     let listener = place.listener().await;
     if let Ok(addr) = listener.local_addr() {
         context.port.store(addr.port(), Ordering::Relaxed);

@@ -52,20 +52,20 @@ impl Systemd {
 
     /// Reports that the settings are being read again.
     pub fn reloading(&self) {
-        self.say(ServiceChange::Reloading);
+        self.report(ServiceChange::Reloading);
     }
 
     /// Reports that this has ended, with or without success.
     pub fn reloaded(&self) {
-        self.say(ServiceChange::Reloaded);
+        self.report(ServiceChange::Reloaded);
     }
 
     /// Reports that the program is stopping.
     pub fn stopping(&self) {
-        self.say(ServiceChange::Stopping);
+        self.report(ServiceChange::Stopping);
     }
 
-    fn say(&self, change: ServiceChange) {
+    fn report(&self, change: ServiceChange) {
         if let Some(thread) = &self.thread {
             let _ = thread.send(change);
         }
@@ -83,28 +83,28 @@ impl NotifySocket {
     fn follow(mut self, published: &Arc<Published>, changes: &Receiver<ServiceChange>) {
         let watchdog = sd_notify::watchdog_enabled();
         let pause = watchdog.map_or(STATUS_INTERVAL_MAX, |limit| limit / 4);
-        self.tell(&[NotifyState::Ready, NotifyState::Status(&status(published))]);
+        self.notify(&[NotifyState::Ready, NotifyState::Status(&status(published))]);
         loop {
             match changes.recv_timeout(pause.min(STATUS_INTERVAL_MAX)) {
                 Ok(ServiceChange::Reloading) => {
                     // systemd compares the times of the request and the answer.
                     let now = NotifyState::monotonic_usec_now().ok();
-                    self.tell(&[&[NotifyState::Reloading], now.as_slice()].concat());
+                    self.notify(&[&[NotifyState::Reloading], now.as_slice()].concat());
                 }
-                Ok(ServiceChange::Reloaded) => self.tell(&[NotifyState::Ready]),
-                Ok(ServiceChange::Stopping) => self.tell(&[NotifyState::Stopping]),
+                Ok(ServiceChange::Reloaded) => self.notify(&[NotifyState::Ready]),
+                Ok(ServiceChange::Stopping) => self.notify(&[NotifyState::Stopping]),
                 Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) => {
                     if watchdog.is_some_and(|limit| published.since_last_round() < limit / 2) {
-                        self.tell(&[NotifyState::Watchdog]);
+                        self.notify(&[NotifyState::Watchdog]);
                     }
-                    self.tell(&[NotifyState::Status(&status(published))]);
+                    self.notify(&[NotifyState::Status(&status(published))]);
                 }
             }
         }
     }
 
-    fn tell(&mut self, states: &[NotifyState<'_>]) {
+    fn notify(&mut self, states: &[NotifyState<'_>]) {
         let result = sd_notify::notify(states);
         if let (Err(error), false) = (&result, self.is_failing) {
             tracing::warn!("cannot send the status to systemd: {error}; trying again");

@@ -2,18 +2,18 @@
 
 const NOT_UTF_8: &str = "this character is not UTF-8, which happens when a file is saved in a Windows code page (\"ANSI\"); save the \
                          file as UTF-8";
-const HALF: &str = "the file looks like UTF-16 and is damaged here; save it as UTF-8";
+const DAMAGED_UTF_16: &str = "the file looks like UTF-16 and is damaged here; save it as UTF-8";
 
 /// The first place where a file is not text, counted from 1, and the reason.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NoText {
+pub(crate) struct TextDecodeError {
     pub(crate) line: usize,
     pub(crate) column: usize,
     pub(crate) why: &'static str,
 }
 
-impl NoText {
-    fn behind(text: &str, why: &'static str) -> Self {
+impl TextDecodeError {
+    fn at_end_of(text: &str, why: &'static str) -> Self {
         let line = text.matches('\n').count() + 1;
         let column = text.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         Self { line, column, why }
@@ -24,7 +24,7 @@ impl NoText {
 ///
 /// # Errors
 /// The first place that is neither.
-pub(crate) fn decode(bytes: &[u8]) -> Result<String, NoText> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, TextDecodeError> {
     // Text never begins with a zero character, so a zero byte means UTF-16.
     let text = match bytes {
         [0xFF, 0xFE, ..] | [1..=0x7F, 0, ..] => decode_utf16(bytes, u16::from_le_bytes)?,
@@ -33,28 +33,31 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, NoText> {
             Ok(text) => text.to_owned(),
             Err(error) => {
                 let valid = String::from_utf8_lossy(&bytes[..error.valid_up_to()]);
-                return Err(NoText::behind(valid.trim_start_matches('\u{FEFF}'), NOT_UTF_8));
+                return Err(TextDecodeError::at_end_of(
+                    valid.trim_start_matches('\u{FEFF}'),
+                    NOT_UTF_8,
+                ));
             }
         },
     };
     Ok(text.strip_prefix('\u{FEFF}').map(str::to_owned).unwrap_or(text))
 }
 
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, NoText> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, TextDecodeError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     for letter in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
         match letter {
             Ok(letter) => text.push(letter),
-            Err(_) => return Err(NoText::behind(&text, HALF)),
+            Err(_) => return Err(TextDecodeError::at_end_of(&text, DAMAGED_UTF_16)),
         }
     }
-    if rest.is_empty() { Ok(text) } else { Err(NoText::behind(&text, HALF)) }
+    if rest.is_empty() { Ok(text) } else { Err(TextDecodeError::at_end_of(&text, DAMAGED_UTF_16)) }
 }
 
 /// Finds a copy-and-paste mistake in a line of invalid TOML: a Markdown fence, or a character that only looks right.
 /// Returns its byte offset and a message.
-pub(crate) fn mistaken(line: &str) -> Option<(usize, String)> {
+pub(crate) fn find_paste_mistake(line: &str) -> Option<(usize, String)> {
     if line.trim_start().starts_with("```") {
         let why = "this line marks the beginning or the end of an example in Markdown, and is not a setting; remove it";
         return Some((0, why.to_owned()));
@@ -114,9 +117,9 @@ mod tests {
 
     #[test]
     fn invalid_encoding_is_reported_with_its_position() {
-        let no_text = |line, column, why| Err(NoText { line, column, why });
+        let no_text = |line, column, why| Err(TextDecodeError { line, column, why });
         assert_eq!(decode(b"a = 1\n# k\xE4se"), no_text(2, 4, NOT_UTF_8));
-        assert_eq!(decode(b"a\0=\0\n\0\0\xD8x\0"), no_text(2, 1, HALF));
-        assert_eq!(decode(b"a\0b"), no_text(1, 2, HALF));
+        assert_eq!(decode(b"a\0=\0\n\0\0\xD8x\0"), no_text(2, 1, DAMAGED_UTF_16));
+        assert_eq!(decode(b"a\0b"), no_text(1, 2, DAMAGED_UTF_16));
     }
 }

@@ -16,9 +16,9 @@ use tokio::time::{Instant, timeout_at};
 /// Maximum length of a file in bytes. The certificates of all authorities of a system are shorter.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// Minimum time between two reads, however many callers there are.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const READ_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum time to wait for the disk. After that the last version is used.
-const LOOK_TIMEOUT: Duration = Duration::from_millis(500);
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A mistake in a setting or its file.
 #[derive(Debug)]
@@ -77,15 +77,15 @@ pub(crate) struct WatchedFiles<S: Source>(Arc<SharedFiles<S>>);
 
 struct SharedFiles<S: Source> {
     source: S,
-    last: Mutex<Last<S::Made>>,
+    last: Mutex<LastRead<S::Made>>,
     /// Whether the files are being read. It changes only while `last` is locked.
-    is_looking: watch::Sender<bool>,
+    is_reading: watch::Sender<bool>,
 }
 
-struct Last<T> {
+struct LastRead<T> {
     made: Arc<T>,
     digest: [u8; 32],
-    looked_at: Instant,
+    read_at: Instant,
     /// Why the files cannot be used now, if that was logged.
     problem: Option<String>,
 }
@@ -100,7 +100,7 @@ impl<S: Source> WatchedFiles<S> {
     }
 
     /// Reads the files. If they cannot be used, that is logged, and the value is empty until they can.
-    pub(crate) fn or_nothing(source: S) -> Self
+    pub(crate) fn new_or_default(source: S) -> Self
     where
         S::Made: Default,
     {
@@ -119,11 +119,11 @@ impl<S: Source> WatchedFiles<S> {
 
     fn with(source: S, made: S::Made, digest: [u8; 32], problem: Option<String>) -> Self {
         let made = Arc::new(made);
-        let last = Last { made, digest, looked_at: Instant::now(), problem };
+        let last = LastRead { made, digest, read_at: Instant::now(), problem };
         Self(Arc::new(SharedFiles {
             source,
             last: Mutex::new(last),
-            is_looking: watch::Sender::new(false),
+            is_reading: watch::Sender::new(false),
         }))
     }
 
@@ -133,25 +133,25 @@ impl<S: Source> WatchedFiles<S> {
 
     /// The present value.
     pub(crate) async fn current(&self) -> Arc<S::Made> {
-        self.look_if_due();
+        self.read_if_due();
         // Every caller waits, not only the one that began the read: the last value may have a token that was removed long ago.
-        let deadline = self.last().looked_at + LOOK_TIMEOUT;
-        let _ = timeout_at(deadline, self.0.is_looking.subscribe().wait_for(|looks| !looks)).await;
+        let deadline = self.last().read_at + READ_TIMEOUT;
+        let _ = timeout_at(deadline, self.0.is_reading.subscribe().wait_for(|looks| !looks)).await;
         Arc::clone(&self.last().made)
     }
 
     /// The value of the last completed read, which may be old, for callers that cannot wait. Starts a read if one is
     /// due.
     pub(crate) fn recent(&self) -> Arc<S::Made> {
-        self.look_if_due();
+        self.read_if_due();
         Arc::clone(&self.last().made)
     }
 
-    fn look_if_due(&self) {
+    fn read_if_due(&self) {
         let mut last = self.last();
         // If the disk hangs, only one thread may wait for it.
-        if last.looked_at.elapsed() >= LOOK_INTERVAL && !self.0.is_looking.send_replace(true) {
-            last.looked_at = Instant::now();
+        if last.read_at.elapsed() >= READ_INTERVAL && !self.0.is_reading.send_replace(true) {
+            last.read_at = Instant::now();
             let this = self.clone();
             tokio::task::spawn_blocking(move || this.read_again());
         }
@@ -165,7 +165,7 @@ impl<S: Source> WatchedFiles<S> {
             false => source.make(&files).map(|made| Some((made, digest))),
         });
         let mut last = self.last();
-        self.0.is_looking.send_replace(false);
+        self.0.is_reading.send_replace(false);
         match read {
             Ok(None) => last.problem = None,
             Ok(Some((made, digest))) => {
@@ -180,7 +180,7 @@ impl<S: Source> WatchedFiles<S> {
         }
     }
 
-    fn last(&self) -> MutexGuard<'_, Last<S::Made>> {
+    fn last(&self) -> MutexGuard<'_, LastRead<S::Made>> {
         self.0.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -235,7 +235,7 @@ mod tests {
     }
 
     async fn seen(kept: &WatchedFiles<Number>) -> u32 {
-        kept.last().looked_at -= LOOK_INTERVAL;
+        kept.last().read_at -= READ_INTERVAL;
         let (first, second) = tokio::join!(kept.current(), kept.current());
         assert_eq!(first, second, "callers at the same time");
         *first
@@ -250,7 +250,7 @@ mod tests {
             WatchedFiles::new(Number(path.clone())).expect_err("no file").key,
             "number_file"
         );
-        let late = WatchedFiles::or_nothing(Number(path.clone()));
+        let late = WatchedFiles::new_or_default(Number(path.clone()));
         write("1");
         assert_eq!(seen(&late).await, 1);
         let kept = WatchedFiles::new(Number(path.clone())).expect("a number");

@@ -5,10 +5,10 @@ use std::time::Duration;
 use failover_core::time::Time;
 use fastrand::Rng;
 
-use crate::model_redis::{Part, Running, Server, Value};
+use crate::model_redis::{ModelRole, ProcessState, Server, Value};
 
 /// A client gives up after this time, and ignores later answers.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Which servers the clients write to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum Aim {
 
 /// The outcome of a write, as its client sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Known {
+pub enum WriteOutcome {
     /// The write was not answered in time. It may have been executed, or may still be.
     Unknown,
     /// The server that was the recorded master at the time acknowledged the write.
@@ -32,16 +32,16 @@ pub enum Known {
 
 /// Every write that was sent, and what its client knows of it.
 #[derive(Debug, Default)]
-pub struct Written(Vec<(Known, Time)>);
+pub struct ClientWrites(Vec<(WriteOutcome, Time)>);
 
-impl Written {
+impl ClientWrites {
     /// Whether the write was acknowledged to its client.
-    pub fn contains(&self, value: &Value) -> bool {
-        self.known(*value) == Some(Known::Acknowledged)
+    pub fn is_acknowledged(&self, value: &Value) -> bool {
+        self.outcome(*value) == Some(WriteOutcome::Acknowledged)
     }
 
     /// What the client knows of a write; `None` if the value was never written.
-    pub fn known(&self, value: Value) -> Option<Known> {
+    pub fn outcome(&self, value: Value) -> Option<WriteOutcome> {
         self.get(value).map(|(known, _)| *known)
     }
 
@@ -49,7 +49,7 @@ impl Written {
     pub fn acknowledged(&self) -> impl Iterator<Item = Value> + '_ {
         (0..)
             .zip(&self.0)
-            .filter(|(_, (known, _))| *known == Known::Acknowledged)
+            .filter(|(_, (known, _))| *known == WriteOutcome::Acknowledged)
             .map(|(value, _)| value)
     }
 
@@ -63,7 +63,7 @@ impl Written {
         self.0.is_empty()
     }
 
-    fn get(&self, value: Value) -> Option<&(Known, Time)> {
+    fn get(&self, value: Value) -> Option<&(WriteOutcome, Time)> {
         self.0.get(usize::try_from(value).ok()?)
     }
 }
@@ -72,24 +72,30 @@ impl Written {
 #[derive(Debug)]
 pub(crate) struct ModelClients {
     aim: Aim,
-    written: Written,
+    written: ClientWrites,
 }
 
 impl ModelClients {
     pub(crate) fn new(aim: Aim) -> Self {
-        Self { aim, written: Written::default() }
+        Self { aim, written: ClientWrites::default() }
     }
 
     /// The next write to a server, if there is one.
-    pub(crate) fn write(&mut self, now: Time, is_recorded: bool, server: &Server) -> Option<Value> {
-        let takes_writes = server.part() == Part::Master && server.running() != Running::Dead;
+    pub(crate) fn next_write(
+        &mut self,
+        now: Time,
+        is_recorded: bool,
+        server: &Server,
+    ) -> Option<Value> {
+        let takes_writes =
+            server.role() == ModelRole::Master && server.running() != ProcessState::Dead;
         let is_meant = match self.aim {
             Aim::Recorded => is_recorded,
             Aim::Everyone => takes_writes,
         };
         is_meant.then(|| {
             let value = Value::try_from(self.written.0.len()).unwrap_or(Value::MAX);
-            self.written.0.push((Known::Unknown, now));
+            self.written.0.push((WriteOutcome::Unknown, now));
             value
         })
     }
@@ -106,22 +112,24 @@ impl ModelClients {
 
     /// The recorded master acknowledged a write. Returns whether its client was still waiting.
     pub(crate) fn acknowledge(&mut self, now: Time, value: Value) -> bool {
-        self.answer(now, value, Known::Acknowledged)
+        self.record_outcome(now, value, WriteOutcome::Acknowledged)
     }
 
     /// A write was refused. Returns whether its client was still waiting.
     pub(crate) fn refuse(&mut self, now: Time, value: Value) -> bool {
-        self.answer(now, value, Known::Refused)
+        self.record_outcome(now, value, WriteOutcome::Refused)
     }
 
-    fn answer(&mut self, now: Time, value: Value, known: Known) -> bool {
+    fn record_outcome(&mut self, now: Time, value: Value, known: WriteOutcome) -> bool {
         let slot = usize::try_from(value).ok().and_then(|index| self.written.0.get_mut(index));
-        let Some(slot) = slot.filter(|(_, at)| now.since(*at) < PATIENCE) else { return false };
+        let Some(slot) = slot.filter(|(_, at)| now.since(*at) < CLIENT_TIMEOUT) else {
+            return false;
+        };
         slot.0 = known;
         true
     }
 
-    pub(crate) fn written(&self) -> &Written {
+    pub(crate) fn written(&self) -> &ClientWrites {
         &self.written
     }
 }

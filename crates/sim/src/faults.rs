@@ -11,7 +11,7 @@ use crate::stranger::Guise;
 mod ailments;
 
 pub use ailments::Ailment;
-pub(crate) use ailments::{draw_unfound, draw_wordless};
+pub(crate) use ailments::{draw_error_replies, draw_unreachable};
 
 /// Something that happens to a server, to a node, or to the path between two places.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ pub struct Clock {
 }
 
 /// The maximum drift of a clock, in either direction.
-pub(crate) const FAST_PERCENT_MAX: u32 = 3;
+pub(crate) const CLOCK_DRIFT_PERCENT_MAX: u32 = 3;
 
 impl Clock {
     /// Most clocks are nearly right. An offset of minutes, or a drift of minutes per hour, is rare and must do no harm.
@@ -69,7 +69,7 @@ impl Clock {
         match rng.u8(..4) {
             0 => Self {
                 ahead_ms: rng.i64(-300_000..300_000),
-                fast_ppm: rng.i32(-10_000..10_000) * FAST_PERCENT_MAX as i32,
+                fast_ppm: rng.i32(-10_000..10_000) * CLOCK_DRIFT_PERCENT_MAX as i32,
             },
             _ => Self { ahead_ms: rng.i64(-200..200), fast_ppm: rng.i32(-200..200) },
         }
@@ -78,7 +78,7 @@ impl Clock {
 
 /// The possible targets of a fault.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Scene {
+pub(crate) struct FaultTargets {
     /// The recorded master.
     pub(crate) recorded: usize,
     /// How many servers there are.
@@ -96,8 +96,8 @@ const AILMENTS_PERCENT: u8 = 30;
 pub(crate) type Planned = (Duration, Fault);
 
 /// Draws one incident: one or more faults, and the events that end them.
-pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
-    let mut planned = one(rng, scene);
+pub(crate) fn draw(rng: &mut Rng, scene: &FaultTargets) -> Vec<Planned> {
+    let mut planned = draw_one(rng, scene);
     // Combine faults, because the interesting failovers are those with a second fault in them.
     while rng.u8(..100) < 35 {
         let wait = match rng.u8(..3) {
@@ -105,7 +105,7 @@ pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
             1 => Duration::from_millis(rng.u64(..500)),
             2.. => Duration::from_millis(rng.u64(..6_000)),
         };
-        planned.extend(one(rng, scene).into_iter().map(|(at, what)| (at + wait, what)));
+        planned.extend(draw_one(rng, scene).into_iter().map(|(at, what)| (at + wait, what)));
     }
     planned
 }
@@ -119,15 +119,15 @@ pub(crate) fn pause(rng: &mut Rng) -> Duration {
     }
 }
 
-fn one(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
+fn draw_one(rng: &mut Rng, scene: &FaultTargets) -> Vec<Planned> {
     let of_nodes_percent = if scene.nodes > 1 { 40 } else { 10 };
     if rng.u8(..100) < of_nodes_percent {
         return match scene.nodes == 1 || rng.bool() {
-            true => of_a_node(rng, scene),
-            false => of_paths(rng, scene),
+            true => draw_node_fault(rng, scene),
+            false => draw_path_cuts(rng, scene),
         };
     }
-    let Scene { recorded, servers, .. } = *scene;
+    let FaultTargets { recorded, servers, .. } = *scene;
     let whom = if rng.bool() { recorded } else { rng.usize(..servers) };
     if rng.u8(..100) < AILMENTS_PERCENT {
         return ailments::draw(rng, scene, whom);
@@ -152,7 +152,7 @@ fn one(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
                 1 | 2 => Duration::from_millis(rng.u64(50..5_000)),
                 3.. => Duration::from_millis(rng.u64(5_000..60_000)),
             };
-            vec![(Duration::ZERO, Fault::Kill(whom)), (down, back(rng, whom))]
+            vec![(Duration::ZERO, Fault::Kill(whom)), (down, draw_restart(rng, whom))]
         }
         45..=89 => {
             let hung = hang_time(rng);
@@ -174,7 +174,7 @@ fn one(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
             for index in 0..servers {
                 planned.push((Duration::from_micros(rng.u64(..10_000)), Fault::Kill(index)));
                 let down = Duration::from_millis(rng.u64(20..30_000));
-                planned.push((down, back(rng, index)));
+                planned.push((down, draw_restart(rng, index)));
             }
             planned
         }
@@ -182,7 +182,7 @@ fn one(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
 }
 
 /// A node dies, is paused or is slow. Most often it is the leader.
-fn of_a_node(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
+fn draw_node_fault(rng: &mut Rng, scene: &FaultTargets) -> Vec<Planned> {
     let node = if rng.bool() { scene.leader } else { rng.usize(..scene.nodes) };
     match rng.u8(..5) {
         0 | 1 => {
@@ -216,7 +216,7 @@ fn of_a_node(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
 }
 
 /// Paths are cut for a while: one, in one direction or in both, or all between two sides.
-fn of_paths(rng: &mut Rng, scene: &Scene) -> Vec<Planned> {
+fn draw_path_cuts(rng: &mut Rng, scene: &FaultTargets) -> Vec<Planned> {
     let nodes = (0..scene.nodes).map(Place::Node);
     let places: Vec<Place> = nodes.chain((0..scene.servers).map(Place::Server)).collect();
     let mut pairs = Vec::new();
@@ -279,6 +279,6 @@ fn hang_time(rng: &mut Rng) -> Duration {
     }
 }
 
-fn back(rng: &mut Rng, whom: usize) -> Fault {
+fn draw_restart(rng: &mut Rng, whom: usize) -> Fault {
     if rng.u8(..5) == 0 { Fault::ReturnEmpty(whom) } else { Fault::Return(whom) }
 }

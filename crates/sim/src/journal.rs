@@ -28,12 +28,12 @@ impl RunLog {
     /// Adds a line. The text is built only if lines are kept.
     pub(crate) fn note(&mut self, now: Time, text: impl FnOnce() -> String) {
         if let Some(lines) = &mut self.lines {
-            lines.push(format!("{} {}", clock(self.started, now), text()));
+            lines.push(format!("{} {}", timestamp(self.started, now), text()));
         }
     }
 
     /// Adds an action or a view of a node to the digest, if the digest is enabled.
-    pub(crate) fn sum<T: Debug>(&mut self, what: impl FnOnce() -> T) {
+    pub(crate) fn add_to_digest<T: Debug>(&mut self, what: impl FnOnce() -> T) {
         if let Some(digest) = &mut self.digest {
             digest.add(&what());
         }
@@ -45,7 +45,7 @@ impl RunLog {
 }
 
 /// Seconds since the start of the run, with microseconds.
-pub(crate) fn clock(started: Time, now: Time) -> String {
+pub(crate) fn timestamp(started: Time, now: Time) -> String {
     let since = now.since(started);
     format!("{:6}.{:06}", since.as_secs(), since.subsec_micros())
 }
@@ -85,7 +85,7 @@ pub(crate) fn event(event: &Event) -> String {
         Event::Leadership(leadership) => format!("<- leadership: {leadership:?}"),
         Event::Voters(voters) => format!("<- voters: {}", voters.len()),
         Event::Absent(absent) => format!("<- absent voters: {}", absent.len()),
-        Event::Committed { changes, .. } => format!("<- committed: {}", whats(changes)),
+        Event::Committed { changes, .. } => format!("<- committed: {}", descriptions(changes)),
         Event::Unsettled { why, .. } => format!("<- not known whether it is committed: {why}"),
         Event::Restored(record) => format!("<- the record of {} groups", record.len()),
         Event::Testified { node, testimony, .. } => match testimony.dead {
@@ -111,7 +111,7 @@ pub(crate) fn action(action: &Action) -> String {
             format!("-> {addr} probe {seq}{}", if *fresh { " on a fresh connection" } else { "" })
         }
         Action::Forget { addr } => format!("-> {addr} forget"),
-        Action::Propose { changes, .. } => format!("-> propose: {}", whats(changes)),
+        Action::Propose { changes, .. } => format!("-> propose: {}", descriptions(changes)),
         Action::Command { id, addr, command, .. } => match &**command {
             Command::Promote { .. } => format!("-> {addr} command {id}: promote"),
             Command::Follow { master, .. } => format!("-> {addr} command {id}: follow {master}"),
@@ -136,7 +136,7 @@ pub(crate) fn action(action: &Action) -> String {
     }
 }
 
-fn whats(changes: &[Change]) -> String {
+fn descriptions(changes: &[Change]) -> String {
     changes.iter().map(|change| change.what.as_str()).collect::<Vec<_>>().join("; ")
 }
 

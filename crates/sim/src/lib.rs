@@ -44,7 +44,7 @@ mod twin;
 pub mod world;
 
 pub use cores::{cores, on_all_cores};
-pub use shell::Wrong;
+pub use shell::DriverMistake;
 
 use deed::Timed;
 use fastrand::Rng;
@@ -55,7 +55,7 @@ use world::{Counts, World};
 pub const SERVERS: usize = 3;
 
 /// How long the group is healthy before the first fault.
-const PEACE: Duration = Duration::from_secs(5);
+const WARM_UP: Duration = Duration::from_secs(5);
 
 /// The salt for drawing the server flavor independently of the other draws of a seed.
 const FLAVOR_SALT: u64 = 0x1ed15;
@@ -81,7 +81,7 @@ pub struct Options {
     /// Whether the broker often reports the outcome of a proposal as unknown, and commits it up to 300 ms later.
     pub late_commits: bool,
     /// A mistake that the driver makes on purpose.
-    pub wrong: Option<Wrong>,
+    pub wrong: Option<DriverMistake>,
     /// A mistake that the core makes on purpose.
     pub mutation: Option<Mutation>,
     /// Whether to compute a digest of all actions and views of the nodes.
@@ -147,10 +147,10 @@ pub struct Outcome {
 /// Runs one seed.
 pub fn run(seed: u64, options: &Options) -> Outcome {
     let mut world = World::new(seed, options);
-    world.run_for(PEACE);
-    world.begin_troubles();
+    world.run_for(WARM_UP);
+    world.begin_faults();
     world.run_for(options.faults_for);
-    world.end_troubles();
+    world.end_faults();
     world.require_settled();
     let flavor = world.server(0).settings().flavor;
     let (violation, counts, time) = (world.violation().cloned(), world.counts(), world.age());

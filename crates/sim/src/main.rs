@@ -13,11 +13,11 @@ use failover_core::mutation::Mutation;
 use failover_sim::invariants::ALL;
 use failover_sim::recording;
 use failover_sim::scenario::{SCENARIO_BYTES_MAX, Scenario};
-use failover_sim::{Options, Outcome, Wrong, run};
+use failover_sim::{DriverMistake, Options, Outcome, run};
 
-mod wish;
+mod flags;
 
-use wish::{Mistake, SimOptions, SimTask, USAGE};
+use flags::{Mistake, SimOptions, SimTask, USAGE};
 
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
@@ -27,9 +27,9 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const SHRINK_TRIES: u32 = 500;
 
 fn main() -> ExitCode {
-    let wish = match wish::read(std::env::args().skip(1)) {
+    let wish = match flags::parse(std::env::args().skip(1)) {
         Ok(wish) => wish,
-        Err(why) => return refuse(&format!("{why}\n{USAGE}")),
+        Err(why) => return usage_error(&format!("{why}\n{USAGE}")),
     };
     let mut out = std::io::stdout().lock();
     // A closed pipe is not an error.
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
         let _ = writeln!(out, "{line}");
     };
     let options = options(&wish);
-    match &wish.what {
+    match &wish.task {
         SimTask::Help => {
             say(USAGE);
             ExitCode::SUCCESS
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
             for line in &outcome.journal {
                 say(line);
             }
-            verdict(&[outcome], &options, wish.shrink, &mut say)
+            report(&[outcome], &options, wish.shrink, &mut say)
         }
         SimTask::Many { from, seeds, jobs } => {
             let (outcomes, kinds) = run_many(*from, *seeds, *jobs, &options);
@@ -66,28 +66,30 @@ fn main() -> ExitCode {
             for (kind, times) in kinds {
                 say(&format!("{times:>9} {kind}"));
             }
-            verdict(&outcomes, &options, wish.shrink, &mut say)
+            report(&outcomes, &options, wish.shrink, &mut say)
         }
-        SimTask::Scenario(path) => match read(path).and_then(|text| Scenario::parse(&text)) {
-            Err(why) => refuse(&format!("{path}: {why}")),
-            Ok(scenario) => replay(&scenario, wish.shrink, &mut say),
-        },
+        SimTask::Scenario(path) => {
+            match read_scenario(path).and_then(|text| Scenario::parse(&text)) {
+                Err(why) => usage_error(&format!("{path}: {why}")),
+                Ok(scenario) => run_scenario(&scenario, wish.shrink, &mut say),
+            }
+        }
         SimTask::Journal(path) => match File::open(path) {
-            Err(why) => refuse(&format!("{path}: {why}")),
-            Ok(file) => go_through(file, &mut say),
+            Err(why) => usage_error(&format!("{path}: {why}")),
+            Ok(file) => replay_journal(file, &mut say),
         },
     }
 }
 
-fn refuse(why: &str) -> ExitCode {
+fn usage_error(why: &str) -> ExitCode {
     eprintln!("failover-sim: {why}");
     ExitCode::from(2)
 }
 
 fn options(wish: &SimOptions) -> Options {
     let (mutation, wrong) = match wish.mistake {
-        Some(Mistake::OfTheCore(mutation)) => (Some(mutation), None),
-        Some(Mistake::OfTheDriver(wrong)) => (None, Some(wrong)),
+        Some(Mistake::Core(mutation)) => (Some(mutation), None),
+        Some(Mistake::Driver(wrong)) => (None, Some(wrong)),
         None => (None, None),
     };
     let faults_for = Duration::from_secs(wish.minutes * 60);
@@ -102,12 +104,12 @@ fn list(say: &mut impl FnMut(&str)) {
     }
     say("mutations, each of which an invariant must catch:");
     let names = Mutation::ALL.into_iter().map(Mutation::name);
-    for name in names.chain(Wrong::ALL.into_iter().map(Wrong::name)) {
+    for name in names.chain(DriverMistake::ALL.into_iter().map(DriverMistake::name)) {
         say(&format!("  {name}"));
     }
 }
 
-fn read(path: &str) -> Result<String, String> {
+fn read_scenario(path: &str) -> Result<String, String> {
     let bytes = std::fs::metadata(path).map_err(|why| why.to_string())?.len();
     if usize::try_from(bytes).is_ok_and(|bytes| bytes <= SCENARIO_BYTES_MAX) {
         std::fs::read_to_string(path).map_err(|why| why.to_string())
@@ -117,7 +119,7 @@ fn read(path: &str) -> Result<String, String> {
 }
 
 /// Runs a scenario file.
-fn replay(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -> ExitCode {
+fn run_scenario(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -> ExitCode {
     let outcome = scenario.run(true);
     for line in &outcome.journal {
         say(line);
@@ -125,7 +127,7 @@ fn replay(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -> Exit
     let Scenario { faults_for, mutation, late_commits, .. } = *scenario;
     let options = Options { faults_for, mutation, late_commits, ..Options::default() };
     let differs = !scenario.trace.is_empty() && scenario.trace != outcome.trace;
-    let code = verdict(&[outcome], &options, shrink, say);
+    let code = report(&[outcome], &options, shrink, say);
     if differs {
         say("FAILED the trace differs from the one in the file");
         return ExitCode::from(3);
@@ -134,7 +136,7 @@ fn replay(scenario: &Scenario, shrink: bool, say: &mut impl FnMut(&str)) -> Exit
 }
 
 /// Replays the journal of a real node.
-fn go_through(file: File, say: &mut impl FnMut(&str)) -> ExitCode {
+fn replay_journal(file: File, say: &mut impl FnMut(&str)) -> ExitCode {
     match recording::replay(BufReader::new(file), &mut *say) {
         Ok(replayed) => {
             let recording::Replayed { runs, events, actions, is_torn } = replayed;
@@ -186,7 +188,7 @@ fn run_many(from: u64, seeds: u64, jobs: usize, options: &Options) -> (Vec<Outco
     all.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn verdict(
+fn report(
     outcomes: &[Outcome],
     options: &Options,
     shrink: bool,

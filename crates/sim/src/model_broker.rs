@@ -37,7 +37,7 @@ pub(crate) struct ModelProposal {
 
 /// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ProposalFate {
+pub(crate) enum ProposalOutcome {
     Committed,
     NotCommitted(&'static str),
 }
@@ -49,11 +49,11 @@ pub(crate) struct ModelBroker {
     /// All committed proposals, in order.
     log: Vec<ModelProposal>,
     /// A single node is always the leader.
-    alone: bool,
+    is_single_node: bool,
     term: u64,
     leader: Option<usize>,
     lease_until: Time,
-    last: Time,
+    last_due_at: Time,
     /// If false, proposals can fail.
     reliable: bool,
     /// Whether unreliable proposals can also be committed after their node was told that their outcome is unknown.
@@ -65,11 +65,11 @@ impl ModelBroker {
         Self {
             record: Record::default(),
             log: Vec::new(),
-            alone: nodes == 1,
+            is_single_node: nodes == 1,
             term: 0,
             leader: None,
             lease_until: Time::ZERO,
-            last: Time::ZERO,
+            last_due_at: Time::ZERO,
             reliable: true,
             late_commits,
         }
@@ -114,7 +114,7 @@ impl ModelBroker {
 
     /// Whether no node holds the lease, so that a new leader may be elected.
     pub(crate) fn is_vacant(&self, now: Time) -> bool {
-        self.leader.is_none() || (!self.alone && now >= self.lease_until)
+        self.leader.is_none() || (!self.is_single_node && now >= self.lease_until)
     }
 
     /// Makes `node` the leader of a new term.
@@ -132,11 +132,13 @@ impl ModelBroker {
 
     /// Whether a node may act under a token right now.
     pub(crate) fn allows(&self, node: usize, token: Token, now: Time) -> bool {
-        self.leader == Some(node) && token == self.token() && (self.alone || now < self.lease_until)
+        self.leader == Some(node)
+            && token == self.token()
+            && (self.is_single_node || now < self.lease_until)
     }
 
     /// Decides whether the node stops waiting for its next proposal.
-    pub(crate) fn is_next_late(&self, rng: &mut Rng) -> bool {
+    pub(crate) fn draw_is_late(&self, rng: &mut Rng) -> bool {
         self.late_commits && !self.reliable && rng.u32(..LATE_ONE_IN) == 0
     }
 
@@ -146,30 +148,31 @@ impl ModelBroker {
         rng: &mut Rng,
         now: Time,
         is_late: bool,
-    ) -> (Time, ProposalFate) {
+    ) -> (Time, ProposalOutcome) {
         let slow = is_late || !self.reliable && rng.u32(..SLOW_ONE_IN) == 0;
         let micros = if slow { rng.u64(5_000..300_000) } else { rng.u64(10..2_000) };
-        let at = (now + Duration::from_micros(micros)).max(self.last + Duration::from_micros(1));
-        self.last = at;
+        let at =
+            (now + Duration::from_micros(micros)).max(self.last_due_at + Duration::from_micros(1));
+        self.last_due_at = at;
         let fate = if !self.reliable && rng.u32(..REFUSED_ONE_IN) == 0 {
-            ProposalFate::NotCommitted("the quorum is lost for a moment")
+            ProposalOutcome::NotCommitted("the quorum is lost for a moment")
         } else {
-            ProposalFate::Committed
+            ProposalOutcome::Committed
         };
         (at, fate)
     }
 
     /// Commits a proposal, unless it is based on another revision or has an old token.
-    pub(crate) fn commit(&mut self, proposal: &ModelProposal) -> ProposalFate {
+    pub(crate) fn commit(&mut self, proposal: &ModelProposal) -> ProposalOutcome {
         if proposal.token != self.token() {
-            return ProposalFate::NotCommitted("it was proposed under an older token");
+            return ProposalOutcome::NotCommitted("it was proposed under an older token");
         }
         match self.record.apply(&proposal.changes) {
             Ok(()) => {
                 self.log.push(proposal.clone());
-                ProposalFate::Committed
+                ProposalOutcome::Committed
             }
-            Err(_) => ProposalFate::NotCommitted("another change came first"),
+            Err(_) => ProposalOutcome::NotCommitted("another change came first"),
         }
     }
 }

@@ -23,26 +23,26 @@ use failover_core::addr::Addr;
 use failover_core::instance::{Flavor, MinReplicas};
 use failover_core::time::Time;
 
+mod commands;
 mod conns;
 mod disk;
 mod ledisdb;
-mod look;
 mod memory;
 mod message;
-mod orders;
+mod probe_fault;
 mod replication;
+mod state;
 mod values;
-mod wordless;
 mod writes;
 
+pub(crate) use commands::changes_role;
 use conns::OpenConnection;
 pub use disk::Disk;
 pub use message::Denial;
 pub(crate) use message::{Effect, Message, ServerMessage, StreamPiece};
-pub(crate) use orders::changes_role;
+pub(crate) use probe_fault::ProbeFault;
 use replication::{MasterLink, ReplicaFeed};
 pub(crate) use values::Values;
-pub(crate) use wordless::Wordless;
 
 /// A number that a client wrote.
 pub type Value = u64;
@@ -54,7 +54,7 @@ const SLOW_FROM: Duration = Duration::from_millis(50);
 
 /// What the process of a server is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Running {
+pub enum ProcessState {
     /// The server serves clients, or loads its data.
     Up,
     /// It is stopped: its host accepts connections for it, nothing is executed.
@@ -68,7 +68,7 @@ const WRITES_USUAL: usize = 8192;
 
 /// The role of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum ModelRole {
     /// It takes writes.
     Master,
     /// It follows the server with this index.
@@ -77,7 +77,7 @@ pub enum Part {
 
 /// A write that a server has, and since when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Kept {
+pub struct StoredWrite {
     /// The write.
     pub value: Value,
     /// When it arrived here.
@@ -132,7 +132,7 @@ pub struct Server {
     file: disk::SavedConfig,
     /// When the configuration file is rewritten: shortly after a promotion.
     rewrite_at: Option<Time>,
-    running: Running,
+    running: ProcessState,
     /// When `running` last changed.
     since: Time,
     /// The server is loading its data.
@@ -144,13 +144,13 @@ pub struct Server {
     /// The delay of each answer.
     slow_by: Duration,
     /// New answers are sent no earlier than this.
-    says_at: Time,
+    next_reply_at: Time,
     /// The pending answers are so late that the server counts as not answering.
     slow: bool,
     /// The process number, which grows with each restart.
     life: u32,
     run_id: u64,
-    part: Part,
+    role: ModelRole,
     /// The server knows its master by host name, not by address.
     by_name: bool,
     link: MasterLink,
@@ -161,11 +161,11 @@ pub struct Server {
     /// It finished a sync since it was started, or since it was a master.
     synced: bool,
     /// The server may request a partial resync of its current history.
-    cached: bool,
+    can_resume: bool,
     replid: u64,
     replid2: Option<(u64, u64)>,
     offset: u64,
-    data: Vec<Kept>,
+    data: Vec<StoredWrite>,
     saved: Option<disk::Saved>,
     /// The data that the process found on its disk, and the time of its start.
     began: (Disk, Time),
@@ -176,22 +176,22 @@ pub struct Server {
     /// The last count of the replicas that satisfy `min_replicas`.
     good_replicas: u32,
     /// Why the server reports no facts.
-    wordless: Option<Wordless>,
+    probe_fault: Option<ProbeFault>,
     paused_until: Option<Time>,
-    held: Vec<Value>,
+    paused_writes: Vec<Value>,
     /// The open connections, each with the time of its last key count.
     conns: BTreeMap<Conn, OpenConnection>,
     inbox: VecDeque<Message>,
-    turns: u32,
+    cron_ticks: u32,
     /// The state specific to LedisDB.
-    own: ledisdb::Own,
+    ledisdb: ledisdb::LedisdbState,
 }
 
 impl Server {
     pub(crate) fn new(
         index: usize,
         addrs: &[Addr],
-        part: Part,
+        role: ModelRole,
         settings: Settings,
         now: Time,
         id: u64,
@@ -203,25 +203,25 @@ impl Server {
             version: if settings.flavor == Flavor::Ledisdb { "0.5" } else { "7.0.15" }.into(),
             prioritised_at: now,
             rewrite_at: None,
-            file: disk::SavedConfig { part, by_name: false, settings },
-            running: Running::Up,
+            file: disk::SavedConfig { role, by_name: false, settings },
+            running: ProcessState::Up,
             since: now,
             loading: false,
             refusing: false,
             misconfigured: false,
             slow_by: Duration::ZERO,
-            says_at: now,
+            next_reply_at: now,
             slow: false,
             life: 0,
             run_id: id,
-            part,
+            role,
             by_name: false,
             link: MasterLink::Down,
             link_id: 0,
             down_since: None,
             linked_at: now,
             synced: false,
-            cached: false,
+            can_resume: false,
             // LedisDB has no replication ids, so all such servers share the id 0.
             replid: if settings.flavor == Flavor::Ledisdb { 0 } else { id },
             replid2: None,
@@ -233,13 +233,13 @@ impl Server {
             backlog_from: 0,
             attached: BTreeMap::new(),
             good_replicas: 0,
-            wordless: None,
+            probe_fault: None,
             paused_until: None,
-            held: Vec::new(),
+            paused_writes: Vec::new(),
             conns: BTreeMap::new(),
             inbox: VecDeque::new(),
-            turns: 0,
-            own: ledisdb::Own::new(),
+            cron_ticks: 0,
+            ledisdb: ledisdb::LedisdbState::new(),
         }
     }
 
@@ -251,24 +251,24 @@ impl Server {
         fresh_id: u64,
         out: &mut Vec<Effect>,
     ) {
-        if self.running == Running::Dead
-            || self.refusing && connects(&message)
-            || self.turns_away(&message)
+        if self.running == ProcessState::Dead
+            || self.refusing && opens_connection(&message)
+            || self.rejects_connection(&message)
         {
             refuse(&message, out);
             return;
         }
         // The host accepts connections even if the server hangs.
-        if let Message::Ask { conn, connect: true, asked_at, .. } = &message {
+        if let Message::Probe { conn, connect: true, asked_at, .. } = &message {
             self.accept(now, *conn, *asked_at);
             out.push(Effect::Reply(ServerMessage::Accepted { conn: *conn }));
         }
-        if let Some(wordless) = self.wordless
-            && self.excuse(now, wordless, &message, out)
+        if let Some(wordless) = self.probe_fault
+            && self.reply_with_error(now, wordless, &message, out)
         {
             return;
         }
-        if self.running == Running::Hung {
+        if self.running == ProcessState::Hung {
             self.inbox.push_back(message);
         } else {
             self.execute(now, message, fresh_id, out);
@@ -276,48 +276,48 @@ impl Server {
     }
 
     fn execute(&mut self, now: Time, message: Message, fresh_id: u64, out: &mut Vec<Effect>) {
-        if let Some(message) = self.unless_locked(message) {
-            self.act(now, message, fresh_id, out);
+        if let Some(message) = self.queue_if_locked(message) {
+            self.dispatch(now, message, fresh_id, out);
         }
         self.unlock(now, fresh_id, out);
     }
 
-    fn act(&mut self, now: Time, message: Message, fresh_id: u64, out: &mut Vec<Effect>) {
+    fn dispatch(&mut self, now: Time, message: Message, fresh_id: u64, out: &mut Vec<Effect>) {
         match message {
-            Message::Ask { conn, connect, seq, asked_at } => {
-                self.answer(now, conn, connect, (seq, asked_at), out);
+            Message::Probe { conn, connect, seq, asked_at } => {
+                self.answer_probe(now, conn, connect, (seq, asked_at), out);
             }
-            Message::Order { conn, id, command, epoch } => {
+            Message::Command { conn, id, command, epoch } => {
                 if self.conns.contains_key(&conn) && self.is_ledisdb() {
-                    self.obey_and_report(now, &command, (conn, id), epoch, out);
+                    self.run_command_and_report(now, &command, (conn, id), epoch, out);
                 } else if self.conns.contains_key(&conn) {
-                    let done = self.obey(now, &command, (conn, epoch, fresh_id), out);
-                    let unwritten = done.is_ok() && self.leaves_unwritten(&command);
+                    let done = self.run_command(now, &command, (conn, epoch, fresh_id), out);
+                    let unwritten = done.is_ok() && self.cannot_persist(&command);
                     let done = done.map(|()| Box::new(self.facts(now, now)));
-                    self.say(now, ServerMessage::Done { conn, id, done, unwritten }, out);
+                    self.send_reply(now, ServerMessage::Done { conn, id, done, unwritten }, out);
                 }
             }
             Message::Write { value } => self.write(now, value, out),
             Message::PauseOver => self.end_pause(now, out),
             Message::Loaded { life, disk } => {
                 if life == self.life {
-                    self.loaded(now, disk, out);
+                    self.finish_loading(now, disk, out);
                 }
             }
-            Message::Say { life, reply } => {
+            Message::DelayedReply { life, reply } => {
                 if life == self.life {
                     out.push(Effect::Reply(reply));
                 }
             }
             Message::Quick { life } => {
                 if life == self.life && self.slow && self.slow_by < SLOW_FROM {
-                    let late = self.says_at.since(now);
+                    let late = self.next_reply_at.since(now);
                     if late < SLOW_FROM {
                         self.slow = false;
-                        out.push(Effect::Serves);
+                        out.push(Effect::Ready);
                     } else {
                         // Answers with an earlier, longer delay are still queued, and new answers come after them.
-                        out.push(Effect::Remind { after: late, message: Message::Quick { life } });
+                        out.push(Effect::Timer { after: late, message: Message::Quick { life } });
                     }
                 }
             }
@@ -325,7 +325,7 @@ impl Server {
                 self.serve_log(now, (from, link), cached.then_some(offset), fresh_id, out);
             }
             Message::Psync { from, link, replid, offset, cached } => {
-                self.serve(now, (from, link), cached.then_some((replid, offset)), fresh_id, out);
+                self.psync(now, (from, link), cached.then_some((replid, offset)), fresh_id, out);
             }
             Message::Ack { from, link } => {
                 if let Some(feed) = self.attached.get_mut(&from).filter(|feed| feed.link == link) {
@@ -339,56 +339,56 @@ impl Server {
                 }
             }
             Message::Copied { to, link } if self.is_ledisdb() => self.send_snapshot(to, link, out),
-            Message::Copied { to, link } => self.copied(now, to, link, out),
+            Message::Copied { to, link } => self.send_copy(now, to, link, out),
             Message::Continue { link, .. }
             | Message::FullSync { link }
             | Message::Snapshot { link, .. }
             | Message::Ahead { link }
-            | Message::Again { link }
-            | Message::Taken { link }
+            | Message::Retry { link }
+            | Message::CopyLoaded { link }
             | Message::Rejected { link }
             | Message::Stream { link, .. }
             | Message::LinkLost { link } => {
                 // Ignore messages from a connection that has been replaced.
                 if link == self.link_id && self.is_ledisdb() {
-                    self.hear_log(now, message, out);
+                    self.handle_ledisdb_link_message(now, message, out);
                 } else if link == self.link_id {
-                    self.hear_master(now, message, out);
+                    self.handle_link_message(now, message, out);
                 }
             }
         }
     }
 
     /// Sends a reply as soon as possible.
-    fn say(&mut self, now: Time, reply: ServerMessage, out: &mut Vec<Effect>) {
-        let at = self.says_at.max(now + self.slow_by);
+    fn send_reply(&mut self, now: Time, reply: ServerMessage, out: &mut Vec<Effect>) {
+        let at = self.next_reply_at.max(now + self.slow_by);
         if at <= now {
             out.push(Effect::Reply(reply));
         } else {
-            self.says_at = at;
-            let message = Message::Say { life: self.life, reply };
-            out.push(Effect::Remind { after: at.since(now), message });
+            self.next_reply_at = at;
+            let message = Message::DelayedReply { life: self.life, reply };
+            out.push(Effect::Timer { after: at.since(now), message });
         }
     }
 
     /// Runs the periodic tasks of the server, once a second.
     pub(crate) fn cron(&mut self, now: Time, out: &mut Vec<Effect>) {
-        if self.running != Running::Up || self.loading {
+        if self.running != ProcessState::Up || self.loading {
             return;
         }
         if self.is_ledisdb() {
-            self.look_for_master(now, out);
+            self.reconnect_if_due(now, out);
             return;
         }
         if self.rewrite_at.is_some_and(|at| at <= now) {
             self.rewrite();
         }
-        self.turns += 1;
+        self.cron_ticks += 1;
         self.drop_silent_replicas(now, out);
         self.count_good_replicas(now);
-        match self.part {
-            Part::Master => self.ping_replicas(now, out),
-            Part::Replica(of) => self.look_after_link(now, of, out),
+        match self.role {
+            ModelRole::Master => self.ping_replicas(now, out),
+            ModelRole::Replica(of) => self.maintain_link(now, of, out),
         }
     }
 
@@ -400,19 +400,19 @@ impl Server {
             out.push(Effect::Reply(ServerMessage::Lost { conn }));
         }
         if self.is_ledisdb() {
-            self.turn_away(out);
+            self.reject_pending(out);
         }
         self.inbox.clear();
-        self.wordless = None;
+        self.probe_fault = None;
         self.paused_until = None;
-        self.held.clear();
-        self.running = Running::Dead;
+        self.paused_writes.clear();
+        self.running = ProcessState::Dead;
         self.since = now;
     }
 
     /// The process is stopped.
     pub(crate) fn hang(&mut self, now: Time) {
-        self.running = Running::Hung;
+        self.running = ProcessState::Hung;
         self.since = now;
     }
 
@@ -423,12 +423,12 @@ impl Server {
         mut fresh_id: impl FnMut() -> u64,
         out: &mut Vec<Effect>,
     ) {
-        self.running = Running::Up;
+        self.running = ProcessState::Up;
         self.since = now;
-        self.wordless.take_if(|wordless| *wordless == Wordless::Busy);
+        self.probe_fault.take_if(|wordless| *wordless == ProbeFault::Busy);
         for message in std::mem::take(&mut self.inbox) {
             // A message may end the process.
-            if self.running == Running::Up {
+            if self.running == ProcessState::Up {
                 self.execute(now, message, fresh_id(), out);
             }
         }
@@ -450,7 +450,7 @@ impl Server {
         if slow_by >= SLOW_FROM {
             self.slow = true;
         } else if self.slow {
-            out.push(Effect::Remind { after: before, message: Message::Quick { life: self.life } });
+            out.push(Effect::Timer { after: before, message: Message::Quick { life: self.life } });
         }
     }
 
@@ -463,35 +463,35 @@ impl Server {
 }
 
 /// Whether it is the first message of a connection.
-fn connects(message: &Message) -> bool {
-    matches!(message, Message::Ask { connect: true, .. } | Message::Psync { .. })
+fn opens_connection(message: &Message) -> bool {
+    matches!(message, Message::Probe { connect: true, .. } | Message::Psync { .. })
 }
 
 /// The answer of a host on which no process listens.
 fn refuse(message: &Message, out: &mut Vec<Effect>) {
     match message {
-        Message::Ask { conn, connect: true, .. } => {
+        Message::Probe { conn, connect: true, .. } => {
             out.push(Effect::Reply(ServerMessage::Refused { conn: *conn }));
         }
         Message::Psync { from, link, .. } => {
             out.push(Effect::Send { to: *from, message: Message::Rejected { link: *link } });
         }
-        Message::Ask { .. }
-        | Message::Order { .. }
+        Message::Probe { .. }
+        | Message::Command { .. }
         | Message::Write { .. }
         | Message::Ack { .. }
         | Message::Detach { .. }
         | Message::Copied { .. }
         | Message::Loaded { .. }
         | Message::Quick { .. }
-        | Message::Say { .. }
+        | Message::DelayedReply { .. }
         | Message::PauseOver
         | Message::Continue { .. }
         | Message::FullSync { .. }
         | Message::Snapshot { .. }
         | Message::Ahead { .. }
-        | Message::Again { .. }
-        | Message::Taken { .. }
+        | Message::Retry { .. }
+        | Message::CopyLoaded { .. }
         | Message::Rejected { .. }
         | Message::Stream { .. }
         | Message::LinkLost { .. } => {}

@@ -16,6 +16,6 @@ pub(crate) fn role_name() -> Addr {
 }
 
 /// The server that has this host name, if any.
-pub(crate) fn named(addr: &Addr) -> Option<usize> {
+pub(crate) fn server_by_name(addr: &Addr) -> Option<usize> {
     addr.host().strip_prefix(PREFIX)?.parse().ok()
 }

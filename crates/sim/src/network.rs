@@ -26,11 +26,11 @@ pub enum Place {
 
 /// A channel on which messages keep their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum NetworkChannel {
     /// From the node to a server, on one connection.
-    Out(Conn),
+    ToServer(Conn),
     /// From a server to the node, on one connection.
-    Back(Conn),
+    ToNode(Conn),
     /// From a server to another.
     Servers(usize, usize),
 }
@@ -43,7 +43,7 @@ pub(crate) struct ModelNetwork {
     /// Temporary additional delays.
     extras: BTreeMap<(usize, usize), Duration>,
     /// The last arrival on each channel. The list is short, and is scanned for every message.
-    last: Vec<(Way, Time)>,
+    last: Vec<(NetworkChannel, Time)>,
     /// The paths that are cut, as (from, to).
     cuts: BTreeSet<(Place, Place)>,
 }
@@ -86,10 +86,16 @@ impl ModelNetwork {
     }
 
     /// When a message that is sent now arrives. `extra` is added to the transit time.
-    pub(crate) fn arrival(&mut self, rng: &mut Rng, now: Time, way: Way, extra: Duration) -> Time {
+    pub(crate) fn arrival(
+        &mut self,
+        rng: &mut Rng,
+        now: Time,
+        way: NetworkChannel,
+        extra: Duration,
+    ) -> Time {
         let least = match way {
-            Way::Out(_) | Way::Back(_) => Duration::from_micros(20),
-            Way::Servers(from, to) => self.lags[from][to] + self.extra(from, to),
+            NetworkChannel::ToServer(_) | NetworkChannel::ToNode(_) => Duration::from_micros(20),
+            NetworkChannel::Servers(from, to) => self.lags[from][to] + self.extra(from, to),
         };
         // Most messages are fast. One in a hundred is delayed, as by a busy host or a lost packet.
         let late = if rng.u8(..100) == 0 { 20_000 } else { 300 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::faults::Scene;
+use crate::faults::FaultTargets;
 
 /// An operator action.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -141,7 +141,7 @@ impl IdleRequest {
 pub(crate) const BY_HAND_MAX: u32 = 2;
 
 /// Draws one operator action and its follow-up actions.
-pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operation)> {
+pub(crate) fn draw(rng: &mut Rng, scene: &FaultTargets) -> Vec<(Duration, Operation)> {
     let now = |operation| vec![(Duration::ZERO, operation)];
     let some = |rng: &mut Rng| rng.bool().then(|| rng.usize(..scene.servers));
     match rng.u8(..100) {
@@ -158,7 +158,7 @@ pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operation)> {
             ]
         }
         70..=71 => now(Operation::Resume),
-        72..=74 => now(Operation::Idle(some_of(rng, &IdleRequest::USUAL))),
+        72..=74 => now(Operation::Idle(draw_request(rng, &IdleRequest::USUAL))),
         75..=79 => now(Operation::PromoteByHand(rng.usize(..scene.servers))),
         80..=86 => {
             let (server, of) = (rng.usize(..scene.servers), rng.usize(..scene.servers));
@@ -177,7 +177,7 @@ pub(crate) fn draw(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operation)> {
 }
 
 /// Rare operator actions, which are drawn separately.
-pub(crate) fn draw_besides(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operation)> {
+pub(crate) fn draw_rare(rng: &mut Rng, scene: &FaultTargets) -> Vec<(Duration, Operation)> {
     let now = |operation| vec![(Duration::ZERO, operation)];
     match rng.u8(..8) {
         0 => {
@@ -188,13 +188,13 @@ pub(crate) fn draw_besides(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Opera
         2 => now(Operation::ReplaceByAddress),
         3 | 4 => now(Operation::Forget(rng.usize(..scene.servers))),
         5 => now(Operation::AskFollower),
-        6.. => now(Operation::Idle(some_of(rng, &IdleRequest::RARE))),
+        6.. => now(Operation::Idle(draw_request(rng, &IdleRequest::RARE))),
     }
 }
 
 /// The rarest actions, also drawn separately: duplicate groups, requests during the removal of a group, and requests that
 /// exceed the capacity.
-pub(crate) fn draw_rarest(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operation)> {
+pub(crate) fn draw_rarest(rng: &mut Rng, scene: &FaultTargets) -> Vec<(Duration, Operation)> {
     let now = |operation| vec![(Duration::ZERO, operation)];
     let whom = rng.usize(..scene.servers);
     match rng.u8(..7) {
@@ -214,6 +214,6 @@ pub(crate) fn draw_rarest(rng: &mut Rng, scene: &Scene) -> Vec<(Duration, Operat
     }
 }
 
-fn some_of(rng: &mut Rng, requests: &[IdleRequest]) -> IdleRequest {
+fn draw_request(rng: &mut Rng, requests: &[IdleRequest]) -> IdleRequest {
     requests[rng.usize(..requests.len())]
 }

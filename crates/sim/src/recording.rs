@@ -30,12 +30,12 @@ pub struct Stopped {
     /// The line number, counted from 1.
     pub line: u64,
     /// The reason.
-    pub why: Why,
+    pub why: StopReason,
 }
 
 /// Why a line could not be replayed.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Why {
+pub enum StopReason {
     /// The line cannot be read, for this reason.
     Unreadable(String),
     /// The core's actions differ from the recorded ones.
@@ -46,8 +46,8 @@ impl fmt::Display for Stopped {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { line, why } = self;
         match why {
-            Why::Unreadable(why) => write!(f, "line {line} is not a journal entry: {why}"),
-            Why::Departed(departure) => write!(f, "line {line}: {departure}"),
+            StopReason::Unreadable(why) => write!(f, "line {line} is not a journal entry: {why}"),
+            StopReason::Departed(departure) => write!(f, "line {line}: {departure}"),
         }
     }
 }
@@ -68,7 +68,7 @@ pub fn replay(mut text: impl BufRead, mut say: impl FnMut(&str)) -> Result<Repla
         bytes_end_a_line = bytes.ends_with(b"\n");
         bytes.clear();
         let read = text.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes);
-        let read = read.map_err(|why| stopped(Why::Unreadable(why.to_string())))?;
+        let read = read.map_err(|why| stopped(StopReason::Unreadable(why.to_string())))?;
         if read == 0 {
             break;
         }
@@ -82,7 +82,7 @@ pub fn replay(mut text: impl BufRead, mut say: impl FnMut(&str)) -> Result<Repla
             Ok(line) => line,
             // A killed process can leave an incomplete line, which is the last line of its run.
             Err(why) => {
-                strange = Some(stopped(Why::Unreadable(why.to_string())));
+                strange = Some(stopped(StopReason::Unreadable(why.to_string())));
                 continue;
             }
         };
@@ -112,7 +112,7 @@ pub fn replay(mut text: impl BufRead, mut say: impl FnMut(&str)) -> Result<Repla
         if let Some(readable) = readable {
             say(&format!("{now} {readable}"));
         }
-        replay.take(line).map_err(|departure| stopped(Why::Departed(departure)))?;
+        replay.take(line).map_err(|departure| stopped(StopReason::Departed(departure)))?;
     }
     replayed.is_torn = strange.is_some();
     match strange {
@@ -130,7 +130,7 @@ mod tests {
         let of = |text: &str| replay(text.as_bytes(), |_| {});
         assert_eq!(of(""), Ok(Replayed::default()));
         let stopped = of("{\"passed\":{\"at\":1}}\n").expect_err("no beginning");
-        assert_eq!(stopped, Stopped { line: 1, why: Why::Departed(Departure::NotBegun) });
+        assert_eq!(stopped, Stopped { line: 1, why: StopReason::Departed(Departure::NotBegun) });
         let began = r#"{"began":{"version":1,"me":"a","policies":{}}}"#;
         let stopped = of(&format!("{began}\nnonsense\n")).expect_err("nonsense");
         assert!(stopped.to_string().starts_with("line 2 is not a journal entry"), "{stopped}");

@@ -96,7 +96,8 @@ impl Scenario {
                 "" => {}
                 "#" => scenario.about.push(rest.to_owned()),
                 "seed" => {
-                    seed = Some(rest.parse().map_err(|_| wrong("has a seed that is not a number"))?);
+                    seed =
+                        Some(rest.parse().map_err(|_| wrong("has a seed that is not a number"))?);
                 }
                 "seconds" => {
                     let seconds: u64 =
@@ -118,7 +119,7 @@ impl Scenario {
                 }
                 "deed" => {
                     let (at, deed) = rest.split_once(' ').ok_or_else(|| wrong("has no deed"))?;
-                    let at = moment(at).ok_or_else(|| wrong("has an invalid time"))?;
+                    let at = parse_time(at).ok_or_else(|| wrong("has an invalid time"))?;
                     let deed: Deed = serde_json::from_str(deed)
                         .map_err(|why| wrong(&format!("has an invalid deed ({why})")))?;
                     scenario.deeds.push((at, deed));
@@ -206,7 +207,7 @@ pub fn flavor(name: &str) -> Option<Flavor> {
 }
 
 /// Parses seconds with exactly six decimals.
-fn moment(text: &str) -> Option<Duration> {
+fn parse_time(text: &str) -> Option<Duration> {
     let (seconds, micros) = text.split_once('.')?;
     if micros.len() != 6 {
         return None;

@@ -19,19 +19,19 @@ use failover_core::time::Time;
 use crate::model_redis::{Conn, Message, ServerMessage};
 use crate::twin::Twinned;
 
-mod wrong;
+mod mistake;
 
-pub use wrong::Wrong;
+pub use mistake::DriverMistake;
 
 /// If the last reply on a connection is older than this, the connection is probed before it carries
 /// a command.
-const WARM: Duration = Duration::from_millis(200);
+const WARM_AGE_MAX: Duration = Duration::from_millis(200);
 /// How long to wait for a server's host to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a fresh connection may stay silent until another one is opened in its place.
 const FRESH_AGE_MAX: Duration = Duration::from_millis(1500);
 /// The probe that only warms a connection.
-const WARMING: ProbeSeq = 0;
+const WARM_UP_SEQ: ProbeSeq = 0;
 
 /// A command on its way.
 #[derive(Clone, Debug)]
@@ -62,26 +62,26 @@ pub(crate) fn opener(conn: Conn) -> (usize, u32) {
 
 /// A request from the shell to the world.
 #[derive(Debug)]
-pub(crate) enum Wish {
+pub(crate) enum ShellOutput {
     /// Send this to the server.
     Send { conn: Conn, message: Message },
     /// The shell closed this connection, so messages in transit are dropped.
     Abort(Conn),
     /// Tell the core.
-    Tell(Event),
+    Event(Event),
     /// Report the result of a relayed command to the requesting node.
     Answer { to: usize, life: u32, id: CommandId, result: CommandResult },
 }
 
 /// The node's connections to one server.
 #[derive(Debug)]
-struct ServerLine {
+struct ServerConnections {
     addr: Addr,
-    main: Option<Main>,
+    main: Option<MainConnection>,
     fresh: Option<FreshConnection>,
     probe: Option<(ProbeSeq, bool)>,
-    orders: VecDeque<SentCommand>,
-    busy: Option<Busy>,
+    commands: VecDeque<SentCommand>,
+    in_flight: Option<CommandInFlight>,
     /// The replies that arrived while a command was in flight.
     held: Vec<ServerMessage>,
 }
@@ -96,23 +96,23 @@ struct FreshConnection {
 }
 
 #[derive(Debug)]
-struct Main {
+struct MainConnection {
     conn: Conn,
     last_reply: Option<Time>,
     /// The run id of the process at the other end.
     run_id: Option<Arc<str>>,
 }
 
-impl Main {
+impl MainConnection {
     /// Stores the first run id that the server reports on this connection.
-    fn learn(&mut self, facts: Option<&Facts>) {
+    fn note_run_id(&mut self, facts: Option<&Facts>) {
         self.run_id = self.run_id.take().or_else(|| facts?.run_id.clone());
     }
 }
 
 /// The command on its way.
 #[derive(Debug)]
-struct Busy {
+struct CommandInFlight {
     order: SentCommand,
     /// When the command was written. A failure before that is a refusal; after that, the result is unknown.
     written: Option<Time>,
@@ -124,22 +124,22 @@ pub(crate) struct Shell {
     /// The core under test.
     pub(crate) fleet: Twinned,
     group: GroupName,
-    lines: Vec<ServerLine>,
+    servers: Vec<ServerConnections>,
     next_conn: Conn,
 }
 
 impl Shell {
     pub(crate) fn new(fleet: Twinned, group: GroupName, addrs: &[Addr], base: Conn) -> Self {
-        let line = |addr: &Addr| ServerLine {
+        let line = |addr: &Addr| ServerConnections {
             addr: addr.clone(),
             main: None,
             fresh: None,
             probe: None,
-            orders: VecDeque::new(),
-            busy: None,
+            commands: VecDeque::new(),
+            in_flight: None,
             held: Vec::new(),
         };
-        Self { fleet, group, lines: addrs.iter().map(line).collect(), next_conn: base }
+        Self { fleet, group, servers: addrs.iter().map(line).collect(), next_conn: base }
     }
 
     /// Probes a server. Replaces a probe that was not sent yet.
@@ -149,17 +149,22 @@ impl Shell {
         server: usize,
         seq: ProbeSeq,
         fresh: bool,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<ShellOutput>,
     ) {
-        let line = &mut self.lines[server];
+        let line = &mut self.servers[server];
         let fresh = fresh || line.probe.is_some_and(|(_, fresh)| fresh);
         line.probe = Some((seq, fresh));
         self.pump(now, server, wishes);
     }
 
     /// Sends a command to a server.
-    pub(crate) fn order(&mut self, now: Time, server: usize, order: SentCommand) -> Vec<Wish> {
-        self.lines[server].orders.push_back(order);
+    pub(crate) fn send_command(
+        &mut self,
+        now: Time,
+        server: usize,
+        order: SentCommand,
+    ) -> Vec<ShellOutput> {
+        self.servers[server].commands.push_back(order);
         let mut wishes = Vec::new();
         self.pump(now, server, &mut wishes);
         wishes
@@ -167,14 +172,19 @@ impl Shell {
 
     /// Closes all connections to a server.
     pub(crate) fn forget(&mut self, server: usize) {
-        let line = &mut self.lines[server];
+        let line = &mut self.servers[server];
         (line.main, line.fresh, line.probe) = (None, None, None);
     }
 
     /// A command's deadline passed.
-    pub(crate) fn overdue(&mut self, now: Time, server: usize, id: CommandId) -> Vec<Wish> {
+    pub(crate) fn handle_deadline(
+        &mut self,
+        now: Time,
+        server: usize,
+        id: CommandId,
+    ) -> Vec<ShellOutput> {
         let mut wishes = Vec::new();
-        let busy = self.lines[server].busy.as_ref().filter(|busy| busy.order.id == id);
+        let busy = self.servers[server].in_flight.as_ref().filter(|busy| busy.order.id == id);
         if let Some(busy) = busy {
             let result = if busy.written.is_some() {
                 CommandResult::Unknown("no reply came before the deadline".to_owned())
@@ -184,88 +194,89 @@ impl Shell {
                         .to_owned(),
                 )
             };
-            self.end(now, server, result, &mut wishes);
+            self.finish_command(now, server, result, &mut wishes);
         }
         wishes
     }
 
     /// The command that is being sent to a server.
-    pub(crate) fn on_its_way(&self, server: usize, id: CommandId) -> Option<&SentCommand> {
-        let busy = self.lines[server].busy.as_ref();
+    pub(crate) fn command_in_flight(&self, server: usize, id: CommandId) -> Option<&SentCommand> {
+        let busy = self.servers[server].in_flight.as_ref();
         busy.map(|busy| &busy.order).filter(|order| order.id == id)
     }
 
     /// A command failed the lease check, and was not sent.
-    pub(crate) fn not_sent(&mut self, now: Time, server: usize, id: CommandId) -> Vec<Wish> {
+    pub(crate) fn not_sent(&mut self, now: Time, server: usize, id: CommandId) -> Vec<ShellOutput> {
         let mut wishes = Vec::new();
-        if self.on_its_way(server, id).is_some() {
+        if self.command_in_flight(server, id).is_some() {
             let why = "the lease ran out".to_owned();
-            self.end(now, server, CommandResult::NotSent(why), &mut wishes);
+            self.finish_command(now, server, CommandResult::NotSent(why), &mut wishes);
         }
         self.pump(now, server, &mut wishes);
         wishes
     }
 
     /// Something arrives from a server.
-    pub(crate) fn hear(
+    pub(crate) fn receive(
         &mut self,
         now: Time,
         server: usize,
         reply: ServerMessage,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<ShellOutput>,
     ) {
-        let line = &mut self.lines[server];
-        if line.busy.is_none() {
-            self.take(now, server, reply, wishes);
+        let line = &mut self.servers[server];
+        if line.in_flight.is_none() {
+            self.handle_reply(now, server, reply, wishes);
         } else if line.main.as_ref().is_some_and(|main| main.conn == reply.conn()) {
-            self.take_busy(now, server, reply, wishes);
+            self.handle_reply_during_command(now, server, reply, wishes);
         } else {
             line.held.push(reply);
         }
         self.pump(now, server, wishes);
     }
 
-    fn pump(&mut self, now: Time, server: usize, wishes: &mut Vec<Wish>) {
-        if self.lines[server].busy.is_some() {
+    fn pump(&mut self, now: Time, server: usize, wishes: &mut Vec<ShellOutput>) {
+        if self.servers[server].in_flight.is_some() {
             return;
         }
-        if let Some((seq, fresh)) = self.lines[server].probe.take() {
-            self.ask(now, server, seq, fresh, wishes);
+        if let Some((seq, fresh)) = self.servers[server].probe.take() {
+            self.send_probe(now, server, seq, fresh, wishes);
         }
-        let Some(order) = self.lines[server].orders.pop_front() else { return };
-        let line = &mut self.lines[server];
+        let Some(order) = self.servers[server].commands.pop_front() else { return };
+        let line = &mut self.servers[server];
         if now >= order.deadline {
-            line.busy = Some(Busy { order, written: None });
+            line.in_flight = Some(CommandInFlight { order, written: None });
             let why = "its deadline passed while others were sent; the command was not sent";
-            self.end(now, server, CommandResult::Refused(why.to_owned()), wishes);
+            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
             return;
         }
         let warm = line.main.as_ref().and_then(|main| main.last_reply);
-        line.busy = Some(Busy { order, written: None });
-        if warm.is_some_and(|at| now.since(at) <= WARM) {
+        line.in_flight = Some(CommandInFlight { order, written: None });
+        if warm.is_some_and(|at| now.since(at) <= WARM_AGE_MAX) {
             self.write(now, server, wishes);
             return;
         }
         let connect = line.main.is_none();
         if connect {
             self.next_conn += 1;
-            line.main = Some(Main { conn: self.next_conn, last_reply: None, run_id: None });
+            line.main =
+                Some(MainConnection { conn: self.next_conn, last_reply: None, run_id: None });
         }
-        if let Some(Main { conn, .. }) = line.main {
-            let message = Message::Ask { conn, connect, seq: WARMING, asked_at: now };
-            wishes.push(Wish::Send { conn, message });
+        if let Some(MainConnection { conn, .. }) = line.main {
+            let message = Message::Probe { conn, connect, seq: WARM_UP_SEQ, asked_at: now };
+            wishes.push(ShellOutput::Send { conn, message });
         }
     }
 
-    fn ask(
+    fn send_probe(
         &mut self,
         now: Time,
         server: usize,
         seq: ProbeSeq,
         fresh: bool,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<ShellOutput>,
     ) {
-        let line = &mut self.lines[server];
+        let line = &mut self.servers[server];
         // A connection that is silent for long may have lost its peer.
         let lost = line.fresh.take_if(|fresh| {
             let patience = if fresh.accepted { FRESH_AGE_MAX } else { CONNECT_TIMEOUT };
@@ -274,7 +285,7 @@ impl Shell {
         if let Some(FreshConnection { newest, .. }) = lost.filter(|fresh| !fresh.accepted) {
             let why = "its host does not answer a connection attempt".to_owned();
             let (addr, outcome) = (line.addr.clone(), Probed::Unreachable(why));
-            wishes.push(Wish::Tell(Event::Probed { addr, seq: newest, outcome }));
+            wishes.push(ShellOutput::Event(Event::Probed { addr, seq: newest, outcome }));
         }
         let (conn, connect) = match (&line.main, &mut line.fresh) {
             (Some(main), _) if !fresh => (main.conn, false),
@@ -291,66 +302,69 @@ impl Shell {
                 (conn, true)
             }
         };
-        let message = Message::Ask { conn, connect, seq, asked_at: now };
-        wishes.push(Wish::Send { conn, message });
+        let message = Message::Probe { conn, connect, seq, asked_at: now };
+        wishes.push(ShellOutput::Send { conn, message });
     }
 
     /// Writes the command that is on its way.
-    fn write(&mut self, now: Time, server: usize, wishes: &mut Vec<Wish>) {
-        let line = &mut self.lines[server];
-        let (Some(busy), Some(main)) = (&mut line.busy, &line.main) else { return };
+    fn write(&mut self, now: Time, server: usize, wishes: &mut Vec<ShellOutput>) {
+        let line = &mut self.servers[server];
+        let (Some(busy), Some(main)) = (&mut line.in_flight, &line.main) else { return };
         if let Command::Promote { run_id: Some(run_id), .. } = &*busy.order.command
             && main.run_id.as_ref() != Some(run_id)
         {
             let why = "it restarted after it was elected; it was not promoted";
-            self.end(now, server, CommandResult::Refused(why.to_owned()), wishes);
+            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
             return;
         }
         if busy.order.run_id.is_some() && main.run_id != busy.order.run_id {
             let why = "it is another process than the one that this was decided for";
-            self.end(now, server, CommandResult::Refused(why.to_owned()), wishes);
+            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
             return;
         }
         busy.written = Some(now);
         let SentCommand { id, command, epoch, .. } = busy.order.clone();
         let conn = main.conn;
-        wishes.push(Wish::Send { conn, message: Message::Order { conn, id, command, epoch } });
+        wishes.push(ShellOutput::Send {
+            conn,
+            message: Message::Command { conn, id, command, epoch },
+        });
     }
 
     /// Something arrives on the connection that carries the command.
-    fn take_busy(
+    fn handle_reply_during_command(
         &mut self,
         now: Time,
         server: usize,
         reply: ServerMessage,
-        wishes: &mut Vec<Wish>,
+        wishes: &mut Vec<ShellOutput>,
     ) {
-        let line = &mut self.lines[server];
-        let written = line.busy.as_ref().and_then(|busy| busy.written);
+        let line = &mut self.servers[server];
+        let written = line.in_flight.as_ref().and_then(|busy| busy.written);
         match reply {
             ServerMessage::Accepted { .. } => {}
             ServerMessage::Refused { .. } => {
                 line.main = None;
                 let why = "its host refuses connections; the command was not sent";
-                self.end(now, server, CommandResult::Refused(why.to_owned()), wishes);
+                self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
             }
             ServerMessage::Lost { .. } if written.is_some() => {
                 let why = "the connection ended after the command was sent";
-                self.end(now, server, CommandResult::Unknown(why.to_owned()), wishes);
+                self.finish_command(now, server, CommandResult::Unknown(why.to_owned()), wishes);
             }
             ServerMessage::Lost { conn } => {
                 line.held.push(ServerMessage::Lost { conn });
                 let why = "the connection ended; the command was not sent";
-                self.end(now, server, CommandResult::Refused(why.to_owned()), wishes);
+                self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
             }
             ServerMessage::Answer { seq, health, facts, .. } => {
-                let facts = said(&health, facts);
+                let facts = reported_facts(&health, facts);
                 if let Some(main) = &mut line.main {
                     main.last_reply = Some(now);
-                    main.learn(facts.as_deref());
+                    main.note_run_id(facts.as_deref());
                 }
                 wishes.push(replied(&line.addr, seq, health, facts));
-                if seq == WARMING && written.is_none() {
+                if seq == WARM_UP_SEQ && written.is_none() {
                     self.write(now, server, wishes);
                 }
             }
@@ -358,7 +372,7 @@ impl Shell {
                 if let Some(main) = &mut line.main {
                     main.last_reply = Some(now);
                 }
-                if line.busy.as_ref().is_some_and(|busy| busy.order.id == id) {
+                if line.in_flight.as_ref().is_some_and(|busy| busy.order.id == id) {
                     let result = match done {
                         Ok(mut facts) => {
                             facts.asked_at = written.unwrap_or(now);
@@ -368,26 +382,33 @@ impl Shell {
                         }
                         Err(why) => CommandResult::Refused(why.to_owned()),
                     };
-                    self.end(now, server, result, wishes);
+                    self.finish_command(now, server, result, wishes);
                 }
             }
         }
     }
 
     /// Handles a reply while no command is in flight.
-    fn take(&mut self, now: Time, server: usize, reply: ServerMessage, wishes: &mut Vec<Wish>) {
-        let line = &mut self.lines[server];
+    fn handle_reply(
+        &mut self,
+        now: Time,
+        server: usize,
+        reply: ServerMessage,
+        wishes: &mut Vec<ShellOutput>,
+    ) {
+        let line = &mut self.servers[server];
         let conn = reply.conn();
         let addr = line.addr.clone();
-        let told = |seq, outcome| Wish::Tell(Event::Probed { addr: addr.clone(), seq, outcome });
+        let told =
+            |seq, outcome| ShellOutput::Event(Event::Probed { addr: addr.clone(), seq, outcome });
         if let Some(main) = line.main.as_mut().filter(|main| main.conn == conn) {
             match reply {
                 ServerMessage::Answer { seq, health, facts, .. } => {
                     main.last_reply = Some(now);
                     line.fresh = None;
-                    let facts = said(&health, facts);
-                    if lets_us_in(&health) {
-                        main.learn(facts.as_deref());
+                    let facts = reported_facts(&health, facts);
+                    if is_authenticated(&health) {
+                        main.note_run_id(facts.as_deref());
                     } else {
                         line.main = None;
                     }
@@ -395,7 +416,7 @@ impl Shell {
                 }
                 ServerMessage::Lost { .. } | ServerMessage::Refused { .. } => {
                     line.main = None;
-                    wishes.push(Wish::Tell(Event::Ended { addr: line.addr.clone() }));
+                    wishes.push(ShellOutput::Event(Event::Ended { addr: line.addr.clone() }));
                 }
                 ServerMessage::Accepted { .. } | ServerMessage::Done { .. } => {}
             }
@@ -406,7 +427,7 @@ impl Shell {
         match reply {
             ServerMessage::Accepted { .. } => {
                 fresh.accepted = true;
-                wishes.push(Wish::Tell(Event::Accepted { addr: line.addr.clone() }));
+                wishes.push(ShellOutput::Event(Event::Accepted { addr: line.addr.clone() }));
             }
             ServerMessage::Refused { .. } => {
                 line.fresh = None;
@@ -422,10 +443,10 @@ impl Shell {
             }
             ServerMessage::Answer { health, facts, .. } => {
                 line.fresh = None;
-                let facts = said(&health, facts);
-                let mut main = Main { conn, last_reply: Some(now), run_id: None };
-                main.learn(facts.as_deref());
-                line.main = lets_us_in(&health).then_some(main);
+                let facts = reported_facts(&health, facts);
+                let mut main = MainConnection { conn, last_reply: Some(now), run_id: None };
+                main.note_run_id(facts.as_deref());
+                line.main = is_authenticated(&health).then_some(main);
                 wishes.push(replied(&line.addr, newest, health, facts));
             }
             ServerMessage::Done { .. } => {}
@@ -433,36 +454,42 @@ impl Shell {
     }
 
     /// Ends the command in flight, and handles the replies that were held meanwhile.
-    fn end(&mut self, now: Time, server: usize, result: CommandResult, wishes: &mut Vec<Wish>) {
-        let line = &mut self.lines[server];
-        let Some(busy) = line.busy.take() else { return };
+    fn finish_command(
+        &mut self,
+        now: Time,
+        server: usize,
+        result: CommandResult,
+        wishes: &mut Vec<ShellOutput>,
+    ) {
+        let line = &mut self.servers[server];
+        let Some(busy) = line.in_flight.take() else { return };
         if matches!(result, CommandResult::Unknown(_)) {
             // Late replies would be mistaken for replies to newer probes.
-            wishes.extend(line.main.take().map(|main| Wish::Abort(main.conn)));
+            wishes.extend(line.main.take().map(|main| ShellOutput::Abort(main.conn)));
         }
         let id = busy.order.id;
         wishes.push(match busy.order.by {
-            Some((to, life)) => Wish::Answer { to, life, id, result },
-            None => Wish::Tell(Event::Commanded { group: self.group.clone(), id, result }),
+            Some((to, life)) => ShellOutput::Answer { to, life, id, result },
+            None => ShellOutput::Event(Event::Commanded { group: self.group.clone(), id, result }),
         });
-        for reply in std::mem::take(&mut self.lines[server].held) {
-            self.take(now, server, reply, wishes);
+        for reply in std::mem::take(&mut self.servers[server].held) {
+            self.handle_reply(now, server, reply, wishes);
         }
     }
 }
 
 /// A server that is busy or refuses the login reports no facts.
-fn said(health: &Health, facts: Box<Facts>) -> Option<Box<Facts>> {
+fn reported_facts(health: &Health, facts: Box<Facts>) -> Option<Box<Facts>> {
     let wordless = matches!(health, Health::Busy(_) | Health::Auth(_));
     (!wordless).then_some(facts)
 }
 
 /// A login applies to one connection, so a failed login is retried on a new connection.
-fn lets_us_in(health: &Health) -> bool {
+fn is_authenticated(health: &Health) -> bool {
     !matches!(health, Health::Auth(_))
 }
 
-fn replied(addr: &Addr, seq: ProbeSeq, health: Health, facts: Option<Box<Facts>>) -> Wish {
+fn replied(addr: &Addr, seq: ProbeSeq, health: Health, facts: Option<Box<Facts>>) -> ShellOutput {
     let outcome = Probed::Replied { health, facts, socket: None };
-    Wish::Tell(Event::Probed { addr: addr.clone(), seq, outcome })
+    ShellOutput::Event(Event::Probed { addr: addr.clone(), seq, outcome })
 }

@@ -12,19 +12,20 @@ use failover_core::instance::Facts;
 use failover_core::time::Time;
 
 use crate::model_redis::{
-    Conn, Denial, Disk, Effect, Message, Part, Running, Server, ServerMessage, Settings, Value,
+    Conn, Denial, Disk, Effect, Message, ModelRole, ProcessState, Server, ServerMessage, Settings,
+    Value,
 };
 
 /// The transit time of every message.
-const WAY: Duration = Duration::from_millis(1);
+const TRANSIT_TIME: Duration = Duration::from_millis(1);
 /// How long a fast server takes to make a copy.
-const COPY: Duration = Duration::from_millis(20);
+const COPY_TIME: Duration = Duration::from_millis(20);
 /// The interval of a server's periodic tasks.
-const TURN: Duration = Duration::from_secs(1);
+const CRON_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum WriteStatus {
     /// The write has no answer yet.
     Pending,
     /// The write was executed.
@@ -35,9 +36,9 @@ pub enum Fate {
 
 /// Something that will happen to a server.
 #[derive(Debug)]
-enum Next {
+enum StageEvent {
     Message(Message),
-    Turn { life: u32 },
+    Cron { life: u32 },
 }
 
 /// A set of servers that start as independent masters.
@@ -45,11 +46,11 @@ enum Next {
 pub struct Stage {
     now: Time,
     servers: Vec<Server>,
-    next: BTreeMap<(Time, u64), (usize, Next)>,
-    counted: u64,
-    copies_take: Vec<Duration>,
-    fates: Vec<Fate>,
-    done: Option<Result<(), &'static str>>,
+    queue: BTreeMap<(Time, u64), (usize, StageEvent)>,
+    last_id: u64,
+    copy_times: Vec<Duration>,
+    write_statuses: Vec<WriteStatus>,
+    command_result: Option<Result<(), &'static str>>,
 }
 
 impl Stage {
@@ -58,17 +59,17 @@ impl Stage {
         let mut stage = Self {
             now: Time::from_millis(1_000_000),
             servers: Vec::new(),
-            next: BTreeMap::new(),
-            counted: 0,
-            copies_take: vec![COPY; addrs.len()],
-            fates: Vec::new(),
-            done: None,
+            queue: BTreeMap::new(),
+            last_id: 0,
+            copy_times: vec![COPY_TIME; addrs.len()],
+            write_statuses: Vec::new(),
+            command_result: None,
         };
         for index in 0..addrs.len() {
-            let id = stage.count();
-            let server = Server::new(index, addrs, Part::Master, settings, stage.now, id);
+            let id = stage.next_id();
+            let server = Server::new(index, addrs, ModelRole::Master, settings, stage.now, id);
             stage.servers.push(server);
-            stage.plan(index, TURN, Next::Turn { life: 0 });
+            stage.plan(index, CRON_INTERVAL, StageEvent::Cron { life: 0 });
         }
         stage
     }
@@ -86,7 +87,7 @@ impl Stage {
     /// The health and the facts that a server reports; `None` if it is not running.
     pub fn reading(&self, index: usize) -> Option<(Health, Facts)> {
         let server = &self.servers[index];
-        if server.running() != Running::Up {
+        if server.running() != ProcessState::Up {
             return None;
         }
         let mut facts = server.facts(self.now, self.now);
@@ -95,25 +96,25 @@ impl Stage {
     }
 
     /// The outcomes of all writes so far.
-    pub fn fates(&self) -> &[Fate] {
-        &self.fates
+    pub fn write_statuses(&self) -> &[WriteStatus] {
+        &self.write_statuses
     }
 
     /// Lets time pass.
-    pub fn pass(&mut self, time: Duration) {
+    pub fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
-        while let Some(entry) = self.next.first_entry() {
+        while let Some(entry) = self.queue.first_entry() {
             if entry.key().0 > end {
                 break;
             }
             let ((at, _), (index, next)) = entry.remove_entry();
             self.now = at;
             match next {
-                Next::Message(message) => self.reach(index, message),
-                Next::Turn { life } => {
+                StageEvent::Message(message) => self.deliver(index, message),
+                StageEvent::Cron { life } => {
                     if self.servers[index].life() == life {
-                        self.with(index, |server, now, out| server.cron(now, out));
-                        self.plan(index, TURN, Next::Turn { life });
+                        self.with_server(index, |server, now, out| server.cron(now, out));
+                        self.plan(index, CRON_INTERVAL, StageEvent::Cron { life });
                     }
                 }
             }
@@ -123,7 +124,7 @@ impl Stage {
 
     /// `kill -9`.
     pub fn kill(&mut self, index: usize) {
-        self.with(index, |server, now, out| server.kill(now, out));
+        self.with_server(index, |server, now, out| server.kill(now, out));
     }
 
     /// SIGSTOP.
@@ -133,21 +134,21 @@ impl Stage {
 
     /// SIGCONT.
     pub fn wake(&mut self, index: usize) {
-        let first = self.counted;
+        let first = self.last_id;
         // Reserve more ids than the server can need.
-        self.counted += 1_000;
+        self.last_id += 1_000;
         let mut ids = first..;
-        self.with(index, |server, now, out| {
+        self.with_server(index, |server, now, out| {
             server.wake(now, || ids.next().unwrap_or(u64::MAX), out);
         });
     }
 
     /// Starts a new process, which takes `loads_for` to load its data.
     pub fn start(&mut self, index: usize, disk: Disk, loads_for: Duration) {
-        let id = self.count();
-        self.with(index, |server, now, out| server.start(now, disk, loads_for, id, out));
+        let id = self.next_id();
+        self.with_server(index, |server, now, out| server.start(now, disk, loads_for, id, out));
         let life = self.servers[index].life();
-        self.plan(index, TURN, Next::Turn { life });
+        self.plan(index, CRON_INTERVAL, StageEvent::Cron { life });
     }
 
     /// `SAVE`.
@@ -157,7 +158,7 @@ impl Stage {
 
     /// `FLUSHALL`, which LedisDB does not replicate.
     pub fn flush(&mut self, index: usize) {
-        self.with(index, |server, _, out| server.flush(out));
+        self.with_server(index, |server, _, out| server.flush(out));
     }
 
     /// Sets whether the server's disk is full.
@@ -171,62 +172,77 @@ impl Stage {
     }
 
     /// Sets how long the server takes to make a copy for a replica.
-    pub fn slow_copies(&mut self, index: usize, take: Duration) {
-        self.copies_take[index] = take;
+    pub fn set_copy_time(&mut self, index: usize, take: Duration) {
+        self.copy_times[index] = take;
     }
 
     /// Makes the server finish loading now.
-    pub fn load(&mut self, index: usize) {
-        let is_it = |entry: &&(usize, Next)| {
-            entry.0 == index && matches!(entry.1, Next::Message(Message::Loaded { .. }))
+    pub fn finish_loading(&mut self, index: usize) {
+        let is_it = |entry: &&(usize, StageEvent)| {
+            entry.0 == index && matches!(entry.1, StageEvent::Message(Message::Loaded { .. }))
         };
-        let found = self.next.iter().find(|(_, entry)| is_it(entry)).map(|(key, _)| *key);
-        if let Some((_, Next::Message(message))) = found.and_then(|key| self.next.remove(&key)) {
-            self.reach(index, message);
+        let found = self.queue.iter().find(|(_, entry)| is_it(entry)).map(|(key, _)| *key);
+        if let Some((_, StageEvent::Message(message))) =
+            found.and_then(|key| self.queue.remove(&key))
+        {
+            self.deliver(index, message);
         }
     }
 
     /// A client writes.
     pub fn write(&mut self, index: usize) {
-        let value = Value::try_from(self.fates.len()).unwrap_or(Value::MAX);
-        self.fates.push(Fate::Pending);
-        self.reach(index, Message::Write { value });
+        let value = Value::try_from(self.write_statuses.len()).unwrap_or(Value::MAX);
+        self.write_statuses.push(WriteStatus::Pending);
+        self.deliver(index, Message::Write { value });
     }
 
     /// Sends a command of the program. Returns the result, or `None` if there is no answer yet.
-    pub fn order(&mut self, index: usize, command: &Command) -> Option<Result<(), &'static str>> {
-        let conn: Conn = self.count();
+    pub fn send_command(
+        &mut self,
+        index: usize,
+        command: &Command,
+    ) -> Option<Result<(), &'static str>> {
+        let conn: Conn = self.next_id();
         let asked_at = self.now;
-        self.reach(index, Message::Ask { conn, connect: true, seq: 0, asked_at });
-        self.done = None;
+        self.deliver(index, Message::Probe { conn, connect: true, seq: 0, asked_at });
+        self.command_result = None;
         let command = command.clone();
-        self.reach(index, Message::Order { conn, id: conn, command: Box::new(command), epoch: 0 });
-        self.done.take()
+        self.deliver(
+            index,
+            Message::Command { conn, id: conn, command: Box::new(command), epoch: 0 },
+        );
+        self.command_result.take()
     }
 
-    fn reach(&mut self, index: usize, message: Message) {
-        let id = self.count();
-        self.with(index, |server, now, out| server.receive(now, message, id, out));
+    fn deliver(&mut self, index: usize, message: Message) {
+        let id = self.next_id();
+        self.with_server(index, |server, now, out| server.receive(now, message, id, out));
     }
 
-    fn with(&mut self, index: usize, act: impl FnOnce(&mut Server, Time, &mut Vec<Effect>)) {
+    fn with_server(&mut self, index: usize, act: impl FnOnce(&mut Server, Time, &mut Vec<Effect>)) {
         let mut out = Vec::new();
         act(&mut self.servers[index], self.now, &mut out);
         for effect in out {
             match effect {
-                Effect::Send { to, message } => self.plan(to, WAY, Next::Message(message)),
+                Effect::Send { to, message } => {
+                    self.plan(to, TRANSIT_TIME, StageEvent::Message(message));
+                }
                 Effect::Copy { to, link } => {
                     let message = Message::Copied { to, link };
-                    self.plan(index, self.copies_take[index], Next::Message(message));
+                    self.plan(index, self.copy_times[index], StageEvent::Message(message));
                 }
-                Effect::Remind { after, message } => {
-                    self.plan(index, after, Next::Message(message));
+                Effect::Timer { after, message } => {
+                    self.plan(index, after, StageEvent::Message(message));
                 }
                 Effect::Reply(ServerMessage::Done { done, .. }) => {
-                    self.done = Some(done.map(|_| ()));
+                    self.command_result = Some(done.map(|_| ()));
                 }
-                Effect::Acknowledge { value } => self.settle(value, Fate::Acknowledged),
-                Effect::Deny { value, why } => self.settle(value, Fate::Denied(why)),
+                Effect::Acknowledge { value } => {
+                    self.set_write_status(value, WriteStatus::Acknowledged);
+                }
+                Effect::Deny { value, why } => {
+                    self.set_write_status(value, WriteStatus::Denied(why));
+                }
                 Effect::Reply(
                     ServerMessage::Refused { .. }
                     | ServerMessage::Accepted { .. }
@@ -234,26 +250,26 @@ impl Stage {
                     | ServerMessage::Lost { .. },
                 )
                 | Effect::Died
-                | Effect::Serves
+                | Effect::Ready
                 | Effect::Promoted { .. } => {}
             }
         }
     }
 
-    fn settle(&mut self, value: Value, fate: Fate) {
-        let slot = usize::try_from(value).ok().and_then(|index| self.fates.get_mut(index));
+    fn set_write_status(&mut self, value: Value, fate: WriteStatus) {
+        let slot = usize::try_from(value).ok().and_then(|index| self.write_statuses.get_mut(index));
         if let Some(slot) = slot {
             *slot = fate;
         }
     }
 
-    fn plan(&mut self, index: usize, after: Duration, next: Next) {
-        let seq = self.count();
-        self.next.insert((self.now + after, seq), (index, next));
+    fn plan(&mut self, index: usize, after: Duration, next: StageEvent) {
+        let seq = self.next_id();
+        self.queue.insert((self.now + after, seq), (index, next));
     }
 
-    fn count(&mut self) -> u64 {
-        self.counted += 1;
-        self.counted
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 }

@@ -47,7 +47,7 @@ impl Stranger {
 
     pub(crate) fn receive(&mut self, message: &Message, out: &mut Vec<Effect>) {
         match message {
-            Message::Ask { conn, connect, seq, asked_at } => {
+            Message::Probe { conn, connect, seq, asked_at } => {
                 if *connect {
                     self.conns.insert(*conn);
                     out.push(Effect::Reply(ServerMessage::Accepted { conn: *conn }));
@@ -62,7 +62,7 @@ impl Stranger {
                     }));
                 }
             }
-            Message::Order { conn, id, .. } if self.conns.contains(conn) => {
+            Message::Command { conn, id, .. } if self.conns.contains(conn) => {
                 let done = Err("-NOPERM");
                 let (conn, id) = (*conn, *id);
                 out.push(Effect::Reply(ServerMessage::Done { conn, id, done, unwritten: false }));
@@ -73,20 +73,20 @@ impl Stranger {
             Message::Write { value } => {
                 out.push(Effect::Deny { value: *value, why: Denial::ReadOnly });
             }
-            Message::Order { .. }
+            Message::Command { .. }
             | Message::Ack { .. }
             | Message::Detach { .. }
             | Message::Copied { .. }
             | Message::Loaded { .. }
             | Message::Quick { .. }
-            | Message::Say { .. }
+            | Message::DelayedReply { .. }
             | Message::PauseOver
             | Message::Continue { .. }
             | Message::FullSync { .. }
             | Message::Snapshot { .. }
             | Message::Ahead { .. }
-            | Message::Again { .. }
-            | Message::Taken { .. }
+            | Message::Retry { .. }
+            | Message::CopyLoaded { .. }
             | Message::Rejected { .. }
             | Message::Stream { .. }
             | Message::LinkLost { .. } => {}

@@ -11,7 +11,7 @@ pub(crate) type Twinned = Recorded<Twin>;
 #[derive(Debug, Default)]
 pub(crate) struct Twin {
     replay: Replay,
-    departed: Option<String>,
+    divergence: Option<String>,
 }
 
 pub(crate) fn twinned(me: NodeId, policies: Policies, has_twin: bool) -> Twinned {
@@ -19,8 +19,8 @@ pub(crate) fn twinned(me: NodeId, policies: Policies, has_twin: bool) -> Twinned
 }
 
 /// How the twin diverged from the node, if it did.
-pub(crate) fn departed(node: &Twinned) -> Option<&str> {
-    node.scribe()?.departed.as_deref()
+pub(crate) fn divergence(node: &Twinned) -> Option<&str> {
+    node.scribe()?.divergence.as_deref()
 }
 
 impl Scribe for Twin {
@@ -30,7 +30,7 @@ impl Scribe for Twin {
             .map_err(|why| why.to_string())
             .and_then(|taken| taken.map_err(|departure| departure.to_string()));
         if let Err(why) = through {
-            self.departed.get_or_insert(why);
+            self.divergence.get_or_insert(why);
         }
     }
 }
@@ -69,7 +69,7 @@ mod tests {
         let request = Request::Add(vec![GroupSpec { name: None, master, replicas: Vec::new() }]);
         node.handle(now, Event::Request { id: 1, request });
         while node.poll().is_some() {}
-        node.scribe().and_then(|told| told.twin.departed.clone())
+        node.scribe().and_then(|told| told.twin.divergence.clone())
     }
 
     #[test]

@@ -19,32 +19,32 @@ use crate::clients::{Aim, ModelClients};
 use crate::deed::{Deed, Timed};
 use crate::invariants::{Invariants, Reachability, Violation, liveness};
 use crate::journal::RunLog;
-use crate::model_broker::{ModelBroker, ModelProposal, ProposalFate};
+use crate::model_broker::{ModelBroker, ModelProposal, ProposalOutcome};
 use crate::model_redis::{
-    Effect, Message, Part, Running, Server, ServerMessage, Settings, changes_role,
+    Effect, Message, ModelRole, ProcessState, Server, ServerMessage, Settings, changes_role,
 };
 use crate::network::{ModelNetwork, Place};
-use crate::shell::{SentCommand, Wish, Wrong};
+use crate::shell::{DriverMistake, SentCommand, ShellOutput};
 use crate::{Options, SERVERS, flavor_of};
 
 mod agenda;
 mod ailments;
-mod ambush;
+mod checks;
 mod cluster;
+mod delivery;
 mod drawn;
+mod fault_phase;
 mod faults;
-mod judging;
 mod names;
 mod node;
 mod operators;
 mod pace;
 mod role_name;
 mod strangers;
-mod troubles;
-mod wires;
+mod timed_faults;
 
 use agenda::Agenda;
-use drawn::{draw_objections, draw_policy, draw_rules, draw_servers, draw_told, room};
+use drawn::{capacity, draw_hook_events, draw_objections, draw_policy, draw_rules, draw_servers};
 use node::ModelNode;
 use role_name::RoleName;
 use strangers::Strangers;
@@ -60,17 +60,17 @@ const TWIN_SEEDS: u64 = 500;
 
 /// Something that will happen.
 #[derive(Debug)]
-enum Happening {
+enum WorldEvent {
     /// An event for one process of a node.
-    At { node: usize, life: u32, what: ForNode },
+    AtNode { node: usize, life: u32, what: NodeInput },
     /// A message reaches a server.
-    Reach { from: Place, server: usize, message: Message },
+    AtServer { from: Place, server: usize, message: Message },
     /// A proposal ends.
-    Settle { proposal: ModelProposal, fate: ProposalFate },
+    Settle { proposal: ModelProposal, fate: ProposalOutcome },
     /// A node gets what was committed.
     Apply { node: usize },
     /// A heartbeat between the nodes.
-    Beat,
+    Heartbeat,
     /// The periodic tasks of one process of a server.
     Cron { server: usize, life: u32 },
     /// Clients write.
@@ -78,7 +78,7 @@ enum Happening {
     /// A deed is due, unless the faults of its round have ended. A drawn deed is preceded by some writes.
     Due { deed: Deed, round: u32, drawn: bool },
     /// The next incident is drawn.
-    Trouble,
+    Incident,
     /// An operator looks at the group, and resumes it when it is halted.
     Operator,
     /// Adds the group again after it has been removed.
@@ -87,11 +87,11 @@ enum Happening {
 
 /// An event for one node. A stopped node receives it when it resumes.
 #[derive(Clone, Debug)]
-enum ForNode {
+enum NodeInput {
     /// An event for the core.
-    Tell(Event),
+    Event(Event),
     /// A reply of a server.
-    Hear { server: usize, reply: ServerMessage },
+    Reply { server: usize, reply: ServerMessage },
     /// A command's deadline passes.
     Overdue { server: usize, id: CommandId },
     /// A command that was relayed through another node got no answer.
@@ -99,7 +99,7 @@ enum ForNode {
     /// Another node answered for a command.
     Answered { id: CommandId, result: CommandResult },
     /// Another node asks what this one sees.
-    Asked { by: usize, token: Token, asked_at: Time },
+    PeerQuery { by: usize, token: Token, asked_at: Time },
     /// The leader wants a command sent.
     Relay { order: SentCommand, server: usize },
 }
@@ -128,26 +128,26 @@ pub struct World {
     now: Time,
     rng: Rng,
     /// The only generator for faults, so that replaying the same faults without drawing them gives the same run.
-    fate: Rng,
+    fault_rng: Rng,
     /// The generator for rare deeds.
-    besides: Rng,
+    rare_rng: Rng,
     /// The generator for the rarest deeds.
-    apart: Rng,
+    rarest_rng: Rng,
     /// The generator for the way in which all faults end.
-    mercy: Rng,
+    recovery_rng: Rng,
     /// Fixed deeds to use instead of drawn ones.
     plan: Option<Vec<Timed>>,
     /// Whether the run uses fixed deeds.
-    planned: bool,
+    has_fixed_deeds: bool,
     /// What was done.
     deeds: Vec<Timed>,
-    by_hand: u32,
+    manual_changes: u32,
     /// For each server: whether its last role change was manual.
-    touched: Vec<bool>,
+    changed_by_hand: Vec<bool>,
     /// For each server: whether an operator asked to forget it.
     forgotten: Vec<bool>,
     requests: u64,
-    agenda: Agenda<Happening>,
+    agenda: Agenda<WorldEvent>,
     group: GroupName,
     addrs: Vec<Addr>,
     servers: Vec<Server>,
@@ -161,11 +161,11 @@ pub struct World {
     clients: ModelClients,
     nodes: Vec<ModelNode>,
     /// The messages in transit on a path that is cut. They arrive when the path is restored.
-    stuck: Vec<Happening>,
+    stuck: Vec<WorldEvent>,
     /// Reused buffers for the output of servers and shells, which is often a single item.
     spare_effects: Vec<Effect>,
-    spare_wishes: Vec<Wish>,
-    wrong: Option<Wrong>,
+    spare_outputs: Vec<ShellOutput>,
+    wrong: Option<DriverMistake>,
     /// Whether masters are fenced.
     fenced: bool,
     /// The generator for a hook's objections to failovers, if the run has such a hook.
@@ -173,10 +173,10 @@ pub struct World {
     journal: RunLog,
     trace: Vec<String>,
     invariants: Invariants,
-    sight: Reachability,
+    reachability: Reachability,
     violation: Option<Violation>,
     counts: Counts,
-    troubles: bool,
+    in_fault_phase: bool,
     /// The current round of faults. Faults that were planned in an earlier round are dropped.
     round: u32,
 }
@@ -213,7 +213,7 @@ impl World {
                 let drawn = priority(&mut rng, index);
                 // LedisDB always reports the same priority, and has no setting by which replicas fence their master.
                 let priority = if flavor == Flavor::Ledisdb { settings.priority } else { drawn };
-                let part = if index == 0 { Part::Master } else { Part::Replica(0) };
+                let part = if index == 0 { ModelRole::Master } else { ModelRole::Replica(0) };
                 let settings = Settings { priority, ..settings };
                 Server::new(index, &addrs, part, settings, started, id)
             })
@@ -231,8 +231,8 @@ impl World {
         let count = options.nodes.unwrap_or(drawn);
         let policies = Policies {
             default: policy.clone(),
-            told: if options.draw { draw_told(seed) } else { BTreeSet::new() },
-            room: Some(room()),
+            told: if options.draw { draw_hook_events(seed) } else { BTreeSet::new() },
+            room: Some(capacity()),
             ..Policies::default()
         };
         let has_twin = options.draw && seed.is_multiple_of(TWIN_SEEDS);
@@ -244,15 +244,15 @@ impl World {
             now: started,
             network: ModelNetwork::new(&mut rng, SERVERS),
             rng,
-            fate: Rng::with_seed(seed ^ 0xfa7e),
-            besides: Rng::with_seed(seed ^ 0x85f4),
-            apart: Rng::with_seed(seed ^ 0xa9a7),
-            mercy: Rng::with_seed(seed ^ 0x3e5c),
+            fault_rng: Rng::with_seed(seed ^ 0xfa7e),
+            rare_rng: Rng::with_seed(seed ^ 0x85f4),
+            rarest_rng: Rng::with_seed(seed ^ 0xa9a7),
+            recovery_rng: Rng::with_seed(seed ^ 0x3e5c),
             plan: options.deeds.clone(),
-            planned: options.deeds.is_some(),
+            has_fixed_deeds: options.deeds.is_some(),
             deeds: Vec::new(),
-            by_hand: 0,
-            touched: vec![false; SERVERS],
+            manual_changes: 0,
+            changed_by_hand: vec![false; SERVERS],
             forgotten: vec![false; SERVERS],
             requests: 1,
             agenda: Agenda::new(),
@@ -266,28 +266,28 @@ impl World {
             stuck: Vec::new(),
             clients: ModelClients::new(aim),
             spare_effects: Vec::new(),
-            spare_wishes: Vec::new(),
+            spare_outputs: Vec::new(),
             wrong: options.wrong,
             fenced: policy.fence().is_some() && flavor != Flavor::Ledisdb,
             objections: draw_objections(seed, options.draw),
             journal: RunLog::new(started, options),
             trace: Vec::new(),
             invariants: Invariants::new(started, &policy, count),
-            sight: Reachability::new(SERVERS, started),
+            reachability: Reachability::new(SERVERS, started),
             violation: None,
             counts: Counts::default(),
-            troubles: false,
+            in_fault_phase: false,
             round: 0,
             addrs,
         };
         for server in 0..SERVERS {
-            world.cron_later(server);
+            world.schedule_cron(server);
         }
-        world.after(Duration::from_millis(1), Happening::Write);
+        world.schedule_after(Duration::from_millis(1), WorldEvent::Write);
         for node in 0..count {
-            world.introduce(node);
+            world.restore_record(node);
         }
-        world.beat();
+        world.heartbeat();
         let spec =
             GroupSpec { name: Some(group), master: world.addrs[0].clone(), replicas: Vec::new() };
         world.tell_leader(Event::Request { id: 1, request: Request::Add(vec![spec]) });
@@ -299,11 +299,11 @@ impl World {
     /// # Panics
     /// Before the group was committed, which takes a few milliseconds.
     pub fn entry(&self) -> &GroupEntry {
-        self.agreed().unwrap_or_else(|| panic!("the group is not committed yet"))
+        self.committed_entry().unwrap_or_else(|| panic!("the group is not committed yet"))
     }
 
     /// The committed entry of the group, or `None` if the group is not guarded.
-    fn agreed(&self) -> Option<&GroupEntry> {
+    fn committed_entry(&self) -> Option<&GroupEntry> {
         self.broker.entry(&self.group)
     }
 
@@ -375,22 +375,23 @@ impl World {
         let mut settled_since = None;
         while self.now < end && self.violation.is_none() {
             self.run_for(Duration::from_millis(250));
-            match self.settled() {
+            match self.check_settled() {
                 Ok(()) => {
                     let since = *settled_since.get_or_insert(self.now);
                     if self.now.since(since) >= SETTLED_FOR {
-                        self.judge(Invariants::finish);
+                        self.check(Invariants::finish);
                         return;
                     }
                 }
                 Err(_) => settled_since = None,
             }
         }
-        let why = self.settled().err().unwrap_or_else(|| "it never stayed healthy".to_owned());
+        let why =
+            self.check_settled().err().unwrap_or_else(|| "it never stayed healthy".to_owned());
         let leader = self.broker.leader().map(|index| &self.nodes[index]);
         let view =
             leader.and_then(|node| node.shell.fleet.view(node.pace.local(self.now), &self.group));
-        self.violate("liveness", liveness::in_words(&why, view));
+        self.record_violation("liveness", liveness::describe(&why, view));
     }
 
     /// Handles the next event, unless it is later than `end`. Returns whether there was one.
@@ -400,7 +401,7 @@ impl World {
         let mut until = next.map_or(end, |next| next.min(end));
         let mut timer = None;
         for (index, node) in self.nodes.iter().enumerate() {
-            if node.running == Running::Up
+            if node.running == ProcessState::Up
                 && let Some(at) = node.timer()
                 && (at < until || at == until && timer.is_none())
             {
@@ -414,61 +415,61 @@ impl World {
         }
         let Some(next) = next.filter(|next| *next <= end) else { return false };
         self.now = self.now.max(next);
-        if let Some(happening) = self.agenda.take() {
-            self.happen(happening);
+        if let Some(happening) = self.agenda.pop() {
+            self.handle(happening);
         }
         true
     }
 
-    fn happen(&mut self, happening: Happening) {
+    fn handle(&mut self, happening: WorldEvent) {
         match happening {
-            Happening::At { node, life, what } => self.at_node(node, life, what),
-            Happening::Reach { from, server, message } => {
+            WorldEvent::AtNode { node, life, what } => self.at_node(node, life, what),
+            WorldEvent::AtServer { from, server, message } => {
                 if self.network.is_cut(from, Place::Server(server)) {
-                    self.stuck.push(Happening::Reach { from, server, message });
+                    self.stuck.push(WorldEvent::AtServer { from, server, message });
                     return;
                 }
                 // A connection attempt fails if its answer is lost.
-                let connects = matches!(message, Message::Ask { connect: true, .. });
+                let connects = matches!(message, Message::Probe { connect: true, .. });
                 if connects && self.network.is_cut(Place::Server(server), from) {
                     return;
                 }
                 // Only a command that changes the role overrides a manual role change.
-                if let Message::Order { command, .. } = &message
+                if let Message::Command { command, .. } = &message
                     && changes_role(command)
                 {
-                    self.touched[server] = false;
+                    self.changed_by_hand[server] = false;
                 }
                 let mut out = std::mem::take(&mut self.spare_effects);
                 if let Some(stranger) = &mut self.strangers.at[server] {
                     stranger.receive(&message, &mut out);
-                    self.effects(server, out);
+                    self.apply_effects(server, out);
                     return;
                 }
                 let fresh_id = self.rng.u64(..);
                 self.servers[server].receive(self.now, message, fresh_id, &mut out);
-                self.effects(server, out);
+                self.apply_effects(server, out);
             }
-            Happening::Settle { proposal, fate } => self.settle(proposal, fate),
-            Happening::Apply { node } => self.apply(node),
-            Happening::Beat => self.beat(),
-            Happening::Cron { server, life } => {
+            WorldEvent::Settle { proposal, fate } => self.settle(proposal, fate),
+            WorldEvent::Apply { node } => self.apply(node),
+            WorldEvent::Heartbeat => self.heartbeat(),
+            WorldEvent::Cron { server, life } => {
                 if self.servers[server].life() == life {
                     let mut out = Vec::new();
                     self.servers[server].cron(self.now, &mut out);
-                    self.effects(server, out);
-                    self.after(Duration::from_secs(1), Happening::Cron { server, life });
+                    self.apply_effects(server, out);
+                    self.schedule_after(Duration::from_secs(1), WorldEvent::Cron { server, life });
                 }
             }
-            Happening::Write => {
+            WorldEvent::Write => {
                 self.write();
                 let pause = ModelClients::pause_us(&mut self.rng);
-                self.after(Duration::from_micros(pause), Happening::Write);
+                self.schedule_after(Duration::from_micros(pause), WorldEvent::Write);
             }
-            Happening::Due { deed, round, drawn } => self.due(deed, round, drawn),
-            Happening::Trouble => self.draw_trouble(),
-            Happening::Operator => self.look_as_operator(),
-            Happening::Add { master, by_names, gone } => self.add(master, by_names, gone),
+            WorldEvent::Due { deed, round, drawn } => self.handle_due_deed(deed, round, drawn),
+            WorldEvent::Incident => self.draw_incident(),
+            WorldEvent::Operator => self.run_operator(),
+            WorldEvent::Add { master, by_names, gone } => self.add_again(master, by_names, gone),
         }
     }
 
@@ -476,18 +477,18 @@ impl World {
         self.addrs.iter().position(|known| known == addr)
     }
 
-    fn cron_later(&mut self, server: usize) {
+    fn schedule_cron(&mut self, server: usize) {
         let life = self.servers[server].life();
         let wait = Duration::from_micros(self.rng.u64(..1_000_000));
-        self.after(wait, Happening::Cron { server, life });
+        self.schedule_after(wait, WorldEvent::Cron { server, life });
     }
 
-    fn after(&mut self, wait: Duration, happening: Happening) {
-        self.at(self.now + wait, happening);
+    fn schedule_after(&mut self, wait: Duration, happening: WorldEvent) {
+        self.schedule_at(self.now + wait, happening);
     }
 
-    fn at(&mut self, at: Time, happening: Happening) {
-        if let Happening::Due { .. } = happening {
+    fn schedule_at(&mut self, at: Time, happening: WorldEvent) {
+        if let WorldEvent::Due { .. } = happening {
             // A deed has the same position in the order of events, whether it was drawn or read from a scenario.
             self.agenda.plan_first(at.max(self.now + Duration::from_micros(1)), happening);
         } else {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use failover_core::mutation::Mutation;
-use failover_sim::{Options, Wrong, on_all_cores, run};
+use failover_sim::{DriverMistake, Options, on_all_cores, run};
 
 /// Every mistake must be found within this many runs.
 const SEEDS_MAX: u64 = 2_000;
@@ -39,7 +39,7 @@ fn every_mistake_of_the_core_is_found() {
 #[test]
 fn every_mistake_of_the_driver_is_found() {
     all_are_found(
-        Wrong::ALL
+        DriverMistake::ALL
             .into_iter()
             .map(|wrong| (wrong.name(), Options { wrong: Some(wrong), ..options() })),
     );

@@ -5,9 +5,9 @@ use std::time::Duration;
 use failover_core::policy::{OnFailedFailover, Policy};
 use failover_core::record::{Outcome, Phase, Status};
 use failover_sim::faults::Fault;
-use failover_sim::model_redis::Part;
+use failover_sim::model_redis::ModelRole;
 use failover_sim::world::World;
-use failover_sim::{Options, Wrong};
+use failover_sim::{DriverMistake, Options};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -42,7 +42,7 @@ fn until_replaced(world: &mut World, limit: Duration) -> Duration {
 
 /// Runs until the group has recovered, and requires that no invariant was violated.
 fn whole_again(mut world: World) -> World {
-    world.end_troubles();
+    world.end_faults();
     world.require_settled();
     assert_eq!(world.violation(), None);
     world
@@ -51,14 +51,14 @@ fn whole_again(mut world: World) -> World {
 #[test]
 fn a_killed_master_is_replaced_within_milliseconds() {
     let mut world = healthy(&options());
-    world.inflict(Fault::Kill(0));
+    world.inject(Fault::Kill(0));
     let took = until_replaced(&mut world, SECOND);
     assert!(took < Duration::from_millis(60), "{took:?}");
     world.run_for(SECOND);
     let master = world.recorded();
-    assert_eq!(world.server(master).part(), Part::Master);
-    assert_eq!(world.server(3 - master).part(), Part::Replica(master));
-    assert!(world.server(3 - master).link_up());
+    assert_eq!(world.server(master).role(), ModelRole::Master);
+    assert_eq!(world.server(3 - master).role(), ModelRole::Replica(master));
+    assert!(world.server(3 - master).is_link_up());
     assert_eq!(world.entry().epoch, 1);
     whole_again(world);
 }
@@ -67,9 +67,9 @@ fn a_killed_master_is_replaced_within_milliseconds() {
 fn a_master_that_hangs_for_a_moment_stays() {
     let mut world = healthy(&options());
     for _ in 0..20 {
-        world.inflict(Fault::Hang(0));
+        world.inject(Fault::Hang(0));
         world.run_for(Duration::from_millis(800));
-        world.inflict(Fault::Wake(0));
+        world.inject(Fault::Wake(0));
         world.run_for(SECOND * 2);
     }
     assert_eq!((world.recorded(), world.entry().epoch), (0, 0));
@@ -79,12 +79,12 @@ fn a_master_that_hangs_for_a_moment_stays() {
 #[test]
 fn a_master_that_hangs_for_long_is_replaced_and_demoted_when_it_wakes_up() {
     let mut world = healthy(&options());
-    world.inflict(Fault::Hang(0));
+    world.inject(Fault::Hang(0));
     let took = until_replaced(&mut world, SECOND * 3);
     assert!((SECOND..SECOND * 3 / 2).contains(&took), "{took:?}");
     world.run_for(SECOND * 20);
-    world.inflict(Fault::Wake(0));
-    let demoted = world.run_until(SECOND, |world| world.server(0).part() != Part::Master);
+    world.inject(Fault::Wake(0));
+    let demoted = world.run_until(SECOND, |world| world.server(0).role() != ModelRole::Master);
     assert!(demoted, "{:?}", world.view());
     whole_again(world);
 }
@@ -93,11 +93,11 @@ fn a_master_that_hangs_for_long_is_replaced_and_demoted_when_it_wakes_up() {
 fn a_killed_master_that_comes_back_as_a_master_is_demoted() {
     for back in [Fault::Return(0), Fault::ReturnEmpty(0)] {
         let mut world = healthy(&options());
-        world.inflict(Fault::Kill(0));
+        world.inject(Fault::Kill(0));
         until_replaced(&mut world, SECOND);
         world.run_for(SECOND * 90);
-        world.inflict(back);
-        let demoted = world.run_until(SECOND, |world| world.server(0).part() != Part::Master);
+        world.inject(back);
+        let demoted = world.run_until(SECOND, |world| world.server(0).role() != ModelRole::Master);
         assert!(demoted, "{:?}", world.view());
         let world = whole_again(world);
         assert!(world.server(0).data().len() > 100, "it has what the new master has");
@@ -108,7 +108,7 @@ fn a_killed_master_that_comes_back_as_a_master_is_demoted() {
 fn a_group_that_is_dead_as_a_whole_is_kept_and_goes_on() {
     let mut world = healthy(&options());
     for index in [1, 2, 0] {
-        world.inflict(Fault::Kill(index));
+        world.inject(Fault::Kill(index));
         world.run_for(SECOND / 10);
     }
     world.run_for(SECOND * 600);
@@ -116,7 +116,7 @@ fn a_group_that_is_dead_as_a_whole_is_kept_and_goes_on() {
     assert_eq!(world.entry().instances.len(), 3);
     for index in [2, 1, 0] {
         world.run_for(SECOND * 5);
-        world.inflict(Fault::Return(index));
+        world.inject(Fault::Return(index));
     }
     let world = whole_again(world);
     assert_eq!((world.recorded(), world.entry().epoch), (0, 0));
@@ -124,13 +124,13 @@ fn a_group_that_is_dead_as_a_whole_is_kept_and_goes_on() {
 
 /// The master is dead, and the candidate hangs right when it executes its promotion.
 fn candidate_hangs(world: &mut World) -> usize {
-    world.inflict(Fault::Kill(0));
+    world.inject(Fault::Kill(0));
     let decided = world.run_until(SECOND, |world| world.entry().saga.is_some());
     assert!(decided, "{:?}", world.view());
     let target = world.entry().saga.as_ref().expect("a saga").target.clone();
     let candidate = (1..3).find(|index| *world.server(*index).addr() == target);
     let candidate = candidate.expect("a replica");
-    world.inflict(Fault::Hang(candidate));
+    world.inject(Fault::Hang(candidate));
     candidate
 }
 
@@ -140,12 +140,12 @@ fn a_candidate_whose_promotion_stays_unknown_is_abandoned_for_the_next() {
     let first = candidate_hangs(&mut world);
     until_replaced(&mut world, SECOND * 5);
     assert_eq!((world.recorded(), world.entry().epoch), (3 - first, 2));
-    world.inflict(Fault::Wake(first));
+    world.inject(Fault::Wake(first));
     // The promotion was waiting in its socket. It is executed now, and then undone.
-    let master = world.run_until(SECOND, |world| world.server(first).part() == Part::Master);
+    let master = world.run_until(SECOND, |world| world.server(first).role() == ModelRole::Master);
     assert!(master, "it executes what was sent to it");
-    let follower = Part::Replica(3 - first);
-    let demoted = world.run_until(SECOND, |world| world.server(first).part() == follower);
+    let follower = ModelRole::Replica(3 - first);
+    let demoted = world.run_until(SECOND, |world| world.server(first).role() == follower);
     assert!(demoted, "{:?}", world.view());
     whole_again(world);
 }
@@ -159,7 +159,7 @@ fn both_candidates_hang(world: &mut World) -> usize {
         })
     });
     assert!(next, "{:?}", world.view());
-    world.inflict(Fault::Hang(3 - first));
+    world.inject(Fault::Hang(3 - first));
     let halted =
         world.run_until(SECOND * 5, |world| matches!(world.entry().status, Status::Halted { .. }));
     assert!(halted || world.violation().is_some(), "{:?}", world.view());
@@ -168,7 +168,7 @@ fn both_candidates_hang(world: &mut World) -> usize {
 
 #[test]
 fn a_driver_that_commands_a_halted_group_is_caught() {
-    let mut world = healthy(&Options { wrong: Some(Wrong::CommandHalted), ..options() });
+    let mut world = healthy(&Options { wrong: Some(DriverMistake::CommandHalted), ..options() });
     both_candidates_hang(&mut world);
     world.run_for(SECOND);
     assert_eq!(world.violation().map(|violation| violation.invariant), Some("hands-off"));
@@ -184,18 +184,18 @@ fn when_every_promotion_stays_unknown_the_group_is_halted_until_a_person_resumes
         })
     });
     assert!(next, "{:?}", world.view());
-    world.inflict(Fault::Hang(3 - first));
+    world.inject(Fault::Hang(3 - first));
     let halted =
         world.run_until(SECOND * 5, |world| matches!(world.entry().status, Status::Halted { .. }));
     assert!(halted, "{:?}", world.view());
     let view = world.view().expect("the group is guarded");
     assert_eq!(view.history.first().map(|entry| entry.outcome), Some(Outcome::Failed));
-    world.inflict(Fault::Wake(first));
-    world.inflict(Fault::Wake(3 - first));
+    world.inject(Fault::Wake(first));
+    world.inject(Fault::Wake(3 - first));
     world.run_for(SECOND * 30);
-    assert_eq!(world.server(0).part(), Part::Master);
+    assert_eq!(world.server(0).role(), ModelRole::Master);
     assert!(matches!(world.entry().status, Status::Halted { .. }), "nobody resumed it");
-    world.inflict(Fault::Return(0));
+    world.inject(Fault::Return(0));
     world.run_for(SECOND * 30);
     assert!(matches!(world.entry().status, Status::Halted { .. }), "nobody resumed it");
     let world = whole_again(world);
@@ -210,10 +210,10 @@ fn with_retry_a_failed_failover_is_tried_again() {
     }
     let mut world = healthy(&options);
     let first = candidate_hangs(&mut world);
-    world.inflict(Fault::Hang(3 - first));
+    world.inject(Fault::Hang(3 - first));
     world.run_for(SECOND * 30);
     assert_eq!((world.recorded(), &world.entry().status), (0, &Status::Active));
-    world.inflict(Fault::Wake(3 - first));
+    world.inject(Fault::Wake(3 - first));
     until_replaced(&mut world, SECOND * 61);
     whole_again(world);
 }
@@ -221,27 +221,27 @@ fn with_retry_a_failed_failover_is_tried_again() {
 #[test]
 fn a_replica_that_missed_the_failover_is_brought_to_the_new_master() {
     let mut world = healthy(&options());
-    world.inflict(Fault::Kill(2));
+    world.inject(Fault::Kill(2));
     world.run_for(SECOND);
-    world.inflict(Fault::Kill(0));
+    world.inject(Fault::Kill(0));
     until_replaced(&mut world, SECOND);
     world.run_for(SECOND * 5);
     // The old master returns first, so the replica finds it demoted and is still its replica.
-    world.inflict(Fault::Return(0));
+    world.inject(Fault::Return(0));
     world.run_for(SECOND * 5);
-    assert_eq!(world.server(0).part(), Part::Replica(1));
-    world.inflict(Fault::Return(2));
+    assert_eq!(world.server(0).role(), ModelRole::Replica(1));
+    world.inject(Fault::Return(2));
     world.run_for(SECOND * 5);
-    assert_eq!(world.server(2).part(), Part::Replica(1));
+    assert_eq!(world.server(2).role(), ModelRole::Replica(1));
     whole_again(world);
 }
 
 #[test]
 fn a_driver_that_demotes_nobody_leaves_two_masters_and_is_caught() {
-    let mut world = healthy(&Options { wrong: Some(Wrong::RefuseFollow), ..options() });
-    world.inflict(Fault::Kill(0));
+    let mut world = healthy(&Options { wrong: Some(DriverMistake::RefuseFollow), ..options() });
+    world.inject(Fault::Kill(0));
     until_replaced(&mut world, SECOND);
-    world.inflict(Fault::Return(0));
+    world.inject(Fault::Return(0));
     world.run_for(SECOND * 20);
     assert_eq!(world.violation().map(|violation| violation.invariant), Some("one-master"));
 }

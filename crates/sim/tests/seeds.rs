@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use failover_sim::{Options, Wrong, on_all_cores, run};
+use failover_sim::{DriverMistake, Options, on_all_cores, run};
 
 fn short() -> Options {
     Options { faults_for: Duration::from_secs(120), ..Options::default() }
@@ -43,7 +43,7 @@ fn the_same_seed_gives_the_same_run() {
 }
 
 /// The invariants that the first seeds violate when the driver makes this mistake.
-fn found(wrong: Wrong) -> Vec<&'static str> {
+fn found(wrong: DriverMistake) -> Vec<&'static str> {
     let options = Options { wrong: Some(wrong), ..short() };
     let seeds: Vec<u64> = (0..100).collect();
     let violations = on_all_cores(&seeds, |seed| run(*seed, &options).violation);
@@ -56,33 +56,33 @@ fn found(wrong: Wrong) -> Vec<&'static str> {
 
 #[test]
 fn a_second_promotion_under_one_epoch_is_found() {
-    assert!(found(Wrong::PromoteTwice).contains(&"one-promotion"));
+    assert!(found(DriverMistake::PromoteTwice).contains(&"one-promotion"));
 }
 
 #[test]
 fn a_command_before_the_commit_is_found() {
-    assert_eq!(found(Wrong::SkipCommit), ["decided-first"]);
+    assert_eq!(found(DriverMistake::SkipCommit), ["decided-first"]);
 }
 
 #[test]
 fn a_replica_that_is_behind_and_promoted_is_found() {
-    assert!(found(Wrong::TurnOffsets).contains(&"best-promoted"));
+    assert!(found(DriverMistake::TurnOffsets).contains(&"best-promoted"));
 }
 
 #[test]
 fn demotions_that_are_not_done_are_found() {
-    let found = found(Wrong::RefuseFollow);
+    let found = found(DriverMistake::RefuseFollow);
     assert!(found.contains(&"one-master") || found.contains(&"liveness"), "{found:?}");
 }
 
 #[test]
 fn a_group_that_never_recovers_is_found() {
-    assert!(found(Wrong::TurnDeaf).contains(&"liveness"));
+    assert!(found(DriverMistake::TurnDeaf).contains(&"liveness"));
 }
 
 #[test]
 fn a_flood_of_probes_is_found() {
-    assert_eq!(found(Wrong::RepeatProbes), ["bounded-work"]);
+    assert_eq!(found(DriverMistake::RepeatProbes), ["bounded-work"]);
 }
 
 /// In this run a LedisDB replica loads a copy while its master drops its own data.

@@ -28,7 +28,7 @@ impl Fleet {
             Request::Add(specs) => self.add(specs, &BTreeSet::new()),
             Request::AddPaused { groups, paused, reason } => self
                 .add(groups, &BTreeSet::new())
-                .map(|changes| self.paused_first(now, changes, paused, reason.as_ref())),
+                .map(|changes| self.pause_new_groups(now, changes, paused, reason.as_ref())),
             Request::Replace(specs) => self.replace(now, specs),
             Request::Remove(which) => self.remove(now, which),
             Request::Switchover { group, to, timeout, dry_run, by } => {
@@ -70,7 +70,7 @@ impl Fleet {
         name: &GroupName,
         change: RequestedChange,
     ) {
-        if let Err((code, message)) = self.named(name) {
+        if let Err((code, message)) = self.require_group(name) {
             return self.answer(id, Answer::Refused { code, message });
         }
         self.with_group(now, name, |group, ctx| group.accept_request(ctx, id, change));
@@ -117,7 +117,8 @@ impl Fleet {
         let mut taken: BTreeSet<Addr> = BTreeSet::new();
         for spec in specs {
             if let Some(owner) = self.owner_of(&spec.master, going) {
-                if let Some(stays) = self.stays(&owner).filter(|_| !named.contains(&owner)) {
+                if let Some(stays) = self.cancel_removal(&owner).filter(|_| !named.contains(&owner))
+                {
                     named.insert(owner);
                     changes.push(stays);
                 }
@@ -160,12 +161,12 @@ impl Fleet {
                 format!("one node monitors at most {GROUPS_MAX} groups; nothing was added"),
             ));
         }
-        self.has_room(&changes, going)?;
+        self.check_capacity(&changes, going)?;
         Ok(changes)
     }
 
     /// Adds a pause to the changes for the groups in `paused` that are new.
-    fn paused_first(
+    fn pause_new_groups(
         &self,
         now: Time,
         mut changes: Vec<Change>,
@@ -185,7 +186,11 @@ impl Fleet {
     }
 
     /// Whether this node can be connected to the instances of these groups as well.
-    fn has_room(&self, changes: &[Change], going: &BTreeSet<GroupName>) -> Result<(), Refusal> {
+    fn check_capacity(
+        &self,
+        changes: &[Change],
+        going: &BTreeSet<GroupName>,
+    ) -> Result<(), Refusal> {
         let Some(room) = &self.policies.room else { return Ok(()) };
         let is_new = |name: &GroupName| going.contains(name) || self.record.entry(name).is_none();
         let needs = |entry: &GroupEntry| entry.instances.len().max(INSTANCES_PER_GROUP_MIN);
@@ -267,7 +272,7 @@ impl Fleet {
     }
 
     /// The change that cancels the pending removal of a group.
-    fn stays(&self, name: &GroupName) -> Option<Change> {
+    fn cancel_removal(&self, name: &GroupName) -> Option<Change> {
         let group = self.group(name)?;
         let entry = group.staying_entry()?;
         let what =
@@ -335,7 +340,7 @@ impl Fleet {
     }
 
     fn forget(&self, now: Time, name: &GroupName, addr: &Addr) -> Result<Vec<Change>, Refusal> {
-        let group = self.named(name)?;
+        let group = self.require_group(name)?;
         let (entry, history) = group.forgotten_entry(now, &self.me, addr)?;
         let what = history.reason.clone();
         Ok(vec![Change { history: Some(history.into()), ..changed(name, group, what, entry) }])
@@ -347,7 +352,7 @@ impl Fleet {
         addr: &Addr,
         rule: Option<GivenRule>,
     ) -> Result<Vec<Change>, Refusal> {
-        let group = self.named(name)?;
+        let group = self.require_group(name)?;
         let entry = group.ruled_entry(addr, rule)?;
         let what = match rule {
             Some(given) => format!("{addr} has the rule {}", given.rule.name()),
@@ -361,7 +366,7 @@ impl Fleet {
         name: &GroupName,
         settings: &[(Tunable, Option<u64>)],
     ) -> Result<Vec<Change>, Refusal> {
-        let group = self.named(name)?;
+        let group = self.require_group(name)?;
         let entry = group.tuned_entry(self.voters.len(), settings)?;
         let set = |(setting, value): &(Tunable, Option<u64>)| match value {
             Some(value) => format!("{} is {value}", setting.name()),
@@ -377,14 +382,14 @@ impl Fleet {
         name: Option<&'a GroupName>,
     ) -> Result<Vec<(&'a GroupName, &'a Group)>, Refusal> {
         match name {
-            Some(name) => Ok(vec![(name, self.named(name)?)]),
+            Some(name) => Ok(vec![(name, self.require_group(name)?)]),
             None => {
                 Ok(self.all_guarded().filter(|(_, group)| !group.is_left_to_others()).collect())
             }
         }
     }
 
-    fn named(&self, name: &GroupName) -> Result<&Group, Refusal> {
+    fn require_group(&self, name: &GroupName) -> Result<&Group, Refusal> {
         let unknown = || (RefusalCode::UnknownGroup, format!("there is no group named {name}"));
         self.guarded(name).ok_or_else(unknown)
     }

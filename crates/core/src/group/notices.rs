@@ -8,10 +8,14 @@ use crate::time::{Time, millis};
 use crate::view::{How, State};
 
 /// What happened, and the sentence for it.
-type Worded = (What, String);
+type NoticeText = (What, String);
 
 /// An instance went down or came (back) up. It was in another state since the given time.
-pub(super) fn of_state(see: &See<'_>, addr: &Addr, (was, since): (State, Time)) -> Option<Worded> {
+pub(super) fn of_state(
+    see: &See<'_>,
+    addr: &Addr,
+    (was, since): (State, Time),
+) -> Option<NoticeText> {
     let watch = see.watches.get(addr)?;
     let role = if *addr == see.record.master { "master" } else { "instance" };
     match (was, watch.shown_state()) {
@@ -52,7 +56,7 @@ pub(super) fn of_commit(
     see: &See<'_>,
     before: &GroupEntry,
     history: Option<&HistoryEntry>,
-) -> Vec<Worded> {
+) -> Vec<NoticeText> {
     let mut notices = Vec::new();
     for addr in see.record.instances.keys().filter(|addr| !before.instances.contains_key(addr)) {
         let sentence = format!("{addr} belongs to the group and is monitored from now on");
@@ -70,14 +74,14 @@ pub(super) fn of_commit(
     notices
 }
 
-fn of_abandoned(before: &GroupEntry, saga: &Saga) -> Option<Worded> {
+fn of_abandoned(before: &GroupEntry, saga: &Saga) -> Option<NoticeText> {
     let is_new = before.saga.as_ref()?.attempts.len() < saga.attempts.len();
     let Attempt { addr, epoch, reason, .. } = saga.attempts.last().filter(|_| is_new)?;
     let sentence = format!("the promotion of {addr} under epoch {epoch} was abandoned: {reason}");
     Some((What::CandidateAbandoned { addr: addr.clone(), epoch: *epoch }, sentence))
 }
 
-fn of_decision(epoch: u64, saga: &Saga) -> Option<Worded> {
+fn of_decision(epoch: u64, saga: &Saga) -> Option<NoticeText> {
     let (old_master, candidate) = (saga.history.old_master.clone(), saga.target.clone());
     match saga.history.kind {
         Kind::Failover | Kind::ManualFailover => {
@@ -106,7 +110,7 @@ pub(super) fn of_master(
     see: &See<'_>,
     before: &GroupEntry,
     history: Option<&HistoryEntry>,
-) -> Option<Worded> {
+) -> Option<NoticeText> {
     let (old, new, epoch) = (&before.master, &see.record.master, see.record.epoch);
     let sentence = if new == old {
         return None;
@@ -134,7 +138,7 @@ pub(super) fn of_master(
     ))
 }
 
-fn of_end(see: &See<'_>, history: &HistoryEntry) -> Option<Worded> {
+fn of_end(see: &See<'_>, history: &HistoryEntry) -> Option<NoticeText> {
     use Kind::{Adoption, Demotion, Failover, ManualFailover, Repair, ReplicaEvent, Switchover};
     use Outcome::{Done, Failed, Running, Undone, Vetoed};
     let (took, reason) = (millis(see.record.saga_age(see.now)), &history.reason);
@@ -180,7 +184,7 @@ fn of_end(see: &See<'_>, history: &HistoryEntry) -> Option<Worded> {
     })
 }
 
-fn of_status(see: &See<'_>, before: &Status) -> Option<Worded> {
+fn of_status(see: &See<'_>, before: &Status) -> Option<NoticeText> {
     match (before, &see.record.status) {
         (before, now) if before == now => None,
         (Status::Halted { .. }, Status::Halted { .. }) | (_, Status::Resuming) => None,

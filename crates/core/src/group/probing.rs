@@ -21,7 +21,7 @@ const OLD_NEWS_PERIOD: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Probing {
     /// Whether the instances are asked yet: in a fleet that begins with many groups, each waits for its turn.
-    is_asking: bool,
+    is_started: bool,
     /// The time of the last event that brought new information.
     news_at: Time,
     decided_at: Time,
@@ -29,7 +29,7 @@ pub(super) struct Probing {
 
 impl Probing {
     pub(super) fn new(now: Time) -> Self {
-        Self { is_asking: false, news_at: now, decided_at: now }
+        Self { is_started: false, news_at: now, decided_at: now }
     }
 
     pub(super) fn note_event(&mut self, now: Time) {
@@ -43,8 +43,8 @@ impl Probing {
 
 impl Group {
     /// Starts probing the instances of the group.
-    pub(crate) fn begin_asking(&mut self, ctx: &Context<'_>) {
-        self.probing.is_asking = true;
+    pub(crate) fn start_probing(&mut self, ctx: &Context<'_>) {
+        self.probing.is_started = true;
         self.handle_timeout(ctx);
     }
 
@@ -86,12 +86,12 @@ impl Group {
 
     /// When the next probe is due, or the next deadline for a silent instance expires.
     pub(super) fn probe_timeout(&self) -> Option<Time> {
-        let watches = self.knowledge.watches.values().filter(|_| self.probing.is_asking);
+        let watches = self.knowledge.watches.values().filter(|_| self.probing.is_started);
         watches.map(|watch| watch.timeout(&self.knowledge.policy)).min()
     }
 
     pub(super) fn send_due_probes(&mut self, ctx: &Context<'_>) {
-        if !self.probing.is_asking {
+        if !self.probing.is_started {
             return;
         }
         let Knowledge { name, watches, policy, .. } = &mut self.knowledge;

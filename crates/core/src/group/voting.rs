@@ -106,8 +106,9 @@ impl Group {
             self.knowledge.term.report(&node).is_none_or(|report| report.asked_at <= asked_at);
         if ctx.leadership.token() == Some(token) && ctx.voters.contains(&node) && is_newer {
             self.orders.voters.answered(&node, asked_at);
-            self.orders
-                .mark_view_changed(self.knowledge.term.hear(ctx.now, node, asked_at, testimony));
+            self.orders.mark_view_changed(
+                self.knowledge.term.note_report(ctx.now, node, asked_at, testimony),
+            );
             self.react(ctx);
         }
     }

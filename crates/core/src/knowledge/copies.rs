@@ -14,12 +14,12 @@ use crate::watch::Watch;
 
 impl See<'_> {
     /// What an instance keeps of its data when it is told to follow the recorded master now.
-    pub(crate) fn keeps(&self, addr: &Addr) -> Keep {
+    pub(crate) fn data_to_keep(&self, addr: &Addr) -> Keep {
         if self.manners().finds_common {
             return Keep::Common;
         }
         let saga = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted);
-        match (self.copy_of(addr), saga.and_then(|saga| saga.promoted_at)) {
+        match (self.copy_state(addr), saga.and_then(|saga| saga.promoted_at)) {
             (Some(FullCopy::Parted), _) => {
                 Keep::UpTo(self.master_facts().map_or(0, |facts| facts.offset))
             }
@@ -28,13 +28,13 @@ impl See<'_> {
         }
     }
 
-    pub(crate) fn copy_of(&self, addr: &Addr) -> Option<FullCopy> {
+    pub(crate) fn copy_state(&self, addr: &Addr) -> Option<FullCopy> {
         self.record.instances.get(addr).and_then(|known| known.copy)
     }
 
     /// Whether an instance is briefly detached from its master: it has a complete copy and the later writes.
     pub(crate) fn is_parted(&self, addr: &Addr, facts: &Facts) -> bool {
-        self.copy_of(addr) == Some(FullCopy::Parted) && facts.is_master() && facts.read_only
+        self.copy_state(addr) == Some(FullCopy::Parted) && facts.is_master() && facts.read_only
     }
 
     /// Records, at the promotion of a new master with these facts, which instances need a full copy: all except those whose
@@ -108,7 +108,7 @@ impl See<'_> {
         !self.manners().finds_common
             && *addr != self.record.master
             && self.watches.facts(addr).is_some_and(takes)
-            && !is_to_copy(self.copy_of(addr))
+            && !awaits_full_copy(self.copy_state(addr))
     }
 
     /// Whether an instance has the data of the previous master, up to an offset between `from` and `at`.
@@ -116,25 +116,25 @@ impl See<'_> {
         let watch = self.watches.serving(addr);
         let fits = |facts: &&Facts| (from..=at).contains(&facts.offset);
         let Some(facts) = watch.and_then(Watch::facts).filter(fits) else { return false };
-        if self.copy_of(addr).is_some() {
+        if self.copy_state(addr).is_some() {
             return self.is_parted(addr, facts);
         }
         let of = self.record.followed_by(facts);
         let is_fenced = *addr == self.record.master && facts.is_master() && facts.read_only;
         let has_its = is_fenced || of == Some(&self.record.master) && !facts.is_syncing();
-        has_its && self.is_as_old(addr, at)
+        has_its && self.is_same_side_of_loss(addr, at)
     }
 
     /// Whether an instance and the new master, promoted at this offset, both have data from before the old master's data
     /// loss, or both from after it. True if there was no loss.
-    fn is_as_old(&self, addr: &Addr, at: u64) -> bool {
+    fn is_same_side_of_loss(&self, addr: &Addr, at: u64) -> bool {
         let master = self.master().filter(|watch| watch.lost_writes());
         let Some(master) = master.and_then(Watch::facts) else { return true };
         self.survivors().any(|other| other == addr) == (at > master.offset)
     }
 
     /// Whether a replica said that it had more than its master has, before that one was asked.
-    pub(crate) fn is_beyond(&self, watch: &Watch, facts: &Facts) -> bool {
+    pub(crate) fn was_ahead_of_master(&self, watch: &Watch, facts: &Facts) -> bool {
         let master = self.master_facts();
         let said_at = watch.last_reply().filter(|at| *at >= facts.asked_at);
         let before = master.zip(said_at).is_some_and(|(master, at)| {
@@ -142,11 +142,11 @@ impl See<'_> {
             let stands = !master.is_master() && !master.link_up();
             stands || at <= master.asked_at
         });
-        before && self.has_more(facts)
+        before && self.is_ahead_of_master(facts)
     }
 
     /// Whether a replica has more than its master had when they were read last. It may have got that meanwhile.
-    pub(crate) fn has_more(&self, facts: &Facts) -> bool {
+    pub(crate) fn is_ahead_of_master(&self, facts: &Facts) -> bool {
         let master = self.master_facts();
         let more = |master: &Facts| facts.offset > master.offset;
         !facts.flavor.manners().finds_common && !facts.is_syncing() && master.is_some_and(more)
@@ -159,16 +159,17 @@ impl See<'_> {
         self.watches.iter().filter_map(move |(addr, watch)| {
             let facts = watch.current()?;
             let attached = self.record.is_attached(addr);
-            let whole = attached && self.copy_of(addr).is_none();
+            let whole = attached && self.copy_state(addr).is_none();
             let follows = self.follows_recorded(addr, facts);
-            let more = self.is_beyond(watch, facts) || found && self.has_more(facts);
+            let more =
+                self.was_ahead_of_master(watch, facts) || found && self.is_ahead_of_master(facts);
             (whole && follows && more).then_some(addr)
         })
     }
 }
 
 /// Whether everything that an instance holds now will be gone.
-pub(crate) fn is_to_copy(copy: Option<FullCopy>) -> bool {
+pub(crate) fn awaits_full_copy(copy: Option<FullCopy>) -> bool {
     match copy {
         Some(FullCopy::Owed | FullCopy::Told) => true,
         Some(FullCopy::Parted) | None => false,

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::See;
 use super::contest::Contest;
-use super::lineage::{extent_in, history_age, is_unsettled, lineage};
+use super::lineage::{extent_in, has_unchecked_restart, history_age, lineage};
 use crate::addr::Addr;
 use crate::instance::{Facts, ReplicationId};
 use crate::mutation::Mutation;
@@ -153,7 +153,8 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
         offset: Some(one.facts.offset),
         refused: None,
     });
-    let master = contest.facts_as_master().filter(|_| !contest.emptied && !is_unsettled(contest));
+    let master =
+        contest.facts_as_master().filter(|_| !contest.emptied && !has_unchecked_restart(contest));
     let comparable = master.zip(chosen.filter(|one| one.age == 0));
     Election {
         ranking: ranked.chain(refused).collect(),

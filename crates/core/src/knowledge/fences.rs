@@ -7,7 +7,7 @@ use crate::record::{Fenced, GroupEntry, Kept, Phase};
 
 impl MinReplicas {
     /// The same setting, lowered so that it stops no master.
-    pub(crate) const fn opened(self) -> Self {
+    pub(crate) const fn lowered(self) -> Self {
         Self { to_write: 0, ..self }
     }
 }
@@ -33,7 +33,7 @@ impl See<'_> {
 
     /// Lifts the fence of the next master in the decision that elects it, because its replicas attach only after the
     /// promotion.
-    pub(crate) fn open_candidate(&self, entry: &mut GroupEntry) {
+    pub(crate) fn lower_candidate_fence(&self, entry: &mut GroupEntry) {
         let Some(saga) = &entry.saga else { return };
         let before = self.record.saga.as_ref().map(|saga| saga.phase);
         let is_undone = saga.phase == Phase::Undoing && before != Some(Phase::Undoing);
@@ -46,7 +46,7 @@ impl See<'_> {
         } else {
             return;
         };
-        let open = self.policy.fence().map(MinReplicas::opened);
+        let open = self.policy.fence().map(MinReplicas::lowered);
         entry.edit(&addr, |known| match &mut known.fenced {
             Some(fenced) => {
                 (fenced.set, fenced.kept) = (open.unwrap_or(fenced.former), Kept::Unknown);

@@ -22,14 +22,14 @@ impl GroupEntry {
     }
 
     /// The instance that a replica's configured master address refers to.
-    pub(crate) fn called(&self, of: &Addr) -> Option<&Addr> {
+    pub(crate) fn instance_called(&self, of: &Addr) -> Option<&Addr> {
         let named = || self.instances.iter().find(|(_, known)| known.names.contains(of));
         self.instance_of(of).or_else(|| named().map(|(addr, _)| addr))
     }
 
     /// The instance that another one follows.
     pub(crate) fn followed_by(&self, facts: &Facts) -> Option<&Addr> {
-        self.called(facts.follows()?)
+        self.instance_called(facts.follows()?)
     }
 
     /// Whether a replica follows the recorded master, under a name that the record knows.
@@ -78,8 +78,8 @@ impl GroupEntry {
     }
 
     /// Records a name that a replica uses for the recorded master, replacing any earlier meaning of the name.
-    pub(crate) fn call_master(&mut self, name: &Addr) {
-        if self.called(name) == Some(&self.master) {
+    pub(crate) fn add_master_name(&mut self, name: &Addr) {
+        if self.instance_called(name) == Some(&self.master) {
             return;
         }
         self.forget_name(name);
@@ -110,7 +110,7 @@ pub(crate) fn follows_recorded(
     facts: &Facts,
 ) -> bool {
     let Some(of) = facts.follows() else { return false };
-    if let Some(of) = entry.called(of) {
+    if let Some(of) = entry.instance_called(of) {
         return *of == entry.master;
     }
     let master = watches.facts(&entry.master);
@@ -125,14 +125,14 @@ pub(crate) fn follows_recorded(
     listed && fits
         || attached
             && match &facts.replication_id {
-                Some(id) => entry.lineage.first() == Some(id) && !is_left_out(entry, watches, addr),
-                None => is_port_of(entry, of.port()) && !watches.is_unfed(addr),
+                Some(id) => entry.lineage.first() == Some(id) && !is_unlisted(entry, watches, addr),
+                None => master_has_port(entry, of.port()) && !watches.is_unfed(addr),
             }
 }
 
 /// Whether the recorded master lists only other replicas, each by an address at which a replica of it answers. Any other
 /// instance with a link follows one of these.
-pub(crate) fn is_left_out(entry: &GroupEntry, watches: &Watches, addr: &Addr) -> bool {
+pub(crate) fn is_unlisted(entry: &GroupEntry, watches: &Watches, addr: &Addr) -> bool {
     let Some(watch) = watches.get(addr).filter(|watch| watch.facts().is_some_and(Facts::link_up))
     else {
         return false;
@@ -148,7 +148,7 @@ pub(crate) fn is_left_out(entry: &GroupEntry, watches: &Watches, addr: &Addr) ->
 }
 
 /// Whether the recorded master is known by an address with this port.
-fn is_port_of(entry: &GroupEntry, port: u16) -> bool {
+fn master_has_port(entry: &GroupEntry, port: u16) -> bool {
     let aliases = entry.instances.get(&entry.master).map(|known| &known.aliases);
     let mut names = aliases.into_iter().flatten().chain([&entry.master]);
     names.any(|name| name.port() == port)
@@ -178,7 +178,7 @@ pub(crate) fn twins(entry: &GroupEntry, watches: &Watches) -> Option<(Addr, Addr
 }
 
 /// Merges two instances: `goes` becomes another name of `stays`, and of no other instance.
-pub(crate) fn unite(entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
+pub(crate) fn merge_instances(entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
     let twin = entry.instances.remove(goes).unwrap_or_default();
     for known in entry.instances.values_mut() {
         known.aliases.remove(goes);
@@ -239,7 +239,7 @@ mod tests {
         assert_eq!(entry.address_for(&addr(2), &addr(1)), Some(addr(1)), "it is on the same host");
         assert_eq!(entry.address_for(&elsewhere, &addr(1)), None);
         let name = Addr::new("10.0.0.1", 1).expect("an address");
-        entry.call_master(&name);
+        entry.add_master_name(&name);
         assert_eq!(entry.address_for(&elsewhere, &addr(1)), Some(name));
     }
 
@@ -250,7 +250,7 @@ mod tests {
         let watches = crate::sample::watches([watch(2, master(at(0))), watch(5, master(at(0)))]);
         let (stays, goes) = twins(&entry, &watches).expect("they have the same run id");
         assert_eq!((stays.port(), goes.port()), (5, 2));
-        unite(&mut entry, &stays, &goes);
+        merge_instances(&mut entry, &stays, &goes);
         assert_eq!(entry.instance_of(&addr(2)), Some(&addr(5)));
         assert!(entry.instances[&addr(5)].attached);
         assert_eq!(twins(&entry, &watches), None);

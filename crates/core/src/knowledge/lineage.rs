@@ -23,11 +23,11 @@ pub(crate) fn lineage<'a>(contest: &'a Contest<'_>) -> Vec<&'a ReplicationId> {
         // If the record lists the id as an older one, the reading predates the last update of the record.
         .filter(|id| !contest.emptied && !contest.record.lineage.contains(id));
     let recorded = contest.record.lineage.iter();
-    match is_unsettled(contest) {
+    match has_unchecked_restart(contest) {
         // The master may have lost everything, and so may its replicas, unless one of them shows otherwise.
-        true => whole_copy(contest).into_iter().chain(recorded).chain(own).collect(),
-        false => copied(contest)
-            .or_else(|| whole_copy(contest))
+        true => history_of_complete_copy(contest).into_iter().chain(recorded).chain(own).collect(),
+        false => history_of_first_copy(contest)
+            .or_else(|| history_of_complete_copy(contest))
             .into_iter()
             .chain(own)
             .chain(recorded)
@@ -38,7 +38,7 @@ pub(crate) fn lineage<'a>(contest: &'a Contest<'_>) -> Vec<&'a ReplicationId> {
 /// The history that the recorded master began for its first replica, when it died before it was read again: a replica that
 /// completed a copy has its id. This node must have seen the master go down, and must have seen the copy arrive or found it
 /// complete at that time. Another process of the master, which was never read, might have been empty.
-fn copied<'a>(contest: &'a Contest<'_>) -> Option<&'a ReplicationId> {
+fn history_of_first_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a ReplicationId> {
     let master = &contest.record.master;
     let watch = contest.watches.get(master)?;
     // A history that it received as a replica of another master, and passed on, does not belong to the group.
@@ -51,7 +51,7 @@ fn copied<'a>(contest: &'a Contest<'_>) -> Option<&'a ReplicationId> {
         .watches
         .values()
         .filter_map(Watch::copied)
-        .filter(|copied| contest.record.called(&copied.of) == Some(master))
+        .filter(|copied| contest.record.instance_called(&copied.of) == Some(master))
         .filter(|copied| {
             let in_time = copied.at <= contest.dead_since + NOT_BACK_WITHIN;
             read_at < copied.at && (copied.was_seen || in_time)
@@ -65,7 +65,7 @@ fn copied<'a>(contest: &'a Contest<'_>) -> Option<&'a ReplicationId> {
 /// The history that the recorded master began after it restarted, when it died or fell silent before it reported its data:
 /// its replicas have a copy of that. A copy with as many keys as the others have, and had until the master was read last, is
 /// not a copy of an empty master.
-fn whole_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a ReplicationId> {
+fn history_of_complete_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a ReplicationId> {
     let (entry, watches) = (&contest.record, &contest.watches);
     // As a replica it passes on what another master began.
     let read_at = contest.facts_as_master()?.asked_at;
@@ -131,7 +131,7 @@ fn was_fed(watch: &Watch, facts: &Facts) -> bool {
 }
 
 /// Whether the recorded master was another process when it was read last, and it is not known yet what that one had.
-pub(crate) fn is_unsettled(contest: &Contest<'_>) -> bool {
+pub(crate) fn has_unchecked_restart(contest: &Contest<'_>) -> bool {
     let facts = contest.master_facts();
     let run_id = facts.and_then(|facts| facts.run_id.as_ref());
     let recorded = contest.record.master_run_id.as_ref();

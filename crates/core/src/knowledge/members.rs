@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::copies::is_to_copy;
+use super::copies::awaits_full_copy;
 use super::identity::follows_recorded;
 use super::second_master::SecondMaster;
 use super::watches::Watches;
@@ -50,7 +50,7 @@ impl Members {
         self.0.retain(|addr, _| entry.instances.contains_key(addr));
         for (addr, known) in &entry.instances {
             let member = self.0.entry(addr.clone()).or_default();
-            member.has_diverged &= !is_to_copy(known.copy);
+            member.has_diverged &= !awaits_full_copy(known.copy);
             if entry.master != before.master {
                 (member.followed, member.has_diverged) = (None, false);
             }

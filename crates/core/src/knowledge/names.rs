@@ -3,7 +3,7 @@
 //! A name may mean one server, and stays with it when its address changes. Or it means the current master, and people or
 //! scripts move it to the next one: then the server that it led to before is still there, under its old address.
 
-use super::identity::{same_process, unite};
+use super::identity::{merge_instances, same_process};
 use super::{Knowledge, See};
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode};
@@ -22,7 +22,7 @@ impl See<'_> {
             Some(other) if *other == entry.master => self.join(&mut entry, other, name),
             Some(other) => self.join(&mut entry, name, other),
             None => {
-                let left = self.watches.get(name).and_then(Watch::left);
+                let left = self.watches.get(name).and_then(Watch::former_address);
                 entry.move_name(name, left.map(|left| &left.addr), socket);
             }
         }
@@ -33,22 +33,22 @@ impl See<'_> {
     /// before, that one stays an instance.
     pub(crate) fn join(&self, entry: &mut GroupEntry, stays: &Addr, goes: &Addr) {
         for (name, other) in [(goes, stays), (stays, goes)] {
-            if let Some(server) = self.left_behind(entry, name, other) {
-                entry.part(name, &server);
+            if let Some(server) = self.former_server(entry, name, other) {
+                entry.split_name(name, &server);
                 return;
             }
         }
-        unite(entry, stays, goes);
+        merge_instances(entry, stays, goes);
     }
 
     /// The address of the server that a name meant before it led to `other`. The master is taken for another one only if both
     /// were seen at the same time: it may have restarted at the address of the other.
-    fn left_behind(&self, entry: &GroupEntry, name: &Addr, other: &Addr) -> Option<Addr> {
+    fn former_server(&self, entry: &GroupEntry, name: &Addr, other: &Addr) -> Option<Addr> {
         if name.socket().is_some() {
             return None;
         }
         let (watch, there) = (self.watches.get(name)?, self.watches.get(other)?);
-        let left = watch.left();
+        let left = watch.former_address();
         let since = there.process_since().max(there.answers_since());
         if *name == entry.master && left.is_none_or(|left| left.at < since) {
             return None;
@@ -102,12 +102,12 @@ impl GroupEntry {
     }
 
     /// A name leads to another instance now; the server that it meant is known by its address from here on.
-    fn part(&mut self, name: &Addr, server: &Addr) {
+    fn split_name(&mut self, name: &Addr, server: &Addr) {
         let Some(mut known) = self.instances.remove(name) else { return };
         known.aliases.remove(server);
         if self.instances.contains_key(server) {
             self.instances.insert(name.clone(), known);
-            unite(self, server, name);
+            merge_instances(self, server, name);
             self.edit(server, |known| known.aliases.retain(|alias| alias != name));
         } else {
             self.instances.insert(server.clone(), known);

@@ -50,21 +50,21 @@ pub(crate) struct Reign {
     /// Set if the master's run id differs from the recorded one.
     restarted: Option<Restarted>,
     /// The run id of the master process that was found to have its data, or at least as much as any other instance.
-    whole_process: Option<Arc<str>>,
+    kept_process: Option<Arc<str>>,
     /// Set if the master came back empty. Until then instances that may have its data are awaited, even while the master is
     /// silent itself for a while.
-    patient_until: Option<Time>,
+    wait_ends_at: Option<Time>,
 }
 
 impl Reign {
     pub(crate) fn begin(now: Time) -> Self {
-        Self { since: now, restarted: None, whole_process: None, patient_until: None }
+        Self { since: now, restarted: None, kept_process: None, wait_ends_at: None }
     }
 
     /// Another instance is the recorded master.
     pub(crate) fn succeed(&mut self, now: Time) {
         self.since = now;
-        self.patient_until = None;
+        self.wait_ends_at = None;
     }
 
     /// The whole record was restored, so earlier readings may be about a different master.
@@ -88,13 +88,13 @@ impl Reign {
     }
 
     /// Whether this process of the master was found to have its data, or no instance has more.
-    pub(crate) fn is_whole(&self, process: &Option<Arc<str>>) -> bool {
-        self.whole_process == *process
+    pub(crate) fn has_kept_data(&self, process: &Option<Arc<str>>) -> bool {
+        self.kept_process == *process
     }
 
     /// Until when instances that may have its data are awaited.
-    pub(crate) fn patient_until(&self) -> Option<Time> {
-        self.patient_until
+    pub(crate) fn wait_ends_at(&self) -> Option<Time> {
+        self.wait_ends_at
     }
 
     /// Stores the verdict on the master's restart and the process it applies to. Returns whether it changed.
@@ -104,8 +104,8 @@ impl Reign {
         process: Option<&Arc<str>>,
     ) -> bool {
         match restarted {
-            Some(Restarted::Kept) => self.whole_process = process.cloned(),
-            Some(Restarted::Waiting { until, .. }) => self.patient_until = Some(until),
+            Some(Restarted::Kept) => self.kept_process = process.cloned(),
+            Some(Restarted::Waiting { until, .. }) => self.wait_ends_at = Some(until),
             Some(Restarted::Asking { .. } | Restarted::Held(_) | Restarted::Emptied) | None => {}
         }
         let is_news = restarted != self.restarted;

@@ -77,7 +77,7 @@ impl See<'_> {
     fn judge_new_process(&self, watch: &Watch, facts: &Facts, ask: &mut Vec<Addr>) -> Restarted {
         let (now, master, since) = (self.now, &self.record.master, watch.process_since());
         // Another group's server behind the address has none of this group's data, however much it holds.
-        let foreign = self.stranger_of(facts);
+        let foreign = self.other_group_of(facts);
         let keys = if foreign.is_some() { Some(0) } else { watch.keys_since(since) };
         // It may have become the recorded master long after it restarted, and was not asked before that.
         let until = since.max(self.reign.since()) + self.policy.corroboration_timeout;
@@ -92,7 +92,7 @@ impl See<'_> {
         let mut lost_all = keys == Some(0) || misses(watch.keys_before(Time::ZERO));
         let mut absent = Vec::new();
         let mut held = None;
-        for (addr, other) in self.others().filter(|(addr, _)| self.data_counts(addr)) {
+        for (addr, other) in self.others().filter(|(addr, _)| self.may_hold_group_data(addr)) {
             match self.compare(&new, other) {
                 Compared::NoMore => {}
                 Compared::Asked => ask.push(addr.clone()),
@@ -105,7 +105,7 @@ impl See<'_> {
                     Ok(_) => {
                         let recount = foreign.is_none() && keys.is_some() && is_count_old;
                         *ask = recount.then(|| master.clone()).into_iter().collect();
-                        return self.without_data(recount);
+                        return self.judge_missing_data(recount);
                     }
                     Err(why) if is_much && held.is_none() => {
                         held = Some(format!(
@@ -125,7 +125,7 @@ impl See<'_> {
             return Restarted::Held(why);
         }
         // Writes that the master accepted since it came back empty do not end the wait, and neither does another restart.
-        let waited_for = self.reign.patient_until().filter(|until| now < *until);
+        let waited_for = self.reign.wait_ends_at().filter(|until| now < *until);
         let until = waited_for.unwrap_or(since + self.policy.empty_wait);
         if (lost_all || waited_for.is_some()) && !absent.is_empty() && now < until {
             // Clients fill it meanwhile. An instance that comes back is compared with what it has by then.
@@ -205,7 +205,7 @@ impl See<'_> {
     /// What is concluded of a master that lacks data which another instance has. Clients may have filled it since it was
     /// counted, and it is only replaced for what it lacks now. So it is asked once more, and the answer is awaited for a
     /// moment.
-    fn without_data(&self, asked_again: bool) -> Restarted {
+    fn judge_missing_data(&self, asked_again: bool) -> Restarted {
         let (now, pause) = (self.now, self.policy.corroboration_timeout);
         let said_at = self.master().and_then(Watch::last_reply);
         let until = match self.reign.restarted() {

@@ -22,7 +22,7 @@ pub(crate) struct SecondMaster {
     manners: Manners,
     /// Whether it counts the bytes that it accepts. A master that never had a replica counts its writes, or nothing.
     counts: bool,
-    begin: Onset,
+    onset: Onset,
     /// Since when it refuses writes, and is a master still.
     until: Option<Time>,
     alone: bool,
@@ -63,14 +63,14 @@ impl SecondMaster {
 
     fn open(watch: &Watch, facts: &Facts, master_since: Time) -> Self {
         let comeback = watch.comeback().filter(|_| watch.returned());
-        let (begin, seen_at, earliest, offset) = match comeback {
+        let (onset, seen_at, earliest, offset) = match comeback {
             Some(comeback) if comeback.seen_at >= master_since => {
-                let begin = match (comeback.offset, comeback.earliest) {
+                let onset = match (comeback.offset, comeback.earliest) {
                     (Some(_), _) => Onset::Silent,
                     (None, Some(_)) => Onset::Started,
                     (None, None) => Onset::Found,
                 };
-                (begin, comeback.seen_at, comeback.earliest, comeback.offset)
+                (onset, comeback.seen_at, comeback.earliest, comeback.offset)
             }
             Some(_) | None => {
                 (Onset::Standing, watch.standing_since().max(master_since), None, None)
@@ -84,7 +84,7 @@ impl SecondMaster {
             offset: offset.unwrap_or(facts.offset).min(facts.offset),
             manners: facts.flavor.manners(),
             counts: facts.flavor.manners().counts_alone || facts.backlog_from.is_some(),
-            begin,
+            onset,
             until: None,
             alone: false,
         }
@@ -108,7 +108,7 @@ impl SecondMaster {
     /// What is known of its beginning.
     pub(crate) fn beginning(&self) -> String {
         let before = |at: Time| millis(self.seen_at.since(at));
-        match (self.begin, self.earliest) {
+        match (self.onset, self.earliest) {
             (Onset::Started, Some(at)) => {
                 format!("it was restarted, and was not serving {:.1} ms before", before(at))
             }
@@ -125,7 +125,7 @@ impl SecondMaster {
     /// How many bytes it accepted up to this offset; `None` if it may have accepted writes that it did not count.
     fn bytes(&self, offset: u64) -> Option<u64> {
         let taken = offset.checked_sub(self.offset).filter(|_| self.counts)?;
-        match self.begin {
+        match self.onset {
             Onset::Found => None,
             // Writes from before the first probe are already included in the starting offset.
             Onset::Started if taken == 0 => None,
@@ -153,7 +153,7 @@ impl SecondMaster {
         let until = self.until.unwrap_or(now);
         let ms = |since: Time| millis(until.since(since));
         let seen = ms(self.seen_at);
-        let span = match (self.begin, self.earliest) {
+        let span = match (self.onset, self.earliest) {
             (Onset::Started, Some(at)) => {
                 format!("it accepted writes for {seen:.1} ms, and for {:.1} ms at most", ms(at))
             }

@@ -37,7 +37,7 @@ impl See<'_> {
         if self.members.followed(addr).is_some() || self.is_the_master_itself(addr) {
             return None;
         }
-        if let Some(group) = self.stranger_of(facts) {
+        if let Some(group) = self.other_group_of(facts) {
             return Some(format!(
                 "{addr} has the data of the group {group}: its address was given to another server, which is left alone; \
                  forget it in this group"
@@ -54,7 +54,8 @@ impl See<'_> {
         let master = &self.record.master;
         match &facts.role {
             Role::Replica { master: of, .. } => {
-                let ours = self.record.shares_history(facts) || self.record.called(of).is_some();
+                let ours =
+                    self.record.shares_history(facts) || self.record.instance_called(of).is_some();
                 (!ours).then(|| {
                     format!(
                         "{addr} follows {of}, which does not belong to this group, and may be a different server now: \
@@ -62,14 +63,15 @@ impl See<'_> {
                     )
                 })
             }
-            Role::Master { .. } if self.leads_strangers(facts) => Some(format!(
+            Role::Master { .. } if self.has_only_unknown_replicas(facts) => Some(format!(
                 "{addr} is a master of replicas that do not belong to this group: its address may have been given to \
                  another server, which is left alone; forget it in this group"
             )),
-            Role::Master { .. } if self.adds_nothing(facts) => None,
+            Role::Master { .. } if self.has_no_own_writes(facts) => None,
             Role::Master { .. } if known.may_return_as_master() => {
-                let (keys, most) =
-                    self.holds_more_than_ever(addr).filter(|_| !self.is_counted_before(addr))?;
+                let (keys, most) = self
+                    .holds_more_than_ever(addr)
+                    .filter(|_| !self.is_counted_after_master(addr))?;
                 Some(format!(
                     "{addr} was a master of this group and has {keys} {holds} now, but there were never more than {most}: \
                      following {master} would delete its data. Forget it if it is a different server now. If not, keep its \
@@ -104,13 +106,13 @@ impl See<'_> {
     }
 
     /// Whether the recorded master was counted before an instance was.
-    pub(crate) fn is_counted_before(&self, addr: &Addr) -> bool {
+    pub(crate) fn is_counted_after_master(&self, addr: &Addr) -> bool {
         let counted = |addr: &Addr| self.watches.get(addr).and_then(Watch::keys_counted_at);
         counted(&self.record.master) < counted(addr)
     }
 
     /// Whether an instance that followed the recorded master was made a master by hand, and was one while that one was down.
-    pub(crate) fn stood_in(&self, addr: &Addr) -> bool {
+    pub(crate) fn was_interim_master(&self, addr: &Addr) -> bool {
         let by_hand =
             self.record.instances.get(addr).is_some_and(|known| known.abandoned.is_none());
         let was_alone = self.members.second_master(addr).is_some_and(SecondMaster::was_alone);
@@ -124,7 +126,7 @@ impl See<'_> {
             && self.record.master_run_id.is_some()
             && facts.run_id != self.record.master_run_id;
         is_other
-            && match self.record.called(of) {
+            && match self.record.instance_called(of) {
                 Some(of) => *of == self.record.master,
                 None => self.is_fed(facts),
             }
@@ -132,7 +134,7 @@ impl See<'_> {
 
     /// Whether what an instance holds counts for the group. An old master that cannot be told from another server may be the
     /// only one that has its data.
-    pub(crate) fn data_counts(&self, addr: &Addr) -> bool {
+    pub(crate) fn may_hold_group_data(&self, addr: &Addr) -> bool {
         let is_master = self.watches.get(addr).is_some_and(Watch::is_master);
         self.record.instances.get(addr).is_some_and(|known| {
             known.attached && (is_master && known.may_return_as_master() || self.is_ours(addr))
@@ -140,7 +142,7 @@ impl See<'_> {
     }
 
     /// Whether a master has the group's history, and has accepted no write since it left that history.
-    fn adds_nothing(&self, facts: &Facts) -> bool {
+    fn has_no_own_writes(&self, facts: &Facts) -> bool {
         let ours = |id: &Option<ReplicationId>| {
             id.as_ref().is_some_and(|id| self.record.lineage.contains(id))
         };
@@ -149,13 +151,13 @@ impl See<'_> {
     }
 
     /// The other group that a server belongs to by the history it is on: it was given an address of this group.
-    pub(crate) fn stranger_of(&self, facts: &Facts) -> Option<&GroupName> {
+    pub(crate) fn other_group_of(&self, facts: &Facts) -> Option<&GroupName> {
         let id = facts.replication_id.as_ref().filter(|id| !self.record.lineage.contains(id))?;
         self.ctx.owners.of_history(id).filter(|owner| **owner != self.name)
     }
 
     /// Whether a master probably belongs to another group: it has replicas, and none of them is known here.
-    fn leads_strangers(&self, facts: &Facts) -> bool {
+    fn has_only_unknown_replicas(&self, facts: &Facts) -> bool {
         // Only this group has this history: the replicas were attached while the master was away from here.
         let Role::Master { replicas } = &facts.role else { return false };
         let known = |addr: &Addr| self.record.instance_of(addr).is_some();

@@ -48,7 +48,7 @@ impl Term {
     }
 
     /// Stores the answer of a node. Returns whether the view has changed in more than its ages.
-    pub(crate) fn hear(
+    pub(crate) fn note_report(
         &mut self,
         now: Time,
         node: NodeId,

@@ -27,7 +27,7 @@ impl Backoff {
     }
 
     /// The end of the pause, unless it is over.
-    pub(crate) fn waits(self, now: Time) -> Option<Time> {
+    pub(crate) fn pause_end(self, now: Time) -> Option<Time> {
         Some(self.until).filter(|until| now < *until)
     }
 }

@@ -130,7 +130,7 @@ impl Plan<'_> {
     }
 
     /// Publishes the warnings of a command.
-    pub(crate) fn pass_on(&mut self, addr: &Addr, warnings: &[String]) {
+    pub(crate) fn publish_warnings(&mut self, addr: &Addr, warnings: &[String]) {
         for warning in warnings {
             self.warn(addr, format!("{addr}: {warning}"));
         }
@@ -167,7 +167,7 @@ impl See<'_> {
         let master = &self.record.master;
         let master_run_id = self.run_id_here(master);
         let master = self.record.address_for(addr, master).unwrap_or_else(|| master.clone());
-        Command::Follow { master, master_run_id, keep: self.keeps(addr) }
+        Command::Follow { master, master_run_id, keep: self.data_to_keep(addr) }
     }
 }
 

@@ -58,7 +58,7 @@ impl Plan<'_> {
         mut entry: GroupEntry,
         history: Option<HistoryEntry>,
     ) {
-        self.see.open_candidate(&mut entry);
+        self.see.lower_candidate_fence(&mut entry);
         self.propose_change(what, Some(entry), history);
     }
 
@@ -98,7 +98,7 @@ impl Plan<'_> {
             return Err("it restarted after it was elected, and may have lost its data".to_owned());
         }
         if let Some(elected_at) =
-            see.record.offset_elected(target).filter(|at| goes_back(facts, *at))
+            see.record.offset_elected(target).filter(|at| has_lower_offset(facts, *at))
         {
             return Err(format!(
                 "it is at offset {}, but was at {elected_at} when it was elected: it copied another history before its \
@@ -131,7 +131,7 @@ impl Plan<'_> {
 /// Whether a promoted replica has less than it had. A replica of a master that came back empty copies that as soon as it
 /// connects, and a process without a run id may have restarted. Redis without replication ids begins to count again as a
 /// master.
-fn goes_back(promoted: &Facts, elected_at: u64) -> bool {
+fn has_lower_offset(promoted: &Facts, elected_at: u64) -> bool {
     let counts_on =
         promoted.second_replication_id.is_some() || promoted.flavor.manners().counts_alone;
     counts_on && promoted.offset < elected_at

@@ -92,7 +92,7 @@ impl<'a> Plan<'a> {
             (Some(_), Some(watch)) if was_away_since(watch) => self.ask_key_count(addr),
             (Some(_), Some(_)) => {
                 see.keys_at_risk(addr).is_some()
-                    && see.is_counted_before(addr)
+                    && see.is_counted_after_master(addr)
                     && self.ask_key_count(master)
             }
             // The servers may not support a key count.
@@ -103,7 +103,8 @@ impl<'a> Plan<'a> {
     /// What seems to be more than this group ever had may only be what was written since the master was counted.
     fn recount_master_after(&mut self, addr: &Addr) -> bool {
         let see = self.see;
-        let is_doubted = see.holds_more_than_ever(addr).is_some() && see.is_counted_before(addr);
+        let is_doubted =
+            see.holds_more_than_ever(addr).is_some() && see.is_counted_after_master(addr);
         let Some(master) = see.master().filter(|_| is_doubted) else { return false };
         // A master that answers may never report a key count. One that only other nodes reach has not been asked, and is
         // awaited unless the history of the instance shows that it is the group's.

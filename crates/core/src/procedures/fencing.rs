@@ -122,8 +122,8 @@ fn without_replica(
 ) -> Option<MinReplicas> {
     match &known.fenced {
         None if !actual.set.is_on() => None,
-        Some(decided) if !actual.set.is_on() || decided.set.to_write == 0 => Some(on.opened()),
-        Some(_) | None => Some(if is_lost { on.opened() } else { on }),
+        Some(decided) if !actual.set.is_on() || decided.set.to_write == 0 => Some(on.lowered()),
+        Some(_) | None => Some(if is_lost { on.lowered() } else { on }),
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::addr::Addr;
 use crate::instance::{Facts, Role};
 use crate::knowledge::See;
-use crate::knowledge::identity::{is_left_out, twins};
+use crate::knowledge::identity::{is_unlisted, twins};
 use crate::knowledge::lineage::{is_foreign_history, newest_since};
 use crate::limits::{INSTANCES_PER_GROUP_MAX, LINEAGE_MAX};
 use crate::plan::Plan;
@@ -114,10 +114,10 @@ fn learn_names(see: &See<'_>, entry: &mut GroupEntry) {
             if master.asked_at >= watch.standing_since()
                 && facts.replication_id == master.replication_id
             {
-                entry.call_master(name);
+                entry.add_master_name(name);
             }
-        } else if entry.called(name) == Some(&entry.master)
-            && is_left_out(entry, &see.watches, addr)
+        } else if entry.instance_called(name) == Some(&entry.master)
+            && is_unlisted(entry, &see.watches, addr)
         {
             // It was listed for a link that had ended, which a master that was cut off does not know.
             entry.forget_name(name);
@@ -133,7 +133,7 @@ fn learn_from_replicas(see: &See<'_>, entry: &mut GroupEntry) {
     let is_checked = see.restart_in_doubt().is_none()
         && see.watches.facts(&master).is_none_or(|facts| {
             facts.is_master()
-                && (facts.run_id == entry.master_run_id || see.reign.is_whole(&facts.run_id))
+                && (facts.run_id == entry.master_run_id || see.reign.has_kept_data(&facts.run_id))
         });
     for (addr, watch) in see.watches.except(&master) {
         let Some(facts) = watch.current().filter(|facts| entry.follows_master(facts)) else {

@@ -34,7 +34,7 @@ struct Progress {
     /// Replicas that could not be repointed, and since when.
     failed: BTreeMap<Addr, Time>,
     /// Replicas that accepted the command, and whether they persisted it.
-    told: BTreeMap<Addr, bool>,
+    accepted: BTreeMap<Addr, bool>,
     again_at: Time,
 }
 
@@ -91,9 +91,9 @@ impl Repoint {
         let active = Active { has_result: true, ..active };
         match result {
             CommandResult::Done { facts, warnings } => {
-                progress.told.insert(addr.clone(), wrote_role(&warnings));
+                progress.accepted.insert(addr.clone(), wrote_role(&warnings));
                 // A full copy is not awaited here: the rest of it is a repair.
-                if see.copy_of(addr).is_none() {
+                if see.copy_state(addr).is_none() {
                     progress.active.insert(addr.clone(), active);
                 }
                 progress.again_at = see.now;
@@ -143,13 +143,13 @@ impl Repoint {
     fn finish(&self, plan: &mut Plan<'_>, note: Option<&str>) {
         let see = plan.see;
         let Some((mut entry, mut history)) = plan.close_saga(Outcome::Done) else { return };
-        if let Some(Progress { told, active, .. }) = &self.0 {
-            for (addr, wrote) in told {
+        if let Some(Progress { accepted, active, .. }) = &self.0 {
+            for (addr, wrote) in accepted {
                 entry.edit(addr, |known| known.role_written = *wrote);
                 plan.copies.note_followed(see.now, &mut entry, addr);
             }
             see.owe_copies_of_missed(&mut entry, |addr| {
-                !told.contains_key(addr) && !active.contains_key(addr)
+                !accepted.contains_key(addr) && !active.contains_key(addr)
             });
         }
         for note in note.into_iter().chain(not_fenced_because(see, &history.old_master).as_deref())
@@ -242,7 +242,7 @@ impl Progress {
                 addr,
                 see.members.second_master(addr).map(SecondMaster::beginning),
             );
-            self.tell(plan, addr.clone());
+            self.send_follow(plan, addr.clone());
         }
     }
 
@@ -254,11 +254,11 @@ impl Progress {
             && let Some(addr) =
                 self.waiting.pop_if(|next| self.active.is_empty() || !waits_for_all(next))
         {
-            self.tell(plan, addr);
+            self.send_follow(plan, addr);
         }
     }
 
-    fn tell(&mut self, plan: &mut Plan<'_>, addr: Addr) {
+    fn send_follow(&mut self, plan: &mut Plan<'_>, addr: Addr) {
         plan.command(&addr, plan.see.follow_command(&addr), Owner::Repoint);
         self.active.insert(addr, Active { since: plan.see.now, has_result: false, unknown: None });
     }
@@ -307,12 +307,12 @@ fn choose_replicas(plan: &mut Plan<'_>) -> Option<Vec<Addr>> {
             // It would refuse the command, and only count as failed. It is pointed at the master when it serves.
             && !matches!(watch.how(), How::Loading | How::Auth)
             // A full copy is a repair of its own: one after the other, and longer than a failover.
-            && see.copy_of(addr).is_none()
+            && see.copy_state(addr).is_none()
             // An instance that was never seen attached may be the master of another group, and so may one that was given the
             // address of another server.
             && see.record.is_attached(addr)
             && see.is_ours(addr)
-            && !see.stood_in(addr)
+            && !see.was_interim_master(addr)
             && see.record.address_for(addr, master).is_some()
     };
     let mut replicas: Vec<Addr> =
@@ -334,7 +334,7 @@ fn choose_replicas(plan: &mut Plan<'_>) -> Option<Vec<Addr>> {
 
 /// Notes the steps of a replica that accepted the command, and publishes them.
 fn report_repointed(plan: &mut Plan<'_>, addr: &Addr, facts: &Facts, warnings: &[String]) {
-    plan.pass_on(addr, warnings);
+    plan.publish_warnings(addr, warnings);
     let second = plan.end_second_master(addr, Some(facts));
     let had_clients = second.is_some() || plan.see.record.switched_from() == Some(addr);
     if let Some((note, _)) = second {

@@ -53,7 +53,7 @@ impl Switchover {
 
     /// When it has to look again without an event; `None` if no switchover is open.
     pub(crate) fn timeout(&self) -> Option<Time> {
-        self.open.as_ref().map(|state| state.wake)
+        self.open.as_ref().map(|state| state.wake_at)
     }
 
     /// Continues an open switchover, including one that another leader began.
@@ -85,7 +85,7 @@ impl Switchover {
             self.decided_here = None;
         }
         let heartbeat = see.now + see.policy.promote_timeout / 10;
-        state.wake =
+        state.wake_at =
             if state.retry_at > see.now { heartbeat.min(state.retry_at) } else { heartbeat };
     }
 
@@ -107,7 +107,7 @@ impl Switchover {
 struct SwitchoverState {
     epoch: u64,
     /// Decided here, under this leadership, so that no other node sent anything.
-    mine: bool,
+    is_decided_here: bool,
     /// Roles that were read before this time are ignored.
     since: Time,
     /// When the pause must be over.
@@ -117,7 +117,7 @@ struct SwitchoverState {
     /// The number of consecutive failed commands to put the old master back into service.
     failures: u32,
     /// When to look again without a new event.
-    wake: Time,
+    wake_at: Time,
     pause: WritePause,
     /// Why it is undone.
     abort_reason: Option<String>,
@@ -134,15 +134,15 @@ struct SwitchoverState {
 }
 
 impl SwitchoverState {
-    fn new(see: &See<'_>, saga: &Saga, mine: bool) -> Self {
+    fn new(see: &See<'_>, saga: &Saga, is_decided_here: bool) -> Self {
         // The record's times may be from another leader's clock, so only their difference is used.
         let span = saga.deadline.map_or(Duration::ZERO, |at| at.since(saga.history.started_at));
         Self {
             epoch: see.record.epoch,
-            mine,
+            is_decided_here,
             since: see.now,
             deadline: see.now + span.saturating_sub(see.record.saga_age(see.now)),
-            may_promote: !mine,
+            may_promote: !is_decided_here,
             ..Self::default()
         }
     }
@@ -189,13 +189,15 @@ impl SwitchoverState {
             return;
         }
         // This leader or another one may have promoted it already.
-        if let Some(since) = self.promotion_unknown.or((!self.mine).then_some(self.since)) {
+        if let Some(since) =
+            self.promotion_unknown.or((!self.is_decided_here).then_some(self.since))
+        {
             match plan.read(target, since) {
                 Some(facts) if facts.takes_writes() => return self.take_over(plan, target, facts),
                 // The candidate was still a replica after the command, so resending is safe and necessary.
                 Some(_) if self.promotion_unknown.take().is_some() => return self.retry_soon(see),
                 Some(_) => {}
-                None if is_gone(see, target) => {
+                None if is_down(see, target) => {
                     let why =
                         format!("{target} became unreachable before it reported to be the master");
                     return self.begin_undoing(plan, target, why);
@@ -230,7 +232,7 @@ impl SwitchoverState {
         if see.policy.has(Mutation::SwitchoverUnfenced) {
             self.demoted.get_or_insert((see.now, self.pause.offset()));
         }
-        let since = self.demotion_unknown.or((!self.mine).then_some(self.since));
+        let since = self.demotion_unknown.or((!self.is_decided_here).then_some(self.since));
         let Some(since) = since.filter(|_| self.demoted.is_none()) else {
             return self.demoted.is_some();
         };
@@ -272,7 +274,7 @@ impl SwitchoverState {
                 // Use the role that was read with the command, unless this node was paused since.
                 let since = sent.at.max(now - plan.see.policy.testimony_age_max);
                 (self.promotion_unknown, self.may_promote) = (Some(since), true);
-                plan.pass_on(addr, warnings);
+                plan.publish_warnings(addr, warnings);
             }
             (Promote, Unknown(_)) => (self.promotion_unknown, self.may_promote) = (Some(now), true),
             (Promote, Refused(why)) => self.abort(format!("{addr} could not be promoted: {why}")),
@@ -301,13 +303,13 @@ fn is_ours(owner: Owner) -> bool {
 }
 
 /// Sends a command to the old master.
-fn order(plan: &mut Plan<'_>, step: SwitchStep, command: Command) {
+fn command_old_master(plan: &mut Plan<'_>, step: SwitchStep, command: Command) {
     plan.command(&plan.see.record.master, command, Owner::Switchover(step));
 }
 
 fn send_demotion(plan: &mut Plan<'_>, target: &Addr) {
     let (master, master_run_id) = (target.clone(), plan.see.run_id_of(target));
-    order(plan, SwitchStep::Demote, Command::Demote { master, master_run_id });
+    command_old_master(plan, SwitchStep::Demote, Command::Demote { master, master_run_id });
 }
 
 fn ask_soon(plan: &mut Plan<'_>, addr: &Addr) {
@@ -315,6 +317,6 @@ fn ask_soon(plan: &mut Plan<'_>, addr: &Addr) {
 }
 
 /// Whether an instance is down for this node.
-fn is_gone(see: &See<'_>, addr: &Addr) -> bool {
+fn is_down(see: &See<'_>, addr: &Addr) -> bool {
     see.watches.get(addr).is_none_or(|watch| watch.death().is_some())
 }

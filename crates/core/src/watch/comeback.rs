@@ -21,16 +21,16 @@ pub(super) struct Absence {
     /// The instance certainly served no client at this time, and has not been seen serving since.
     idle_at: Option<Time>,
     /// When this node was paused for the last time.
-    awake_since: Time,
+    stall_ended_at: Time,
     comeback: Option<Comeback>,
 }
 
 impl Absence {
     /// Records that the instance served no client when it was probed at `asked_at`.
-    pub(super) fn idle(&mut self, asked_at: Time) {
+    pub(super) fn note_idle(&mut self, asked_at: Time) {
         // A pause of this node moves the timestamps of earlier probes forward, so that it does not count as silence. Their
         // answers may be older than those timestamps, and the instance may have served clients since.
-        if asked_at > self.awake_since {
+        if asked_at > self.stall_ended_at {
             self.idle_at = Some(asked_at);
         }
     }
@@ -41,8 +41,8 @@ impl Absence {
     }
 
     /// This node was paused until now.
-    pub(super) fn awake(&mut self, now: Time) {
-        self.awake_since = now;
+    pub(super) fn note_stall(&mut self, now: Time) {
+        self.stall_ended_at = now;
     }
 
     /// Records that the instance serves again after a failure that began at `trouble_since`.

@@ -100,7 +100,7 @@ impl Watch {
     /// Records a loss of writes. Later writes that the instance accepts as a master do not cancel the loss. Data that it
     /// receives as a replica does, and so does a promotion, which was decided with the loss known. Returns whether the
     /// instance lost writes since the previous reading.
-    pub(super) fn see_loss(&mut self, facts: &Facts) -> bool {
+    pub(super) fn detect_loss(&mut self, facts: &Facts) -> bool {
         let Some(before) = &self.facts else { return false };
         let has_less = facts.lacks_writes_of(before);
         let stayed_master = before.is_master() && facts.is_master();
@@ -127,7 +127,7 @@ impl Watch {
 
     /// Detects the end of a copy: the replica has a new history and the same master. A short copy can begin and end between
     /// two readings.
-    pub(super) fn see_copied(&mut self, facts: &Facts) {
+    pub(super) fn detect_copy(&mut self, facts: &Facts) {
         let Some(before) = &self.facts else { return };
         let Role::Replica { master: of, link } = &facts.role else {
             self.past.copied = None;

@@ -44,13 +44,13 @@ impl Watch {
     /// Delays the probe after a refusal when many instances are in trouble; by at least `rush` once this one is down.
     pub fn make_room(&mut self, now: Time, crowd: usize, rush: Duration, policy: &Policy) {
         let pause = if self.state == State::Down { rush } else { Duration::ZERO };
-        self.schedule.make_room(now, crowd, pause, policy);
+        self.schedule.delay_after_refusal(now, crowd, pause, policy);
     }
 
     /// Leaves a healthy instance alone for this time after its last reply, unless a decision waits for it.
     pub fn put_off(&mut self, rush: Duration) {
         if let Some(last_reply) = self.last_reply.filter(|_| self.trouble.is_none()) {
-            self.schedule.put_off(last_reply + rush);
+            self.schedule.postpone(last_reply + rush);
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::watch::Watch;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resolution {
     at: Option<Arc<Addr>>,
-    left: Option<Box<FormerAddress>>,
+    former: Option<Box<FormerAddress>>,
 }
 
 /// An address that a host name resolved to before its current one.
@@ -28,14 +28,14 @@ impl Resolution {
             return;
         }
         if let Some((addr, at)) = self.at.replace(Arc::clone(socket)).zip(before) {
-            self.left = Some(Box::new(FormerAddress { addr: Addr::clone(&addr), at }));
+            self.former = Some(Box::new(FormerAddress { addr: Addr::clone(&addr), at }));
         }
     }
 }
 
 impl Watch {
     /// The address that the host name resolved to before its current one.
-    pub(crate) fn left(&self) -> Option<&FormerAddress> {
-        self.resolution.left.as_deref()
+    pub(crate) fn former_address(&self) -> Option<&FormerAddress> {
+        self.resolution.former.as_deref()
     }
 }

@@ -10,48 +10,52 @@ use super::{Relay, RelayEvent};
 
 impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// Sends the front's own replies that are next in request order.
-    pub(super) fn say(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
+    pub(super) fn send_front_replies(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
         let mut says = false;
         while self.refused.is_none()
-            && self.replies.is_between()
+            && self.replies.is_between_replies()
             && let Some(said) = self.requests.take_front_reply()
         {
-            let reply = said.reply(self.session.is_resp3());
-            self.pass(cx, reply)?;
+            let reply = said.to_resp(self.session.is_resp3());
+            self.write_client(cx, reply)?;
             says = true;
         }
         if says {
-            self.trace();
+            self.stop_tracing_if_needed();
         }
         Ok(says)
     }
 
     /// Writes bytes to the client, and buffers the part that cannot be written now.
-    pub(super) fn pass(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Result<(), RelayEvent> {
+    pub(super) fn write_client(
+        &mut self,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Result<(), RelayEvent> {
         let mut rest = bytes;
-        self.has_to_flush |= !bytes.is_empty();
-        while self.back.is_empty() && !rest.is_empty() {
+        self.client_has_to_flush |= !bytes.is_empty();
+        while self.to_client.is_empty() && !rest.is_empty() {
             match Pin::new(&mut self.client).poll_write(cx, rest) {
                 Poll::Pending => break,
                 Poll::Ready(Ok(written @ 1..)) => rest = &rest[written..],
-                Poll::Ready(_) => return Err(RelayEvent::Over),
+                Poll::Ready(_) => return Err(RelayEvent::Finished),
             }
         }
-        self.back.extend_from_slice(rest);
+        self.to_client.extend_from_slice(rest);
         Ok(())
     }
 
-    pub(super) fn write_back(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
-        match Pin::new(&mut self.client).poll_write(cx, &self.back) {
+    pub(super) fn write_buffered(&mut self, cx: &mut Context<'_>) -> Result<bool, RelayEvent> {
+        match Pin::new(&mut self.client).poll_write(cx, &self.to_client) {
             Poll::Pending => Ok(false),
             Poll::Ready(Ok(written @ 1..)) => {
-                self.back.advance(written);
-                if self.back.is_empty() {
-                    self.back = BytesMut::new();
+                self.to_client.advance(written);
+                if self.to_client.is_empty() {
+                    self.to_client = BytesMut::new();
                 }
                 Ok(true)
             }
-            Poll::Ready(_) => Err(RelayEvent::Over),
+            Poll::Ready(_) => Err(RelayEvent::Finished),
         }
     }
 }

@@ -12,18 +12,18 @@ fn sent(text: &str) -> PendingRequests {
 fn send(requests: &mut PendingRequests, text: &str) {
     come(requests, text);
     let bytes = requests.to_send(false).len();
-    requests.sent(bytes);
+    requests.mark_sent(bytes);
 }
 
 fn come(requests: &mut PendingRequests, text: &str) {
     requests.buffer().extend_from_slice(&written(text));
-    requests.read().expect("they are requests");
+    requests.parse().expect("they are requests");
 }
 
 fn written(text: &str) -> Vec<u8> {
     let requests = text.split('|').filter(|text| !text.is_empty());
     requests
-        .flat_map(|text| request(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>()))
+        .flat_map(|text| encode_request(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>()))
         .collect()
 }
 
@@ -31,18 +31,18 @@ fn written(text: &str) -> Vec<u8> {
 fn after(requests: &mut PendingRequests, refused: usize) -> Option<(String, String)> {
     requests.leave(refused, Duration::ZERO).ok()?;
     let sent = requests.to_send(false).to_vec();
-    requests.sent(sent.len());
+    requests.mark_sent(sent.len());
     let mut rest = sent.as_slice();
     let mut texts = Vec::new();
     while let Some(words) = words(rest) {
         texts.push(String::from_utf8_lossy(&words.join(&b' ')).into_owned());
-        rest = &rest[request(&words).len()..];
+        rest = &rest[encode_request(&words).len()..];
     }
     assert!(rest.is_empty());
     let replies = requests.entries.iter().map(|entry| match entry.reply {
-        OwedReply::Servers => "-".to_owned(),
-        OwedReply::Given => "/".to_owned(),
-        OwedReply::Said(said) | OwedReply::Instead(said) => format!("{said:?}"),
+        OwedReply::FromServer => "-".to_owned(),
+        OwedReply::AlreadyGiven => "/".to_owned(),
+        OwedReply::FromFront(said) | OwedReply::Replaced(said) => format!("{said:?}"),
     });
     Some((texts.join("|"), replies.collect::<Vec<_>>().join(" ")))
 }
@@ -65,10 +65,10 @@ fn requests_are_counted_however_they_are_split() {
         let mut passed = Vec::new();
         for piece in all.chunks(piece) {
             requests.buffer().extend_from_slice(piece);
-            requests.read().expect("they are requests");
+            requests.parse().expect("they are requests");
             passed.extend_from_slice(requests.to_send(false));
             let bytes = requests.to_send(false).len();
-            requests.sent(bytes);
+            requests.mark_sent(bytes);
         }
         assert_eq!(passed, all);
         let kinds: Vec<CommandClass> = requests.entries.iter().map(|entry| entry.kind).collect();
@@ -84,9 +84,9 @@ fn requests_are_counted_however_they_are_split() {
             "in pieces of {piece}"
         );
         for _ in 0..5 {
-            requests.answered(false);
+            requests.mark_answered(false);
         }
-        assert!(requests.are_none() && requests.has_no_whole());
+        assert!(requests.is_empty() && requests.are_all_answered());
     }
 }
 
@@ -94,11 +94,11 @@ fn requests_are_counted_however_they_are_split() {
 fn a_long_string_is_forwarded_before_it_is_complete() {
     let mut requests = PendingRequests::new(false);
     requests.buffer().extend_from_slice(b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000\r\nxxx");
-    requests.read().expect("a beginning");
+    requests.parse().expect("a beginning");
     assert_eq!(requests.kept_bytes(), requests.to_send(false).len());
     assert_eq!(requests.expected_bytes(), 99_999);
     let sent = requests.to_send(false).len();
-    requests.sent(sent);
+    requests.mark_sent(sent);
     // The request was incomplete, so no server executed it.
     requests.leave(0, Duration::ZERO).expect("it can go elsewhere");
     assert_eq!(requests.to_send(false).len(), sent);
@@ -109,14 +109,14 @@ fn a_malformed_request_is_an_error() {
     for bytes in [&b"*1\r\nGET\r\n"[..], b"*a\r\n", b"*1\r\n$-1\r\n"] {
         let mut requests = PendingRequests::new(false);
         requests.buffer().extend_from_slice(bytes);
-        assert_eq!(requests.read(), Err(Malformed));
+        assert_eq!(requests.parse(), Err(Malformed));
     }
 }
 
 #[test]
 fn a_dead_server_leaves_reads_to_repeat_and_writes_unknown() {
     let mut requests = sent("GET a|INCR b|GET c");
-    requests.answered(false);
+    requests.mark_answered(false);
     come(&mut requests, "INCR d");
     expect(&mut requests, 0, "GET c|INCR d", "Unknown - -");
 }
@@ -131,23 +131,23 @@ fn refused_requests_go_to_the_next_server_in_order() {
 #[test]
 fn an_open_transaction_is_begun_again_and_its_answers_are_not_repeated() {
     let mut requests = sent("MULTI|INCR a|GET a");
-    requests.answered(false);
-    requests.answered(false);
+    requests.mark_answered(false);
+    requests.mark_answered(false);
     expect(&mut requests, 0, "MULTI|INCR a|GET a", "/ / -");
     // A second time, before the new server answered.
     expect(&mut requests, 0, "MULTI|INCR a|GET a", "/ / -");
     for _ in 0..3 {
-        requests.answered(false);
+        requests.mark_answered(false);
     }
     send(&mut requests, "EXEC");
-    requests.answered(false);
-    assert!(requests.are_none());
+    requests.mark_answered(false);
+    assert!(requests.is_empty());
 }
 
 #[test]
 fn a_transaction_is_unknown_when_its_exec_has_no_answer() {
     let mut requests = sent("MULTI|INCR a|EXEC|GET a");
-    requests.answered(false);
+    requests.mark_answered(false);
     expect(&mut requests, 0, "GET a", "Queued Unknown -");
     expect(&mut sent("MULTI|INCR a|EXEC"), 0, "", "Begun Queued Unknown");
 }
@@ -155,24 +155,24 @@ fn a_transaction_is_unknown_when_its_exec_has_no_answer() {
 #[test]
 fn a_transaction_that_was_refused_goes_to_the_next_server() {
     let mut requests = sent("MULTI|INCR a|EXEC");
-    requests.answered(false);
-    requests.answered(false);
+    requests.mark_answered(false);
+    requests.mark_answered(false);
     expect(&mut requests, 1, "MULTI|INCR a|EXEC", "/ / -");
 }
 
 #[test]
 fn a_transaction_that_watches_keys_of_another_server_is_dropped() {
     let mut requests = sent("WATCH a");
-    requests.answered(false);
+    requests.mark_answered(false);
     assert_eq!(after(&mut requests, 0), Some((String::new(), String::new())));
     send(&mut requests, "MULTI|INCR a|EXEC|MULTI|EXEC");
     let replies: Vec<OwedReply> = requests.entries.iter().map(|entry| entry.reply).collect();
-    let server = OwedReply::Servers;
-    assert_eq!(replies, [server, server, OwedReply::Instead(FrontReply::Changed), server, server]);
+    let server = OwedReply::FromServer;
+    assert_eq!(replies, [server, server, OwedReply::Replaced(FrontReply::Changed), server, server]);
     assert!(requests.bytes.ends_with(&written("DISCARD|MULTI|EXEC")));
     // `DISCARD` was sent, so the transaction has no effect whether or not the server received it.
-    requests.answered(false);
-    requests.answered(false);
+    requests.mark_answered(false);
+    requests.mark_answered(false);
     expect(&mut requests, 0, "", "Changed Begun Unknown");
 }
 
@@ -180,7 +180,7 @@ fn a_transaction_that_watches_keys_of_another_server_is_dropped() {
 fn a_nested_multi_does_not_end_the_transaction() {
     let mut requests = sent("MULTI|MULTI|INCR a");
     for is_error in [false, true, false] {
-        requests.answered(is_error);
+        requests.mark_answered(is_error);
     }
     expect(&mut requests, 0, "MULTI|MULTI|INCR a", "/ / /");
 }
@@ -188,15 +188,15 @@ fn a_nested_multi_does_not_end_the_transaction() {
 #[test]
 fn a_refusal_of_the_front_inside_a_transaction_is_given_once() {
     let mut requests = sent("MULTI|SYNC");
-    requests.answered(false);
-    requests.answered(true);
+    requests.mark_answered(false);
+    requests.mark_answered(true);
     expect(&mut requests, 0, "MULTI|GET", "/ /");
 }
 
 #[test]
 fn requests_after_a_refused_multi_are_not_queued() {
     let mut requests = sent("MULTI|INCR a");
-    requests.answered(true);
+    requests.mark_answered(true);
     expect(&mut requests, 0, "", "Unknown");
     send(&mut requests, "GET a");
     assert_eq!(requests.entries.back().map(|entry| entry.is_queued), Some(false));
@@ -205,13 +205,17 @@ fn requests_after_a_refused_multi_are_not_queued() {
 #[test]
 fn replicas_are_not_asked_for_writes_that_another_master_took() {
     let mut requests = sent("INCR a");
-    requests.answered(false);
+    requests.mark_answered(false);
     assert!(requests.leave(0, Duration::ZERO).is_ok());
     send(&mut requests, "WAIT 1 0|INCR a|WAIT 1 0");
     let replies: Vec<OwedReply> = requests.entries.iter().map(|entry| entry.reply).collect();
     assert_eq!(
         replies,
-        [OwedReply::Said(FrontReply::WaitElsewhere), OwedReply::Servers, OwedReply::Servers]
+        [
+            OwedReply::FromFront(FrontReply::WaitElsewhere),
+            OwedReply::FromServer,
+            OwedReply::FromServer
+        ]
     );
     assert_eq!(requests.take_front_reply(), Some(FrontReply::WaitElsewhere));
     assert_eq!(requests.take_front_reply(), None);
@@ -222,7 +226,7 @@ fn while_writes_wait_reads_go_on() {
     let mut requests = PendingRequests::new(false);
     come(&mut requests, "GET a|GET b|INCR c|GET d");
     assert_eq!(requests.to_send(true), written("GET a|GET b"));
-    requests.sent(written("GET a|GET b").len());
+    requests.mark_sent(written("GET a|GET b").len());
     assert_eq!(requests.to_send(true), b"");
     assert_eq!(requests.to_send(false), written("INCR c|GET d"));
 }
@@ -243,22 +247,22 @@ fn requests_that_waited_too_long_get_an_error() {
     assert_eq!(requests.give_up(FrontReply::NotInTime), Ok(()));
     assert_eq!(requests.take_front_reply(), Some(FrontReply::NotInTime));
     assert_eq!(requests.take_front_reply(), Some(FrontReply::NotInTime));
-    assert!(requests.are_none() && requests.has_no_whole());
+    assert!(requests.is_empty() && requests.are_all_answered());
     come(&mut requests, "MULTI");
-    assert_eq!(requests.give_up(FrontReply::NotInTime), Err(Lost));
+    assert_eq!(requests.give_up(FrontReply::NotInTime), Err(CannotResume));
 }
 
 #[test]
 fn no_part_of_a_transaction_is_repeated_alone() {
     let mut requests = sent("MULTI|INCR a|INCR b|EXEC");
-    requests.answered(false);
+    requests.mark_answered(false);
     expect(&mut requests, 1, "", "Queued Queued Unknown");
 }
 
 #[test]
 fn a_watch_ends_with_a_transaction_of_unknown_outcome() {
     let mut requests = sent("WATCH a|MULTI|EXEC");
-    requests.answered(false);
+    requests.mark_answered(false);
     come(&mut requests, "MULTI|EXEC");
     expect(&mut requests, 0, "MULTI|EXEC", "Begun Unknown - -");
 }
@@ -267,7 +271,7 @@ fn a_watch_ends_with_a_transaction_of_unknown_outcome() {
 fn a_client_whose_setting_was_forgotten_is_not_moved() {
     let mut requests = sent("SELECT 3");
     requests.forget_sent();
-    requests.answered(false);
+    requests.mark_answered(false);
     assert_eq!(after(&mut requests, 0), None);
 }
 
@@ -275,7 +279,7 @@ fn a_client_whose_setting_was_forgotten_is_not_moved() {
 fn a_subscription_whose_channels_are_unknown_is_not_traced() {
     let mut inline = PendingRequests::new(false);
     inline.buffer().extend_from_slice(b"SUBSCRIBE a\r\n");
-    inline.read().expect("a request");
+    inline.parse().expect("a request");
     let mut forgotten = sent("SUBSCRIBE a");
     forgotten.forget_sent();
     for requests in [inline, forgotten] {

@@ -7,6 +7,7 @@
 //! stored where.
 
 mod absent;
+mod cluster_state;
 mod dial;
 mod etcd;
 mod feed;
@@ -17,7 +18,6 @@ mod members;
 mod migrate;
 mod run;
 mod session;
-mod standing;
 mod store;
 mod write;
 #[cfg(not(redis_failover_no_zookeeper))]
@@ -35,8 +35,8 @@ use secrecy::SecretString;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::timeout;
 
+use self::cluster_state::ClusterState;
 use self::session::StoreSession;
-use self::standing::ClusterState;
 use self::write::PendingProposal;
 use super::Ended;
 use crate::clock::Clock;
@@ -97,7 +97,7 @@ pub(crate) struct OwnNode {
 
 impl OwnNode {
     /// The address for tools of the original: that of the HTTP API, or else that for other nodes.
-    fn shown(&self) -> String {
+    fn public_addr(&self) -> String {
         self.http.as_ref().map_or(&self.addr, |http| &http.addr).to_string()
     }
 }
@@ -106,7 +106,7 @@ impl OwnNode {
 #[derive(Clone, Debug)]
 pub(crate) struct StoreSettings {
     pub(crate) place: StorePlace,
-    pub(crate) who: OwnNode,
+    pub(crate) own_node: OwnNode,
     /// Whether the nodes share a secret that is kept in the store.
     pub(crate) needs_secret: bool,
     /// The masters that its configuration names.
@@ -122,7 +122,7 @@ struct ExternalInner {
     clock: Clock,
     to_driver: mpsc::Sender<Event>,
     proposals: mpsc::Sender<PendingProposal>,
-    standing: Mutex<ClusterState>,
+    cluster_state: Mutex<ClusterState>,
     /// The current session, if there is one.
     session: Mutex<Option<Arc<StoreSession>>>,
     /// Why there is no session, or what is wrong with it: a sentence.
@@ -130,7 +130,7 @@ struct ExternalInner {
     /// The last change of the store that was sent to the core.
     applied: watch::Sender<u64>,
     /// Incremented when the members change.
-    joined: watch::Sender<u64>,
+    members_changed: watch::Sender<u64>,
     secret: watch::Sender<Option<SecretString>>,
     /// The masters that the original stored, as soon as they are read.
     inherited: watch::Sender<Option<Vec<Addr>>>,
@@ -143,7 +143,9 @@ struct ExternalInner {
 
 impl std::fmt::Debug for ExternalBroker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ExternalBroker").field("who", &self.0.settings.who).finish_non_exhaustive()
+        f.debug_struct("ExternalBroker")
+            .field("who", &self.0.settings.own_node)
+            .finish_non_exhaustive()
     }
 }
 
@@ -157,11 +159,11 @@ impl ExternalBroker {
             clock,
             to_driver,
             proposals,
-            standing: Mutex::default(),
+            cluster_state: Mutex::default(),
             session: Mutex::default(),
             problem: Mutex::default(),
             applied: watch::Sender::default(),
-            joined: watch::Sender::default(),
+            members_changed: watch::Sender::default(),
             secret: watch::Sender::default(),
             inherited: watch::Sender::default(),
             renew_now: Notify::new(),
@@ -185,7 +187,7 @@ impl ExternalBroker {
         token: Token,
         changes: Vec<Change>,
     ) -> Option<Event> {
-        let acting = self.standing().acting(self.0.clock.now());
+        let acting = self.cluster_state().acting_token(self.0.clock.now());
         if let Err(why) = write::may_act(acting, token) {
             return Some(Event::NotCommitted { id, why });
         }
@@ -207,13 +209,13 @@ impl ExternalBroker {
     }
 
     /// Waits until this node has read a change of the store and sent the events for it.
-    pub(crate) async fn applied(&self, index: u64) {
+    pub(crate) async fn wait_applied(&self, index: u64) {
         let _ = self.0.applied.subscribe().wait_for(|applied| *applied >= index).await;
     }
 
     /// The maximum age of what this node shows; `None` if the store has never answered.
     pub(crate) fn age(&self) -> Option<Duration> {
-        let contact = self.standing().contact()?;
+        let contact = self.cluster_state().last_contact()?;
         Some(self.0.clock.now().since(contact))
     }
 
@@ -228,26 +230,26 @@ impl ExternalBroker {
 
     /// Whether this node leads under this token, with a session that cannot have expired.
     pub(crate) fn allows(&self, token: Token) -> bool {
-        self.standing().acting(self.0.clock.now()) == Some(token)
+        self.cluster_state().acting_token(self.0.clock.now()) == Some(token)
     }
 
     /// Whether the leader with this token was confirmed a moment ago. Only then may this node send commands for it.
     pub(crate) fn follows(&self, token: Token) -> bool {
-        self.standing().follows(token, self.0.clock.now())
+        self.cluster_state().follows(token, self.0.clock.now())
     }
 
     /// Asks the store who leads. The answer is not older than the question.
-    pub(crate) async fn confirm(&self) {
+    pub(crate) async fn confirm_leader(&self) {
         let Some(session) = self.session() else { return };
         let sent = self.0.clock.now();
         if let Ok(Ok(leader)) = timeout(CONFIRM_TIMEOUT, session.leader_now()).await {
-            self.standing().confirm(leader, sent);
+            self.cluster_state().confirm(leader, sent);
         }
     }
 
     /// The newest token that this node knows of.
     pub(crate) fn term(&self) -> Option<u64> {
-        self.standing().term()
+        self.cluster_state().term()
     }
 
     /// The reason why the broker stopped working, once it has.
@@ -287,8 +289,8 @@ impl ExternalBroker {
         lock(&self.0.session).clone()
     }
 
-    fn standing(&self) -> MutexGuard<'_, ClusterState> {
-        lock(&self.0.standing)
+    fn cluster_state(&self) -> MutexGuard<'_, ClusterState> {
+        lock(&self.0.cluster_state)
     }
 }
 

@@ -17,7 +17,7 @@ mod propose;
 mod recover;
 mod runtime;
 mod silence;
-mod standing;
+mod status;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -43,7 +43,7 @@ use self::bootstrap::Invited;
 use self::leadership::Watcher;
 use self::lease::Lease;
 use self::machine::{Applied, Machine};
-use self::message::{About, Fresh, MemberAnswer, MemberCall};
+use self::message::{FreshNode, MemberAnswer, MemberCall, MemberStatus};
 use self::network::{Contacts, Network};
 use self::propose::{OpenProposals, Proposer};
 use self::store::{Founder, Meta, Opened, Store, StoreThread, StoredCluster};
@@ -79,7 +79,7 @@ pub(crate) struct RaftSettings {
     /// members.
     pub(crate) cluster: Vec<Addr>,
     /// Whether saved members that are not in `cluster` are removed at the start.
-    pub(crate) cut_off: bool,
+    pub(crate) removes_unlisted_members: bool,
     /// The interval between heartbeats of the leader.
     pub(crate) heartbeat_ms: u64,
     /// The minimum and maximum election timeout.
@@ -89,7 +89,7 @@ pub(crate) struct RaftSettings {
 
 impl RaftSettings {
     /// The configured nodes including this one, sorted and without duplicates.
-    fn list(&self) -> Vec<Addr> {
+    fn initial_members(&self) -> Vec<Addr> {
         let mut list = self.cluster.clone();
         list.push(self.addr.clone());
         list.sort();
@@ -155,8 +155,8 @@ impl RaftBroker {
         let Opened { store, thread, mut meta } = opened
             .map_err(|error| format!("the store was not opened: {error}"))?
             .map_err(|error| error.to_string())?;
-        if settings.cut_off {
-            recover::recover(&store, &mut meta, &settings.list()).await?;
+        if settings.removes_unlisted_members {
+            recover::recover(&store, &mut meta, &settings.initial_members()).await?;
         }
         let (to_driver, events) = mpsc::channel(EVENTS_MAX);
         let (invites, invited) = mpsc::channel(INVITES_MAX);
@@ -177,7 +177,7 @@ impl RaftBroker {
             tasks: Mutex::default(),
         }));
         if this.meta().cluster.is_some() {
-            this.begin().await?;
+            this.start_raft().await?;
         } else {
             let newcomer = this.clone();
             this.spawn(async move {
@@ -190,7 +190,7 @@ impl RaftBroker {
     }
 
     /// Starts Raft with the member id and cluster from the store.
-    async fn begin(&self) -> Result<(), String> {
+    async fn start_raft(&self) -> Result<(), String> {
         let RaftInner { settings, to_driver, lease, contacts, clock, peers, .. } = &*self.0;
         let meta = self.meta();
         let cluster = meta.cluster.ok_or("this node has no cluster")?;
@@ -210,7 +210,7 @@ impl RaftBroker {
         };
         let failed = |error: &dyn std::fmt::Display| format!("Raft cannot be started: {error}");
         let config = self.0.config.clone();
-        let raft = Raft::new(meta.id, config, network.clone(), store.of(meta.id), machine)
+        let raft = Raft::new(meta.id, config, network.clone(), store.for_member(meta.id), machine)
             .await
             .map_err(|error| failed(&error))?;
         if let Ok(first) = to_driver.reserve().await {
@@ -243,7 +243,7 @@ impl RaftBroker {
             self.spawn(async move { this.ensure_started(running, cluster).await });
         }
         let this = self.clone();
-        self.spawn(async move { this.tidy().await });
+        self.spawn(async move { this.reconcile_members().await });
         if !first {
             let this = self.clone();
             self.spawn(async move { this.ask_to_join().await });
@@ -283,28 +283,35 @@ impl RaftBroker {
                 }
                 None => MemberAnswer::Refused("this node is not a member yet".to_owned()),
             },
-            MemberCall::Hello => self.introduce(),
-            MemberCall::Invite(cluster) => self.invited(cluster).await,
-            MemberCall::Join { cluster, id, addr } => self.joins(cluster, id, addr),
+            MemberCall::Hello => self.answer_hello(),
+            MemberCall::Invite(cluster) => self.answer_invite(cluster).await,
+            MemberCall::Join { cluster, id, addr } => self.answer_join(cluster, id, addr),
         }
     }
 
     /// Returns the identity and state of this node.
-    fn introduce(&self) -> MemberAnswer {
+    fn answer_hello(&self) -> MemberAnswer {
         let meta = self.meta();
         let Some(cluster) = meta.cluster else {
-            return MemberAnswer::Fresh(Fresh { nonce: meta.nonce, list: self.0.settings.list() });
+            return MemberAnswer::Fresh(FreshNode {
+                nonce: meta.nonce,
+                list: self.0.settings.initial_members(),
+            });
         };
         let members = self.running().map(|running| {
             let seen = running.raft.metrics().borrow().clone();
             let nodes = seen.membership_config.nodes();
             nodes.map(|(id, member)| (*id, member.addr.clone())).collect()
         });
-        MemberAnswer::Member(About { id: meta.id, cluster, members: members.unwrap_or_default() })
+        MemberAnswer::Member(MemberStatus {
+            id: meta.id,
+            cluster,
+            members: members.unwrap_or_default(),
+        })
     }
 
     /// Accepts an invitation, unless this node is a member of another cluster.
-    async fn invited(&self, cluster: StoredCluster) -> MemberAnswer {
+    async fn answer_invite(&self, cluster: StoredCluster) -> MemberAnswer {
         let meta = self.meta();
         match meta.cluster {
             Some(own) if own.id == cluster.id => return MemberAnswer::Joined(meta.id),
@@ -345,7 +352,7 @@ impl RaftBroker {
     }
 
     /// Waits until this node has applied the log up to an entry, and reported the results. Returns early if Raft stops.
-    pub(crate) async fn applied(&self, index: u64) {
+    pub(crate) async fn wait_applied(&self, index: u64) {
         let mut running = self.0.running.subscribe();
         let Ok(Some(running)) = running.wait_for(Option::is_some).await.map(|found| found.clone())
         else {

@@ -52,7 +52,7 @@ impl Consent {
         if self.is_given {
             return Ok(());
         }
-        confirm(&plan.in_words(output), "Continue?")
+        confirm(&plan.render(output), "Continue?")
     }
 }
 
@@ -87,7 +87,7 @@ fn confirm(plan: &str, question: &str) -> Result<(), Failure> {
 }
 
 impl Preview {
-    pub(super) fn in_words(&self, output: &Output) -> String {
+    pub(super) fn render(&self, output: &Output) -> String {
         let mut lines = wrapped(&Text::new(&self.title, Tone::Title), 0, output);
         for step in &self.steps {
             let mut step = wrapped(&step.into(), STEP.len(), output);

@@ -155,7 +155,7 @@ impl Doctor {
                     if self.json {
                         say(&answer.text());
                     } else {
-                        say(&format!("{gap}{}", in_words(&report)));
+                        say(&format!("{gap}{}", render_report(&report)));
                     }
                     gap = "\n";
                     if report.findings.iter().any(|finding| finding.severity < ShownSeverity::Info)
@@ -185,7 +185,7 @@ impl Doctor {
 }
 
 /// A report as people read it: by instance, the worst first, each with its fix.
-fn in_words(report: &Report) -> String {
+fn render_report(report: &Report) -> String {
     let count = |severity, name: &str| {
         let count = report.findings.iter().filter(|found| found.severity == severity).count();
         match count {
@@ -256,7 +256,7 @@ mod tests {
             ],
         };
         assert_eq!(
-            in_words(&report),
+            render_report(&report),
             "g (master a:1, as n sees it): 1 error, 2 warnings, 1 note\n  b:1\n    error: an error. (a_code)\n      fix: do \
              this.\n    warning: another. (a_code)\n      fix: do this.\n  a:1\n    warning: a warning. (a_code)\n      fix: do \
              this.\n  the group as a whole\n    note: a note. (a_code)\n      fix: do this."

@@ -44,7 +44,7 @@ impl EventSource {
     /// # Errors
     /// If no node accepts it.
     pub(super) async fn open(nodes: &Nodes) -> Result<Self, Failure> {
-        Self::begin(nodes, "/v1/events").await
+        Self::open_path(nodes, "/v1/events").await
     }
 
     /// Like `open`, for one group only.
@@ -52,10 +52,10 @@ impl EventSource {
     /// # Errors
     /// If no node accepts another subscriber.
     pub(super) async fn of_group(nodes: &Nodes, group: &str) -> Result<Self, Failure> {
-        Self::begin(nodes, &format!("/v1/events?group={}", segment(group))).await
+        Self::open_path(nodes, &format!("/v1/events?group={}", segment(group))).await
     }
 
-    async fn begin(nodes: &Nodes, path: &str) -> Result<Self, Failure> {
+    async fn open_path(nodes: &Nodes, path: &str) -> Result<Self, Failure> {
         let (node, body) = nodes.listen(path).await?;
         Ok(Self { node, body, pending: Vec::new(), searched: 0 })
     }
@@ -66,7 +66,7 @@ impl EventSource {
     /// A sentence, if the stream has ended.
     pub(super) async fn next(&mut self) -> Result<ServerSentEvent, String> {
         loop {
-            if let Some(event) = self.take() {
+            if let Some(event) = self.take_event() {
                 return Ok(event);
             }
             let node = &self.node;
@@ -87,7 +87,7 @@ impl EventSource {
     }
 
     /// Takes the first complete event from the buffer.
-    fn take(&mut self) -> Option<ServerSentEvent> {
+    fn take_event(&mut self) -> Option<ServerSentEvent> {
         loop {
             let Some(at) = memmem::find(&self.pending[self.searched..], END) else {
                 self.searched = self.pending.len().saturating_sub(END.len() - 1);

@@ -19,7 +19,7 @@ use crate::http_addr::HttpAddr;
 /// Maximum time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time to read the body of an answer.
-const REST_TIMEOUT: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum length of an answer in bytes. A list of ten thousand groups with one replica each takes about a third of it.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
@@ -32,7 +32,7 @@ pub(super) enum NoAnswer {
 }
 
 /// Waits for the answer to a change, or for Ctrl-C. After Ctrl-C the outcome is unknown: the change may continue.
-pub(super) async fn uninterrupted<T>(
+pub(super) async fn until_ctrl_c<T>(
     answer: impl Future<Output = Result<T, NoAnswer>>,
 ) -> Result<T, NoAnswer> {
     tokio::select! {
@@ -54,7 +54,7 @@ pub(super) async fn exchange(
     let response = send(node, method, path, body, limit).await?;
     let status = response.status();
     let rest = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
-    match timeout(REST_TIMEOUT, rest).await {
+    match timeout(BODY_TIMEOUT, rest).await {
         Ok(Ok(body)) => Ok((status, body.to_bytes())),
         Ok(Err(error)) => Err(NoAnswer::Unknown(format!("its answer was cut off ({error})"))),
         Err(_) => Err(NoAnswer::Unknown("its answer did not end".to_owned())),
@@ -75,7 +75,7 @@ pub(super) async fn send(
             let refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
             if refused { "connection refused".to_owned() } else { error.to_string() }
         })?;
-        login.begin(node, stream).await
+        login.handshake(node, stream).await
     };
     let stream = match timeout(CONNECT_TIMEOUT, connect).await {
         Ok(stream) => stream.map_err(NoAnswer::NotSent)?,

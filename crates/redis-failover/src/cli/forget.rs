@@ -26,7 +26,7 @@ pub(super) fn read(
     let output = Output::read(matches, environment);
     let group = operate::group(matches).unwrap_or_default();
     let instance = operate::instance(matches);
-    Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
+    Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         let path = format!("/v1/groups/{}/replicas/{}", segment(&group), segment(&instance));
         let change = ChangeRequest { method: Method::DELETE, path, body: None };
         let step =

@@ -16,7 +16,7 @@ use super::events::EventSource;
 use super::nodes::{self, Nodes, segment};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::{ConfigError, Draft, FrontConfig, Given, Origin, Setting, Value};
-use crate::front::{Guide, RoutedGroup, serve, to_group};
+use crate::front::{RouteUpdater, RoutedGroup, for_group, serve};
 use crate::redis::{Login, Logins, LoginsByGroup};
 
 const LISTEN: &str = "listen";
@@ -37,9 +37,9 @@ const SERVER_SETTINGS: [&str; 5] =
     ["redis_tls", "redis_ca_file", "redis_cert_file", "redis_key_file", "redis_server_name"];
 
 /// How often a node is polled in addition to its event stream, to check that it is alive and to read the lag of replicas.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long it may take to answer.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn command() -> Command {
     let settings =
@@ -60,7 +60,7 @@ pub(super) fn command() -> Command {
         .arg(Arg::new(GROUP).long(GROUP).value_name("GROUP").required(true).help("group name"))
         .args(settings)
         .args(server_settings().map(|setting| {
-            let arg = Arg::new(setting.key).long(setting.key).value_name(setting.shown);
+            let arg = Arg::new(setting.key).long(setting.key).value_name(setting.value_name);
             arg.help(setting.help).help_heading("Servers with TLS")
         }))
         .args(nodes::args())
@@ -84,7 +84,7 @@ pub(super) fn read(
             let origin = Origin::Flag { name };
             config
                 .set(name, &Value::Word(value.clone()))
-                .map_err(|fault| fault.of(name, &origin))?;
+                .map_err(|fault| fault.into_config_error(name, &origin))?;
         }
     }
     config.check().map_err(ConfigError::Invalid)?;
@@ -114,9 +114,9 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
     let lost = |error| Failure::new(Exit::NotAsked, format!("signals cannot be received: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(lost)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(lost)?;
-    let (mut guide, route) = Guide::new(config.max_lag_bytes);
+    let (mut guide, route) = RouteUpdater::new(config.max_lag_bytes);
     let group = config.group.clone();
-    let front = to_group(&config, route, logins);
+    let front = for_group(&config, route, logins);
     let (stop, stopped) = watch::channel(false);
     let serving = tokio::task::spawn_blocking(move || {
         serve(vec![(config, front)], false, None, &Arc::default(), stopped);
@@ -132,21 +132,21 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
 }
 
 /// Tracks the servers of the group through the nodes. Never returns.
-async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
+async fn follow(guide: &mut RouteUpdater, group: &str, nodes: &Nodes) {
     let path = format!("/v1/groups/{}", segment(group));
     let mut events: Option<EventSource> = None;
     let mut trouble = None;
     loop {
         let mut is_told = false;
         let answer = {
-            let mut answer = pin!(nodes.ask(&Method::GET, &path, None, LOOK_TIMEOUT));
+            let mut answer = pin!(nodes.ask(&Method::GET, &path, None, POLL_TIMEOUT));
             loop {
                 tokio::select! {
                     answer = &mut answer => break answer,
-                    Some(group) = next(&mut events) => {
+                    Some(group) = next_change(&mut events) => {
                         // The answer to a poll in flight is older than this event.
                         is_told = true;
-                        guide.lead(group);
+                        guide.update(group);
                     }
                 }
             }
@@ -161,7 +161,7 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
         match answer.and_then(|answer| answer.read::<ReadMetadata<OneGroup<RoutedGroup>>>()) {
             Ok(answer) => {
                 if !is_told {
-                    guide.lead(answer.content.group);
+                    guide.update(answer.content.group);
                 }
                 if trouble.take().is_some() {
                     tracing::info!("a node answers again");
@@ -180,12 +180,12 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
             // The node that answered is the first that is asked.
             events = EventSource::of_group(nodes, group).await.ok();
         }
-        let mut look_at = pin!(sleep(LOOK_INTERVAL));
+        let mut look_at = pin!(sleep(POLL_INTERVAL));
         loop {
             tokio::select! {
                 () = &mut look_at => break,
-                told = next(&mut events) => match told {
-                    Some(group) => guide.lead(group),
+                told = next_change(&mut events) => match told {
+                    Some(group) => guide.update(group),
                     // Another node is asked at once.
                     None => break,
                 },
@@ -195,7 +195,7 @@ async fn follow(guide: &mut Guide, group: &str, nodes: &Nodes) {
 }
 
 /// Waits for the next change of the group; `None` when the stream ends. Waits for ever if there is no stream.
-async fn next(events: &mut Option<EventSource>) -> Option<RoutedGroup> {
+async fn next_change(events: &mut Option<EventSource>) -> Option<RoutedGroup> {
     let Some(listened) = events else { return std::future::pending().await };
     loop {
         let Ok(event) = listened.next().await else {

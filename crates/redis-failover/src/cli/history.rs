@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::answers::{ReadMetadata, moment};
 use super::nodes::{self, Nodes};
-use super::output::{self, Output, Tone, age, bytes, moment_in_words};
+use super::output::{self, Output, Tone, age, bytes, format_time};
 use super::table::{Row, Table, Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::ConfigError;
@@ -48,20 +48,20 @@ pub(super) fn read(
     let group = matches.get_one::<String>(GROUP).cloned();
     let id = matches.get_one::<String>(ID).cloned();
     let limit = matches.get_one::<u64>(LIMIT).copied().unwrap_or(ALL);
-    Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
+    Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         if let (Some(group), Some(id)) = (&group, &id) {
-            return one(&nodes, group, id, output).await;
+            return show_entry(&nodes, group, id, output).await;
         }
         let answer = nodes.get(&path(group.as_deref(), limit)).await?;
         if output.json {
-            output.say(&answer.text());
+            output.print(&answer.text());
             return Ok(Exit::Done);
         }
         let ReadMetadata { content, .. } = answer.read::<ReadMetadata<ShownHistory>>()?;
         if content.history.is_empty() {
-            output.say("Nothing was done yet.");
+            output.print("Nothing was done yet.");
         } else {
-            output.say(&table(&content.history, group.is_none()).lines(output).join("\n"));
+            output.print(&table(&content.history, group.is_none()).lines(output).join("\n"));
         }
         Ok(Exit::Done)
     })))
@@ -77,7 +77,12 @@ pub(super) fn path(group: Option<&str>, limit: u64) -> String {
     query.append_pair("limit", &limit.to_string()).finish()
 }
 
-async fn one(nodes: &Nodes, group: &str, id: &str, output: &Output) -> Result<Exit, Failure> {
+async fn show_entry(
+    nodes: &Nodes,
+    group: &str,
+    id: &str,
+    output: &Output,
+) -> Result<Exit, Failure> {
     #[derive(Deserialize)]
     struct RawHistory<'a> {
         #[serde(borrow)]
@@ -92,8 +97,9 @@ async fn one(nodes: &Nodes, group: &str, id: &str, output: &Output) -> Result<Ex
     for raw in entries.history {
         let Ok(entry) = serde_json::from_str::<ShownEntry>(raw.get()) else { continue };
         if entry.id == id || entry.number() == id {
-            let shown = if output.json { raw.get().to_owned() } else { entry.in_full(output) };
-            output.say(&shown);
+            let shown =
+                if output.json { raw.get().to_owned() } else { entry.render_details(output) };
+            output.print(&shown);
             return Ok(Exit::Done);
         }
     }
@@ -179,7 +185,7 @@ impl ShownEntry {
     }
 
     /// The old and new master, and the cost, if any.
-    fn course(&self) -> Option<String> {
+    fn masters_and_cost(&self) -> Option<String> {
         let masters = self.new_master.as_ref().filter(|new| **new != self.old_master);
         let masters = masters.filter(|_| self.is_change());
         let masters = masters.map(|new| format!("{} -> {new}", self.old_master));
@@ -190,9 +196,9 @@ impl ShownEntry {
     }
 
     /// The time and a summary, in two lines.
-    pub(super) fn in_brief(&self, now: Time, output: &Output) -> Vec<String> {
+    pub(super) fn render_summary(&self, now: Time, output: &Output) -> Vec<String> {
         let ago = age(now.since(self.started_at));
-        let course = self.course().unwrap_or_else(|| self.reason.clone());
+        let course = self.masters_and_cost().unwrap_or_else(|| self.reason.clone());
         let what = format!("Last change {ago} ago: {} {}, {course}", self.kind(), self.outcome);
         let more = format!("redis-failover history {} {}", self.group, self.number());
         let mut lines = wrapped(&what.into(), 0, output);
@@ -201,13 +207,15 @@ impl ShownEntry {
     }
 
     /// Every step, and every candidate.
-    fn in_full(&self, output: &Output) -> String {
+    fn render_details(&self, output: &Output) -> String {
         let Self { group, reason, cause, leader, .. } = self;
         let title = format!("{group}: {}, {}", self.kind(), self.outcome);
         let mut lines = wrapped(&Text::new(title, Tone::Title), 0, output);
-        lines.extend(self.course().iter().flat_map(|course| wrapped(&course.into(), 0, output)));
+        lines.extend(
+            self.masters_and_cost().iter().flat_map(|course| wrapped(&course.into(), 0, output)),
+        );
         lines.extend(wrapped(&format!("{cause}: {reason}").into(), 0, output));
-        let led = format!("{}, led by {leader}", moment_in_words(self.started_at));
+        let led = format!("{}, led by {leader}", format_time(self.started_at));
         lines.extend(wrapped(&Text::new(led, Tone::Quiet), 0, output));
         lines.push(String::new());
         let step = |step: &ShownStep| Row {
@@ -249,11 +257,11 @@ impl ShownEntry {
 
 fn table(entries: &[ShownEntry], with_group: bool) -> Table {
     let row = |entry: &ShownEntry| {
-        let mut cells = vec![moment_in_words(entry.started_at).into()];
+        let mut cells = vec![format_time(entry.started_at).into()];
         cells.extend(with_group.then(|| entry.group.as_str().into()));
         cells.extend([entry.number().into(), entry.kind().into(), entry.outcome()]);
         let reason = Text::new(&entry.reason, Tone::Quiet);
-        let notes = entry.course().map(Text::from).into_iter().chain([reason]).collect();
+        let notes = entry.masters_and_cost().map(Text::from).into_iter().chain([reason]).collect();
         Row { cells, notes }
     };
     let mut heading = vec!["TIME"];

@@ -24,7 +24,7 @@ const PRINT: &str = "print";
 const ACTIVE: &str = "active";
 
 /// How long a node may take to look at the servers of a new group.
-const SEEN_WITHIN: Duration = Duration::from_secs(5);
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause reason that is shown for imported groups.
@@ -59,7 +59,7 @@ struct Import {
     access: SentinelAccess,
     nodes: Nodes,
     groups: BTreeSet<String>,
-    prints: bool,
+    print_only: bool,
     paused: bool,
     output: Output,
     matches: ArgMatches,
@@ -79,7 +79,7 @@ pub(super) fn read(
         access: SentinelAccess::read(matches, environment)?,
         nodes: Nodes::read(matches, environment)?,
         groups: matches.get_many(GROUPS).into_iter().flatten().cloned().collect(),
-        prints: matches.get_flag(PRINT),
+        print_only: matches.get_flag(PRINT),
         paused: !matches.get_flag(ACTIVE),
         output: Output::read(matches, environment),
         matches: matches.clone(),
@@ -90,8 +90,8 @@ pub(super) fn read(
 impl Import {
     async fn run(self) -> Result<Exit, Failure> {
         let found = self.find().await?;
-        if self.prints {
-            self.output.say(&self.as_config(&found));
+        if self.print_only {
+            self.output.print(&self.as_config(&found));
             return Ok(Exit::Done);
         }
         let mut plan = vec!["The nodes will monitor these groups:".to_owned()];
@@ -117,9 +117,9 @@ impl Import {
     }
 
     /// Prints a message for the user.
-    fn say(&self, text: &str) {
+    fn print(&self, text: &str) {
         if !self.output.json {
-            self.output.say(&clean(text));
+            self.output.print(&clean(text));
         }
     }
 
@@ -191,24 +191,24 @@ impl Import {
         let mut group = self.wait_for_master(name).await?;
         if self.paused && found.monitored.is_armed() {
             // The nodes may have known the group before, and then it kept its status.
-            group.leave_to_others(&self.nodes, REASON).await?;
+            group.pause_for_others(&self.nodes, REASON).await?;
             group = OurGroup::get(&self.nodes, name).await?;
         }
         let problems = group.problems();
         let state = if group.is_paused() { "paused" } else { "active" };
-        self.say(&format!("{name}: monitored and {state}, master {}", group.master));
+        self.print(&format!("{name}: monitored and {state}, master {}", group.master));
         for note in notes.iter().chain(&problems) {
-            self.say(&format!("  {note}"));
+            self.print(&format!("  {note}"));
         }
         for script in scripts(&found.monitored) {
-            self.say(&format!("  {script}: copy it to every node and set it there"));
+            self.print(&format!("  {script}: copy it to every node and set it there"));
         }
         Ok(problems.is_empty())
     }
 
     /// Returns the group once the node has seen its master, or in its current state after a timeout.
     async fn wait_for_master(&self, name: &str) -> Result<OurGroup, Failure> {
-        let until = Instant::now() + SEEN_WITHIN;
+        let until = Instant::now() + FIRST_PROBE_TIMEOUT;
         loop {
             let group = OurGroup::get(&self.nodes, name).await?;
             if group.problems().is_empty() || Instant::now() > until {

@@ -56,7 +56,7 @@ impl Job {
     }
 
     /// Like `new`, for a command with optional JSON output. In JSON mode a refusal by a node is also printed as the answer.
-    pub(super) fn answering(
+    pub(super) fn with_output(
         output: Output,
         run: impl AsyncFnOnce(&Output) -> Result<Exit, Failure> + 'static,
     ) -> Self {
@@ -65,7 +65,7 @@ impl Job {
             if let Err(Failure { answer: Some(answer), .. }) = &ended
                 && output.json
             {
-                output.say(&String::from_utf8_lossy(answer));
+                output.print(&String::from_utf8_lossy(answer));
             }
             ended
         })

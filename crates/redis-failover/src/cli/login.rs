@@ -97,7 +97,7 @@ impl NodeLogin {
     }
 
     /// Does the TLS handshake if the node uses TLS. The error is a sentence.
-    pub(super) async fn begin(
+    pub(super) async fn handshake(
         &self,
         node: &HttpAddr,
         stream: TcpStream,

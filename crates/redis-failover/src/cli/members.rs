@@ -52,7 +52,7 @@ pub(super) fn read(
     let nodes = Nodes::read(last, environment)?;
     let output = Output::read(last, environment);
     let wanted = (!verb.is_empty()).then(|| (verb == REMOVE, last.clone()));
-    Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
+    Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         let answer = match wanted {
             Some((is_removal, matches)) => change(nodes, is_removal, &matches, output).await?,
             None => nodes.get("/v1/cluster").await?,

@@ -86,7 +86,7 @@ impl Migrate {
         let Self { from, to } = self;
         let (record, _) =
             from.record().await.map_err(|why| format!("{from} cannot be copied: {why}"))?;
-        may_be_copied(&record).map_err(|why| format!("{from} cannot be copied now: {why}"))?;
+        check_copyable(&record).map_err(|why| format!("{from} cannot be copied now: {why}"))?;
         to.write(&record).await.map_err(|why| format!("nothing can be copied to {to}: {why}"))?;
         let (written, _) =
             to.record().await.map_err(|why| format!("{to} cannot be read back: {why}"))?;
@@ -110,7 +110,7 @@ impl Migrate {
 }
 
 /// An operation in progress would be lost, or executed twice.
-fn may_be_copied(record: &Record) -> Result<(), String> {
+fn check_copyable(record: &Record) -> Result<(), String> {
     if record.is_empty() {
         return Err("there is no group".to_owned());
     }
@@ -169,7 +169,7 @@ impl BrokerUrl {
                 let is_tls = scheme.ends_with('s');
                 let scheme = scheme.trim_end_matches('s');
                 let (user, password) = login(scheme, environment)?;
-                let tls = is_tls.then(|| files(scheme, environment));
+                let tls = is_tls.then(|| tls_files(scheme, environment));
                 let place = if scheme == "zk" {
                     let rest = ZkConfig::default();
                     let zk = ZkConfig { addr, tls, base_dir: base, user, password, ..rest };
@@ -230,7 +230,7 @@ impl BrokerUrl {
 }
 
 /// The files for TLS, which are in the environment as they are for a node.
-fn files(scheme: &str, environment: &impl Fn(&str) -> Option<OsString>) -> TlsConfig {
+fn tls_files(scheme: &str, environment: &impl Fn(&str) -> Option<OsString>) -> TlsConfig {
     let scheme = scheme.to_ascii_uppercase();
     let file = |name: &str| {
         let path = environment(&format!("REDIS_FAILOVER_{scheme}_{name}"))?;
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn only_a_record_whose_groups_are_paused_and_idle_is_copied() {
         let mut record = Record::default();
-        assert!(may_be_copied(&record).expect_err("empty").contains("no group"));
+        assert!(check_copyable(&record).expect_err("empty").contains("no group"));
         let mut entry = GroupEntry::new("127.0.0.1:1".parse().expect("an address"));
         let group = GroupName::new("a").expect("a name");
         let mut apply = |entry: &GroupEntry, expect| {
@@ -303,7 +303,7 @@ mod tests {
             let what = String::new();
             let change = Change { group: group.clone(), expect, what, entry, history: None };
             record.apply(&[change]).expect("in order");
-            may_be_copied(&record)
+            check_copyable(&record)
         };
         assert!(apply(&entry, 0).expect_err("active").contains("pause all groups first"));
         let at = Time::from_millis(1);

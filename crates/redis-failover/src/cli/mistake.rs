@@ -23,7 +23,7 @@ pub(super) fn in_one_sentence(error: &clap::Error, of_command: Option<&Command>)
     let is_unknown = matches!(kind, ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
     match of_command {
         Some(command) if is_unknown => {
-            let (command, takes) = (command.get_name(), takes(command));
+            let (command, takes) = (command.get_name(), accepted_args(command));
             return format!("unexpected argument \"{given}\": the command {command} takes {takes}");
         }
         Some(command) if kind == ErrorKind::MissingRequiredArgument => {
@@ -32,7 +32,7 @@ pub(super) fn in_one_sentence(error: &clap::Error, of_command: Option<&Command>)
                 let name = arg.split(' ').next().unwrap_or_default();
                 name.trim_matches(['<', '>']).to_owned()
             });
-            let (command, takes) = (command.get_name(), takes(command));
+            let (command, takes) = (command.get_name(), accepted_args(command));
             return format!(
                 "the command {command} needs {}: it takes {takes}",
                 listed(missing.collect())
@@ -76,7 +76,7 @@ fn unknown_flag(error: &clap::Error, name: &str, of_command: Option<&Command>) -
     // A known flag is unknown to the parser when it follows a command.
     match (of_command, text(error, ContextKind::SuggestedArg)) {
         (Some(command), _) if setting.is_some() => {
-            let (command, takes) = (command.get_name(), takes(command));
+            let (command, takes) = (command.get_name(), accepted_args(command));
             format!("the command {command} has no flag {name}: it takes {takes}")
         }
         (_, Some(other)) => format!("there is no flag {name}, but there is {other}"),
@@ -85,7 +85,7 @@ fn unknown_flag(error: &clap::Error, name: &str, of_command: Option<&Command>) -
 }
 
 /// The arguments of a command, as a readable list.
-pub(super) fn takes(command: &Command) -> String {
+pub(super) fn accepted_args(command: &Command) -> String {
     // Flags under their own help heading (login and TLS) are left out, because only some setups need them.
     let args = command.get_arguments().filter(|arg| arg.get_help_heading().is_none());
     let args = args.map(|arg| match (arg.get_long(), arg.get_value_names()) {

@@ -29,7 +29,7 @@ impl NodeAnswer {
 
     /// Prints the answer as it is.
     pub(super) fn print_json(&self, output: &Output) {
-        output.say(&self.text());
+        output.print(&self.text());
     }
 
     /// Prints the answer, as readable text or as raw JSON.
@@ -37,7 +37,7 @@ impl NodeAnswer {
         if output.json {
             self.print_json(output);
         } else {
-            output.say(&in_words());
+            output.print(&in_words());
         }
     }
 

@@ -16,7 +16,7 @@ use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::exchange::{NoAnswer, exchange, send, uninterrupted};
+use super::exchange::{NoAnswer, exchange, send, until_ctrl_c};
 use super::login::{self, NodeLogin};
 use super::node_answer::NodeAnswer;
 use super::output::clean;
@@ -50,7 +50,7 @@ enum NodeRefusal {
     /// It refused, and other nodes would do the same.
     Final(Failure),
     /// It did nothing, because it is not the leader. It may name the leader.
-    NotHere(Failure, Option<HttpAddr>),
+    NotLeader(Failure, Option<HttpAddr>),
     Silent(NoAnswer),
 }
 
@@ -101,7 +101,7 @@ impl Nodes {
         login: NodeLogin,
     ) -> Result<Self, ConfigError> {
         let urls = given.split(',').map(str::trim).filter(|url| !url.is_empty());
-        let addrs: Result<Vec<HttpAddr>, String> = urls.map(node_at).collect();
+        let addrs: Result<Vec<HttpAddr>, String> = urls.map(parse_node_url).collect();
         match addrs {
             Ok(addrs) if addrs.is_empty() => {
                 Err(origin.error("no node is named: write http://host:port"))
@@ -143,8 +143,8 @@ impl Nodes {
             }
             asked.push(node.clone());
             let exchange = exchange((&node, &self.login), method, path, body, limit);
-            let heard = if may_change { uninterrupted(exchange).await } else { exchange.await };
-            match judge(&node, heard) {
+            let heard = if may_change { until_ctrl_c(exchange).await } else { exchange.await };
+            match classify_response(&node, heard) {
                 // A node without a leader may be cut off, and have old data.
                 Ok(answer) if may_change || answer.knows_leader() => {
                     self.put_first(&answer.node);
@@ -152,7 +152,7 @@ impl Nodes {
                 }
                 Ok(answer) => cut_off = cut_off.or(Some(answer)),
                 Err(NodeRefusal::Final(failure)) => return Err(failure),
-                Err(NodeRefusal::NotHere(failure, leader)) => {
+                Err(NodeRefusal::NotLeader(failure, leader)) => {
                     leader.into_iter().for_each(|leader| next.push_front(leader));
                     undecided = undecided.or(Some(failure));
                 }
@@ -173,7 +173,7 @@ impl Nodes {
         match (cut_off, undecided) {
             (Some(answer), _) => Ok(answer),
             (None, Some(failure)) => Err(failure),
-            (None, None) => Err(Failure::new(Exit::NotAsked, nobody_answers(&silent))),
+            (None, None) => Err(Failure::new(Exit::NotAsked, no_answer_message(&silent))),
         }
     }
 
@@ -195,7 +195,7 @@ impl Nodes {
                 Err(NoAnswer::NotSent(why) | NoAnswer::Unknown(why)) => silent.push((node, why)),
             }
         }
-        Err(Failure::new(Exit::NotAsked, nobody_answers(&silent)))
+        Err(Failure::new(Exit::NotAsked, no_answer_message(&silent)))
     }
 
     /// Asks this node first from now on.
@@ -207,7 +207,7 @@ impl Nodes {
 }
 
 /// The meaning of an answer, or of a missing one.
-fn judge(
+fn classify_response(
     node: &HttpAddr,
     heard: Result<(StatusCode, Bytes), NoAnswer>,
 ) -> Result<NodeAnswer, NodeRefusal> {
@@ -231,13 +231,13 @@ fn judge(
     let message = clean(&format!("the node at {node} says: {}{hint}", error.message));
     let failure = Failure { exit, message, answer: Some(body) };
     Err(match exit {
-        Exit::NotAsked => NodeRefusal::NotHere(failure, error.leader),
+        Exit::NotAsked => NodeRefusal::NotLeader(failure, error.leader),
         Exit::Done | Exit::BadCall | Exit::Refused | Exit::Unknown => NodeRefusal::Final(failure),
     })
 }
 
 /// The message if no node could be asked.
-fn nobody_answers(silent: &[(HttpAddr, String)]) -> String {
+fn no_answer_message(silent: &[(HttpAddr, String)]) -> String {
     let each = silent.iter().map(|(node, why)| format!("{node} ({why})"));
     format!(
         "no node can be asked at {}: start one with redis-failover -masters=HOST:PORT, or name one that runs with \
@@ -247,7 +247,7 @@ fn nobody_answers(silent: &[(HttpAddr, String)]) -> String {
 }
 
 /// The node for a URL, or for an address to listen on.
-fn node_at(given: &str) -> Result<HttpAddr, String> {
+fn parse_node_url(given: &str) -> Result<HttpAddr, String> {
     let fail = |why: &str| Err(format!("{why}: write http://host:port"));
     if given.contains('@') {
         return fail("an address must not contain a login");
@@ -300,10 +300,10 @@ mod tests {
             ("HTTPS://node-a:7/", "https://node-a:7"),
             ("tls://:11000", "https://127.0.0.1:11000"),
         ] {
-            assert_eq!(node_at(given).expect(given).to_string(), addr);
+            assert_eq!(parse_node_url(given).expect(given).to_string(), addr);
         }
         for given in ["ftp://a:1", "http://a", "http://a:1/v1", "a", "http://u:p@a:1", "a:0", ""] {
-            let error = node_at(given).expect_err(given);
+            let error = parse_node_url(given).expect_err(given);
             assert!(error.ends_with("write http://host:port"), "{error}");
             assert!(!error.contains("u:p"), "{error}");
         }

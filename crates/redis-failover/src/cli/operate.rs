@@ -76,7 +76,7 @@ pub(super) fn instance(matches: &ArgMatches) -> String {
 }
 
 /// The name of a single group, or "all N groups".
-pub(super) fn which(groups: &[ShownGroup]) -> String {
+pub(super) fn describe_groups(groups: &[ShownGroup]) -> String {
     match groups {
         [group] => group.name.clone(),
         groups => format!("all {} groups", groups.len()),
@@ -158,7 +158,7 @@ impl Expiry {
     }
 
     /// The expiry time by the clock of the nodes, because they evaluate it.
-    pub(super) async fn moment(self, nodes: &Nodes) -> Result<Option<Time>, Failure> {
+    pub(super) async fn resolve(self, nodes: &Nodes) -> Result<Option<Time>, Failure> {
         match self {
             Self::Never => Ok(None),
             Self::At(at) => Ok(Some(at)),

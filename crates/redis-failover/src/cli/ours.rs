@@ -47,7 +47,7 @@ impl OurGroup {
     }
 
     /// Pauses the group on the nodes while another program manages it.
-    pub(super) async fn leave_to_others(&self, nodes: &Nodes, why: &str) -> Result<(), Failure> {
+    pub(super) async fn pause_for_others(&self, nodes: &Nodes, why: &str) -> Result<(), Failure> {
         self.change(nodes, "pause", &json!({ "reason": why, "others_act": true })).await
     }
 
@@ -71,7 +71,7 @@ impl OurGroup {
     }
 
     /// Whether an address is one of its servers.
-    pub(super) fn has(&self, addr: &Addr) -> bool {
+    pub(super) fn has_instance(&self, addr: &Addr) -> bool {
         self.instances.iter().any(|instance| instance.addr == *addr)
     }
 

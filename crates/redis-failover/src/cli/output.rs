@@ -75,15 +75,15 @@ impl Output {
     }
 
     /// Prints text with one final newline; `false` if the reader has closed the pipe, as with `| head`.
-    pub(super) fn say(&self, text: &str) -> bool {
+    pub(super) fn print(&self, text: &str) -> bool {
         let mut out = std::io::stdout().lock();
         writeln!(out, "{}", text.trim_end()).and_then(|()| out.flush()).is_ok()
     }
 
-    /// Like `say`, but clears the screen first if the output is a terminal.
-    pub(super) fn say_instead(&self, text: &str) -> bool {
+    /// Like `print`, but clears the screen first if the output is a terminal.
+    pub(super) fn clear_and_print(&self, text: &str) -> bool {
         let clear = if self.width.is_some() && !self.json { CLEAR } else { "" };
-        self.say(&format!("{clear}{text}\n"))
+        self.print(&format!("{clear}{text}\n"))
     }
 
     /// The text in the colour of its tone, where there are colours.
@@ -135,7 +135,7 @@ pub(super) fn age(passed: Duration) -> String {
 }
 
 /// Formats a time in UTC, the time zone that servers log in.
-pub(super) fn moment_in_words(at: Time) -> String {
+pub(super) fn format_time(at: Time) -> String {
     let seconds: String = at.to_string().chars().take("2026-01-31T23:59:59".len()).collect();
     format!("{} UTC", seconds.replace('T', " "))
 }

@@ -7,7 +7,7 @@ use serde_json::{Map, json};
 use super::consent::Preview;
 use super::nodes::segment;
 use super::operate::{self, ChangeRequest, Expiry, Operator};
-use super::output::{Output, clean, moment_in_words};
+use super::output::{Output, clean, format_time};
 use super::overview::GroupHealth;
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::ConfigError;
@@ -31,7 +31,7 @@ pub(super) fn read(
     let group = operate::group(matches);
     let reason = matches.get_one::<String>(REASON).cloned();
     let end = Expiry::read(matches)?;
-    Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
+    Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         pause(&operator, group.as_deref(), reason, end, output).await
     })))
 }
@@ -44,17 +44,17 @@ async fn pause(
     output: &Output,
 ) -> Result<Exit, Failure> {
     let groups = operator.groups(named).await?;
-    let until = end.moment(&operator.nodes).await?;
+    let until = end.resolve(&operator.nodes).await?;
     let mut body = Map::new();
     body.extend(reason.map(|reason| ("reason".to_owned(), json!(reason))));
     body.extend(until.map(|until| ("until_at".to_owned(), json!(until.to_string()))));
-    let which = operate::which(&groups);
+    let which = operate::describe_groups(&groups);
     let path = match named {
         Some(group) => format!("/v1/groups/{}/pause", segment(group)),
         None => "/v1/pause".to_owned(),
     };
     let until = match until {
-        Some(until) => format!("until {}", moment_in_words(until)),
+        Some(until) => format!("until {}", format_time(until)),
         None => "until it is resumed".to_owned(),
     };
     let steps = vec![format!("no server is changed {until}, even if a master dies")];

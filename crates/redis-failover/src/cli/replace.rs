@@ -80,7 +80,7 @@ pub(super) fn read(
         wish.insert("to".to_owned(), json!(to));
     }
     let path = format!("/v1/groups/{}/{kind}", segment(&group));
-    Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
+    Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         let limit = CHANGE_TIMEOUT + longer;
         if is_dry_run || !consent.is_given() {
             let mut dry_run = wish.clone();
@@ -91,7 +91,7 @@ pub(super) fn read(
             let title = format!("{kind} of {group} from {old_master} to {new_master}");
             let plan = Preview { title, steps: planned.plan, warnings: planned.warnings };
             if is_dry_run {
-                answer.print(output, || plan.in_words(output));
+                answer.print(output, || plan.render(output));
                 return Ok(Exit::Done);
             }
             consent.ask(&plan, output)?;
@@ -103,14 +103,14 @@ pub(super) fn read(
         }
         let answer = nodes.ask(&Method::POST, &path, Some(&wish.into()), limit).await?;
         if output.json {
-            output.say(&answer.text());
+            output.print(&answer.text());
         }
         let done: ReplacementReport =
             answer.read().map_err(|failure| Failure { exit: Exit::Unknown, ..failure })?;
-        let said = done.said(kind)?;
+        let said = done.result_lines(kind)?;
         if !output.json {
             let lines = said.iter().flat_map(|text| wrapped(text, 0, output));
-            output.say(&lines.collect::<Vec<_>>().join("\n"));
+            output.print(&lines.collect::<Vec<_>>().join("\n"));
         }
         Ok(Exit::Done)
     })))
@@ -118,7 +118,7 @@ pub(super) fn read(
 
 impl ReplacementReport {
     /// The result as readable text.
-    fn said(&self, kind: &str) -> Result<Vec<Text>, Failure> {
+    fn result_lines(&self, kind: &str) -> Result<Vec<Text>, Failure> {
         let Self { group, old_master, new_master, reason, .. } = self;
         let more = match &self.id {
             Some(id) => {

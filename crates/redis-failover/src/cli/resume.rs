@@ -25,7 +25,7 @@ pub(super) fn read(
     let operator = Operator::read(matches, environment)?;
     let output = Output::read(matches, environment);
     let group = operate::group(matches);
-    Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
+    Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         resume(&operator, group.as_deref(), output).await
     })))
 }
@@ -36,7 +36,7 @@ async fn resume(
     output: &Output,
 ) -> Result<Exit, Failure> {
     let groups = operator.groups(named).await?;
-    let which = operate::which(&groups);
+    let which = operate::describe_groups(&groups);
     let path = match named {
         Some(group) => format!("/v1/groups/{}/resume", segment(group)),
         None => "/v1/resume".to_owned(),
@@ -59,7 +59,7 @@ async fn resume(
         true => clean(&format!("Resumed {which}.")),
         false => clean(&format!(
             "Resumed all but {}: a group that another program acts on is resumed only by its name.",
-            operate::which(&left)
+            operate::describe_groups(&left)
         )),
     });
     Ok(Exit::Done)

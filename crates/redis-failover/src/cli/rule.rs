@@ -8,7 +8,7 @@ use serde_json::{Map, json};
 use super::consent::Preview;
 use super::nodes::segment;
 use super::operate::{self, ChangeRequest, Expiry, Operator};
-use super::output::{Output, clean, moment_in_words};
+use super::output::{Output, clean, format_time};
 use super::{Environment, Exit, Job, Parsed};
 use crate::config::ConfigError;
 
@@ -40,13 +40,12 @@ pub(super) fn read(
     let instance = operate::instance(matches);
     let rule = matches.get_one::<String>(RULE).cloned().unwrap_or_default();
     let end = Expiry::read(matches)?;
-    Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
+    Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         let path = format!("/v1/groups/{}/rules/{}", segment(&group), segment(&instance));
-        let until = end.moment(&operator.nodes).await?;
+        let until = end.resolve(&operator.nodes).await?;
         let mut body = Map::from_iter([("rule".to_owned(), json!(rule))]);
         body.extend(until.map(|until| ("expires_at".to_owned(), json!(until.to_string()))));
-        let until =
-            until.map(|until| format!(" until {}", moment_in_words(until))).unwrap_or_default();
+        let until = until.map(|until| format!(" until {}", format_time(until))).unwrap_or_default();
         let effect = match rule.as_str() {
             NONE => format!("{instance} has no rule for its promotion any more"),
             "never" => format!("{instance} is not promoted{until}"),

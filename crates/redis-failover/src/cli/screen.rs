@@ -40,7 +40,7 @@ impl Screen {
     ///
     /// # Errors
     /// When the terminal is gone.
-    pub(super) fn forget(&mut self) -> io::Result<()> {
+    pub(super) fn invalidate(&mut self) -> io::Result<()> {
         self.lines.clear();
         execute!(io::stdout(), Clear(ClearType::All))
     }

@@ -50,9 +50,9 @@ pub(super) fn read(
     let output = Output::read(matches, environment);
     let group = matches.get_one::<String>(GROUP).cloned();
     let every = matches.get_one::<u64>(WATCH).copied().map(Duration::from_secs);
-    Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
+    Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         let Some(every) = every else {
-            output.say(&show(&nodes, group.as_deref(), output).await?);
+            output.print(&show(&nodes, group.as_deref(), output).await?);
             return Ok(Exit::Done);
         };
         loop {
@@ -61,7 +61,7 @@ pub(super) fn read(
                 // A node that does not answer now may do so the next time.
                 shown => shown.unwrap_or_else(|failure| failure.message),
             };
-            if !output.say_instead(&shown) {
+            if !output.clear_and_print(&shown) {
                 return Ok(Exit::Done);
             }
             tokio::time::sleep(every).await;
@@ -97,7 +97,7 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
         }
         say(&overview::summary(content.groups.iter()));
         lines.push(String::new());
-        lines.extend(all(content.groups, as_of).lines(output));
+        lines.extend(groups_table(content.groups, as_of).lines(output));
         return Ok(lines.join("\n"));
     }
     let ReadMetadata { node, leader, as_of, stale_ms, content } =
@@ -109,10 +109,10 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
     let history: ReadMetadata<ShownHistory> = history.read()?;
     overview::title(&cluster).iter().for_each(&mut say);
     let next = next.as_ref().map(|next| next.new_master.as_str());
-    lines.extend(about(&group, next, as_of, output));
+    lines.extend(group_details(&group, next, as_of, output));
     if let Some(last) = history.content.last_change() {
         lines.push(String::new());
-        lines.extend(last.in_brief(as_of, output));
+        lines.extend(last.render_summary(as_of, output));
     }
     Ok(lines.join("\n"))
 }
@@ -125,14 +125,19 @@ async fn next_master(nodes: &Nodes, group: &str) -> Option<ReplacementReport> {
 }
 
 /// A row for each group, the worst first.
-fn all(mut groups: Vec<ShownGroup>, now: Time) -> Table {
+fn groups_table(mut groups: Vec<ShownGroup>, now: Time) -> Table {
     groups.sort_by_cached_key(|group| (GroupHealth::of(group), group.name.clone()));
     let rows = groups.iter().map(|group| overview::row(group, now)).collect();
     Table { heading: overview::HEADING.to_vec(), rows, notes_below: 1 }
 }
 
 /// One group: what is wrong, and its instances.
-fn about(group: &ShownGroup, next: Option<&str>, now: Time, output: &Output) -> Vec<String> {
+fn group_details(
+    group: &ShownGroup,
+    next: Option<&str>,
+    now: Time,
+    output: &Output,
+) -> Vec<String> {
     let health = GroupHealth::of(group);
     let state = match overview::since(group, now) {
         since if since.is_empty() => health.name().to_owned(),
@@ -252,7 +257,7 @@ mod tests {
             group("c", "MasterCrashed", &[master("down"), replica]),
         ];
         assert_eq!(
-            all(groups, now()).lines(&Output::for_tests(60)),
+            groups_table(groups, now()).lines(&Output::for_tests(60)),
             [
                 "STATE      FOR  GROUP  MASTER         REPLICAS",
                 "NO WRITES  4 s  c      10.0.0.1:6379  1 of 1 ready",
@@ -276,7 +281,7 @@ mod tests {
         ];
         let group = group("shop", "Healthy", &instances);
         assert_eq!(
-            about(&group, Some("10.0.0.2:6379"), now(), &Output::for_tests(80)),
+            group_details(&group, Some("10.0.0.2:6379"), now(), &Output::for_tests(80)),
             [
                 "shop: ok for 4 s",
                 "  this is why it is Healthy",

@@ -66,7 +66,7 @@ impl Table {
         }
         let total = widths.iter().sum::<usize>() + GAP * widths.len().saturating_sub(1);
         if output.width.is_some_and(|width| total > width) {
-            return self.rows.iter().flat_map(|row| row.flowing(output)).collect();
+            return self.rows.iter().flat_map(|row| row.unaligned_lines(output)).collect();
         }
         let heading: Vec<Text> =
             self.heading.iter().map(|name| Text::new(name, Tone::Quiet)).collect();
@@ -83,7 +83,7 @@ impl Table {
 
 impl Row {
     /// The cells one after the other.
-    fn flowing(&self, output: &Output) -> Vec<String> {
+    fn unaligned_lines(&self, output: &Output) -> Vec<String> {
         let limit = output.width.unwrap_or(usize::MAX);
         let (mut lines, mut line, mut taken) = (Vec::new(), String::new(), 0);
         for cell in self.cells.iter().filter(|cell| !cell.words.is_empty()) {

@@ -31,7 +31,7 @@ const BACK: &str = "back";
 const GONE: &str = "gone";
 
 /// Maximum time to wait for the end of a failover, and until all Sentinels name the same master.
-const SETTLED_WITHIN: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
 const AFTER_HELP: &str = "\
@@ -98,11 +98,14 @@ pub(super) fn read(
 
 impl Takeover {
     async fn run(self) -> Result<Exit, Failure> {
-        let done =
-            if self.matches.get_flag(BACK) { self.back().await? } else { self.to_nodes().await? };
+        let done = if self.matches.get_flag(BACK) {
+            self.to_sentinels().await?
+        } else {
+            self.to_nodes().await?
+        };
         match self.output.json {
             true => OurGroup::answer(&self.nodes, &self.group).await?.print_json(&self.output),
-            false => drop(self.output.say(&clean(&done))),
+            false => drop(self.output.print(&clean(&done))),
         }
         Ok(Exit::Done)
     }
@@ -111,7 +114,7 @@ impl Takeover {
     async fn to_nodes(&self) -> Result<String, Failure> {
         let group = OurGroup::get(&self.nodes, &self.group).await?;
         self.check_stores_record().await?;
-        let sentinel_groups = self.sentinel_groups(&group).await.map_err(untouched)?;
+        let sentinel_groups = self.sentinel_groups(&group).await.map_err(refused_without_change)?;
         let armed = sentinel_groups.iter().filter(|entry| entry.monitored.is_armed()).count();
         if armed == 0 && group.status == "active" {
             return Ok(format!("The nodes act on {} already, and no Sentinel does.", group.name));
@@ -119,7 +122,7 @@ impl Takeover {
         if let Some(why) = why_not_ready(&group, &sentinel_groups)
             .or_else(|| why_master_uncertain(&group, &sentinel_groups))
         {
-            return Err(untouched(why));
+            return Err(refused_without_change(why));
         }
         let mut plan = vec![format!(
             "The group {} (master {}) is handed over to the nodes:",
@@ -169,9 +172,9 @@ impl Takeover {
     }
 
     /// From the nodes to the Sentinels. Returns the message.
-    async fn back(&self) -> Result<String, Failure> {
+    async fn to_sentinels(&self) -> Result<String, Failure> {
         let group = OurGroup::get(&self.nodes, &self.group).await?;
-        let sentinel_groups = self.sentinel_groups(&group).await.map_err(untouched)?;
+        let sentinel_groups = self.sentinel_groups(&group).await.map_err(refused_without_change)?;
         let is_armed = |entry: &SentinelGroup| entry.monitored.is_armed();
         if sentinel_groups.iter().all(is_armed) && group.is_paused() {
             self.pause(&group).await?;
@@ -181,7 +184,7 @@ impl Takeover {
             ));
         }
         if let Some(why) = group.problems().into_iter().next() {
-            return Err(untouched(why));
+            return Err(refused_without_change(why));
         }
         let plan = [
             format!(
@@ -201,7 +204,7 @@ impl Takeover {
             () = interrupted(&mut signals) => Err("the command was interrupted".to_owned()),
         };
         if let Err(why) = armed {
-            return Err(self.resume_after(&group, &why).await);
+            return Err(self.roll_back_to_nodes(&group, &why).await);
         }
         Ok(format!("The Sentinels act on {}, and the nodes only watch it.", group.name))
     }
@@ -233,7 +236,7 @@ impl Takeover {
         let mut sentinel_groups = Vec::new();
         for mut sentinel in sentinels {
             for monitored in sentinel.monitored().await? {
-                if monitored.name != group.name && !group.has(&monitored.master) {
+                if monitored.name != group.name && !group.has_instance(&monitored.master) {
                     continue;
                 }
                 let sentinel = self.access.open(&sentinel.addr).await?;
@@ -249,7 +252,7 @@ impl Takeover {
     /// Stops all Sentinels, including those that appear meanwhile, and waits until the master is certain. The master
     /// may be dead; then the nodes have to act at once.
     async fn disarm(&self, changed: &mut Vec<ChangedQuorum>) -> Result<(), String> {
-        let until = Instant::now() + SETTLED_WITHIN;
+        let until = Instant::now() + SETTLE_TIMEOUT;
         loop {
             let group =
                 OurGroup::get(&self.nodes, &self.group).await.map_err(|failure| failure.message)?;
@@ -309,13 +312,13 @@ impl Takeover {
 
     /// Pauses the group as soon as the present operation has ended. This replaces an ordinary pause, which may end by itself.
     async fn pause(&self, group: &OurGroup) -> Result<(), Failure> {
-        let until = Instant::now() + SETTLED_WITHIN;
+        let until = Instant::now() + SETTLE_TIMEOUT;
         loop {
             let now = OurGroup::get(&self.nodes, &group.name).await?;
 
             let is_busy = matches!(now.status.as_str(), "failing_over" | "switching_over");
             match now
-                .leave_to_others(&self.nodes, "Sentinels act on it; see redis-failover takeover")
+                .pause_for_others(&self.nodes, "Sentinels act on it; see redis-failover takeover")
                 .await
             {
                 Ok(()) => return Ok(()),
@@ -330,7 +333,7 @@ impl Takeover {
 
     /// Makes sure that all Sentinels have the present master, and then lets them act.
     async fn arm(&self) -> Result<(), String> {
-        let until = Instant::now() + SETTLED_WITHIN;
+        let until = Instant::now() + SETTLE_TIMEOUT;
         let sentinel_groups = loop {
             let group =
                 OurGroup::get(&self.nodes, &self.group).await.map_err(|failure| failure.message)?;
@@ -341,7 +344,7 @@ impl Takeover {
             if Instant::now() > until {
                 return Err(why);
             }
-            tell(&group.master, &mut sentinel_groups).await?;
+            announce_master(&group.master, &mut sentinel_groups).await?;
             sleep(POLL * 5).await;
         };
         for SentinelGroup { mut sentinel, monitored } in sentinel_groups {
@@ -353,7 +356,7 @@ impl Takeover {
     }
 
     /// Stops the Sentinels again, waits for the end of their operations, and only then lets the nodes act.
-    async fn resume_after(&self, group: &OurGroup, why: &str) -> Failure {
+    async fn roll_back_to_nodes(&self, group: &OurGroup, why: &str) -> Failure {
         if let Err(doubt) = self.disarm(&mut Vec::new()).await {
             return refused(format!(
                 "{why}. Some Sentinels may act, so the nodes do not ({doubt}). Run the command again, in either direction"
@@ -394,7 +397,10 @@ fn why_not_ready(group: &OurGroup, sentinel_groups: &[SentinelGroup]) -> Option<
 }
 
 /// Announces the present master to each Sentinel that has another one, in the name of another Sentinel.
-async fn tell(master: &Addr, sentinel_groups: &mut [SentinelGroup]) -> Result<(), String> {
+async fn announce_master(
+    master: &Addr,
+    sentinel_groups: &mut [SentinelGroup],
+) -> Result<(), String> {
     let epoch = sentinel_groups.iter().map(|entry| entry.monitored.epoch).max().unwrap_or_default();
     let mut hellos = Vec::new();
     for entry in sentinel_groups.iter_mut() {
@@ -414,14 +420,14 @@ async fn tell(master: &Addr, sentinel_groups: &mut [SentinelGroup]) -> Result<()
         let from = others.map(|(_, hello)| hello).find(|hello| hello.group == entry.monitored.name);
         let hello = match from {
             Some(hello) => hello.with_master(new.clone()),
-            None => hellos[at].with_master(new.clone()).in_another_name(),
+            None => hellos[at].with_master(new.clone()).with_other_id(),
         };
         hello.publish(entry.sentinel.client()).await.map_err(|why| why.to_string())?;
     }
     Ok(())
 }
 
-fn untouched(why: String) -> Failure {
+fn refused_without_change(why: String) -> Failure {
     refused(format!("{why}. Nothing was changed"))
 }
 

@@ -42,7 +42,7 @@ pub(super) fn read(
 ) -> Result<Parsed, ConfigError> {
     let nodes = Nodes::read(matches, environment)?;
     let output = Output::read(matches, environment);
-    Ok(Parsed::Job(Job::answering(output, async move |output: &Output| {
+    Ok(Parsed::Job(Job::with_output(output, async move |output: &Output| {
         // Errors at the start are printed before the terminal switches to full-screen mode.
         let cluster = ShownCluster::find_leader(&nodes).await?;
         if output.json {
@@ -67,7 +67,7 @@ async fn print(nodes: &Nodes, output: &Output) -> Result<Exit, Failure> {
     let mut events = EventSource::open(nodes).await?;
     loop {
         let event = events.next().await.map_err(|why| Failure::new(Exit::NotAsked, why))?;
-        if !output.say(&event.data) {
+        if !output.print(&event.data) {
             return Ok(Exit::Done);
         }
     }
@@ -79,7 +79,7 @@ async fn show(
     mut output: Output,
 ) -> io::Result<()> {
     let mut picture = Picture::new(cluster);
-    let mut news = pin!(news(nodes));
+    let mut news = pin!(updates(nodes));
     let mut hangup = signal(SignalKind::hangup())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut draw = interval(DRAW_INTERVAL);
@@ -90,11 +90,11 @@ async fn show(
     output.width = Some(columns);
     loop {
         tokio::select! {
-            Some(news) = news.next() => picture.learn(news),
+            Some(news) = news.next() => picture.apply(news),
             input = keys.next() => match input {
                 Some(Ok(Input::Resize(columns, lines))) => {
                     (output.width, height) = (Some(columns.into()), lines.into());
-                    screen.forget()?;
+                    screen.invalidate()?;
                 }
                 Some(Ok(input)) if !is_quit_key(&input) => {}
                 Some(Err(error)) => return Err(error),
@@ -127,7 +127,7 @@ enum ScreenUpdate {
 }
 
 /// Listens to the node that leads, or to another one while it cannot be reached, for ever.
-fn news(nodes: &Nodes) -> impl Stream<Item = ScreenUpdate> {
+fn updates(nodes: &Nodes) -> impl Stream<Item = ScreenUpdate> {
     let begin = (None::<EventSource>, Instant::now() + CLUSTER_INTERVAL);
     unfold(begin, async move |(events, asked_again_at)| {
         let Some(mut events) = events else {

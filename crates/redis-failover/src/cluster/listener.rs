@@ -38,7 +38,7 @@ impl NodeListener {
         match ask {
             Ask::Sight { token: _, groups } => {
                 let (reply, sights) = oneshot::channel();
-                self.hand_in(Inbound::Sight(groups, reply), sights, SIGHT_TIMEOUT)
+                self.ask_loop(Inbound::Sight(groups, reply), sights, SIGHT_TIMEOUT)
                     .await
                     .map_or_else(Reply::Refused, Reply::Sights)
             }
@@ -50,7 +50,7 @@ impl NodeListener {
             Ask::Change(change) => {
                 let cluster = self.cluster.clone();
                 // A separate task completes the change even if the caller stops waiting.
-                let change = tokio::spawn(async move { cluster.change_here(change).await });
+                let change = tokio::spawn(async move { cluster.change_as_leader(change).await });
                 match change.await {
                     Ok(result) => {
                         Reply::Changed(result.map_err(|error| (error.code, error.message)))
@@ -68,11 +68,11 @@ impl NodeListener {
             Ask::Command { group, addr, run_id, command, token, limit_ms } => {
                 let limit = Duration::from_millis(limit_ms);
                 let deadline = self.clock.now() + limit;
-                self.broker.confirm().await;
+                self.broker.confirm_leader().await;
                 let (reply, end) = oneshot::channel();
                 let order =
                     Inbound::Command { group, addr, run_id, command, token, deadline, reply };
-                match self.hand_in(order, end, limit * 2).await {
+                match self.ask_loop(order, end, limit * 2).await {
                     Ok(result) => Reply::Commanded(result),
                     Err(why) => Reply::Commanded(CommandResult::Unknown(why)),
                 }
@@ -80,7 +80,7 @@ impl NodeListener {
         }
     }
 
-    async fn hand_in<T>(
+    async fn ask_loop<T>(
         &self,
         inbound: Inbound,
         reply: oneshot::Receiver<T>,

@@ -43,7 +43,7 @@ impl Config {
             })
         };
         match &self.raft.addr {
-            Some(addr) if raft::is_any(addr) => problem(format!(
+            Some(addr) if raft::is_unspecified(addr) => problem(format!(
                 "node_addr is {addr}, but the other nodes cannot connect to that address: write the \
                  address or name under which they reach this one"
             )),

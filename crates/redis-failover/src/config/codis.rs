@@ -137,7 +137,7 @@ impl XcodisConfig {
     fn check(&self) -> Result<(), InvalidSetting> {
         let begun =
             [("xcodis_addr", !self.addr.is_empty()), ("xcodis_product", !self.product.is_empty())];
-        if !check_whole("xcodis", &self.groups, &begun)? {
+        if !check_complete("xcodis", &self.groups, &begun)? {
             return Ok(());
         }
         check_servers("xcodis_addr", &self.addr)?;
@@ -155,7 +155,7 @@ impl CodisConfig {
             ("codis_dashboard", self.dashboard.is_some()),
             ("codis_product", !self.product.is_empty()),
         ];
-        if !check_whole("codis", &self.groups, &begun)? {
+        if !check_complete("codis", &self.groups, &begun)? {
             return Ok(());
         }
         check_product("codis_product", &self.product)?;
@@ -171,7 +171,7 @@ impl Config {
 }
 
 /// Whether the integration is on. Incomplete settings are an error, because it was meant to be on.
-fn check_whole(
+fn check_complete(
     name: &str,
     groups: &GroupSet,
     begun: &[(&'static str, bool)],

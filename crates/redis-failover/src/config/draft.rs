@@ -15,7 +15,7 @@ use super::{BrokerKind, Config, ConfigError, GroupConfig, InvalidSetting, Origin
 pub(crate) struct Draft {
     config: Config,
     login: DraftLogin,
-    late: DeferredValues,
+    deferred: DeferredValues,
     origins: BTreeMap<&'static str, Origin>,
     groups: Vec<GivenGroup>,
     webhooks: Vec<GivenWebhook>,
@@ -53,9 +53,9 @@ impl Draft {
                 Set::Policy(set) => set(&mut self.config.policy, &value),
                 Set::Login(set) => set(&mut self.login, &value),
                 Set::Scripts(set) => set(&mut self.config.scripts, &value),
-                Set::Late(set) => set(&mut self.late, &value),
+                Set::Deferred(set) => set(&mut self.deferred, &value),
             }
-            .map_err(|fault| fault.of(setting.name, &origin))?;
+            .map_err(|fault| fault.into_config_error(setting.name, &origin))?;
             self.origins.insert(setting.key, origin);
         }
         Ok(())
@@ -65,13 +65,13 @@ impl Draft {
     pub(crate) fn finish(mut self) -> Result<Config, ConfigError> {
         self.config.policy.max_loading_time = self.config.policy.max_down_time;
         self.infer_broker()?;
-        self.settle_node_addr()?;
+        self.merge_node_addr()?;
         if let Some(file) = self.sentinel.take() {
-            self.groups.extend(file.settle(&mut self.config, &self.origins)?);
+            self.groups.extend(file.apply(&mut self.config, &self.origins)?);
         }
         self.config.credentials = self.login.read(&self.origins, None)?;
         let origin = self.origins.get("cluster_secret_file");
-        self.config.cluster_secret = self.late.secret.read("secret", origin)?;
+        self.config.cluster_secret = self.deferred.secret.read("secret", origin)?;
         for GivenWebhook { origin, mut webhook, secret } in std::mem::take(&mut self.webhooks) {
             webhook.secret = secret.read("secret", Some(&origin))?;
             self.config.webhooks.push(webhook);
@@ -79,10 +79,10 @@ impl Draft {
         }
         let origin = |key| self.origins.get(key);
         self.config.zk.password =
-            self.late.zk_password.read("password", origin("zk_password_file"))?;
-        self.config.zk.tls = self.late.zk_tls(origin("zk_tls"))?;
+            self.deferred.zk_password.read("password", origin("zk_password_file"))?;
+        self.config.zk.tls = self.deferred.zk_tls(origin("zk_tls"))?;
         self.config.etcd.password =
-            self.late.etcd_password.read("password", origin("etcd_password_file"))?;
+            self.deferred.etcd_password.read("password", origin("etcd_password_file"))?;
         let mut origins = Vec::new();
         for group in std::mem::take(&mut self.groups) {
             let (group, its_origins, origin) =
@@ -92,7 +92,7 @@ impl Draft {
         }
         match self.config.check() {
             Ok(()) => {
-                self.config.settle();
+                self.config.derive_values();
                 Ok(self.config)
             }
             Err(problem) => Err(locate(problem, &self.origins, &origins)),
@@ -113,7 +113,7 @@ impl Draft {
         let mut given = given.into_iter().filter(|(is_given, _, _)| *is_given);
         let Some((_, kind, key)) = given.next() else {
             // Nodes have an address with every broker. It selects Raft only if no other broker is configured.
-            let is_node = self.late.node_addr.is_some();
+            let is_node = self.deferred.node_addr.is_some();
             self.config.broker = if is_node { BrokerKind::Raft } else { BrokerKind::None };
             return Ok(());
         };
@@ -131,8 +131,8 @@ impl Draft {
     }
 
     /// `node_addr` and `raft_addr` are the same setting. If both are given, they must be equal.
-    fn settle_node_addr(&mut self) -> Result<(), ConfigError> {
-        let Some(node_addr) = self.late.node_addr.take() else {
+    fn merge_node_addr(&mut self) -> Result<(), ConfigError> {
+        let Some(node_addr) = self.deferred.node_addr.take() else {
             return Ok(());
         };
         match &self.config.raft.addr {
@@ -177,11 +177,11 @@ impl GivenGroup {
                 Set::Scripts(set) => {
                     set(own_scripts.get_or_insert_with(|| whole.scripts.clone()), value)
                 }
-                Set::Config(_) | Set::Late(_) => {
+                Set::Config(_) | Set::Deferred(_) => {
                     Err(ValueError::new("this is set for the whole node, not a group"))
                 }
             }
-            .map_err(|fault| fault.of(given.setting.name, &given.origin))?;
+            .map_err(|fault| fault.into_config_error(given.setting.name, &given.origin))?;
             origins.insert(given.setting.key, given.origin);
         }
         if !self.instances.is_empty() {

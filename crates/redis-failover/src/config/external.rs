@@ -19,7 +19,7 @@ const SESSION_MAX: Duration = Duration::from_secs(60);
 const LEASE_MIN: Duration = Duration::from_secs(2);
 /// The lease of a leader ends earlier than its session, by this part of the session's time. Commands must be finished
 /// by then.
-const MARGIN_PART: u32 = 8;
+const MARGIN_DIVISOR: u32 = 8;
 const ZK_PORT: u16 = 2181;
 const ETCD_PORT: u16 = 2379;
 /// The beginning of an etcd address with TLS.
@@ -103,7 +103,7 @@ impl ZkConfig {
     }
 
     pub(super) fn command_timeout_max(&self) -> Duration {
-        self.session_timeout / MARGIN_PART
+        self.session_timeout / MARGIN_DIVISOR
     }
 
     pub(crate) fn check(&self) -> Result<(), InvalidSetting> {
@@ -159,7 +159,7 @@ impl EtcdConfig {
     }
 
     pub(super) fn command_timeout_max(&self) -> Duration {
-        self.lease_ttl / MARGIN_PART
+        self.lease_ttl / MARGIN_DIVISOR
     }
 
     pub(crate) fn check(&self) -> Result<(), InvalidSetting> {

@@ -19,7 +19,7 @@ use super::given::{GivenFile, GivenFront, GivenGroup, GivenWebhook};
 use super::password::Password;
 use super::value::ValueError;
 use super::{ConfigError, FrontConfig, Given, ListenAddr, Origin, Setting, Value, WebhookConfig};
-use crate::text_file::{self, NoText};
+use crate::text_file::{self, TextDecodeError};
 
 /// Maximum length of a file in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -37,7 +37,7 @@ pub(crate) fn read(path: &Path) -> Result<GivenFile, ConfigError> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(unreadable(io::Error::other("it is longer than 64 MiB")));
     }
-    let text = text_file::decode(&bytes).map_err(|NoText { line, column, why }| {
+    let text = text_file::decode(&bytes).map_err(|TextDecodeError { line, column, why }| {
         Origin::File { path: path.into(), line, column }.error(why)
     })?;
     parse(path, &text)
@@ -55,7 +55,7 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<GivenFile, ConfigError> {
     // Only the short message of the parser is used. The long one repeats the line, which may contain a password.
     let table = DeTable::parse(text).map_err(|error| {
         let byte = error.span().map_or(0, |span| span.start);
-        match reader.mistaken(byte) {
+        match reader.find_look_alike(byte) {
             Some((at, why)) => reader.origin(at).error(why),
             None => reader.origin(byte).error(error.message()),
         }
@@ -89,10 +89,10 @@ impl<'a> TomlReader<'a> {
     }
 
     /// Finds a look-alike character in the line that contains this byte, and returns its position.
-    fn mistaken(&self, byte: usize) -> Option<(usize, String)> {
+    fn find_look_alike(&self, byte: usize) -> Option<(usize, String)> {
         let line = self.line_starts.partition_point(|start| *start <= byte);
         let start = self.line_starts[line - 1];
-        let (at, why) = text_file::mistaken(self.text.get(start..)?.lines().next()?)?;
+        let (at, why) = text_file::find_paste_mistake(self.text.get(start..)?.lines().next()?)?;
         Some((start + at, why))
     }
 
@@ -169,7 +169,7 @@ impl<'a> TomlReader<'a> {
         for entry in self.entries(table) {
             let at = entry.value_at.clone();
             let key = entry.key.clone();
-            let fail = |fault: ValueError| fault.of(&key, &at);
+            let fail = |fault: ValueError| fault.into_config_error(&key, &at);
             match key.as_str() {
                 "name" => {
                     let value = self.value(entry.value);
@@ -228,7 +228,7 @@ impl<'a> TomlReader<'a> {
         for entry in self.entries(table) {
             let (at, key) = (entry.value_at, entry.key);
             let value = self.value(entry.value);
-            let fail = |fault: ValueError| fault.of(&key, &at);
+            let fail = |fault: ValueError| fault.into_config_error(&key, &at);
             match key.as_str() {
                 "addr" => addr = Some(value.addr().map_err(fail)?),
                 "priority" => set.priority = Some(value.priority().map_err(fail)?),
@@ -253,7 +253,7 @@ impl<'a> TomlReader<'a> {
         for entry in self.entries(table) {
             let (at, key) = (entry.value_at, entry.key);
             let value = self.value(entry.value);
-            let fail = |fault: ValueError| fault.of(&key, &at);
+            let fail = |fault: ValueError| fault.into_config_error(&key, &at);
             match key.as_str() {
                 "name" => value.text().map_err(fail)?.clone_into(&mut webhook.name),
                 "url" => webhook.url = SecretString::from(value.text().map_err(fail)?),
@@ -290,14 +290,16 @@ impl<'a> TomlReader<'a> {
         for entry in self.entries(table) {
             let (at, key) = (entry.value_at, entry.key);
             let value = self.value(entry.value);
-            let fail = |fault: ValueError| fault.of(&key, &at);
+            let fail = |fault: ValueError| fault.into_config_error(&key, &at);
             if key == "listen" {
                 listen = value.listen_addr().map_err(fail)?;
             } else if !front.set(&key, &value).map_err(fail)? {
                 return Err(entry.key_at.error(format!("unknown key \"{key}\" in [[front]]")));
             }
         }
-        let Some(listen) = listen else { return Err(origin.error("this front has no listen address")) };
+        let Some(listen) = listen else {
+            return Err(origin.error("this front has no listen address"));
+        };
         if front.group.is_empty() {
             return Err(origin.error("this front has no group"));
         }

@@ -49,7 +49,7 @@ impl FrontConfig {
                     value.count().map(|mb| mb.saturating_mul(1 << 20)),
                 )?;
             }
-            "max_lag_bytes" => store(&mut self.max_lag_bytes, value.whole())?,
+            "max_lag_bytes" => store(&mut self.max_lag_bytes, value.unsigned())?,
             _ => return Ok(false),
         }
         Ok(true)

@@ -82,7 +82,7 @@ impl RaftConfig {
                  node; there is no default, because a start from another directory would not find it",
             ));
         }
-        if is_any(addr) {
+        if is_unspecified(addr) {
             return Err(problem(
                 &["raft_addr", "node_addr"],
                 format!(
@@ -112,7 +112,7 @@ impl RaftConfig {
             if !seen.insert(member) {
                 return refuse(format!("raft_cluster has {member} twice"));
             }
-            if is_any(member) {
+            if is_unspecified(member) {
                 return refuse(format!("raft_cluster has {member}, which no node can connect to"));
             }
         }
@@ -171,7 +171,7 @@ fn problem(keys: &[&'static str], message: impl Into<String>) -> InvalidSetting 
     InvalidSetting { group: None, keys: keys.to_vec(), message: message.into() }
 }
 
-pub(super) fn is_any(addr: &Addr) -> bool {
+pub(super) fn is_unspecified(addr: &Addr) -> bool {
     addr.socket().is_some_and(|socket| socket.ip().is_unspecified())
 }
 

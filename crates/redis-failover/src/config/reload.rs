@@ -10,7 +10,7 @@ use super::{
 impl Config {
     /// Applies all settings that can change while a node runs: groups, their rules and passwords, and the level of the
     /// log. Returns the names of other settings that differ. They do not change.
-    pub(crate) fn take_over(
+    pub(crate) fn apply_reload(
         &mut self,
         new: Self,
         is_registered: &dyn Fn(&str) -> bool,
@@ -72,7 +72,7 @@ impl Config {
             ("[xcodis]", self.xcodis == xcodis),
             ("[codis]", self.codis == codis),
             ("broker", self.broker == broker),
-            ("cluster_secret", bare(&self.cluster_secret) == bare(&cluster_secret)),
+            ("cluster_secret", exposed(&self.cluster_secret) == exposed(&cluster_secret)),
             ("cluster_open", self.cluster_open == cluster_open),
             ("node_addr", self.raft.addr == raft.addr),
             ("[raft]", self.raft == RaftConfig { addr: self.raft.addr.clone(), ..raft }),
@@ -85,7 +85,7 @@ impl Config {
         ];
         let differs = is_fixed.into_iter().filter(|(_, is_same)| !is_same);
         let mut kept: Vec<String> = differs.map(|(name, _)| name.to_owned()).collect();
-        if !self.credentials.take_over(credentials) {
+        if !self.credentials.apply_reload(credentials) {
             kept.push("the login of the servers".to_owned());
         }
         let mut groups: Vec<GroupConfig> =
@@ -108,7 +108,7 @@ impl Config {
         self.policy = policy;
         self.log = LogConfig { level: log.level, ..self.log };
         // Some rules depend on the times of the broker, which have not changed.
-        self.settle();
+        self.derive_values();
         kept
     }
 
@@ -130,7 +130,7 @@ impl Config {
         }
         let mut login = old.and_then(|old| old.credentials.clone());
         let is_taken = match (&mut login, new.credentials.take()) {
-            (Some(login), Some(new)) => login.take_over(new),
+            (Some(login), Some(new)) => login.apply_reload(new),
             (None, None) => true,
             (Some(_), None) | (None, Some(_)) => false,
         };
@@ -144,7 +144,7 @@ impl Config {
 
 impl Credentials {
     /// Applies a new password. Returns false and changes nothing if anything else differs.
-    fn take_over(&mut self, new: Self) -> bool {
+    fn apply_reload(&mut self, new: Self) -> bool {
         let is_same =
             self.user == new.user && self.password_file == new.password_file && self.tls == new.tls;
         if is_same {
@@ -154,23 +154,23 @@ impl Credentials {
     }
 }
 
-fn bare(secret: &Option<SecretString>) -> Option<&str> {
+fn exposed(secret: &Option<SecretString>) -> Option<&str> {
     secret.as_ref().map(ExposeSecret::expose_secret)
 }
 
 fn zk_parts(zk: &ZkConfig) -> impl PartialEq {
     let ZkConfig { addr, tls, base_dir, session_timeout, user, password } = zk;
-    (addr, tls, base_dir, session_timeout, user, bare(password))
+    (addr, tls, base_dir, session_timeout, user, exposed(password))
 }
 
 fn etcd_parts(etcd: &EtcdConfig) -> impl PartialEq {
     let EtcdConfig { addr, tls, prefix, lease_ttl, user, password } = etcd;
-    (addr, tls, prefix, lease_ttl, user, bare(password))
+    (addr, tls, prefix, lease_ttl, user, exposed(password))
 }
 
 fn webhook_parts(webhook: &WebhookConfig) -> impl PartialEq {
     let WebhookConfig { name, url, events, groups, secret, timeout } = webhook;
-    (name, url.expose_secret(), events, groups, bare(secret), timeout)
+    (name, url.expose_secret(), events, groups, exposed(secret), timeout)
 }
 
 fn webhooks_are_same(old: &[WebhookConfig], new: &[WebhookConfig]) -> bool {
@@ -193,7 +193,7 @@ mod tests {
     /// Reloads `old` with `new`. Returns the settings that need a restart, and the resulting configuration.
     fn reload(old: &str, new: &str) -> (Vec<String>, Config) {
         let mut config = read(old);
-        let kept = config.take_over(read(new), &|_| false);
+        let kept = config.apply_reload(read(new), &|_| false);
         (kept, config)
     }
 
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!((config.policy.quorum, config.log.level), (1, LogLevel::Debug));
         assert_eq!(config.policy_of("a").max_down_time.as_secs(), 9);
         assert_eq!(config.all_groups().count(), 3);
-        let password = |group| bare(&config.credentials_of(group).password).map(str::to_owned);
+        let password = |group| exposed(&config.credentials_of(group).password).map(str::to_owned);
         assert_eq!([password("a"), password("c:1")].map(Option::unwrap), ["y", "new"]);
         assert_eq!(config.credentials_of("b").user.as_deref(), Some("u"));
     }
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn a_login_for_a_group_that_was_registered_without_one_needs_a_restart() {
         let new = read("[[group]]\nname = \"a\"\nmaster = \"a:1\"\nredis_password = \"x\"");
-        assert_eq!(read("").take_over(new, &|_| true), ["the login of the group a"]);
+        assert_eq!(read("").apply_reload(new, &|_| true), ["the login of the group a"]);
     }
 
     #[test]
@@ -247,7 +247,7 @@ mod tests {
             let (kept, mut config) = reload(old, new);
             assert_eq!(kept, [name], "{new}");
             assert_eq!(
-                config.take_over(read(new), &|_| false),
+                config.apply_reload(read(new), &|_| false),
                 [name],
                 "it is named until the next start: {new}"
             );

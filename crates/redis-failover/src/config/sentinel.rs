@@ -43,7 +43,7 @@ pub(crate) struct SentinelFile {
     /// The origin of the file as a whole.
     start: Origin,
     node: NodeDirectives,
-    guarded: GroupDirectives,
+    group_directives: GroupDirectives,
     listen: Vec<(ListenAddr, Origin)>,
     dir: Option<PathBuf>,
 }
@@ -55,22 +55,22 @@ pub(crate) struct SentinelFile {
 pub(crate) fn read(path: &Path) -> Result<SentinelFile, ConfigError> {
     let lines = Lines::read(path)?;
     let start = Origin::File { path: path.into(), line: 1, column: 1 };
-    let (mut node, mut guarded) = (NodeDirectives::default(), GroupDirectives::default());
+    let (mut node, mut group_directives) = (NodeDirectives::default(), GroupDirectives::default());
     let is_of_group = |line: &&lines::DirectiveLine| line.name.text == "sentinel";
     for line in lines.lines.iter().filter(is_of_group) {
         if line.args.first().is_some_and(|word| word.text.eq_ignore_ascii_case("monitor")) {
-            guarded.add_group(&line.args)?;
+            group_directives.add_group(&line.args)?;
         }
     }
     for line in &lines.lines {
         match line.name.text.as_str() {
-            "sentinel" => guarded.add(line, &lines, &mut node)?,
+            "sentinel" => group_directives.add(line, &lines, &mut node)?,
             _ => node.add(line, &lines)?,
         }
     }
     node.note_unprotected();
     let listen = node.listen(&start)?;
-    Ok(SentinelFile { start, node, guarded, listen, dir: lines.dir })
+    Ok(SentinelFile { start, node, group_directives, listen, dir: lines.dir })
 }
 
 impl SentinelFile {
@@ -92,7 +92,8 @@ impl SentinelFile {
             let path = path.to_string_lossy().into_owned();
             all.push(given("log_file", Value::Text(path), at));
         }
-        let (host, port) = (&self.guarded.announce_host, self.guarded.announce_port);
+        let (host, port) =
+            (&self.group_directives.announce_host, self.group_directives.announce_port);
         if host.is_some() || port.is_some() {
             let (host, port) = (host.as_deref().unwrap_or_default(), port.unwrap_or(0));
             let is_v6 = host.contains(':');
@@ -108,7 +109,7 @@ impl SentinelFile {
     /// # Errors
     /// If other Sentinels monitor the same groups, and this node has no settings to form a cluster with the nodes that
     /// replace them.
-    pub(super) fn settle(
+    pub(super) fn apply(
         self,
         config: &mut Config,
         origins: &BTreeMap<&'static str, Origin>,
@@ -145,8 +146,8 @@ impl SentinelFile {
         }
         config.script_limits.dir = self.dir;
         config.notes = self.node.notes;
-        if !self.node.meaningless.is_empty() {
-            let names: Vec<String> = self.node.meaningless.into_iter().collect();
+        if !self.node.not_applicable.is_empty() {
+            let names: Vec<String> = self.node.not_applicable.into_iter().collect();
             config.notes.push(format!(
                 "{}: these directives do not apply to this program and are ignored: {}",
                 self.start,
@@ -154,9 +155,9 @@ impl SentinelFile {
             ));
         }
         let is_alone = config.voters() == Some(1);
-        let mut groups = self.guarded.groups();
+        let mut groups = self.group_directives.groups();
         for group in &mut groups {
-            yield_to_others(group, origins, &mut config.notes);
+            remove_overridden(group, origins, &mut config.notes);
             if is_alone {
                 lower_quorum(group, &mut config.notes);
             }
@@ -166,7 +167,7 @@ impl SentinelFile {
 }
 
 /// Removes the group settings that another source sets for all groups.
-fn yield_to_others(
+fn remove_overridden(
     group: &mut GivenGroup,
     origins: &BTreeMap<&'static str, Origin>,
     notes: &mut Vec<String>,

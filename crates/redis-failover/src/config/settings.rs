@@ -15,7 +15,7 @@ pub(crate) struct Setting {
     pub(crate) table: &'static str,
     pub(crate) name: &'static str,
     /// The placeholder for the value in the help.
-    pub(crate) shown: &'static str,
+    pub(crate) value_name: &'static str,
     pub(crate) help: &'static str,
     /// A password on a command line is seen by everyone on that machine.
     pub(crate) is_flag: bool,
@@ -34,7 +34,7 @@ pub(crate) enum Set {
     /// A script, of all groups or of one.
     Scripts(fn(&mut Scripts, &Value) -> Result<(), ValueError>),
     /// A setting of the whole node that is resolved after all sources are read.
-    Late(fn(&mut DeferredValues, &Value) -> Result<(), ValueError>),
+    Deferred(fn(&mut DeferredValues, &Value) -> Result<(), ValueError>),
 }
 
 /// All settings in the order of the help, under its headings.
@@ -86,7 +86,7 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
             Set::Config(|config, value| store(&mut config.journal.file, value.path()))),
         Setting::new("journal_max_mb", "MB", "maximum size of that file [default: 1024]",
             Set::Config(|config, value| {
-                store(&mut config.journal.bytes_max, value.whole().map(|mb| mb.saturating_mul(1 << 20)))
+                store(&mut config.journal.bytes_max, value.unsigned().map(|mb| mb.saturating_mul(1 << 20)))
             })),
     ]),
     ("What is guarded", &[
@@ -141,7 +141,7 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
             Set::Policy(|policy, value| store(&mut policy.parallel_syncs, value.count()))),
         Setting::new("max_lag_bytes", "BYTES",
             "how far behind a promoted replica may be, 0 for no limit [default: 0]",
-            Set::Policy(|policy, value| store(&mut policy.max_lag_bytes, value.whole()))),
+            Set::Policy(|policy, value| store(&mut policy.max_lag_bytes, value.unsigned()))),
         Setting::new("failover_timeout", "S",
             "time limit of one failover, and longest wait before the next attempt [default: 60]",
             Set::Policy(|policy, value| store(&mut policy.failover_timeout, value.seconds()))),
@@ -223,12 +223,12 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
                 ("etcd", BrokerKind::Etcd),
             ])))),
         Setting::new("node_addr", "ADDR", "address of this node for other nodes",
-            Set::Late(|late, value| store(&mut late.node_addr, value.addr().map(Some)))),
+            Set::Deferred(|late, value| store(&mut late.node_addr, value.addr().map(Some)))),
         Setting::new("cluster_secret", "SECRET", "the secret that all nodes share",
-            Set::Late(|late, value| store(&mut late.secret, value.password())))
+            Set::Deferred(|late, value| store(&mut late.secret, value.password())))
             .not_a_flag(),
         Setting::new("cluster_secret_file", "FILE", "file with the secret that all nodes share",
-            Set::Late(|late, value| store(&mut late.secret, value.password_file()))),
+            Set::Deferred(|late, value| store(&mut late.secret, value.password_file()))),
         Setting::new("cluster_open", "BOOL",
             "true: nodes need no secret, even if other hosts can reach them [default: false]",
             Set::Config(|config, value| store(&mut config.cluster_open, value.switch()))),
@@ -266,14 +266,14 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
             .in_table("zk", "addr"),
         Setting::new("zk_tls", "BOOL",
             "true: ZooKeeper is reached over TLS [default: true with one of the next three]",
-            Set::Late(|late, value| store(&mut late.zk_speaks_tls, value.switch().map(Some)))).in_table("zk", "tls"),
+            Set::Deferred(|late, value| store(&mut late.zk_speaks_tls, value.switch().map(Some)))).in_table("zk", "tls"),
         Setting::new("zk_ca_file", "FILE",
             "authorities that sign the certificates of ZooKeeper [default: those of this system]",
-            Set::Late(|late, value| store(&mut late.zk_tls.ca_file, value.path()))).in_table("zk", "ca_file"),
+            Set::Deferred(|late, value| store(&mut late.zk_tls.ca_file, value.path()))).in_table("zk", "ca_file"),
         Setting::new("zk_cert_file", "FILE", "client certificate for ZooKeeper",
-            Set::Late(|late, value| store(&mut late.zk_tls.cert_file, value.path()))).in_table("zk", "cert_file"),
+            Set::Deferred(|late, value| store(&mut late.zk_tls.cert_file, value.path()))).in_table("zk", "cert_file"),
         Setting::new("zk_key_file", "FILE", "its private key",
-            Set::Late(|late, value| store(&mut late.zk_tls.key_file, value.path()))).in_table("zk", "key_file"),
+            Set::Deferred(|late, value| store(&mut late.zk_tls.key_file, value.path()))).in_table("zk", "key_file"),
         Setting::new("zk_path", "PATH", "base directory in ZooKeeper [default: /zk/redis/failover]",
             Set::Config(|config, value| {
                 store(&mut config.zk.base_dir, value.text().map(|text| Some(text.to_owned())))
@@ -285,9 +285,9 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
         Setting::new("zk_user", "USER", "user name for ZooKeeper (digest)",
             Set::Config(|config, value| store(&mut config.zk.user, value.optional()))).in_table("zk", "user"),
         Setting::new("zk_password", "PASSWORD", "its password",
-            Set::Late(|late, value| store(&mut late.zk_password, value.password()))).in_table("zk", "password").not_a_flag(),
+            Set::Deferred(|late, value| store(&mut late.zk_password, value.password()))).in_table("zk", "password").not_a_flag(),
         Setting::new("zk_password_file", "FILE", "file with its password",
-            Set::Late(|late, value| store(&mut late.zk_password, value.password_file()))).in_table("zk", "password_file"),
+            Set::Deferred(|late, value| store(&mut late.zk_password, value.password_file()))).in_table("zk", "password_file"),
         Setting::new("etcd_addr", "LIST", "etcd servers, separated by commas",
             Set::Config(|config, value| store(&mut config.etcd.addr, value.servers()))).in_table("etcd", "addr"),
         Setting::new("etcd_ca_file", "FILE",
@@ -305,15 +305,20 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
         Setting::new("etcd_user", "USER", "user name for etcd",
             Set::Config(|config, value| store(&mut config.etcd.user, value.optional()))).in_table("etcd", "user"),
         Setting::new("etcd_password", "PASSWORD", "its password",
-            Set::Late(|late, value| store(&mut late.etcd_password, value.password()))).in_table("etcd", "password").not_a_flag(),
+            Set::Deferred(|late, value| store(&mut late.etcd_password, value.password()))).in_table("etcd", "password").not_a_flag(),
         Setting::new("etcd_password_file", "FILE", "file with its password",
-            Set::Late(|late, value| store(&mut late.etcd_password, value.password_file()))).in_table("etcd", "password_file"),
+            Set::Deferred(|late, value| store(&mut late.etcd_password, value.password_file()))).in_table("etcd", "password_file"),
     ]),
 ];
 
 impl Setting {
-    const fn new(key: &'static str, shown: &'static str, help: &'static str, set: Set) -> Self {
-        Self { key, table: "", name: key, shown, help, is_flag: true, set }
+    const fn new(
+        key: &'static str,
+        value_name: &'static str,
+        help: &'static str,
+        set: Set,
+    ) -> Self {
+        Self { key, table: "", name: key, value_name, help, is_flag: true, set }
     }
 
     const fn in_table(self, table: &'static str, name: &'static str) -> Self {

@@ -1013,7 +1013,7 @@ fn raft_settings_determine_the_members_the_quorum_limit_and_the_command_timeout(
     let mut config = with_raft(&[&[&*file.flag("config")][..], &times].concat());
     assert_eq!((command(&config), config.policy_of("a:1").command_timeout), (ms(150), ms(150)));
     let once = format!("{config:?}");
-    config.settle();
+    config.derive_values();
     assert_eq!(format!("{config:?}"), once);
 }
 

@@ -45,7 +45,7 @@ impl ValueError {
 
     /// Converts to an error of the setting `key`, at the position of the fault or else of the whole value. A file position
     /// does not identify the setting, so the message names it.
-    pub(crate) fn of(self, key: &str, origin: &Origin) -> ConfigError {
+    pub(crate) fn into_config_error(self, key: &str, origin: &Origin) -> ConfigError {
         let origin = self.origin.as_ref().unwrap_or(origin);
         match origin {
             Origin::File { .. } => origin.error(format!("{key}: {}", self.message)),
@@ -145,7 +145,7 @@ impl Value {
 
     /// A priority as servers have it.
     pub(crate) fn priority(&self) -> Result<u32, ValueError> {
-        let number = self.whole()?;
+        let number = self.unsigned()?;
         u32::try_from(number).map_err(|_| ValueError::new(format!("{number} is too large")))
     }
 
@@ -234,7 +234,7 @@ impl Value {
         }
     }
 
-    pub(super) fn whole(&self) -> Result<u64, ValueError> {
+    pub(super) fn unsigned(&self) -> Result<u64, ValueError> {
         let refused = |number: &dyn std::fmt::Display| {
             ValueError::new(format!("\"{number}\" is not a whole number of at least 0"))
         };
@@ -249,7 +249,7 @@ impl Value {
     }
 
     pub(super) fn count(&self) -> Result<usize, ValueError> {
-        let number = self.whole()?;
+        let number = self.unsigned()?;
         usize::try_from(number).map_err(|_| ValueError::new(format!("{number} is too large")))
     }
 

@@ -11,7 +11,7 @@ use failover_core::instance::Facts;
 use secrecy::{ExposeSecret, SecretString};
 use sha2::{Digest as _, Sha256};
 
-use crate::redis::{self, ErrorKind, Frame, ServerInfo, Version, Words, fields};
+use crate::redis::{self, CommandSet, ErrorKind, Frame, ServerInfo, Version, fields};
 
 /// Maximum stored length of a setting. The longest that a rule reads has about a hundred characters.
 const SETTING_CHARS_MAX: usize = 1000;
@@ -79,7 +79,7 @@ impl Parameter {
         Self::TlsReplication,
     ];
 
-    fn modern(self) -> &'static str {
+    fn modern_name(self) -> &'static str {
         match self {
             Self::AnnounceIp => "replica-announce-ip",
             Self::AppendOnly => "appendonly",
@@ -112,8 +112,8 @@ impl Parameter {
     }
 
     /// The name of the parameter on this server.
-    pub(super) fn name(self, words: &Words) -> String {
-        self.modern().replace("replica", words.replica)
+    pub(super) fn name(self, words: &CommandSet) -> String {
+        self.modern_name().replace("replica", words.replica_term)
     }
 
     fn is_password(self) -> bool {
@@ -130,7 +130,7 @@ pub(super) enum Right {
     Rewrite,
     Transaction,
     Execute,
-    CutClients,
+    KillClients,
     PauseWrites,
     ResumeWrites,
     /// Needed only if the program fences by changing settings.
@@ -145,14 +145,14 @@ impl Right {
         Self::Rewrite,
         Self::Transaction,
         Self::Execute,
-        Self::CutClients,
+        Self::KillClients,
         Self::PauseWrites,
         Self::ResumeWrites,
         Self::Configure,
     ];
 
     /// A command that needs this right, as this server names it.
-    pub(super) fn command(self, words: &Words) -> Vec<&'static str> {
+    pub(super) fn command(self, words: &CommandSet) -> Vec<&'static str> {
         match self {
             Self::Ping => vec!["PING"],
             Self::Info => vec!["INFO", "replication"],
@@ -160,7 +160,7 @@ impl Right {
             Self::Rewrite => vec!["CONFIG", "REWRITE"],
             Self::Transaction => vec!["MULTI"],
             Self::Execute => vec!["EXEC"],
-            Self::CutClients => vec!["CLIENT", "KILL", "TYPE", "normal"],
+            Self::KillClients => vec!["CLIENT", "KILL", "TYPE", "normal"],
             Self::PauseWrites => vec!["CLIENT", "PAUSE", "1", "WRITE"],
             Self::ResumeWrites => vec!["CLIENT", "UNPAUSE"],
             Self::Configure => vec!["CONFIG", "SET", "min-replicas-to-write", "0"],
@@ -168,7 +168,7 @@ impl Right {
     }
 
     /// The ACL rule that grants this right.
-    pub(super) fn grant(self, words: &Words) -> String {
+    pub(super) fn grant(self, words: &CommandSet) -> String {
         match self {
             Self::Ping => "+ping".to_owned(),
             Self::Info => "+info".to_owned(),
@@ -176,7 +176,7 @@ impl Right {
             Self::Rewrite => "+config|rewrite".to_owned(),
             Self::Transaction => "+multi".to_owned(),
             Self::Execute => "+exec".to_owned(),
-            Self::CutClients => "+client|kill".to_owned(),
+            Self::KillClients => "+client|kill".to_owned(),
             Self::PauseWrites => "+client|pause".to_owned(),
             Self::ResumeWrites => "+client|unpause".to_owned(),
             Self::Configure => "+config|set".to_owned(),
@@ -190,7 +190,7 @@ pub(super) enum Allowed {
     Yes,
     No,
     /// The server has no command of that name: it was renamed.
-    Unknown,
+    NoSuchCommand,
 }
 
 /// The subject of a query, used to report missing answers.
@@ -205,7 +205,7 @@ pub(super) enum Topic {
 
 impl Topic {
     /// The query, and the right that it requires.
-    pub(super) fn words(self) -> (&'static str, &'static str) {
+    pub(super) fn command_and_grant(self) -> (&'static str, &'static str) {
         match self {
             Self::Info => ("INFO", "+info"),
             Self::Settings => ("CONFIG GET", "+config|get"),
@@ -254,7 +254,7 @@ impl Account {
 
     /// Whether the user accepts this password. A user without a password accepts any, but the default user refuses a
     /// password that is sent without a name.
-    pub(super) fn lets_in(&self, password: &SecretString, named: bool) -> bool {
+    pub(super) fn accepts_password(&self, password: &SecretString, named: bool) -> bool {
         if !self.enabled {
             return false;
         }
@@ -321,10 +321,10 @@ impl Answers {
     }
 
     /// The command and parameter names that the server uses. A server of unknown version is treated as a recent one.
-    pub(super) fn words(&self) -> Words {
+    pub(super) fn words(&self) -> CommandSet {
         let newest = Version::new(u16::MAX, 0, 0);
-        let of_newest = || Words::of(failover_core::instance::Flavor::Redis, newest);
-        self.server.as_ref().map_or_else(of_newest, |server| server.words)
+        let of_newest = || CommandSet::of(failover_core::instance::Flavor::Redis, newest);
+        self.server.as_ref().map_or_else(of_newest, |server| server.commands)
     }
 
     pub(super) fn is_replica(&self) -> bool {
@@ -432,7 +432,7 @@ impl Answers {
             (Some(_), _) => Allowed::No,
             // An unknown user also gives `ERR`, so the text of the error is checked.
             (None, Some(refusal)) if refusal.sentence().starts_with("ERR Command ") => {
-                Allowed::Unknown
+                Allowed::NoSuchCommand
             }
             (None, Some(refusal)) => {
                 self.unanswered.insert(Topic::Rights, refusal.to_string());
@@ -451,13 +451,13 @@ impl Answers {
     }
 
     /// The answer to `REPLICAOF` or `SLAVEOF` with an invalid port.
-    pub(super) fn read_attempt(&mut self, frame: &Frame) {
+    pub(super) fn read_follow_attempt(&mut self, frame: &Frame) {
         let Some(refusal) = frame.refusal() else { return };
         let sentence = refusal.sentence();
         let allowed = if refusal.kind() == ErrorKind::Auth {
             Allowed::No
         } else if sentence.starts_with("ERR unknown command") {
-            Allowed::Unknown
+            Allowed::NoSuchCommand
         } else {
             Allowed::Yes
         };
@@ -470,7 +470,7 @@ impl Answers {
         if let Frame::Array(items) = frame
             && matches!(items.as_slice(), [Frame::Null] | [])
         {
-            self.rights.entry(right).or_insert(Allowed::Unknown);
+            self.rights.entry(right).or_insert(Allowed::NoSuchCommand);
         }
     }
 
@@ -485,12 +485,12 @@ impl Answers {
 
 /// Whether the server supports ACL users.
 pub(super) fn has_users(server: &ServerInfo) -> bool {
-    is_from(server, Version::new(6, 0, 0))
+    is_at_least(server, Version::new(6, 0, 0))
 }
 
 /// Whether the server is Valkey, or Redis of at least this version.
-pub(super) fn is_from(server: &ServerInfo, version: Version) -> bool {
-    redis::is_from(server.flavor, server.number(), version)
+pub(super) fn is_at_least(server: &ServerInfo, version: Version) -> bool {
+    redis::is_at_least(server.flavor, server.parsed_version(), version)
 }
 
 fn text(frame: &Frame) -> Option<String> {

@@ -8,7 +8,7 @@ use failover_core::time::Time;
 use futures_util::future::join_all;
 use tokio::time::timeout_at;
 
-use super::answers::{Allowed, Answers, Growth, Parameter, Right, Topic, has_users, is_from};
+use super::answers::{Allowed, Answers, Growth, Parameter, Right, Topic, has_users, is_at_least};
 use crate::clock::Clock;
 use crate::redis::{Frame, Interview, InterviewError, Login, SLAVEOF, Version, fields};
 use crate::resolve::Resolver;
@@ -28,7 +28,7 @@ const USERS_MAX: usize = 8;
 /// The answers of one instance.
 pub(super) struct Examined {
     pub(super) addr: Addr,
-    pub(super) told: Result<Answers, InterviewError>,
+    pub(super) result: Result<Answers, InterviewError>,
 }
 
 /// What is needed to ask.
@@ -45,21 +45,21 @@ struct PendingInstance {
     addr: Addr,
     /// The connection is dropped while an answer is missing, because that would be mistaken for the answer to a later
     /// question.
-    told: Result<(Option<Interview>, Answers), InterviewError>,
+    result: Result<(Option<Interview>, Answers), InterviewError>,
     /// When its reply to `INFO` arrived.
-    informed_at: Time,
+    info_received_at: Time,
 }
 
 impl Asker<'_> {
     /// Asks all instances. The offset of `growing` is read twice.
     pub(super) async fn ask(&self, addrs: Vec<Addr>, growing: &Addr) -> Vec<Examined> {
         let deadline = self.clock.now() + FIRST_TIMEOUT;
-        let first = addrs.into_iter().map(|addr| self.first(addr, deadline));
+        let first = addrs.into_iter().map(|addr| self.first_round(addr, deadline));
         let patients = join_all(first).await;
         // A replica logs in to another server as one of its users, so all servers are asked about these users.
         let users: BTreeSet<String> = patients
             .iter()
-            .filter_map(|patient| patient.told.as_ref().ok())
+            .filter_map(|patient| patient.result.as_ref().ok())
             .filter_map(|(_, answers)| answers.text(Parameter::MasterUser))
             .chain(["default", ""])
             .filter(|user| !user.is_empty())
@@ -67,18 +67,21 @@ impl Asker<'_> {
             .take(USERS_MAX)
             .collect();
         let deadline = self.clock.now() + SECOND_TIMEOUT;
-        let second =
-            patients.into_iter().map(|patient| self.second(patient, &users, growing, deadline));
+        let second = patients
+            .into_iter()
+            .map(|patient| self.second_round(patient, &users, growing, deadline));
         join_all(second).await
     }
 
-    async fn first(&self, addr: Addr, deadline: Time) -> PendingInstance {
+    async fn first_round(&self, addr: Addr, deadline: Time) -> PendingInstance {
         let until = self.clock.instant(deadline);
         let begun = Interview::begin(&addr, self.login, self.resolver, self.clock);
-        let begun = timeout_at(until, begun).await.unwrap_or_else(|_| Err(silent()));
+        let begun = timeout_at(until, begun).await.unwrap_or_else(|_| Err(timeout_error()));
         let mut interview = match begun {
             Ok(interview) => interview,
-            Err(why) => return PendingInstance { addr, told: Err(why), informed_at: Time::ZERO },
+            Err(why) => {
+                return PendingInstance { addr, result: Err(why), info_received_at: Time::ZERO };
+            }
         };
         let mut answers = Answers::new(
             interview.health.clone(),
@@ -90,7 +93,7 @@ impl Asker<'_> {
         let words: Vec<Vec<String>> =
             questions.iter().map(|question| question.words(self, &answers)).collect();
         let asked = timeout_at(until, interview.ask(&words)).await;
-        let interview = match asked.unwrap_or_else(|_| Err(silent())) {
+        let interview = match asked.unwrap_or_else(|_| Err(timeout_error())) {
             Ok(frames) => {
                 for (question, frame) in questions.iter().zip(&frames) {
                     question.read(&mut answers, frame);
@@ -99,56 +102,58 @@ impl Asker<'_> {
             }
             Err(why) => {
                 for topic in questions.iter().filter_map(|question| question.topic()) {
-                    answers.unanswered.insert(topic, in_words(&why));
+                    answers.unanswered.insert(topic, describe_error(&why));
                 }
                 None
             }
         };
-        let informed_at = self.clock.now();
-        PendingInstance { addr, told: Ok((interview, answers)), informed_at }
+        let info_received_at = self.clock.now();
+        PendingInstance { addr, result: Ok((interview, answers)), info_received_at }
     }
 
-    async fn second(
+    async fn second_round(
         &self,
         patient: PendingInstance,
         users: &BTreeSet<String>,
         growing: &Addr,
         deadline: Time,
     ) -> Examined {
-        let PendingInstance { addr, told, informed_at } = patient;
-        let (mut interview, mut answers) = match told {
+        let PendingInstance { addr, result, info_received_at } = patient;
+        let (mut interview, mut answers) = match result {
             Ok((Some(interview), answers)) => (interview, answers),
-            Ok((None, answers)) => return Examined { addr, told: Ok(answers) },
-            Err(why) => return Examined { addr, told: Err(why) },
+            Ok((None, answers)) => return Examined { addr, result: Ok(answers) },
+            Err(why) => return Examined { addr, result: Err(why) },
         };
         let until = self.clock.instant(deadline);
-        if answers.rights.get(&Right::Follow) == Some(&Allowed::No) && self.asks_little() {
+        if answers.rights.get(&Right::Follow) == Some(&Allowed::No)
+            && self.skips_privileged_questions()
+        {
             let by_older_name = [Question::MayFollow(SLAVEOF).words(self, &answers)];
             if let Ok(Ok(frames)) = timeout_at(until, interview.ask(&by_older_name)).await {
-                frames.iter().for_each(|frame| answers.read_attempt(frame));
+                frames.iter().for_each(|frame| answers.read_follow_attempt(frame));
             }
         }
-        if answers.server.as_ref().is_some_and(has_users) && !self.asks_little() {
+        if answers.server.as_ref().is_some_and(has_users) && !self.skips_privileged_questions() {
             let questions: Vec<Vec<String>> =
                 users.iter().map(|user| question(&["ACL", "GETUSER", user])).collect();
             let asked = timeout_at(until, interview.ask(&questions)).await;
-            match asked.unwrap_or_else(|_| Err(silent())) {
+            match asked.unwrap_or_else(|_| Err(timeout_error())) {
                 Ok(frames) => {
                     for (user, frame) in users.iter().zip(&frames) {
                         answers.read_account(user, frame);
                     }
                 }
                 Err(why) => {
-                    answers.unanswered.insert(Topic::Accounts, in_words(&why));
-                    return Examined { addr, told: Ok(answers) };
+                    answers.unanswered.insert(Topic::Accounts, describe_error(&why));
+                    return Examined { addr, result: Ok(answers) };
                 }
             }
         }
         if addr == *growing && self.on_request {
-            let looked = self.growth(&mut interview, &answers, informed_at);
+            let looked = self.growth(&mut interview, &answers, info_received_at);
             answers.growth = timeout_at(until, looked).await.ok().flatten();
         }
-        Examined { addr, told: Ok(answers) }
+        Examined { addr, result: Ok(answers) }
     }
 
     /// How much data a master has written, by reading its offset again.
@@ -172,17 +177,17 @@ impl Asker<'_> {
     }
 
     fn questions(&self, answers: &Answers) -> Vec<Question> {
-        if answers.server.as_ref().is_some_and(|server| !server.words.reports_settings) {
+        if answers.server.as_ref().is_some_and(|server| !server.commands.reports_settings) {
             return Vec::new();
         }
         let mut questions = vec![Question::Info];
         questions.extend(Parameter::ALL.map(Question::Setting));
-        if self.asks_little() {
+        if self.skips_privileged_questions() {
             questions.push(Question::MayFollow(answers.words().replicaof));
             return questions;
         }
         questions.push(Question::Subscribers);
-        let can_try = |server| is_from(server, Version::new(7, 0, 0));
+        let can_try = |server| is_at_least(server, Version::new(7, 0, 0));
         if answers.server.as_ref().is_none_or(can_try) {
             questions.extend(Right::ALL.map(Question::Right));
             questions.push(Question::OlderRight);
@@ -192,7 +197,7 @@ impl Asker<'_> {
     }
 
     /// Whether to leave out questions that the server would log as refused.
-    fn asks_little(&self) -> bool {
+    fn skips_privileged_questions(&self) -> bool {
         !self.on_request && self.user() != "default"
     }
 
@@ -242,7 +247,7 @@ impl Question {
             Self::Subscribers => answers.read_subscribers(frame),
             Self::Right(right) => answers.read_right(right, frame),
             Self::OlderRight => answers.read_older_right(frame),
-            Self::MayFollow(_) => answers.read_attempt(frame),
+            Self::MayFollow(_) => answers.read_follow_attempt(frame),
             Self::Command(right) => answers.read_command(right, frame),
         }
     }
@@ -263,7 +268,7 @@ fn question(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-fn silent() -> InterviewError {
+fn timeout_error() -> InterviewError {
     InterviewError::Broken(format!(
         "it did not answer completely within {} ms",
         FIRST_TIMEOUT.as_millis()
@@ -271,11 +276,11 @@ fn silent() -> InterviewError {
 }
 
 /// Why an instance did not answer, or not completely.
-pub(super) fn in_words(why: &InterviewError) -> String {
+pub(super) fn describe_error(why: &InterviewError) -> String {
     match why {
         InterviewError::Refused => "connection refused".to_owned(),
         InterviewError::Unreachable(why)
-        | InterviewError::TurnedAway(why)
+        | InterviewError::Rejected(why)
         | InterviewError::Broken(why)
         | InterviewError::Local(why) => why.clone(),
     }

@@ -17,11 +17,11 @@ use crate::cluster::Cluster;
 use crate::published::Published;
 
 /// How often the next group is chosen.
-const PAUSE: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between a change of a group and its examination.
-const SETTLE: Duration = Duration::from_secs(2);
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Regular interval, because somebody may change the servers directly.
-const AGAIN_AFTER: Duration = Duration::from_secs(600);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Examines one group after the other.
 #[derive(Clone, Debug)]
@@ -47,8 +47,9 @@ impl Rounds {
     pub(crate) async fn run(self) {
         let mut seen: BTreeMap<GroupName, LastExamination> = BTreeMap::new();
         loop {
-            tokio::time::sleep(PAUSE).await;
-            if let Some(group) = next(&mut seen, &self.published.groups(), self.published.now()) {
+            tokio::time::sleep(TICK_INTERVAL).await;
+            if let Some(group) = next_due(&mut seen, &self.published.groups(), self.published.now())
+            {
                 self.examine(&group).await;
             }
         }
@@ -57,12 +58,12 @@ impl Rounds {
     /// The reasons why the next failover of a group would fail, a sentence each. They are shown with the group, and
     /// logged when they are new.
     pub(crate) async fn examine(&self, group: &GroupView) -> Vec<String> {
-        let found = self.doctor.look_at(group, &self.cluster.view(), false).await;
+        let found = self.doctor.run_rules(group, &self.cluster.view(), false).await;
         let Some(found) = found else { return Vec::new() };
         let errors = found.iter().filter(|finding| finding.is_hidden_error());
         let errors: Vec<String> =
             errors.map(|error| format!("{}. To fix it: {}.", error.message, error.fix)).collect();
-        for error in self.published.note_errors(&group.name, &errors) {
+        for error in self.published.set_errors(&group.name, &errors) {
             tracing::warn!(group = %group.name, "the next failover would fail: {error}");
         }
         errors
@@ -70,7 +71,7 @@ impl Rounds {
 }
 
 /// The next group to examine, if one is due.
-fn next(
+fn next_due(
     seen: &mut BTreeMap<GroupName, LastExamination>,
     groups: &[Arc<GroupView>],
     now: Time,
@@ -85,7 +86,7 @@ fn next(
                 known.due_at
             }
             Some(_) | None => {
-                let due_at = now + SETTLE;
+                let due_at = now + SETTLE_TIME;
                 let (master, instances) = (group.master.clone(), group.instances.len());
                 seen.insert(group.name.clone(), LastExamination { master, instances, due_at });
                 due_at
@@ -97,7 +98,7 @@ fn next(
     }
     let group = Arc::clone(first?.1);
     if let Some(known) = seen.get_mut(&group.name) {
-        known.due_at = now + AGAIN_AFTER;
+        known.due_at = now + REPEAT_INTERVAL;
     }
     Some(group)
 }

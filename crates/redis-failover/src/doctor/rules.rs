@@ -78,16 +78,16 @@ pub(super) fn all(case: &Case<'_>) -> Vec<Finding> {
 
 impl<'a> Case<'a> {
     /// Every instance that answered, with its answers.
-    fn told(&self) -> impl Iterator<Item = (&'a Addr, &'a Answers)> {
+    fn answered(&self) -> impl Iterator<Item = (&'a Addr, &'a Answers)> {
         let told = |examined: &'a Examined| {
-            examined.told.as_ref().ok().map(|answers| (&examined.addr, answers))
+            examined.result.as_ref().ok().map(|answers| (&examined.addr, answers))
         };
         self.examined.iter().filter_map(told)
     }
 
     /// Applies a rule to each instance and collects the findings.
     fn each(&self, rule: impl Fn(&'a Addr, &'a Answers) -> Option<Finding>) -> Vec<Finding> {
-        self.told().filter_map(|(addr, answers)| rule(addr, answers)).collect()
+        self.answered().filter_map(|(addr, answers)| rule(addr, answers)).collect()
     }
 
     fn is_master(&self, addr: &Addr) -> bool {
@@ -96,7 +96,7 @@ impl<'a> Case<'a> {
 
     /// The answers of the recorded master.
     fn master(&self) -> Option<&'a Answers> {
-        self.told().find(|(addr, _)| self.is_master(addr)).map(|(_, answers)| answers)
+        self.answered().find(|(addr, _)| self.is_master(addr)).map(|(_, answers)| answers)
     }
 
     /// The view of every instance that is not the recorded master.
@@ -124,7 +124,7 @@ fn cli(addr: &Addr, command: &str) -> String {
 }
 
 /// Advice on how to change a setting both at run time and permanently.
-fn set(addr: &Addr, name: &str, value: &str) -> String {
+fn config_set_advice(addr: &Addr, name: &str, value: &str) -> String {
     format!("{}, and run CONFIG REWRITE", cli(addr, &format!("CONFIG SET {name} {value}")))
 }
 

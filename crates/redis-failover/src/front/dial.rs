@@ -64,14 +64,14 @@ impl ServerDialer {
     pub(super) async fn open(&self, addr: Arc<str>) -> Result<Stream, NotOpened> {
         let (why, problem) = match self.connect(&addr).await {
             Ok(stream) => {
-                self.note(&addr, None);
+                self.log_problem(&addr, None);
                 return Ok(stream);
             }
             Err(DialError::Gone) => return Err(NotOpened::NotNow),
             Err(DialError::Silent(problem)) => (NotOpened::NotNow, problem),
             Err(DialError::Refused(problem)) => (NotOpened::NoTls, problem),
         };
-        self.note(&addr, Some(problem));
+        self.log_problem(&addr, Some(problem));
         Err(why)
     }
 
@@ -81,9 +81,9 @@ impl ServerDialer {
         match tls {
             Some(tls) if tls.is_optional() => match answers_without_tls(addr).await? {
                 true => Ok(Either::Left(connect(addr).await?)),
-                false => encrypted(&tls, addr).await,
+                false => connect_tls(&tls, addr).await,
             },
-            Some(tls) => encrypted(&tls, addr).await,
+            Some(tls) => connect_tls(&tls, addr).await,
             None => {
                 if !self.is_plain.load(Ordering::Relaxed) {
                     // Try twice: a dying server also closes a connection, but only once.
@@ -99,7 +99,7 @@ impl ServerDialer {
     }
 
     /// Logs a server's problem when it changes.
-    fn note(&self, addr: &Arc<str>, problem: Option<String>) {
+    fn log_problem(&self, addr: &Arc<str>, problem: Option<String>) {
         let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         let group = &self.group;
         match problem {
@@ -124,10 +124,10 @@ async fn connect(addr: &str) -> io::Result<TcpStream> {
 /// Whether a server answers without TLS. A server that requires TLS closes the connection at once.
 async fn answers_without_tls(addr: &str) -> io::Result<bool> {
     let mut stream = connect(addr).await?;
-    Ok(timeout(ANSWER_TIMEOUT, ask(&mut stream)).await?.is_ok())
+    Ok(timeout(ANSWER_TIMEOUT, send_reset(&mut stream)).await?.is_ok())
 }
 
-async fn encrypted(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
+async fn connect_tls(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
     let host = addr.parse::<Addr>().map_err(|_| DialError::Gone)?.host().to_owned();
     let (name, tls) = (tls.name_of(&host), tls.outgoing());
     let failed = |error: io::Error| match tls.explain(name, &error) {
@@ -142,7 +142,7 @@ async fn encrypted(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
         // server closes only one.
         for _ in 0..2 {
             let mut stream = tls.connect(name, connect(addr).await?).await.map_err(failed)?;
-            match ask(&mut stream).await.map_err(failed) {
+            match send_reset(&mut stream).await.map_err(failed) {
                 Ok(()) => return Ok(stream),
                 Err(DialError::Gone) => {}
                 Err(failed) => return Err(failed),
@@ -162,7 +162,7 @@ async fn encrypted(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
 
 /// Sends `RESET`. Any reply, even an error, shows that the server accepted the connection. `RESET` also ends a login by
 /// certificate, so that clients do not inherit the user of this program.
-async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
+async fn send_reset(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
     stream.write_all(b"RESET\r\n").await?;
     stream.flush().await?;
     let mut answer = Vec::new();

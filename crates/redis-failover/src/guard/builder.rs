@@ -15,12 +15,12 @@ use tokio::sync::{broadcast, oneshot, watch};
 use crate::auth::{self, Access};
 use crate::clock::Clock;
 use crate::config::{BrokerKind, Config, ConfigError, ListenAddr};
-use crate::configured::{logins, policies, wanted, warn_of_other_names};
+use crate::configured::{logins, policies, registration_request, warn_of_other_names};
 use crate::doctor::{Examiner, Rounds};
 use crate::driver::{Driver, FIRST_REQUEST};
 use crate::events::Events;
 use crate::feed::Feed;
-use crate::front::{self, Guide};
+use crate::front::{self, RouteUpdater};
 use crate::hello;
 use crate::hooks::{
     self, Dispatcher, FailoverPlan, HandlerError, HookCall, Hooks, LocalEvents, MasterChange,
@@ -34,7 +34,7 @@ use crate::listen::Listener;
 use crate::member::{self, MemberContext, MemberParts};
 use crate::notice_log::NoticeLog;
 use crate::published::Published;
-use crate::redis::{Instances, Logins, ProbeContext, Turns};
+use crate::redis::{Instances, Logins, ProbeContext, RewriteSchedule};
 use crate::reload::{ReloadCallbacks, Reloader};
 use crate::requests::Requests;
 use crate::resolve::Resolver;
@@ -146,7 +146,7 @@ impl Builder {
         read: impl Fn() -> Result<Config, ConfigError> + Send + Sync + 'static,
         taken: impl Fn(&Config) + Send + Sync + 'static,
     ) -> Self {
-        self.source = Some(ReloadCallbacks { read: Arc::new(read), taken: Arc::new(taken) });
+        self.source = Some(ReloadCallbacks { read: Arc::new(read), on_reloaded: Arc::new(taken) });
         self
     }
 
@@ -168,7 +168,7 @@ impl Builder {
     pub async fn start(self) -> Result<Guard, StartError> {
         let Self { mut config, mut hooks, notices, source } = self;
         config.validate()?;
-        config.settle();
+        config.derive_values();
         hooks.add_configured(&config).map_err(StartError::Hooks)?;
         let certificates =
             config.certificates().map_err(|problem| ConfigError::Invalid(problem.message))?;
@@ -191,7 +191,7 @@ impl Builder {
             tracing::warn!("{warning}");
         }
         let access = Access::new(&config);
-        let (events, lanes) = Events::lanes();
+        let (events, receivers) = Events::channel();
         let (requests, requests_end) = Requests::channel();
         let stop = Arc::new(watch::Sender::new(false));
         let around = MemberContext {
@@ -202,14 +202,17 @@ impl Builder {
             stop,
             sentinel_port,
         };
-        let wanted = wanted(&config)?;
+        let wanted = registration_request(&config)?;
         let http_addr = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let http =
-            config.addr.as_ref().zip(http_addr).and_then(|(addr, bound)| reached(addr, bound));
+        let http = config
+            .addr
+            .as_ref()
+            .zip(http_addr)
+            .and_then(|(addr, bound)| advertised_addr(addr, bound));
         let (member, mut tasks) = match config.broker {
             BrokerKind::None => (MemberParts::alone(NodeId::new(&config.node), http), Vec::new()),
             BrokerKind::Raft | BrokerKind::Zk | BrokerKind::Etcd => {
-                MemberParts::of_several(&config, &around, http).await?
+                MemberParts::start_in_cluster(&config, &around, http).await?
             }
         };
         let MemberParts { node, broker, broker_events, inbound, node_calls, cluster } = member;
@@ -243,13 +246,13 @@ impl Builder {
             }
             Some(wanted) => first.push(Event::Request { id: FIRST_REQUEST, request: wanted }),
         }
-        let journal = Journal::wanted(&config.journal).map_err(StartError::Store)?;
+        let journal = Journal::from_config(&config.journal).map_err(StartError::Store)?;
         let around = ProbeContext {
             clock,
             events: events.clone(),
             broker: broker.clone(),
             resolver: resolver.clone(),
-            turns: Turns::default(),
+            rewrite_schedule: RewriteSchedule::default(),
             unannounced: published.unannounced().clone(),
         };
         let reloader = Reloader::new(
@@ -263,9 +266,9 @@ impl Builder {
             fleet: Recorded::new(node, policies, journal),
             clock,
             broker,
-            instances: Instances::none(around, logins.clone()).map_err(StartError::System)?,
+            instances: Instances::new(around, logins.clone()).map_err(StartError::System)?,
             events,
-            lanes,
+            receivers,
             requests: requests_end,
             broker_events,
             inbound,
@@ -317,10 +320,10 @@ impl Builder {
         if !config.fronts.is_empty() {
             let mut fronts = Vec::new();
             for front in config.fronts.clone() {
-                let (guide, route) = Guide::new(front.max_lag_bytes);
+                let (guide, route) = RouteUpdater::new(front.max_lag_bytes);
                 let feed = Feed::open(Arc::clone(&published), &notices);
                 tasks.push(until_stopped(&stop, guide.follow(feed, front.group.clone())));
-                let carrying = front::to_group(&front, route, &logins);
+                let carrying = front::for_group(&front, route, &logins);
                 fronts.push((front, carrying));
             }
             let (stopped, counter) = (stop.subscribe(), Arc::clone(&published.connections().front));
@@ -337,7 +340,7 @@ impl Builder {
             .with_notices(notices.clone())
             .with_reloader(reloader.clone());
         #[cfg(feature = "http")]
-        tasks.push(until_stopped(&stop, http.clone().count()));
+        tasks.push(until_stopped(&stop, http.clone().count_events()));
         #[cfg(feature = "http")]
         if let Some(listener) = listener {
             let mut stopped = stop.subscribe();
@@ -367,7 +370,7 @@ impl Builder {
 }
 
 /// The address at which others reach a listener; `None` if it listens on all interfaces.
-fn reached(addr: &ListenAddr, bound: SocketAddr) -> Option<HttpAddr> {
+fn advertised_addr(addr: &ListenAddr, bound: SocketAddr) -> Option<HttpAddr> {
     if bound.ip().is_unspecified() {
         return None;
     }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::script::{ScriptEnd, ScriptHook};
 use super::webhook::WebhookVerdict;
-use super::{Before, FailoverPlan, Hook, HookCall, Target, Verdict, printable, sentinel};
+use super::{BeforeHandler, FailoverPlan, Hook, HookCall, Target, Verdict, printable, sentinel};
 
 /// The result for one hook.
 pub(super) struct AskResult {
@@ -33,7 +33,7 @@ pub(super) async fn ask(
     note: impl Fn(AskResult) + Clone + Send + 'static,
 ) -> Option<String> {
     let mut lanes = JoinSet::new();
-    let handlers: Vec<(usize, Before)> = hooks
+    let handlers: Vec<(usize, BeforeHandler)> = hooks
         .iter()
         .enumerate()
         .filter_map(|(index, hook)| match &hook.target {
@@ -56,8 +56,8 @@ pub(super) async fn ask(
                 Target::Before(_) | Target::Handler(_) => return None,
                 Target::Script(script) => ask_script(script, &plan, &call.json(), deadline).await,
                 Target::Webhook(webhook) => match webhook.ask(&call, deadline).await {
-                    Ok(WebhookVerdict::Yes) => (None, None),
-                    Ok(WebhookVerdict::No(reason)) => (Some(reason), None),
+                    Ok(WebhookVerdict::Allow) => (None, None),
+                    Ok(WebhookVerdict::Veto(reason)) => (Some(reason), None),
                     Err(why) => (None, Some(why)),
                 },
 Target::Proxy { proxy, .. } => {
@@ -88,7 +88,7 @@ Err(_) => (None, Some("it did not answer in time".to_owned())),
 }
 
 async fn ask_handlers(
-    handlers: Vec<(usize, Before)>,
+    handlers: Vec<(usize, BeforeHandler)>,
     plan: FailoverPlan,
     deadline: Instant,
     note: impl Fn(AskResult),

@@ -57,7 +57,7 @@ impl HookCall {
     }
 
     /// An event that this node noticed itself.
-    pub(crate) fn seen(
+    pub(crate) fn local(
         event: HookEvent,
         (at, node): (Time, &NodeId),
         group: Option<&GroupName>,
@@ -84,7 +84,7 @@ impl HookCall {
         Self {
             old_master: Some(plan.old_master.clone()),
             new_master: Some(plan.candidate.clone()),
-            ..Self::seen(HookEvent::BeforeFailover, at, Some(&plan.group), plan.reason.clone())
+            ..Self::local(HookEvent::BeforeFailover, at, Some(&plan.group), plan.reason.clone())
         }
     }
 
@@ -134,7 +134,8 @@ mod tests {
         let group = GroupName::new("sitzungen-ü").expect("a name");
         let node = NodeId::new("127.0.0.1:12000");
         let at = (Time::from_millis(1_764_000_000_123), &node);
-        let call = HookCall::seen(HookEvent::MasterDown, at, Some(&group), "it is down".to_owned());
+        let call =
+            HookCall::local(HookEvent::MasterDown, at, Some(&group), "it is down".to_owned());
         assert!(call.id.is_ascii(), "{}", call.id);
         let json: serde_json::Value = serde_json::from_str(&call.json()).expect("JSON");
         let keys: Vec<&str> =

@@ -22,7 +22,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout_at};
 
 use super::proxy::{Proxy, ProxyError, ProxyFuture, ProxyUpdate};
-use super::webhook::{Connector, chain, connector};
+use super::webhook::{Connector, connector, error_chain};
 use super::{MasterChange, printable};
 use crate::config::{CodisConfig, GroupSet};
 
@@ -31,7 +31,7 @@ const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The status of a refusal with a reason.
 const REFUSED: u16 = 800;
 
-const NOT_OF_LEDISDB: &str = "codis promotes with commands that LedisDB does not have: leave this group out of groups in \
+const LEDISDB_UNSUPPORTED: &str = "codis promotes with commands that LedisDB does not have: leave this group out of groups in \
                               [codis]; xcodis is for LedisDB";
 
 /// The dashboard of a product.
@@ -102,7 +102,7 @@ impl Proxy for Codis {
         Box::pin(async move {
             let Some(change) = update.call().master_change() else { return Ok(()) };
             if update.group().is_some_and(|group| group.flavor == Some(Flavor::Ledisdb)) {
-                return Err(ProxyError::GiveUp(NOT_OF_LEDISDB.to_owned()));
+                return Err(ProxyError::GiveUp(LEDISDB_UNSUPPORTED.to_owned()));
             }
             self.promote(&change, update).await.map_err(ProxyError::Retry)
         })
@@ -116,7 +116,7 @@ impl Proxy for Codis {
         &'a self,
         groups: &'a [Arc<GroupView>],
     ) -> ProxyFuture<'a, Option<Vec<String>>> {
-        Box::pin(async move { Some(self.objections(groups).await) })
+        Box::pin(async move { Some(self.find_problems(groups).await) })
     }
 }
 
@@ -143,21 +143,21 @@ impl Codis {
     }
 
     /// The problems of these groups, a sentence each.
-    async fn objections(&self, groups: &[Arc<GroupView>]) -> Vec<String> {
+    async fn find_problems(&self, groups: &[Arc<GroupView>]) -> Vec<String> {
         let stats = self.stats().await;
         let objection = |group: &Arc<GroupView>| {
             let (name, master) = (&group.name, &group.master);
             let not_followed =
                 |why: &str| Some(format!("a failover of {name} would not be followed: {why}"));
             if group.flavor == Some(Flavor::Ledisdb) {
-                return not_followed(NOT_OF_LEDISDB);
+                return not_followed(LEDISDB_UNSUPPORTED);
             }
             let stats = match &stats {
                 Ok(stats) => stats,
                 Err(why) => return not_followed(why),
             };
-            let Some(known) = stats.with(master) else {
-                return not_followed(&self.unknown(master, master));
+            let Some(known) = stats.group_with(master) else {
+                return not_followed(&self.unknown_servers_message(master, master));
             };
             // The master changed while this hook did not run, or without this program.
             (known.position(master) != Some(0)).then(|| {
@@ -201,17 +201,17 @@ impl Codis {
     fn plan(&self, stats: &Stats, change: &MasterChange) -> Result<CodisPlan, String> {
         let (old, new) = (&change.old_master, &change.new_master);
         let dashboard = &self.dashboard;
-        let Some(group) = stats.with(new) else {
-            return Err(match stats.with(old) {
+        let Some(group) = stats.group_with(new) else {
+            return Err(match stats.group_with(old) {
                 Some(group) => format!(
                     "codis has {old} in its group {id}, and {new} in none: run codis-admin --dashboard={dashboard} \
                      --group-add --gid={id} --addr={new}",
                     id = group.id
                 ),
-                None => self.unknown(old, new),
+                None => self.unknown_servers_message(old, new),
             });
         };
-        if let Some(other) = stats.with(old).filter(|other| other.id != group.id) {
+        if let Some(other) = stats.group_with(old).filter(|other| other.id != group.id) {
             return Err(format!(
                 "codis has {old} in its group {} and {new} in its group {}, so one cannot replace the other",
                 other.id, group.id
@@ -231,7 +231,7 @@ impl Codis {
         Ok(CodisPlan::Promote(group.id, group.servers[index].addr.clone()))
     }
 
-    fn unknown(&self, old: &Addr, new: &Addr) -> String {
+    fn unknown_servers_message(&self, old: &Addr, new: &Addr) -> String {
         let whom =
             if old == new { format!("not {old}") } else { format!("neither {old} nor {new}") };
         format!(
@@ -263,7 +263,10 @@ impl Codis {
         };
         let answer = timeout_at(deadline, self.client.request(request)).await.map_err(late)?;
         let answer = answer.map_err(|error| {
-            format!("the dashboard of codis at {dashboard} does not answer: {}", chain(&error))
+            format!(
+                "the dashboard of codis at {dashboard} does not answer: {}",
+                error_chain(&error)
+            )
         })?;
         let (head, body) = answer.into_parts();
         let body = timeout_at(deadline, Limited::new(body, ANSWER_BYTES_MAX).collect()).await;
@@ -287,7 +290,7 @@ impl Codis {
 
 impl Stats {
     /// The group that has a server.
-    fn with(&self, addr: &Addr) -> Option<&CodisGroup> {
+    fn group_with(&self, addr: &Addr) -> Option<&CodisGroup> {
         let mut groups = self.group.models.iter().flatten();
         groups.find(|group| group.position(addr).is_some())
     }

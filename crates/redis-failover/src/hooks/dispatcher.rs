@@ -21,7 +21,7 @@ use super::ask::{self, AskResult};
 use super::context::HookContext;
 use super::queue::{AttemptResult, Delivery, FollowUp, HookQueue};
 use super::views::HookViews;
-use super::{FailoverPlan, Hook, HookCall, Hooks, tell};
+use super::{FailoverPlan, Hook, HookCall, Hooks, deliver};
 use crate::clock::Clock;
 
 /// Maximum number of messages that wait for this task. Events that are lost here are sent by the next leader.
@@ -29,12 +29,12 @@ const MESSAGES_MAX: usize = 65_536;
 /// Maximum number of scripts that run at the same time, as in Sentinel.
 const SCRIPTS_RUNNING_MAX: usize = 16;
 /// When a new leader first looks for problems of the next failover, and how often after that.
-const LOOK_AHEAD_FIRST: Duration = Duration::from_secs(1);
-const LOOK_AHEAD_INTERVAL: Duration = Duration::from_secs(60);
+const PROBLEM_SEARCH_DELAY: Duration = Duration::from_secs(1);
+const PROBLEM_SEARCH_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum time for a hook to release what it holds when the node stops.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 /// Time to wait for the other hooks before the record stores which ones have received an event.
-const PARTLY_TOLD_AFTER: Duration = Duration::from_secs(1);
+const PARTIAL_DELIVERY_DELAY: Duration = Duration::from_secs(1);
 
 /// The sending end of the task.
 #[derive(Clone)]
@@ -47,9 +47,9 @@ pub(crate) struct Dispatcher {
 }
 
 enum DispatcherMessage {
-    Leads(Option<Token>),
-    Tell { group: GroupName, token: Token, occurrence: Box<Occurrence> },
-    Seen { call: Box<HookCall>, token: Option<Token> },
+    LeaderToken(Option<Token>),
+    Recorded { group: GroupName, token: Token, occurrence: Box<Occurrence> },
+    Local { call: Box<HookCall>, token: Option<Token> },
     Observed(Box<HookCall>),
     Asked(AskResult),
     Finish(oneshot::Sender<()>),
@@ -76,7 +76,7 @@ impl Dispatcher {
         let work = DispatcherTask {
             queues,
             views,
-            leads: None,
+            leader_token: None,
             outstanding: BTreeMap::new(),
             partly_delivered: BTreeMap::new(),
             running: JoinSet::new(),
@@ -99,31 +99,36 @@ impl Dispatcher {
     }
 
     /// Sets the token under which this node leads; `None` if it does not lead.
-    pub(crate) fn leads(&self, token: Option<Token>) {
-        self.send(DispatcherMessage::Leads(token));
+    pub(crate) fn set_leader_token(&self, token: Option<Token>) {
+        self.send(DispatcherMessage::LeaderToken(token));
     }
 
     /// Sends an event from the record.
-    pub(crate) fn tell(&self, group: GroupName, token: Token, occurrence: Box<Occurrence>) {
-        self.send(DispatcherMessage::Tell { group, token, occurrence });
+    pub(crate) fn send_recorded(
+        &self,
+        group: GroupName,
+        token: Token,
+        occurrence: Box<Occurrence>,
+    ) {
+        self.send(DispatcherMessage::Recorded { group, token, occurrence });
     }
 
     /// Sends an event that this node sees, as the leader with this token or for itself.
-    pub(crate) fn seen(&self, call: HookCall, token: Option<Token>) {
+    pub(crate) fn send_local(&self, call: HookCall, token: Option<Token>) {
         if self.hooks.iter().any(|hook| hook.wants(call.event, call.group.as_ref())) {
-            self.send(DispatcherMessage::Seen { call: Box::new(call), token });
+            self.send(DispatcherMessage::Local { call: Box::new(call), token });
         }
     }
 
     /// Sends a change that another leader made, to those hooks that run on every node.
-    pub(crate) fn observed(&self, call: HookCall) {
-        if self.hooks.iter().any(|hook| hook.observes()) {
+    pub(crate) fn send_observed(&self, call: HookCall) {
+        if self.hooks.iter().any(|hook| hook.runs_on_every_node()) {
             self.send(DispatcherMessage::Observed(Box::new(call)));
         }
     }
 
     /// Whether no hook wants to be asked before a failover.
-    pub(crate) fn nobody_to_ask(&self, group: &GroupName) -> bool {
+    pub(crate) fn has_no_veto_hook(&self, group: &GroupName) -> bool {
         use failover_core::record::HookEvent::BeforeFailover;
         !self.hooks.iter().any(|hook| hook.wants(BeforeFailover, Some(group)))
     }
@@ -169,7 +174,7 @@ type EventKey = (GroupName, u64);
 struct DispatcherTask {
     queues: Vec<HookQueue>,
     views: HookViews,
-    leads: Option<Token>,
+    leader_token: Option<Token>,
     outstanding: BTreeMap<EventKey, Outstanding>,
     /// Events that only some hooks have received: when to store that in the record, and the names of these hooks.
     partly_delivered: BTreeMap<EventKey, (Instant, BTreeSet<String>)>,
@@ -185,26 +190,26 @@ impl DispatcherTask {
     async fn run(mut self, mut inbox: mpsc::Receiver<DispatcherMessage>) {
         let mut stop = self.hook_context.stop.clone();
         loop {
-            self.begin();
+            self.start_due();
             self.search_problems();
-            self.note_partly().await;
+            self.report_partial_deliveries().await;
             self.publish();
-            let due = self.due();
+            let due = self.next_due();
             tokio::select! {
                 biased;
                 () = stopped(&mut stop) => return self.close().await,
                 Some(ended) = self.running.join_next() => {
                     if let Ok((index, job, ran)) = ended {
-                        self.ended(index, job, ran).await;
+                        self.handle_result(index, job, ran).await;
                     }
                 }
                 Some(found) = self.problem_searches.join_next() => {
                     if let Ok((index, since, Some(objections))) = found {
-                        self.queues[index].foreseen(since, &objections);
+                        self.queues[index].record_problems(since, &objections);
                     }
                 }
                 message = inbox.recv() => match message {
-                    Some(message) => self.take(message).await,
+                    Some(message) => self.handle_message(message).await,
                     None => return,
                 },
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
@@ -220,27 +225,27 @@ impl DispatcherTask {
         }
     }
 
-    async fn take(&mut self, message: DispatcherMessage) {
+    async fn handle_message(&mut self, message: DispatcherMessage) {
         match message {
-            DispatcherMessage::Leads(token) if token == self.leads => {}
-            DispatcherMessage::Leads(token) => {
-                self.leads = token;
-                self.search_problems_at = token.map(|_| Instant::now() + LOOK_AHEAD_FIRST);
+            DispatcherMessage::LeaderToken(token) if token == self.leader_token => {}
+            DispatcherMessage::LeaderToken(token) => {
+                self.leader_token = token;
+                self.search_problems_at = token.map(|_| Instant::now() + PROBLEM_SEARCH_DELAY);
                 self.outstanding.clear();
                 self.partly_delivered.clear();
                 for queue in &mut self.queues {
-                    queue.keep(token);
+                    queue.retain_for_token(token);
                 }
             }
-            DispatcherMessage::Tell { group, token, occurrence } => {
-                self.tell(group, token, &occurrence).await;
+            DispatcherMessage::Recorded { group, token, occurrence } => {
+                self.add_recorded(group, token, &occurrence).await;
             }
-            DispatcherMessage::Seen { call, token } => self.add_seen(*call, token, false),
-            DispatcherMessage::Observed(call) => self.add_seen(*call, None, true),
+            DispatcherMessage::Local { call, token } => self.add_local(*call, token, false),
+            DispatcherMessage::Observed(call) => self.add_local(*call, None, true),
             DispatcherMessage::Asked(AskResult { index, error }) => {
                 let now = self.hook_context.clock.now();
                 if let Some(queue) = self.queues.get_mut(index) {
-                    queue.asked(error, now);
+                    queue.record_ask_result(error, now);
                 }
             }
             DispatcherMessage::Finish(done) => self.finishing = Some(done),
@@ -248,29 +253,29 @@ impl DispatcherTask {
     }
 
     /// Adds an event that is not in the record. If the queue is full, the oldest one is dropped.
-    fn add_seen(&mut self, call: HookCall, token: Option<Token>, observer: bool) {
+    fn add_local(&mut self, call: HookCall, token: Option<Token>, observer: bool) {
         let call = Arc::new(call);
-        for index in self.wanting(&call) {
+        for index in self.queues_for(&call) {
             let queue = &mut self.queues[index];
-            if !observer || queue.hook.observes() {
+            if !observer || queue.hook.runs_on_every_node() {
                 let call = Arc::clone(&call);
                 let _ = queue.push(Delivery { call, token, number: None, observer, tries: 0 });
             }
         }
     }
 
-    fn wanting(&self, call: &HookCall) -> Vec<usize> {
+    fn queues_for(&self, call: &HookCall) -> Vec<usize> {
         let wants = |queue: &HookQueue| queue.hook.wants(call.event, call.group.as_ref());
         (0..self.queues.len()).filter(|index| wants(&self.queues[*index])).collect()
     }
 
-    async fn tell(&mut self, group: GroupName, token: Token, occurrence: &Occurrence) {
+    async fn add_recorded(&mut self, group: GroupName, token: Token, occurrence: &Occurrence) {
         let key = (group, occurrence.number);
-        if self.leads != Some(token) || self.outstanding.contains_key(&key) {
+        if self.leader_token != Some(token) || self.outstanding.contains_key(&key) {
             return;
         }
         let call = Arc::new(HookCall::of_record(&key.0, occurrence));
-        let mut wanting = self.wanting(&call);
+        let mut wanting = self.queues_for(&call);
         wanting.retain(|index| !occurrence.told.contains(&self.queues[*index].hook.name));
         let queues = wanting.iter().copied().collect();
         self.outstanding.insert(key.clone(), Outstanding { token, queues });
@@ -279,16 +284,16 @@ impl DispatcherTask {
             let call = Arc::clone(&call);
             let job = Delivery { call, token: Some(token), number, observer: false, tries: 0 };
             if let Some(gone) = self.queues[*index].push(job) {
-                self.knows(*index, &gone).await;
+                self.finish_delivery(*index, &gone).await;
             }
         }
         if wanting.is_empty() {
-            self.all_know(key).await;
+            self.finish_event(key).await;
         }
     }
 
     /// A hook has received an event, or has no attempts left.
-    async fn knows(&mut self, index: usize, job: &Delivery) {
+    async fn finish_delivery(&mut self, index: usize, job: &Delivery) {
         let Some((group, number)) = job.call.group.clone().zip(job.number) else { return };
         let key = (group, number);
         let Some(of) = self.outstanding.get_mut(&key) else { return };
@@ -296,16 +301,16 @@ impl DispatcherTask {
             return;
         }
         if of.queues.is_empty() {
-            self.all_know(key).await;
+            self.finish_event(key).await;
             return;
         }
-        let at = Instant::now() + PARTLY_TOLD_AFTER;
+        let at = Instant::now() + PARTIAL_DELIVERY_DELAY;
         let partly_delivered =
             self.partly_delivered.entry(key).or_insert_with(|| (at, BTreeSet::new()));
         partly_delivered.1.insert(self.queues[index].hook.name.clone());
     }
 
-    async fn all_know(&mut self, key: EventKey) {
+    async fn finish_event(&mut self, key: EventKey) {
         self.outstanding.remove(&key);
         self.partly_delivered.remove(&key);
         let (group, number) = key;
@@ -313,7 +318,7 @@ impl DispatcherTask {
     }
 
     /// Stores in the record which hooks have received an event, while others still wait for another attempt.
-    async fn note_partly(&mut self) {
+    async fn report_partial_deliveries(&mut self) {
         let now = Instant::now();
         let due: Vec<EventKey> = self
             .partly_delivered
@@ -332,25 +337,25 @@ impl DispatcherTask {
             }
         }
         if self.finishing.is_some()
-            && self.queues.iter().all(HookQueue::at_rest)
+            && self.queues.iter().all(HookQueue::is_idle)
             && let Some(done) = self.finishing.take()
         {
             let _ = done.send(());
         }
     }
 
-    fn begin(&mut self) {
+    fn start_due(&mut self) {
         let now = Instant::now();
         let is_script = |queue: &&HookQueue| queue.hook.is_script();
         let mut scripts: usize = self.queues.iter().filter(is_script).map(HookQueue::running).sum();
         for (index, queue) in self.queues.iter_mut().enumerate() {
-            while let Some(job) = queue.begin(now, scripts < SCRIPTS_RUNNING_MAX) {
+            while let Some(job) = queue.start_next(now, scripts < SCRIPTS_RUNNING_MAX) {
                 scripts += usize::from(queue.hook.is_script());
                 let (hook, hook_context) = (Arc::clone(&queue.hook), self.hook_context.clone());
                 self.running.spawn(async move {
                     let allowed = job.token.is_none_or(|token| hook_context.broker.allows(token));
                     let ran = if allowed {
-                        tell::run(&hook, &job, &hook_context).await
+                        deliver::run(&hook, &job, &hook_context).await
                     } else {
                         AttemptResult::NotNow
                     };
@@ -366,44 +371,44 @@ impl DispatcherTask {
         if self.search_problems_at.is_none_or(|at| now < at) || !self.problem_searches.is_empty() {
             return;
         }
-        self.search_problems_at = Some(now + LOOK_AHEAD_INTERVAL);
+        self.search_problems_at = Some(now + PROBLEM_SEARCH_INTERVAL);
         for (index, queue) in self.queues.iter().enumerate() {
-            let Some(since) = queue.quiet().filter(|_| queue.hook.proxy().is_some()) else {
+            let Some(since) = queue.idle_mark().filter(|_| queue.hook.proxy().is_some()) else {
                 continue;
             };
             let (hook, groups) = (Arc::clone(&queue.hook), Arc::clone(&self.hook_context.groups));
             self.problem_searches
-                .spawn(async move { (index, since, hook.objections(&groups).await) });
+                .spawn(async move { (index, since, hook.find_problems(&groups).await) });
         }
     }
 
-    async fn ended(&mut self, index: usize, mut job: Delivery, ran: AttemptResult) {
+    async fn handle_result(&mut self, index: usize, mut job: Delivery, ran: AttemptResult) {
         let (now, tried) = (self.hook_context.clock.now(), ran != AttemptResult::NotNow);
         let hook = Arc::clone(&self.queues[index].hook);
         let why = match &ran {
             AttemptResult::Failed { why, .. } => why.clone(),
             AttemptResult::Done | AttemptResult::NotNow => String::new(),
         };
-        match self.queues[index].ended(&job, ran, now) {
-            FollowUp::Delivered => self.knows(index, &job).await,
+        match self.queues[index].handle_result(&job, ran, now) {
+            FollowUp::Delivered => self.finish_delivery(index, &job).await,
             FollowUp::GivenUp(why) => {
                 log_failure(&hook, &job, &format!("{why}; it will not be retried"));
-                self.knows(index, &job).await;
+                self.finish_delivery(index, &job).await;
             }
-            FollowUp::Again(_) if job.token.is_some() && job.token != self.leads => {}
-            FollowUp::Again(pause) => {
+            FollowUp::Retry(_) if job.token.is_some() && job.token != self.leader_token => {}
+            FollowUp::Retry(pause) => {
                 if tried {
                     let again = format!("{why}; next attempt in {} s", pause.as_secs_f64());
                     log_failure(&hook, &job, &again);
                     job.tries += 1;
                 }
-                self.queues[index].put_off(job, Instant::now() + pause);
+                self.queues[index].schedule_retry(job, Instant::now() + pause);
             }
         }
     }
 
-    fn due(&self) -> Option<Instant> {
-        let later = self.queues.iter().filter_map(HookQueue::due);
+    fn next_due(&self) -> Option<Instant> {
+        let later = self.queues.iter().filter_map(HookQueue::next_due);
         let problem_searches = self.search_problems_at.filter(|_| self.problem_searches.is_empty());
         later.chain(self.partly_delivered.values().map(|(at, _)| *at)).chain(problem_searches).min()
     }

@@ -17,7 +17,7 @@ use super::{Dispatcher, HookCall};
 /// What was reported to the hooks of this node.
 #[derive(Debug, Default)]
 pub(crate) struct LocalEvents {
-    standing: LeaderContact,
+    contact: LeaderContact,
     /// The masters that are down, while this node leads.
     down: BTreeMap<GroupName, Addr>,
 }
@@ -26,24 +26,29 @@ pub(crate) struct LocalEvents {
 enum LeaderContact {
     /// This node has not heard from a leader since its start, so none was lost.
     #[default]
-    NeverLed,
-    Led,
+    Never,
+    Present,
     Lost,
 }
 
 impl LocalEvents {
     /// Handles a change of the leadership.
-    pub(crate) fn begin(&mut self, dispatcher: &Dispatcher, fleet: &Fleet) {
+    pub(crate) fn handle_leadership(&mut self, dispatcher: &Dispatcher, fleet: &Fleet) {
         self.down.clear();
         if fleet.leadership().token().is_some() {
             for (group, master, reason) in fleet.masters_down() {
-                self.tell_down(dispatcher, fleet, (group, master), reason);
+                self.report_down(dispatcher, fleet, (group, master), reason);
             }
         }
     }
 
     /// Reports what a notice says about a master.
-    pub(crate) fn tell(&mut self, dispatcher: &Dispatcher, fleet: &Fleet, notice: &Notice) {
+    pub(crate) fn handle_notice(
+        &mut self,
+        dispatcher: &Dispatcher,
+        fleet: &Fleet,
+        notice: &Notice,
+    ) {
         let Notice { group, what, sentence, .. } = notice;
         let leads = fleet.leadership().token();
         if let What::MasterChanged { old_master, new_master, epoch } = what {
@@ -51,11 +56,11 @@ impl LocalEvents {
             if leads.is_none() {
                 // It is not known here whether this was a failover. That makes no difference for clients.
                 let event = HookEvent::AfterFailover;
-                dispatcher.observed(HookCall {
+                dispatcher.send_observed(HookCall {
                     old_master: Some(old_master.clone()),
                     new_master: Some(new_master.clone()),
                     epoch: Some(*epoch),
-                    ..HookCall::seen(event, dispatcher.now(), Some(group), sentence.clone())
+                    ..HookCall::local(event, dispatcher.now(), Some(group), sentence.clone())
                 });
             }
             return;
@@ -65,23 +70,23 @@ impl LocalEvents {
             && *addr == entry.master
             && entry.confirmed
         {
-            self.tell_down(dispatcher, fleet, (group, addr), sentence);
+            self.report_down(dispatcher, fleet, (group, addr), sentence);
         } else if let What::InstanceUp { addr } = what
             && self.down.get(group) == Some(addr)
         {
             self.down.remove(group);
-            let call = HookCall::seen(
+            let call = HookCall::local(
                 HookEvent::MasterUp,
                 dispatcher.now(),
                 Some(group),
                 sentence.clone(),
             );
             let call = HookCall { addr: Some(addr.clone()), epoch: Some(entry.epoch), ..call };
-            dispatcher.seen(call, leads);
+            dispatcher.send_local(call, leads);
         }
     }
 
-    fn tell_down(
+    fn report_down(
         &mut self,
         dispatcher: &Dispatcher,
         fleet: &Fleet,
@@ -92,23 +97,27 @@ impl LocalEvents {
             return;
         }
         let epoch = fleet.record().entry(group).map(|entry| entry.epoch);
-        let call =
-            HookCall::seen(HookEvent::MasterDown, dispatcher.now(), Some(group), reason.to_owned());
+        let call = HookCall::local(
+            HookEvent::MasterDown,
+            dispatcher.now(),
+            Some(group),
+            reason.to_owned(),
+        );
         let call = HookCall { addr: Some(master.clone()), epoch, ..call };
-        dispatcher.seen(call, fleet.leadership().token());
+        dispatcher.send_local(call, fleet.leadership().token());
     }
 
     /// Reports that there is no leader any more, or that there is one again.
-    pub(crate) fn tell_quorum(&mut self, dispatcher: &Dispatcher, fleet: &Fleet) {
+    pub(crate) fn report_quorum(&mut self, dispatcher: &Dispatcher, fleet: &Fleet) {
         let led = fleet.led() && !fleet.lacks_voters();
         let known = *fleet.leadership() != Leadership::None;
-        let (event, reason) = match (&self.standing, led) {
-            (LeaderContact::NeverLed, true) if known => {
-                self.standing = LeaderContact::Led;
+        let (event, reason) = match (&self.contact, led) {
+            (LeaderContact::Never, true) if known => {
+                self.contact = LeaderContact::Present;
                 return;
             }
-            (LeaderContact::Led, false) => {
-                self.standing = LeaderContact::Lost;
+            (LeaderContact::Present, false) => {
+                self.contact = LeaderContact::Lost;
                 let reason = if fleet.led() {
                     "most nodes are not running: a dead master is not replaced until they are"
                 } else {
@@ -117,15 +126,15 @@ impl LocalEvents {
                 (HookEvent::QuorumLost, reason.to_owned())
             }
             (LeaderContact::Lost, true) if known => {
-                self.standing = LeaderContact::Led;
+                self.contact = LeaderContact::Present;
                 let leader = match fleet.leadership() {
                     Leadership::Follower { leader } => leader,
                     Leadership::Leader(_) | Leadership::None => fleet.me(),
                 };
                 (HookEvent::QuorumBack, format!("{leader} leads"))
             }
-            (LeaderContact::NeverLed | LeaderContact::Led | LeaderContact::Lost, _) => return,
+            (LeaderContact::Never | LeaderContact::Present | LeaderContact::Lost, _) => return,
         };
-        dispatcher.seen(HookCall::seen(event, dispatcher.now(), None, reason), None);
+        dispatcher.send_local(HookCall::local(event, dispatcher.now(), None, reason), None);
     }
 }

@@ -22,11 +22,11 @@ const RETRY_FIRST: Duration = Duration::from_secs(1);
 /// The longest pause.
 const RETRY_LONGEST: Duration = Duration::from_secs(300);
 /// The longest pause for a proxy, whose clients keep writing to the old master meanwhile.
-const LEADING_RETRY_LONGEST: Duration = Duration::from_secs(10);
+const PROXY_RETRY_LONGEST: Duration = Duration::from_secs(10);
 /// Maximum number of attempts for a script, as in Sentinel.
 const SCRIPT_TRIES_MAX: u32 = 10;
 /// After this time an event is dropped, because it is no longer relevant.
-const KEPT_FOR: Duration = Duration::from_secs(86_400);
+const EVENT_AGE_MAX: Duration = Duration::from_secs(86_400);
 
 /// One event for one hook.
 #[derive(Clone, Debug)]
@@ -52,7 +52,7 @@ pub(super) enum AttemptResult {
         /// The reason, as a sentence.
         why: String,
         /// Whether another attempt may help.
-        again: bool,
+        is_retryable: bool,
     },
     /// There was no attempt, because this node may not act now.
     NotNow,
@@ -66,24 +66,24 @@ pub(super) enum FollowUp {
     /// The event is given up, for this reason.
     GivenUp(String),
     /// There is another attempt after this pause.
-    Again(Duration),
+    Retry(Duration),
 }
 
 pub(super) struct HookQueue {
     pub(super) hook: Arc<Hook>,
     ready: VecDeque<Delivery>,
-    later: BTreeMap<(Instant, u64), Delivery>,
+    retries: BTreeMap<(Instant, u64), Delivery>,
     /// The groups of running calls. Each group has only one at a time, so that first attempts are in order.
     busy: BTreeSet<Option<GroupName>>,
     running: usize,
-    pauses: u64,
+    retry_seq: u64,
     pushes: u64,
     delivered: u64,
     failed: u64,
     last_error: Option<String>,
     last_at: Option<Time>,
     /// The last problem that was found in advance.
-    foreseen: Option<String>,
+    last_problem: Option<String>,
     pub(super) changed: bool,
 }
 
@@ -92,16 +92,16 @@ impl HookQueue {
         Self {
             hook,
             ready: VecDeque::new(),
-            later: BTreeMap::new(),
+            retries: BTreeMap::new(),
             busy: BTreeSet::new(),
             running: 0,
-            pauses: 0,
+            retry_seq: 0,
             pushes: 0,
             delivered: 0,
             failed: 0,
             last_error: None,
             last_at: None,
-            foreseen: None,
+            last_problem: None,
             changed: false,
         }
     }
@@ -112,12 +112,12 @@ impl HookQueue {
         self.changed = true;
         self.pushes += 1;
         let max = if self.hook.is_script() { SCRIPTS_WAITING_MAX } else { WAITING_MAX };
-        let full = self.ready.len() + self.later.len() >= max;
+        let full = self.ready.len() + self.retries.len() >= max;
         let gone = if full {
             self.failed += 1;
             self.last_error =
                 Some("too many calls were waiting, and the oldest was dropped".to_owned());
-            self.ready.pop_front().or_else(|| self.later.pop_first().map(|(_, job)| job))
+            self.ready.pop_front().or_else(|| self.retries.pop_first().map(|(_, job)| job))
         } else {
             None
         };
@@ -126,8 +126,8 @@ impl HookQueue {
     }
 
     /// The next event that can be sent now. `room_for_script`: another script may be started.
-    pub(super) fn begin(&mut self, now: Instant, room_for_script: bool) -> Option<Delivery> {
-        while let Some(entry) = self.later.first_entry().filter(|entry| entry.key().0 <= now) {
+    pub(super) fn start_next(&mut self, now: Instant, room_for_script: bool) -> Option<Delivery> {
+        while let Some(entry) = self.retries.first_entry().filter(|entry| entry.key().0 <= now) {
             self.ready.push_back(entry.remove());
         }
         // As in Sentinel, scripts are started in order, and the next one does not wait for the end of the one before.
@@ -151,37 +151,42 @@ impl HookQueue {
     }
 
     /// When the next attempt for a failed event is due.
-    pub(super) fn due(&self) -> Option<Instant> {
-        self.later.first_key_value().map(|((at, _), _)| *at)
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.retries.first_key_value().map(|((at, _), _)| *at)
     }
 
     /// Handles the result of an attempt.
-    pub(super) fn ended(&mut self, job: &Delivery, ran: AttemptResult, now: Time) -> FollowUp {
+    pub(super) fn handle_result(
+        &mut self,
+        job: &Delivery,
+        ran: AttemptResult,
+        now: Time,
+    ) -> FollowUp {
         self.running -= 1;
         self.busy.remove(&job.call.group);
         self.changed = true;
         match ran {
-            AttemptResult::NotNow => FollowUp::Again(RETRY_FIRST / 10),
+            AttemptResult::NotNow => FollowUp::Retry(RETRY_FIRST / 10),
             AttemptResult::Done => {
                 self.delivered += 1;
                 self.last_at = Some(now);
                 FollowUp::Delivered
             }
-            AttemptResult::Failed { why, again } => {
+            AttemptResult::Failed { why, is_retryable } => {
                 self.last_error = Some(why.clone());
                 self.last_at = Some(now);
-                let again = if again { self.again(job, now) } else { None };
-                let Some(pause) = again else {
+                let delay = if is_retryable { self.retry_delay(job, now) } else { None };
+                let Some(pause) = delay else {
                     self.failed += 1;
                     return FollowUp::GivenUp(why);
                 };
-                FollowUp::Again(pause)
+                FollowUp::Retry(pause)
             }
         }
     }
 
     /// The pause before the next attempt; `None` if there is none.
-    fn again(&self, job: &Delivery, now: Time) -> Option<Duration> {
+    fn retry_delay(&self, job: &Delivery, now: Time) -> Option<Duration> {
         match &self.hook.target {
             Target::Before(_) => None,
             Target::Script(script) => (job.tries + 1 < SCRIPT_TRIES_MAX)
@@ -189,22 +194,22 @@ impl HookQueue {
             Target::Handler(_) | Target::Webhook(_) => {
                 let pause = RETRY_FIRST * 2_u32.pow(job.tries.min(16));
                 let pause = pause.min(RETRY_LONGEST);
-                (now.since(job.call.happened_at) + pause < KEPT_FOR).then_some(pause)
+                (now.since(job.call.happened_at) + pause < EVENT_AGE_MAX).then_some(pause)
             }
             // These are repeated until they succeed or the master changes again.
             Target::Proxy { .. } => {
-                Some((RETRY_FIRST * 2_u32.pow(job.tries.min(16))).min(LEADING_RETRY_LONGEST))
+                Some((RETRY_FIRST * 2_u32.pow(job.tries.min(16))).min(PROXY_RETRY_LONGEST))
             }
         }
     }
 
-    pub(super) fn put_off(&mut self, job: Delivery, at: Instant) {
-        self.pauses += 1;
-        self.later.insert((at, self.pauses), job);
+    pub(super) fn schedule_retry(&mut self, job: Delivery, at: Instant) {
+        self.retry_seq += 1;
+        self.retries.insert((at, self.retry_seq), job);
     }
 
     /// Notes the result of a question before a failover.
-    pub(super) fn asked(&mut self, error: Option<String>, now: Time) {
+    pub(super) fn record_ask_result(&mut self, error: Option<String>, now: Time) {
         self.changed = true;
         self.last_at = Some(now);
         match error {
@@ -218,13 +223,13 @@ impl HookQueue {
 
     /// A mark for a search for problems that starts now; `None` while an event is being sent, because that may solve
     /// them.
-    pub(super) fn quiet(&self) -> Option<u64> {
+    pub(super) fn idle_mark(&self) -> Option<u64> {
         (self.queued() == 0).then_some(self.pushes)
     }
 
     /// Notes the problems that were found by a search with this mark.
-    pub(super) fn foreseen(&mut self, since: u64, objections: &[String]) {
-        if self.quiet() != Some(since) {
+    pub(super) fn record_problems(&mut self, since: u64, objections: &[String]) {
+        if self.idle_mark() != Some(since) {
             return;
         }
         let found = objections.first().map(|first| match objections.len() {
@@ -233,7 +238,7 @@ impl HookQueue {
                 format!("{} (and {} more groups have problems)", printable(first), count - 1)
             }
         });
-        if found == self.foreseen {
+        if found == self.last_problem {
             return;
         }
         let name = &self.hook.name;
@@ -245,14 +250,14 @@ impl HookQueue {
             }
             None => tracing::info!("{name}: no problems found in its groups"),
         }
-        self.foreseen = found;
+        self.last_problem = found;
     }
 
     /// Drops waiting events that need another leadership than this one.
-    pub(super) fn keep(&mut self, token: Option<Token>) {
+    pub(super) fn retain_for_token(&mut self, token: Option<Token>) {
         let fits = |job: &Delivery| job.token.is_none() || job.token == token;
         self.ready.retain(fits);
-        self.later.retain(|_, job| fits(job));
+        self.retries.retain(|_, job| fits(job));
         self.changed = true;
     }
 
@@ -262,12 +267,12 @@ impl HookQueue {
     }
 
     /// Whether no event is running or waits for its first attempt.
-    pub(super) fn at_rest(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.running == 0 && self.ready.is_empty()
     }
 
     fn queued(&self) -> usize {
-        self.ready.len() + self.later.len() + self.running
+        self.ready.len() + self.retries.len() + self.running
     }
 
     pub(super) fn view(&self) -> HookView {

@@ -88,10 +88,10 @@ impl ScriptHook {
             Ok(child) => RunningScript::new(child),
             Err(error) => return ScriptEnd::NotStarted(error),
         };
-        match timeout_at(deadline, running.end()).await {
+        match timeout_at(deadline, running.wait()).await {
             Ok(Ok(status)) => {
-                let stderr = running.said().await;
-                ended(status, stderr)
+                let stderr = running.stderr_text().await;
+                script_end(status, stderr)
             }
             Ok(Err(error)) => ScriptEnd::Killed { why: format!("waiting for it failed: {error}") },
             Err(_) => {
@@ -119,7 +119,7 @@ impl ScriptHook {
     }
 }
 
-fn ended(status: ExitStatus, stderr: String) -> ScriptEnd {
+fn script_end(status: ExitStatus, stderr: String) -> ScriptEnd {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {
         (Some(code), _) => ScriptEnd::Exited { code, stderr },
@@ -136,25 +136,25 @@ struct RunningScript {
     /// Its process group, until the script has ended. After that the number may belong to others.
     group: Option<Pid>,
     stderr: Option<ChildStderr>,
-    said: Vec<u8>,
+    stderr_bytes: Vec<u8>,
 }
 
 impl RunningScript {
     fn new(mut child: Child) -> Self {
         let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
         let stderr = child.stderr.take();
-        Self { child, group, stderr, said: Vec::new() }
+        Self { child, group, stderr, stderr_bytes: Vec::new() }
     }
 
     /// Waits for the end, and reads standard error meanwhile. A full pipe would stop the script.
-    async fn end(&mut self) -> io::Result<ExitStatus> {
+    async fn wait(&mut self) -> io::Result<ExitStatus> {
         loop {
             tokio::select! {
                 status = self.child.wait() => {
                     self.group = None;
                     return status;
                 }
-                open = read(self.stderr.as_mut(), &mut self.said), if self.stderr.is_some() => {
+                open = read(self.stderr.as_mut(), &mut self.stderr_bytes), if self.stderr.is_some() => {
                     if !open {
                         self.stderr = None;
                     }
@@ -164,10 +164,10 @@ impl RunningScript {
     }
 
     /// Its standard error in one line.
-    async fn said(&mut self) -> String {
-        let rest = async { while read(self.stderr.as_mut(), &mut self.said).await {} };
+    async fn stderr_text(&mut self) -> String {
+        let rest = async { while read(self.stderr.as_mut(), &mut self.stderr_bytes).await {} };
         let _ = timeout(STDERR_END_LIMIT, rest).await;
-        printable(&String::from_utf8_lossy(&self.said))
+        printable(&String::from_utf8_lossy(&self.stderr_bytes))
     }
 
     async fn kill(&mut self) {

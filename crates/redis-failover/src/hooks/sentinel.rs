@@ -59,16 +59,16 @@ pub(super) fn reconfiguration(call: &HookCall, observer: bool) -> Option<Vec<Str
     let change = call.master_change()?;
     let role = if observer { "observer" } else { "leader" };
     let words = [change.group.to_string(), role.to_owned(), "start".to_owned()];
-    Some(words.into_iter().chain(ends(&change.old_master, &change.new_master)).collect())
+    Some(words.into_iter().chain(address_args(&change.old_master, &change.new_master)).collect())
 }
 
 /// The arguments of a before-failover script: those of a client-reconfig script, and another state.
 pub(super) fn before(plan: &FailoverPlan) -> Vec<String> {
     let words = [plan.group.to_string(), "leader".to_owned(), "before".to_owned()];
-    words.into_iter().chain(ends(&plan.old_master, &plan.candidate)).collect()
+    words.into_iter().chain(address_args(&plan.old_master, &plan.candidate)).collect()
 }
 
-fn ends(from: &Addr, to: &Addr) -> [String; 4] {
+fn address_args(from: &Addr, to: &Addr) -> [String; 4] {
     let port = |addr: &Addr| addr.port().to_string();
     [from.host().to_owned(), port(from), to.host().to_owned(), port(to)]
 }
@@ -87,7 +87,7 @@ mod tests {
             new_master: addr("[::1]:6380"),
             addr: addr("10.0.0.1:6379"),
             epoch: Some(7),
-            ..HookCall::seen(event, (Time::ZERO, &node), Some(&group), "because".to_owned())
+            ..HookCall::local(event, (Time::ZERO, &node), Some(&group), "because".to_owned())
         }
     }
 

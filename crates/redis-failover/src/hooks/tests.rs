@@ -31,7 +31,7 @@ pub(super) fn write_script(path: &Path, text: &str) {
 fn call(group: &str, number: u64) -> HookCall {
     let group = GroupName::new(group).expect("a name");
     let at = (Time::from_millis(number), &NodeId::new("a"));
-    HookCall::seen(HookEvent::Halted, at, Some(&group), "because".to_owned())
+    HookCall::local(HookEvent::Halted, at, Some(&group), "because".to_owned())
 }
 
 fn job(group: &str, number: u64) -> Delivery {
@@ -46,16 +46,24 @@ fn script(path: &Path) -> Hook {
         by_group: BTreeMap::new(),
         limits: ScriptLimits::default(),
     };
-    Hook { name: "script".to_owned(), events: told(), target: Target::Script(script) }
+    Hook {
+        name: "script".to_owned(),
+        events: notification_events(),
+        target: Target::Script(script),
+    }
 }
 
 fn handler() -> Hook {
     let handler: Handler = Arc::new(|_call| Box::pin(async { Ok(()) }));
-    Hook { name: "handler".to_owned(), events: told(), target: Target::Handler(handler) }
+    Hook {
+        name: "handler".to_owned(),
+        events: notification_events(),
+        target: Target::Handler(handler),
+    }
 }
 
 fn failed() -> AttemptResult {
-    AttemptResult::Failed { why: "no".to_owned(), again: true }
+    AttemptResult::Failed { why: "no".to_owned(), is_retryable: true }
 }
 
 #[test]
@@ -64,12 +72,13 @@ fn deliveries_are_ordered_within_a_group_and_parallel_across_groups() {
     for (group, number) in [("a", 1), ("a", 2), ("b", 3)] {
         assert!(line.push(job(group, number)).is_none());
     }
-    let (first, other) = (line.begin(Instant::now(), true), line.begin(Instant::now(), true));
+    let (first, other) =
+        (line.start_next(Instant::now(), true), line.start_next(Instant::now(), true));
     let first = first.expect("there is room");
     assert_eq!((first.number, other.expect("another group").number), (Some(1), Some(3)));
-    assert!(line.begin(Instant::now(), true).is_none(), "the group is busy");
-    assert_eq!(line.ended(&first, AttemptResult::Done, Time::ZERO), FollowUp::Delivered);
-    assert_eq!(line.begin(Instant::now(), true).expect("now").number, Some(2));
+    assert!(line.start_next(Instant::now(), true).is_none(), "the group is busy");
+    assert_eq!(line.handle_result(&first, AttemptResult::Done, Time::ZERO), FollowUp::Delivered);
+    assert_eq!(line.start_next(Instant::now(), true).expect("now").number, Some(2));
 }
 
 #[test]
@@ -78,10 +87,10 @@ fn retry_delays_grow_until_the_delivery_is_given_up() {
     let mut pauses = Vec::new();
     for tries in 0..10 {
         assert!(line.push(job("a", 1)).is_none());
-        let mut job = line.begin(Instant::now(), true).expect("there is room");
+        let mut job = line.start_next(Instant::now(), true).expect("there is room");
         job.tries = tries;
-        match line.ended(&job, failed(), Time::ZERO) {
-            FollowUp::Again(pause) => pauses.push(pause.as_secs()),
+        match line.handle_result(&job, failed(), Time::ZERO) {
+            FollowUp::Retry(pause) => pauses.push(pause.as_secs()),
             end @ (FollowUp::Delivered | FollowUp::GivenUp(_)) => {
                 assert_eq!((tries, end), (9, FollowUp::GivenUp("no".to_owned())));
             }
@@ -92,13 +101,13 @@ fn retry_delays_grow_until_the_delivery_is_given_up() {
     let mut line = HookQueue::new(Arc::new(handler()));
     let mut end = |tries: u32, hours: u64| {
         assert!(line.push(job("a", 1)).is_none());
-        let mut job = line.begin(Instant::now(), true).expect("there is room");
+        let mut job = line.start_next(Instant::now(), true).expect("there is room");
         job.tries = tries;
-        line.ended(&job, failed(), Time::ZERO + Duration::from_secs(hours * 3600))
+        line.handle_result(&job, failed(), Time::ZERO + Duration::from_secs(hours * 3600))
     };
-    assert_eq!(end(0, 0), FollowUp::Again(Duration::from_secs(1)));
-    assert_eq!(end(3, 0), FollowUp::Again(Duration::from_secs(8)));
-    assert_eq!(end(100, 23), FollowUp::Again(Duration::from_secs(300)));
+    assert_eq!(end(0, 0), FollowUp::Retry(Duration::from_secs(1)));
+    assert_eq!(end(3, 0), FollowUp::Retry(Duration::from_secs(8)));
+    assert_eq!(end(100, 23), FollowUp::Retry(Duration::from_secs(300)));
     assert_eq!(end(100, 24), FollowUp::GivenUp("no".to_owned()), "a day is enough");
 }
 
@@ -108,10 +117,11 @@ fn deliveries_of_another_leadership_are_dropped() {
     assert!(line.push(job("a", 1)).is_none());
     let of_node = Delivery { token: None, ..job("b", 2) };
     assert!(line.push(of_node).is_none());
-    line.put_off(job("c", 3), Instant::now());
-    line.keep(Some(Token(2)));
-    let left: Vec<_> =
-        std::iter::from_fn(|| line.begin(Instant::now(), true)).map(|job| job.number).collect();
+    line.schedule_retry(job("c", 3), Instant::now());
+    line.retain_for_token(Some(Token(2)));
+    let left: Vec<_> = std::iter::from_fn(|| line.start_next(Instant::now(), true))
+        .map(|job| job.number)
+        .collect();
     assert_eq!(left, [Some(2)]);
 }
 
@@ -129,14 +139,14 @@ async fn sixteen_scripts_run_at_once_and_256_wait() {
     let hooks = Hooks { all: vec![script(&path)] };
     let (node, clock) = (NodeId::new("a"), Clock::start());
     let broker = Broker::Solo { node: node.clone() };
-    let (events, _lanes) = Events::lanes();
+    let (events, _lanes) = Events::channel();
     let (stop, stopped) = watch::channel(false);
     let groups = crate::published::Published::new(node.clone(), broker.clone(), clock).into();
     let hook_context = HookContext { node, clock, broker, events, groups, stop: stopped };
     let (dispatcher, work) = Dispatcher::open(hooks, hook_context);
     let work = tokio::spawn(work);
     for number in 0..300 {
-        dispatcher.seen(call("a", number), None);
+        dispatcher.send_local(call("a", number), None);
     }
     let limit = Instant::now() + Duration::from_secs(20);
     while runs() != 16 || dispatcher.views().all()[0].queued != 16 + 256 {

@@ -52,8 +52,8 @@ pub(super) struct Webhook {
 
 /// The answer to the question before a failover.
 pub(super) enum WebhookVerdict {
-    Yes,
-    No(String),
+    Allow,
+    Veto(String),
 }
 
 impl Webhook {
@@ -81,15 +81,15 @@ impl Webhook {
     }
 
     /// Whether it wants events of this group, or of the node itself (`None`).
-    pub(super) fn is_of(&self, group: Option<&GroupName>) -> bool {
+    pub(super) fn wants_group(&self, group: Option<&GroupName>) -> bool {
         self.groups.is_empty() || group.is_none_or(|group| self.groups.contains(group.as_str()))
     }
 
     /// Sends an event. The error is a sentence.
-    pub(super) async fn tell(&self, call: &HookCall, attempt: u32) -> Result<(), String> {
+    pub(super) async fn deliver(&self, call: &HookCall, attempt: u32) -> Result<(), String> {
         let deadline = Instant::now() + self.timeout;
         let status = timeout_at(deadline, self.post(call, attempt)).await;
-        let (status, _) = status.map_err(|_| self.too_late())??;
+        let (status, _) = status.map_err(|_| self.timeout_message())??;
         match status.is_success() {
             true => Ok(()),
             false => Err(format!("it answered with HTTP status {}", status.as_u16())),
@@ -106,18 +106,19 @@ impl Webhook {
         deadline: Instant,
     ) -> Result<WebhookVerdict, String> {
         let deadline = deadline.min(Instant::now() + self.timeout);
-        let answer = timeout_at(deadline, self.post(call, 1)).await.map_err(|_| self.too_late())?;
+        let answer =
+            timeout_at(deadline, self.post(call, 1)).await.map_err(|_| self.timeout_message())?;
         match answer? {
-            (status, _) if status.is_success() => Ok(WebhookVerdict::Yes),
+            (status, _) if status.is_success() => Ok(WebhookVerdict::Allow),
             (VETO, body) => {
-                let body = timeout_at(deadline, body).await.map_err(|_| self.too_late())?;
-                Ok(WebhookVerdict::No(reason(&body)))
+                let body = timeout_at(deadline, body).await.map_err(|_| self.timeout_message())?;
+                Ok(WebhookVerdict::Veto(reason(&body)))
             }
             (status, _) => Err(format!("it answered with HTTP status {}", status.as_u16())),
         }
     }
 
-    fn too_late(&self) -> String {
+    fn timeout_message(&self) -> String {
         format!("it did not answer in time ({} ms at most)", self.timeout.as_millis())
     }
 
@@ -142,7 +143,7 @@ impl Webhook {
         let request = request
             .body(Full::new(body))
             .map_err(|error| format!("the request cannot be made: {error}"))?;
-        let response = self.client.request(request).await.map_err(|error| chain(&error))?;
+        let response = self.client.request(request).await.map_err(|error| error_chain(&error))?;
         let (head, body) = response.into_parts();
         let rest = async {
             let read = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
@@ -206,7 +207,7 @@ fn reason(body: &[u8]) -> String {
 }
 
 /// An error with its causes, because the outermost one says little.
-pub(super) fn chain(error: &dyn Error) -> String {
+pub(super) fn error_chain(error: &dyn Error) -> String {
     let (mut text, mut cause) = (error.to_string(), error.source());
     while let Some(error) = cause {
         text = format!("{text}: {error}");

@@ -9,9 +9,9 @@
 //! lock that other programs use as well, and `acks` reads the confirmations of the proxies.
 
 mod acks;
-mod ask;
 mod link;
 mod lock;
+mod problems;
 mod tree;
 
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ const PROXIES_MAX: usize = 4096;
 /// Maximum number of the newest actions that are searched for the one of a group.
 const ACTIONS_READ_MAX: usize = 256;
 /// Maximum number of announcements of a change, while new proxies keep joining.
-const ANNOUNCED_MAX: usize = 5;
+const ANNOUNCEMENTS_MAX: usize = 5;
 /// Maximum length of a value in bytes.
 const VALUE_BYTES_MAX: usize = 256 * 1024;
 /// Maximum number of concurrent reads.
@@ -78,7 +78,7 @@ impl Proxy for Xcodis {
         &'a self,
         update: &'a ProxyUpdate<'a>,
     ) -> ProxyFuture<'a, Result<(), ProxyError>> {
-        Box::pin(async move { self.tell(update).await.map_err(ProxyError::Retry) })
+        Box::pin(async move { self.handle_update(update).await.map_err(ProxyError::Retry) })
     }
 
     fn events(&self) -> Vec<HookEvent> {
@@ -100,7 +100,7 @@ impl Proxy for Xcodis {
         plan: &'a FailoverPlan,
     ) -> ProxyFuture<'a, Result<Verdict, HandlerError>> {
         Box::pin(async move {
-            Ok(self.objection(&plan.old_master).await?.map_or(Verdict::Allow, Verdict::Veto))
+            Ok(self.veto_reason(&plan.old_master).await?.map_or(Verdict::Allow, Verdict::Veto))
         })
     }
 
@@ -108,11 +108,11 @@ impl Proxy for Xcodis {
         &'a self,
         groups: &'a [Arc<GroupView>],
     ) -> ProxyFuture<'a, Option<Vec<String>>> {
-        Box::pin(self.objections(groups))
+        Box::pin(self.find_problems(groups))
     }
 
     fn close(&self) -> ProxyFuture<'_, ()> {
-        Box::pin(self.held.none())
+        Box::pin(self.held.all_released())
     }
 }
 
@@ -134,7 +134,7 @@ impl Xcodis {
     ///
     /// # Errors
     /// A sentence that says which step is not complete.
-    async fn tell(&self, update: &ProxyUpdate<'_>) -> Result<(), String> {
+    async fn handle_update(&self, update: &ProxyUpdate<'_>) -> Result<(), String> {
         let call = update.call();
         if let Some(change) = call.master_change() {
             return self.switch(&change, update).await;
@@ -149,11 +149,12 @@ impl Xcodis {
 
     async fn switch(&self, change: &MasterChange, update: &ProxyUpdate<'_>) -> Result<(), String> {
         let client = self.link.client().await?;
-        answer(client.sync(&self.paths.base)).await?;
+        with_timeout(client.sync(&self.paths.base)).await?;
         // An unknown server is reported without taking the lock.
         self.find(&client, change).await?;
         let why = format!("{} is the master of {}", change.new_master, change.group);
-        let lock = Lock::take(&client, &self.paths, &self.held, (&why, self.lock_timeout)).await?;
+        let lock =
+            Lock::acquire(&client, &self.paths, &self.held, (&why, self.lock_timeout)).await?;
         let switched = self.switch_locked(&client, &lock, change, update).await;
         lock.release().await;
         switched
@@ -172,16 +173,16 @@ impl Xcodis {
             XcodisPlan::Done => self.newest_action(client, found.id, change).await?,
             XcodisPlan::Change(_) => None,
         };
-        for _ in 0..ANNOUNCED_MAX {
+        for _ in 0..ANNOUNCEMENTS_MAX {
             let action = match known.take() {
                 Some(action) => action,
                 None => self.announce(client, lock, &found, change, update).await?,
             };
-            self.acknowledged(client, &action, (self.ack_timeout, update)).await?;
+            self.wait_for_acks(client, &action, (self.ack_timeout, update)).await?;
             found = self.read(client, found.id).await?;
-            let online = self.online(client).await?;
+            let online = self.online_proxies(client).await?;
             if online.iter().all(|proxy| action.receivers.contains(proxy)) {
-                found.say_done(change, online.len());
+                found.log_done(change, online.len());
                 return Ok(());
             }
             // A proxy that came online during the change may have read the old group.
@@ -201,7 +202,7 @@ impl Xcodis {
         change: &MasterChange,
         update: &ProxyUpdate<'_>,
     ) -> Result<tree::WrittenAction, String> {
-        let receivers = self.online(client).await?;
+        let receivers = self.online_proxies(client).await?;
         let set = match found.plan(change) {
             XcodisPlan::Done => BTreeMap::new(),
             XcodisPlan::Change(set) => set,
@@ -223,20 +224,20 @@ impl Xcodis {
             ts: update.now().since(Time::ZERO).as_secs().to_string(),
             receivers: receivers.clone(),
         };
-        self.make(client, &self.paths.actions()).await?;
+        self.create_path(client, &self.paths.actions()).await?;
         let group = self.paths.group(found.id);
         let mut writer = client.new_multi_writer();
         let built = (|| {
             writer.add_check_version(lock.path(), 0)?;
             for (node, server) in &set {
-                let (path, value) = (format!("{group}/{node}"), tree::text(server));
+                let (path, value) = (format!("{group}/{node}"), tree::to_json(server));
                 match found.servers.get(node) {
                     Some((_, version)) => writer.add_set_data(&path, &value, Some(*version))?,
                     None => writer.add_create(&path, &value, &PERSISTENT)?,
                 }
             }
             let mode = CreateMode::PersistentSequential.with_acls(ACLS);
-            writer.add_create(&self.paths.new_action(), &tree::text(&action), &mode)
+            writer.add_create(&self.paths.action_prefix(), &tree::to_json(&action), &mode)
         })();
         built.map_err(|error| format!("{} cannot be switched: {error}", self.paths.base))?;
         // Another leader would need the lock, which the transaction checks.
@@ -245,7 +246,7 @@ impl Xcodis {
             Ok(results) => results.map_err(|error| {
                 format!("group {} could not be switched in {}: {error}", found.id, self.paths.base)
             })?,
-            Err(_) => return Err(silent()),
+            Err(_) => return Err(timeout_message()),
         };
         match results.into_iter().next_back() {
             Some(MultiWriteResult::Create { path, .. }) => {
@@ -299,7 +300,7 @@ impl Xcodis {
         let ids = self.group_ids(client).await?;
         let has = |id: i64| async move {
             let nodes = children(client, &self.paths.group(id)).await?;
-            Ok::<_, String>(nodes.iter().any(|node| tree::is(node, addr)).then_some(id))
+            Ok::<_, String>(nodes.iter().any(|node| tree::is_same_addr(node, addr)).then_some(id))
         };
         let mut looks = stream::iter(ids).map(has).buffer_unordered(READS_MAX);
         while let Some(found) = looks.next().await {
@@ -313,33 +314,37 @@ impl Xcodis {
     async fn group_ids(&self, client: &Client) -> Result<Vec<i64>, String> {
         let names = children(client, &self.paths.servers()).await?;
         let ids: Vec<i64> = names.iter().filter_map(|name| tree::group_id(name)).collect();
-        limit(ids.len(), GROUPS_MAX, "groups", &self.paths.base)?;
+        check_limit(ids.len(), GROUPS_MAX, "groups", &self.paths.base)?;
         Ok(ids)
     }
 
     async fn read(&self, client: &Client, id: i64) -> Result<XcodisGroup, String> {
         let group = self.paths.group(id);
         let nodes = children(client, &group).await?;
-        limit(nodes.len(), SERVERS_PER_GROUP_MAX, "servers", &group)?;
+        check_limit(nodes.len(), SERVERS_PER_GROUP_MAX, "servers", &group)?;
         let mut servers = BTreeMap::new();
         for node in nodes {
             let path = format!("{group}/{node}");
             let Some((value, version)) = value(client, &path).await? else { continue };
-            let server = tree::read(&value, &path)?;
+            let server = tree::parse(&value, &path)?;
             servers.insert(node, (server, version));
         }
         Ok(XcodisGroup { id, servers })
     }
 
     /// The proxies that are online.
-    async fn online(&self, client: &Client) -> Result<Vec<String>, String> {
+    async fn online_proxies(&self, client: &Client) -> Result<Vec<String>, String> {
         let ids = children(client, &self.paths.proxies()).await?;
-        limit(ids.len(), PROXIES_MAX, "proxies", &self.paths.base)?;
-        self.online_of(client, ids).await
+        check_limit(ids.len(), PROXIES_MAX, "proxies", &self.paths.base)?;
+        self.filter_online(client, ids).await
     }
 
     /// Those of these proxies that are online, sorted.
-    async fn online_of(&self, client: &Client, ids: Vec<String>) -> Result<Vec<String>, String> {
+    async fn filter_online(
+        &self,
+        client: &Client,
+        ids: Vec<String>,
+    ) -> Result<Vec<String>, String> {
         let looks = stream::iter(ids).map(|id| async move {
             let is_online = self.is_online(client, &id).await?;
             Ok::<_, String>(is_online.then_some(id))
@@ -367,7 +372,7 @@ impl Xcodis {
             // Actions for slots have another format.
             let Ok(action) = serde_json::from_slice::<ProxyAction>(&value) else { continue };
             if action.kind == tree::GROUP_CHANGED && action.target.id == id {
-                let says = action.target.is_mastered_by(&change.new_master);
+                let says = action.target.has_only_master(&change.new_master);
                 return Ok(
                     says.then_some(tree::WrittenAction { path, receivers: action.receivers })
                 );
@@ -376,8 +381,8 @@ impl Xcodis {
         Ok(None)
     }
 
-    async fn make(&self, client: &Client, path: &str) -> Result<(), String> {
-        answer(client.mkdir(path, &PERSISTENT)).await
+    async fn create_path(&self, client: &Client, path: &str) -> Result<(), String> {
+        with_timeout(client.mkdir(path, &PERSISTENT)).await
     }
 }
 
@@ -387,7 +392,7 @@ impl XcodisGroup {
         tree::plan(servers.collect(), self.id, (&change.old_master, &change.new_master))
     }
 
-    fn say_done(&self, change: &MasterChange, proxies: usize) {
+    fn log_done(&self, change: &MasterChange, proxies: usize) {
         let (id, old) = (self.id, &change.old_master);
         let is_offline = self.node_of(old).is_some_and(|(_, server)| server.kind == tree::OFFLINE);
         let what_is_left = if is_offline {
@@ -405,7 +410,7 @@ impl XcodisGroup {
     }
 
     fn node_of(&self, addr: &Addr) -> Option<(&str, &XcodisServer)> {
-        let found = self.servers.iter().find(|(node, _)| tree::is(node, addr));
+        let found = self.servers.iter().find(|(node, _)| tree::is_same_addr(node, addr));
         found.map(|(node, (server, _))| (node.as_str(), server))
     }
 }
@@ -416,7 +421,7 @@ async fn children(client: &Client, path: &str) -> Result<Vec<String>, String> {
         Ok(Ok(names)) => Ok(names),
         Ok(Err(Error::NoNode)) => Ok(Vec::new()),
         Ok(Err(error)) => Err(format!("{path} in ZooKeeper cannot be read: {error}")),
-        Err(_) => Err(silent()),
+        Err(_) => Err(timeout_message()),
     }
 }
 
@@ -424,27 +429,27 @@ async fn children(client: &Client, path: &str) -> Result<Vec<String>, String> {
 async fn value(client: &Client, path: &str) -> Result<Option<(Vec<u8>, i32)>, String> {
     match timeout(ANSWER_LIMIT, client.get_data(path)).await {
         Ok(Ok((value, stat))) => {
-            limit(value.len(), VALUE_BYTES_MAX, "bytes", path)?;
+            check_limit(value.len(), VALUE_BYTES_MAX, "bytes", path)?;
             Ok(Some((value, stat.version)))
         }
         Ok(Err(Error::NoNode)) => Ok(None),
         Ok(Err(error)) => Err(format!("{path} in ZooKeeper cannot be read: {error}")),
-        Err(_) => Err(silent()),
+        Err(_) => Err(timeout_message()),
     }
 }
 
-async fn answer<T>(asked: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
+async fn with_timeout<T>(asked: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
     match timeout(ANSWER_LIMIT, asked).await {
         Ok(answer) => answer.map_err(|error| format!("ZooKeeper refuses: {error}")),
-        Err(_) => Err(silent()),
+        Err(_) => Err(timeout_message()),
     }
 }
 
-fn silent() -> String {
+fn timeout_message() -> String {
     format!("ZooKeeper does not answer within {} s", ANSWER_LIMIT.as_secs())
 }
 
-fn limit(count: usize, max: usize, what: &str, path: &str) -> Result<(), String> {
+fn check_limit(count: usize, max: usize, what: &str, path: &str) -> Result<(), String> {
     if count <= max {
         return Ok(());
     }

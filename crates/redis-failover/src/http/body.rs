@@ -10,7 +10,7 @@ use serde_json::Number;
 use tokio::time::timeout;
 
 use super::reply::{ErrorCode, Problem};
-use super::{BODY_BYTES_MAX, BODY_BYTES_THROWN_AWAY_MAX, Limits};
+use super::{BODY_BYTES_DISCARDED_MAX, BODY_BYTES_MAX, Limits};
 
 const FORM: &str = "application/x-www-form-urlencoded";
 
@@ -53,7 +53,7 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
 }
 
 /// Reads a non-negative integer. A decimal point is allowed, because some programs write all numbers with one.
-pub(super) fn whole(number: &Number) -> Option<u64> {
+pub(super) fn integer(number: &Number) -> Option<u64> {
     /// Above this value, `f64` cannot represent every integer.
     const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
     let is_whole = |number: &f64| number.fract() == 0.0 && (0.0..=EXACT_MAX).contains(number);
@@ -66,11 +66,11 @@ pub(super) fn optional_whole<'de, D: Deserializer<'de>>(
 ) -> Result<Option<u64>, D::Error> {
     let number: Option<Number> = Option::deserialize(deserializer)?;
     let bad = |number| D::Error::custom(format!("{number} is not a whole number of at least 0"));
-    number.map(|number| whole(&number).ok_or_else(|| bad(number))).transpose()
+    number.map(|number| integer(&number).ok_or_else(|| bad(number))).transpose()
 }
 
 /// Parses a field that must be a time in the future.
-pub(super) fn moment(
+pub(super) fn future_time(
     text: Option<String>,
     field: &str,
     now: Time,
@@ -94,7 +94,7 @@ async fn read_all(mut body: Body) -> Result<Vec<u8>, Problem> {
         Problem::new(ErrorCode::TooLarge, format!("the body is longer than {BODY_BYTES_MAX} bytes"))
     };
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-    if announced > BODY_BYTES_THROWN_AWAY_MAX {
+    if announced > BODY_BYTES_DISCARDED_MAX {
         return Err(too_large());
     }
     let mut bytes = Vec::new();
@@ -106,7 +106,7 @@ async fn read_all(mut body: Body) -> Result<Vec<u8>, Problem> {
         length = length.saturating_add(data.len());
         if length <= BODY_BYTES_MAX {
             bytes.extend_from_slice(data);
-        } else if length > BODY_BYTES_THROWN_AWAY_MAX {
+        } else if length > BODY_BYTES_DISCARDED_MAX {
             break;
         }
     }

@@ -8,7 +8,7 @@ use failover_core::addr::Addr;
 use failover_core::view::{self, GroupView};
 use serde::{Deserialize, Serialize};
 
-use super::health::STANDING_STILL_MAX;
+use super::health::LOOP_STALL_MAX;
 use super::reply::{self, Problem};
 use super::{ApiState, STALE_MAX};
 
@@ -107,7 +107,7 @@ pub(super) struct NodeState {
 
 /// Whether the program works. If it does, a restart would not help, whatever the state of the cluster is.
 pub(super) async fn live(State(context): State<ApiState>) -> Response<Body> {
-    let stands = context.published.since_last_round() >= STANDING_STILL_MAX;
+    let stands = context.published.since_last_round() >= LOOP_STALL_MAX;
     answer_for_node(
         stands.then_some("the decision loop of this node has not run for several seconds"),
     )
@@ -116,7 +116,7 @@ pub(super) async fn live(State(context): State<ApiState>) -> Response<Body> {
 /// Whether the answers of this node are up to date.
 pub(super) async fn ready(State(context): State<ApiState>) -> Response<Body> {
     let published = &context.published;
-    answer_for_node(if published.since_last_round() >= STANDING_STILL_MAX {
+    answer_for_node(if published.since_last_round() >= LOOP_STALL_MAX {
         Some("the decision loop of this node has not run for several seconds")
     } else if published.leader().is_none() {
         Some("no leader is known")

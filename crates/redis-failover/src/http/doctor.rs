@@ -11,7 +11,7 @@ use failover_core::node::GroupName;
 use serde::Serialize;
 
 use super::ApiState;
-use super::groups::{find, named};
+use super::groups::{find, path_param};
 use super::reply::{self, ErrorCode, Problem};
 use crate::doctor::Finding;
 
@@ -27,7 +27,7 @@ pub(super) async fn show(
     State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
-    let group = find(&context, &named(which)?)?;
+    let group = find(&context, &path_param(which)?)?;
     let findings = context.doctor.examine(&group, &context.cluster.view()).await;
     let findings = findings.ok_or_else(|| {
         let why = "too many groups are being examined here; ask again in a moment, or another node";

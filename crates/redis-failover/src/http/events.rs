@@ -21,10 +21,10 @@ use tokio::time::{Instant, timeout_at};
 
 use super::ApiState;
 use super::reply::{ErrorCode, Problem};
-use crate::feed::{Feed, News};
+use crate::feed::{Feed, FeedItem};
 
 /// After this time without an event, an empty comment is sent, so that both sides notice a dead connection.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -65,12 +65,12 @@ struct Subscriber {
     /// The number of events that were sent.
     id: u64,
     /// Whether the client must receive all groups first.
-    is_behind: bool,
+    needs_snapshot: bool,
     /// The groups as they were sent, if the client also wants changes without a notice.
     sent: Option<BTreeMap<GroupName, Arc<GroupView>>>,
     compare_at: Instant,
     compare_every: Duration,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 pub(super) async fn listen(
@@ -87,11 +87,11 @@ pub(super) async fn listen(
         feed,
         group,
         id: 0,
-        is_behind: true,
+        needs_snapshot: true,
         sent: updates.then(BTreeMap::new),
         compare_at: Instant::now(),
         compare_every: context.limits.updates_every,
-        _place: place,
+        _permit: place,
     };
     let events = stream::unfold(listener, |mut listener| async {
         let event = listener.next().await?;
@@ -107,7 +107,7 @@ pub(super) async fn listen(
 impl Subscriber {
     async fn next(&mut self) -> Option<Bytes> {
         loop {
-            if std::mem::take(&mut self.is_behind) {
+            if std::mem::take(&mut self.needs_snapshot) {
                 let groups = self.groups();
                 if let Some(sent) = &mut self.sent {
                     *sent =
@@ -116,7 +116,7 @@ impl Subscriber {
                 self.compare_at = Instant::now() + self.compare_every;
                 return Some(self.event("snapshot", &GroupsEvent { groups }));
             }
-            let silence_ends = Instant::now() + SILENCE_MAX;
+            let silence_ends = Instant::now() + KEEPALIVE_INTERVAL;
             let wake_at = match self.sent {
                 Some(_) => silence_ends.min(self.compare_at),
                 None => silence_ends,
@@ -124,11 +124,11 @@ impl Subscriber {
             match timeout_at(wake_at, self.feed.next()).await {
                 Err(_) => return Some(self.update().unwrap_or(Bytes::from_static(b":\n\n"))),
                 Ok(None) => return None,
-                Ok(Some(News::Missed)) => self.is_behind = true,
-                Ok(Some(News::Notice(notice))) if self.wants(notice.group.as_str()) => {
+                Ok(Some(FeedItem::Missed)) => self.needs_snapshot = true,
+                Ok(Some(FeedItem::Notice(notice))) if self.wants(notice.group.as_str()) => {
                     return Some(self.change(&notice));
                 }
-                Ok(Some(News::Notice(_))) => {}
+                Ok(Some(FeedItem::Notice(_))) => {}
             }
         }
     }

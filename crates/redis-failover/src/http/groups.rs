@@ -35,7 +35,10 @@ pub(super) async fn list(State(context): State<ApiState>) -> Result<Response<Bod
 }
 
 /// The response to a change of a group: its new state.
-pub(super) fn changed(context: &ApiState, name: &GroupName) -> Result<Response<Body>, Problem> {
+pub(super) fn reply_with_group(
+    context: &ApiState,
+    name: &GroupName,
+) -> Result<Response<Body>, Problem> {
     let group = find(context, name.as_str())?;
     Ok(reply::read(&context.published, GroupAnswer { group }))
 }
@@ -44,7 +47,7 @@ pub(super) async fn one(
     State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
-    let group = find(&context, &named(which)?)?;
+    let group = find(&context, &path_param(which)?)?;
     Ok(reply::read(&context.published, GroupAnswer { group }))
 }
 
@@ -54,14 +57,14 @@ pub(super) async fn resume(
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let which = named(which)?;
+    let which = path_param(which)?;
     body::optional::<Map<String, Value>>(request.into_body(), &context.limits).await?;
     let name = find(&context, &which)?.name.clone();
     context.ask(event::Request::Resume(name.clone())).await?;
-    changed(&context, &name)
+    reply_with_group(&context, &name)
 }
 
-pub(super) fn named(which: Result<Path<String>, PathRejection>) -> Result<String, Problem> {
+pub(super) fn path_param(which: Result<Path<String>, PathRejection>) -> Result<String, Problem> {
     which.map(|Path(which)| which).map_err(|error| Problem::bad_request(error.body_text()))
 }
 

@@ -16,12 +16,12 @@ use failover_core::view::{GroupView, StatusView};
 use serde::Serialize;
 
 use super::{ApiState, HEALTH_PROBLEMS_MAX, reply};
-use crate::open_files::room;
+use crate::open_files::instance_capacity;
 use crate::published::Published;
-use crate::restored::restored;
+use crate::restored::restored_master_warning;
 
 /// The loop completes ten rounds a second. After this time without one, it is broken or lacks processor time.
-pub(super) const STANDING_STILL_MAX: Duration = Duration::from_secs(5);
+pub(super) const LOOP_STALL_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Health"))]
@@ -38,7 +38,7 @@ pub(super) struct HealthAnswer<'a> {
 pub(super) async fn show(State(context): State<ApiState>) -> Response<Body> {
     let published = &context.published;
     let leader = published.leader();
-    let ok = leader.is_some() && published.since_last_round() < STANDING_STILL_MAX;
+    let ok = leader.is_some() && published.since_last_round() < LOOP_STALL_MAX;
     let health = HealthAnswer {
         ok,
         version: env!("CARGO_PKG_VERSION"),
@@ -61,19 +61,19 @@ pub(crate) fn problems(published: &Published) -> Vec<String> {
         problems.push("no leader is known: no node acts".to_owned());
     }
     problems.extend(published.problem());
-    if still >= STANDING_STILL_MAX {
+    if still >= LOOP_STALL_MAX {
         problems.push(format!(
             "the decision loop of this node has not run for {} ms, so its answers are outdated; restart the node",
             still.as_millis()
         ));
     }
-    problems.extend(crowded(&groups, published.has_fronts()));
-    problems.extend(groups.iter().filter_map(|group| halt(group)));
+    problems.extend(capacity_problem(&groups, published.has_fronts()));
+    problems.extend(groups.iter().filter_map(|group| halt_or_pause_problem(group)));
     let now = published.now();
     problems.extend(groups.iter().filter_map(|group| {
         // The diagnosis of a group that keeps failing over already says so.
-        let why =
-            restored(&group.history, now).filter(|why| !group.diagnosis.reason.contains(why))?;
+        let why = restored_master_warning(&group.history, now)
+            .filter(|why| !group.diagnosis.reason.contains(why))?;
         Some(format!("the group {}: {why}", group.name))
     }));
     let mut unhealthy = groups.iter().filter(|group| !is_healthy(group));
@@ -88,14 +88,14 @@ pub(crate) fn problems(published: &Published) -> Vec<String> {
             format!("the next failover of the group {} would fail: {error}", group.name)
         }));
     }
-    cut(&mut problems, unhealthy.count());
+    truncate_problems(&mut problems, unhealthy.count());
     problems
 }
 
 /// The problem that this node cannot connect to all instances. They were found later, or added by a node with a higher
 /// limit.
-fn crowded(groups: &[Arc<GroupView>], has_fronts: bool) -> Option<String> {
-    let room = room(has_fronts)?;
+fn capacity_problem(groups: &[Arc<GroupView>], has_fronts: bool) -> Option<String> {
+    let room = instance_capacity(has_fronts)?;
     let instances: usize = groups.iter().map(|group| group.instances.len()).sum();
     (instances > room.instances_max).then(|| {
         format!(
@@ -109,7 +109,7 @@ fn is_healthy(group: &GroupView) -> bool {
     group.diagnosis.name == Diagnosis::Healthy.name()
 }
 
-fn halt(group: &GroupView) -> Option<String> {
+fn halt_or_pause_problem(group: &GroupView) -> Option<String> {
     match group.status {
         StatusView::Halted => Some(format!(
             "the group {} is halted until it is resumed: {}",
@@ -129,7 +129,7 @@ fn diagnosis(group: &GroupView) -> String {
     let mut sentence =
         format!("the group {} is {}: {}", group.name, group.diagnosis.name, group.diagnosis.reason);
     // For a halted or paused group, the sentence about that is sufficient.
-    if halt(group).is_none()
+    if halt_or_pause_problem(group).is_none()
         && let Some(why) = &group.diagnosis.not_acting_because
     {
         sentence.push_str("; nothing is done: ");
@@ -139,7 +139,7 @@ fn diagnosis(group: &GroupView) -> String {
 }
 
 /// Limits the length of the list. `more` is the number of problems that were not added to it.
-fn cut(problems: &mut Vec<String>, more: usize) {
+fn truncate_problems(problems: &mut Vec<String>, more: usize) {
     let left_out = problems.len().saturating_sub(HEALTH_PROBLEMS_MAX) + more;
     problems.truncate(HEALTH_PROBLEMS_MAX);
     if left_out > 0 {

@@ -80,10 +80,10 @@ fn newest(groups: &[Arc<GroupView>], limit: usize) -> History<'_> {
     // The sort is stable: entries of one group with the same start time keep their order.
     entries.sort_by_key(|(_, entry)| Reverse(entry.started_at));
     entries.truncate(limit);
-    History { history: entries.into_iter().map(shape).collect() }
+    History { history: entries.into_iter().map(answer_entry).collect() }
 }
 
-fn shape<'a>((group, entry): (&'a GroupName, &'a HistoryEntry)) -> HistoryAnswerEntry<'a> {
+fn answer_entry<'a>((group, entry): (&'a GroupName, &'a HistoryEntry)) -> HistoryAnswerEntry<'a> {
     HistoryAnswerEntry {
         id: &entry.id,
         group,

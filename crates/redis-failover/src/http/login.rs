@@ -37,8 +37,9 @@ pub(super) async fn guard(
         Err(why) => return challenge(peer, why),
     };
     let (method, path) = (request.method(), request.uri().path());
-    let needed = if changes_nothing(method) { Rights::Read } else { Rights::All };
-    let rights = caller.as_ref().map_or_else(|| access.of_stranger(peer), |caller| caller.rights);
+    let needed = if is_read_only(method) { Rights::Read } else { Rights::All };
+    let rights =
+        caller.as_ref().map_or_else(|| access.anonymous_rights(peer), |caller| caller.rights);
     if rights < needed {
         return refuse(&access, peer, caller.as_ref(), needed);
     }
@@ -52,12 +53,12 @@ pub(super) async fn guard(
 }
 
 /// Whether a request only reads.
-pub(super) fn changes_nothing(method: &Method) -> bool {
+pub(super) fn is_read_only(method: &Method) -> bool {
     matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS)
 }
 
 /// The name of the client, for the history.
-pub(super) fn name(request: &Request) -> Option<String> {
+pub(super) fn caller_name(request: &Request) -> Option<String> {
     request.extensions().get::<Caller>().map(|caller| caller.name.to_string())
 }
 
@@ -69,7 +70,7 @@ async fn identify(
 ) -> Result<Option<Caller>, &'static str> {
     // Without tokens, the header is for a proxy in between.
     let Some(given) = given.filter(|_| access.has_tokens()) else { return Ok(None) };
-    let caller = match shown(&given) {
+    let caller = match parse_authorization(&given) {
         Some(PresentedLogin::Token(token)) => access.log_in(None, &token).await,
         Some(PresentedLogin::Basic(..)) if !peer.is_private => {
             return Err(
@@ -83,7 +84,7 @@ async fn identify(
     caller.map(Some).ok_or("this token is not valid here")
 }
 
-fn shown(header: &HeaderValue) -> Option<PresentedLogin> {
+fn parse_authorization(header: &HeaderValue) -> Option<PresentedLogin> {
     let (scheme, value) = header.to_str().ok()?.trim().split_once(' ')?;
     let value = value.trim();
     if scheme.eq_ignore_ascii_case("bearer") {
@@ -133,15 +134,17 @@ mod tests {
 
     #[test]
     fn a_login_is_read_as_clients_write_it() {
-        let read = |text: &str| match shown(&HeaderValue::from_str(text).expect("a header")) {
-            Some(PresentedLogin::Token(token)) => {
-                format!("token {}", String::from_utf8_lossy(&token))
-            }
-            Some(PresentedLogin::Basic(name, token)) => {
-                format!("{name} {}", String::from_utf8_lossy(&token))
-            }
-            None => "nothing".to_owned(),
-        };
+        let read =
+            |text: &str| match parse_authorization(&HeaderValue::from_str(text).expect("a header"))
+            {
+                Some(PresentedLogin::Token(token)) => {
+                    format!("token {}", String::from_utf8_lossy(&token))
+                }
+                Some(PresentedLogin::Basic(name, token)) => {
+                    format!("{name} {}", String::from_utf8_lossy(&token))
+                }
+                None => "nothing".to_owned(),
+            };
         assert_eq!(read("Bearer abc"), "token abc");
         assert_eq!(read("bearer  abc "), "token abc");
         assert_eq!(read(&format!("Basic {}", STANDARD.encode("alice:a:b"))), "alice a:b");

@@ -26,7 +26,7 @@ const FIELD: &str = "masters";
 /// If there are more new groups than this, they are not examined before the answer.
 const EXAMINED_MAX: usize = 4;
 /// Maximum time to wait for a new master and its replicas before they are examined.
-const HEARD_WITHIN: Duration = Duration::from_millis(500);
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The recorded masters of all groups, sorted by the names of the groups, including masters that are down and halted
 /// groups. The header `Age` has the age of the answer, because a node that is cut off may still name an old master.
@@ -47,9 +47,9 @@ pub(super) async fn add(
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let specs = specs(&items(&context, request).await?)?;
-    fit(&context, &specs).await?;
+    check_new_masters(&context, &specs).await?;
     let known = context.published.groups();
-    let is_new = |spec: &&GroupSpec| known.iter().all(|group| !has(group, &spec.master));
+    let is_new = |spec: &&GroupSpec| known.iter().all(|group| !has_instance(group, &spec.master));
     let new: Vec<Addr> = specs.iter().filter(is_new).map(|spec| spec.master.clone()).collect();
     context.ask(event::Request::Add(specs)).await?;
     if new.len() > EXAMINED_MAX {
@@ -63,16 +63,16 @@ pub(super) async fn add(
 }
 
 async fn examine(context: &ApiState, master: &Addr) -> String {
-    let heard = timeout(HEARD_WITHIN, async {
+    let heard = timeout(FIRST_PROBE_TIMEOUT, async {
         loop {
             let groups = context.published.groups();
-            let group = groups.into_iter().find(|group| has(group, master));
+            let group = groups.into_iter().find(|group| has_instance(group, master));
             if let Some(group) = group
                 && group.diagnosis.name != Diagnosis::NotYetSeen.name()
             {
                 return group;
             }
-            tokio::time::sleep(HEARD_WITHIN / 50).await;
+            tokio::time::sleep(FIRST_PROBE_TIMEOUT / 50).await;
         }
     });
     let Ok(group) = heard.await else { return String::new() };
@@ -80,7 +80,7 @@ async fn examine(context: &ApiState, master: &Addr) -> String {
     errors.iter().map(|error| format!("{}: {error}\n", group.name)).collect()
 }
 
-fn has(group: &GroupView, addr: &Addr) -> bool {
+fn has_instance(group: &GroupView, addr: &Addr) -> bool {
     group.instances.iter().any(|instance| instance.addr == *addr)
 }
 
@@ -89,7 +89,7 @@ pub(super) async fn replace(
     request: Request,
 ) -> Result<StatusCode, Problem> {
     let specs = specs(&items(&context, request).await?)?;
-    fit(&context, &specs).await?;
+    check_new_masters(&context, &specs).await?;
     context.ask(event::Request::Replace(specs)).await?;
     Ok(StatusCode::OK)
 }
@@ -109,11 +109,14 @@ pub(super) async fn remove(
 }
 
 /// Refuses a new master that no replica could follow. Otherwise this would be noticed only at the first failover.
-pub(super) async fn fit(context: &ApiState, specs: &[GroupSpec]) -> Result<(), Problem> {
+pub(super) async fn check_new_masters(
+    context: &ApiState,
+    specs: &[GroupSpec],
+) -> Result<(), Problem> {
     let groups = context.published.groups();
-    let is_known = |addr: &Addr| groups.iter().any(|group| has(group, addr));
+    let is_known = |addr: &Addr| groups.iter().any(|group| has_instance(group, addr));
     let masters = specs.iter().map(|spec| &spec.master).filter(|addr| !is_known(addr));
-    match context.doctor.unfit(masters).await {
+    match context.doctor.why_unsupported(masters).await {
         Some(why) => Err(Problem::new(ErrorCode::Refused, format!("{why}; nothing was changed"))),
         None => Ok(()),
     }

@@ -25,7 +25,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::ApiState;
 use super::reply::{ErrorCode, Problem};
-use crate::feed::{Feed, News};
+use crate::feed::{Feed, FeedItem};
 use crate::hooks;
 use crate::published::Published;
 
@@ -39,8 +39,8 @@ type Label = (&'static str, String);
 pub(super) struct Metrics {
     registry: Registry,
     changes: Family<[Label; 4], Counter>,
-    gaps: Histogram,
-    told: Histogram,
+    write_gaps: Histogram,
+    announce_times: Histogram,
     lost: Counter,
 }
 
@@ -48,7 +48,7 @@ impl Metrics {
     pub(super) fn new(published: Arc<Published>, hooks: hooks::HookViews) -> Self {
         let mut registry = Registry::with_prefix("redis_failover");
         let (changes, lost) = (Family::default(), Counter::default());
-        let [gaps, told] = [(), ()].map(|()| Histogram::new(DURATIONS));
+        let [write_gaps, announce_times] = [(), ()].map(|()| Histogram::new(DURATIONS));
         registry.register(
             "changes",
             "Changes of the master and repairs since this node was started, by kind, cause and outcome",
@@ -58,13 +58,13 @@ impl Metrics {
             "write_gap",
             "How long a group had no master, from the first sign to the verified promotion",
             Unit::Seconds,
-            gaps.clone(),
+            write_gaps.clone(),
         );
         registry.register_with_unit(
             "told",
             "How long it took until the nodes named the new master, from the first sign or the request",
             Unit::Seconds,
-            told.clone(),
+            announce_times.clone(),
         );
         registry.register(
             "possibly_lost_bytes",
@@ -72,23 +72,24 @@ impl Metrics {
             lost.clone(),
         );
         registry.register_collector(Box::new(CurrentValues { published, hooks }));
-        Self { registry, changes, gaps, told, lost }
+        Self { registry, changes, write_gaps, announce_times, lost }
     }
 
     /// Counts what happens until the program stops.
     pub(super) async fn count(&self, mut feed: Feed) {
         while let Some(news) = feed.next().await {
-            let News::Notice(notice) = news else { continue };
+            let FeedItem::Notice(notice) = news else { continue };
             let Some(group) = feed.group(notice.group.as_str()) else { continue };
             let mut history = group.history.iter();
-            if let Some(entry) = history.find(|entry| ends(&notice.what, entry.kind, entry.outcome))
+            if let Some(entry) =
+                history.find(|entry| is_end_of(&notice.what, entry.kind, entry.outcome))
             {
-                self.note(&group, entry);
+                self.record(&group, entry);
             }
         }
     }
 
-    fn note(&self, group: &GroupView, entry: &HistoryEntry) {
+    fn record(&self, group: &GroupView, entry: &HistoryEntry) {
         let word = |value: serde_json::Result<serde_json::Value>| {
             value.ok().and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
         };
@@ -100,17 +101,17 @@ impl Metrics {
         ];
         self.changes.get_or_create(&labels).inc();
         if let Some(ms) = entry.write_gap_ms {
-            self.gaps.observe(ms / 1000.0);
+            self.write_gaps.observe(ms / 1000.0);
         }
         if let Some(step) = entry.steps.iter().find(|step| step.name == "told") {
-            self.told.observe(step.at_ms / 1000.0);
+            self.announce_times.observe(step.at_ms / 1000.0);
         }
         self.lost.inc_by(entry.bytes_possibly_lost.unwrap_or_default());
     }
 }
 
 /// Whether a notice reports the end of such an entry. When it is read, the history may already have newer ones.
-fn ends(what: &What, kind: Kind, outcome: Outcome) -> bool {
+fn is_end_of(what: &What, kind: Kind, outcome: Outcome) -> bool {
     let is_of_kind = match kind {
         Kind::Failover | Kind::ManualFailover => matches!(
             what,
@@ -177,7 +178,7 @@ impl Collector for CurrentValues {
             "Whether this node is the leader",
             [([] as [Label; 0], i64::from(leader.as_ref() == Some(self.published.node())))],
         )?;
-        gauge_of(
+        gauges_with_unit(
             &mut encoder,
             ("stale", Some(&Unit::Seconds)),
             "How long ago this node last heard from the leader, or the leader from a majority",
@@ -242,13 +243,13 @@ impl Collector for CurrentValues {
             "How far it is behind the most advanced one",
             lags,
         )?;
-        for (name, help, is_meant) in LAST {
+        for (name, help, is_meant) in TIMESTAMP_GAUGES {
             let moments = groups.iter().filter_map(|group| {
                 let entry = group.history.iter().find(|entry| is_meant(entry))?;
                 let at = entry.finished_at.unwrap_or(entry.started_at);
                 Some(([("group", group.name.to_string())], seconds(at)))
             });
-            gauge_of(&mut encoder, (name, Some(&Unit::Seconds)), help, moments)?;
+            gauges_with_unit(&mut encoder, (name, Some(&Unit::Seconds)), help, moments)?;
         }
         let hooks = self.hooks.all();
         let waiting = hooks.iter().map(|hook| {
@@ -299,7 +300,7 @@ type EntryFilter = fn(&HistoryEntry) -> bool;
 
 /// Times from the history, which all nodes share and which is kept after a restart: name, help, and the entries that
 /// count.
-const LAST: [(&str, &str, EntryFilter); 2] = [
+const TIMESTAMP_GAUGES: [(&str, &str, EntryFilter); 2] = [
     (
         "group_last_failover_timestamp",
         "When a dead master of the group was last replaced",
@@ -323,11 +324,11 @@ fn gauges<L: EncodeLabelSet, V: EncodeGaugeValue>(
     help: &str,
     values: impl IntoIterator<Item = (L, V)>,
 ) -> fmt::Result {
-    gauge_of(encoder, (name, None), help, values)
+    gauges_with_unit(encoder, (name, None), help, values)
 }
 
 /// The same with a unit, which is appended to the name.
-fn gauge_of<L: EncodeLabelSet, V: EncodeGaugeValue>(
+fn gauges_with_unit<L: EncodeLabelSet, V: EncodeGaugeValue>(
     encoder: &mut DescriptorEncoder<'_>,
     (name, unit): (&str, Option<&Unit>),
     help: &str,
@@ -355,8 +356,8 @@ mod tests {
 
     #[test]
     fn a_failover_is_not_counted_as_the_entry_that_follows_it() {
-        assert!(ends(&What::FailoverFailed, Kind::Failover, Outcome::Failed));
-        assert!(!ends(&What::FailoverFailed, Kind::Failover, Outcome::Running));
-        assert!(!ends(&What::FailoverFailed, Kind::ReplicaEvent, Outcome::Done));
+        assert!(is_end_of(&What::FailoverFailed, Kind::Failover, Outcome::Failed));
+        assert!(!is_end_of(&What::FailoverFailed, Kind::Failover, Outcome::Running));
+        assert!(!is_end_of(&What::FailoverFailed, Kind::ReplicaEvent, Outcome::Done));
     }
 }

@@ -16,7 +16,7 @@ use failover_core::time::Time;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::groups::{changed, find, list, named};
+use super::groups::{find, list, path_param, reply_with_group};
 use super::reply::Problem;
 use super::{ApiState, body};
 
@@ -50,17 +50,17 @@ pub(super) async fn pause(
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let name = find(&context, &named(which)?)?.name.clone();
-    let asked = asked(&context, Some(name.clone()), request).await?;
+    let name = find(&context, &path_param(which)?)?.name.clone();
+    let asked = pause_request(&context, Some(name.clone()), request).await?;
     context.ask(asked).await?;
-    changed(&context, &name)
+    reply_with_group(&context, &name)
 }
 
 pub(super) async fn pause_all(
     State(context): State<ApiState>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let asked = asked(&context, None, request).await?;
+    let asked = pause_request(&context, None, request).await?;
     context.ask(asked).await?;
     list(State(context)).await
 }
@@ -81,7 +81,7 @@ pub(super) async fn forget(
 ) -> Result<Response<Body>, Problem> {
     let (name, addr) = instance(&context, which)?;
     context.ask(event::Request::Forget { group: name.clone(), addr }).await?;
-    changed(&context, &name)
+    reply_with_group(&context, &name)
 }
 
 /// Sets a rule on the promotion of an instance.
@@ -92,20 +92,20 @@ pub(super) async fn set_rule(
 ) -> Result<Response<Body>, Problem> {
     let (name, addr) = instance(&context, which)?;
     let NewRule { rule, expires_at } = body::required(request.into_body(), &context.limits).await?;
-    let expires_at = body::moment(expires_at, "expires_at", context.published.now())?;
+    let expires_at = body::future_time(expires_at, "expires_at", context.published.now())?;
     let rule = Some(GivenRule { rule, expires_at });
     context.ask(event::Request::Rule { group: name.clone(), addr, rule }).await?;
-    changed(&context, &name)
+    reply_with_group(&context, &name)
 }
 
 /// Removes the promotion rule of an instance. Also succeeds if there is no rule.
-pub(super) async fn end_rule(
+pub(super) async fn remove_rule(
     State(context): State<ApiState>,
     which: Result<Path<(String, String)>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
     let (name, addr) = instance(&context, which)?;
     context.ask(event::Request::Rule { group: name.clone(), addr, rule: None }).await?;
-    changed(&context, &name)
+    reply_with_group(&context, &name)
 }
 
 /// The group and the address that a path names.
@@ -131,14 +131,14 @@ pub(super) fn check_reason(reason: Option<&str>) -> Result<(), Problem> {
     }
 }
 
-async fn asked(
+async fn pause_request(
     context: &ApiState,
     group: Option<GroupName>,
     request: Request,
 ) -> Result<event::Request, Problem> {
     let PauseBody { reason, until_at, others_act } =
         body::optional(request.into_body(), &context.limits).await?;
-    let until = body::moment(until_at, "until_at", context.published.now())?;
+    let until = body::future_time(until_at, "until_at", context.published.now())?;
     check_reason(reason.as_deref())?;
     match (others_act, group) {
         (false, group) => Ok(event::Request::Pause { group, reason, until }),

@@ -14,7 +14,7 @@ use axum::http::{HeaderMap, Method, Response, Uri, header};
 use axum::middleware::Next;
 use axum::response::IntoResponse;
 
-use super::login::changes_nothing;
+use super::login::is_read_only;
 use super::reply::{ErrorCode, Problem};
 
 /// Accepts requests from programs and from this node's page, and all read-only requests.
@@ -30,7 +30,7 @@ pub(super) async fn guard(
 }
 
 fn check(method: &Method, headers: &HeaderMap, names: &[String]) -> Result<(), String> {
-    if changes_nothing(method) {
+    if is_read_only(method) {
         return Ok(());
     }
     let Some(origin) = headers.get(header::ORIGIN) else { return Ok(()) };
@@ -47,7 +47,7 @@ fn check(method: &Method, headers: &HeaderMap, names: &[String]) -> Result<(), S
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     let is_own =
         host.and_then(|host| host.parse::<Authority>().ok()).is_some_and(|host| host == *origin);
-    if is_own && is_certain(origin.host()) {
+    if is_own && is_ip_or_localhost(origin.host()) {
         return Ok(());
     }
     Err(format!(
@@ -58,7 +58,7 @@ fn check(method: &Method, headers: &HeaderMap, names: &[String]) -> Result<(), S
 }
 
 /// Whether a third party cannot control which address this host resolves to.
-fn is_certain(host: &str) -> bool {
+fn is_ip_or_localhost(host: &str) -> bool {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     host.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok()
 }

@@ -14,8 +14,8 @@ use failover_core::node::GroupName;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
-use super::groups::{changed, named};
-use super::masters::fit;
+use super::groups::{path_param, reply_with_group};
+use super::masters::check_new_masters;
 use super::operate::check_reason;
 use super::reply::{ErrorCode, Problem};
 use super::{ApiState, body};
@@ -49,7 +49,7 @@ pub(super) async fn add(
     request: Request,
 ) -> Result<Response<Body>, Problem> {
     let refuse = |why: String| Problem::bad_request(format!("{why}; nothing was changed"));
-    let name = GroupName::new(&named(which)?).map_err(refuse)?;
+    let name = GroupName::new(&path_param(which)?).map_err(refuse)?;
     let NewGroup { master, replicas, paused, reason } =
         body::required(request.into_body(), &context.limits).await?;
     check_reason(reason.as_deref())?;
@@ -58,7 +58,7 @@ pub(super) async fn add(
     let replicas = replicas.iter().flat_map(|text| split_addresses(text)).map(server);
     let replicas = replicas.collect::<Result<Vec<_>, Problem>>()?;
     let groups = vec![GroupSpec { name: Some(name.clone()), master: master.clone(), replicas }];
-    fit(&context, &groups).await?;
+    check_new_masters(&context, &groups).await?;
     context
         .ask(match paused {
             true => {
@@ -74,7 +74,7 @@ pub(super) async fn add(
         }
     });
     match published.await {
-        Ok(()) => changed(&context, &name),
+        Ok(()) => reply_with_group(&context, &name),
         // An address that is known already adds nothing.
         Err(_) => Err(Problem::new(
             ErrorCode::Refused,

@@ -11,7 +11,7 @@ use axum::http::{Response, StatusCode};
 use failover_core::addr::Addr;
 use failover_core::event::{self, SWITCHOVER_TIMEOUT, SWITCHOVER_TIMEOUTS};
 
-use super::groups::{find, named};
+use super::groups::{find, path_param};
 use super::reply::{self, Problem};
 use super::{ApiState, body, login};
 
@@ -50,7 +50,7 @@ pub(super) async fn switchover(
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let (which, by) = (named(which)?, login::name(&request));
+    let (which, by) = (path_param(which)?, login::caller_name(&request));
     let SwitchoverBody { to, timeout_ms, dry_run } =
         body::optional(request.into_body(), &context.limits).await?;
     let timeout = timeout_ms.map_or(SWITCHOVER_TIMEOUT, Duration::from_millis);
@@ -70,7 +70,7 @@ pub(super) async fn failover(
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let (which, by) = (named(which)?, login::name(&request));
+    let (which, by) = (path_param(which)?, login::caller_name(&request));
     let FailoverBody { to, force, dry_run } =
         body::optional(request.into_body(), &context.limits).await?;
     let group = find(&context, &which)?.name.clone();
@@ -78,7 +78,7 @@ pub(super) async fn failover(
 }
 
 async fn answer(context: &ApiState, request: event::Request) -> Result<Response<Body>, Problem> {
-    match context.ask_for(request).await? {
+    match context.ask_for_replacement(request).await? {
         Some(mut replaced) => {
             if replaced.dry_run {
                 let errors = context.published.errors(&replaced.group);

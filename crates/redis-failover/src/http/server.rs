@@ -23,7 +23,7 @@ use tokio_io_timeout::TimeoutStream;
 
 use super::{ApiState, HEAD_BYTES_MAX, Limits, router};
 use crate::auth::Peer;
-use crate::listen::{Arrival, Listener};
+use crate::listen::{IncomingConnection, Listener};
 
 /// A new connection that is chosen for closing still has this much time to send its first request.
 const FIRST_REQUEST_WITHIN: Duration = Duration::from_millis(100);
@@ -58,20 +58,20 @@ pub(crate) async fn serve(
             arrival = listener.accept("HTTP", &mut failures), if connections.len() <= limits.connections_max => {
                 clients.retain(|client| Arc::strong_count(client) > 1);
                 if connections.len() == limits.connections_max {
-                    make_room(&clients);
+                    close_least_recently_used(&clients);
                 }
                 let client = Arc::new(HttpClient::new(Arc::clone(&uses)));
                 clients.push(Arc::clone(&client));
                 let (router, counted) = (router.clone(), Arc::clone(&published.connections().http));
                 connections.spawn(async move {
                     let _counted = counted;
-                    hold(arrival, router, client, limits).await;
+                    serve_connection(arrival, router, client, limits).await;
                 });
             }
         }
     }
     drop(listener);
-    clients.iter().for_each(|client| client.leave.notify_one());
+    clients.iter().for_each(|client| client.close.notify_one());
     let ended = async { while connections.join_next().await.is_some() {} };
     if timeout(limits.stop_timeout, ended).await.is_err() {
         connections.shutdown().await;
@@ -84,47 +84,52 @@ struct HttpClient {
     uses: Arc<AtomicU64>,
     last_use: AtomicU64,
     has_asked: AtomicBool,
-    is_served: AtomicBool,
-    leave: Notify,
+    is_busy: AtomicBool,
+    close: Notify,
 }
 
 impl HttpClient {
     fn new(uses: Arc<AtomicU64>) -> Self {
         let last_use = AtomicU64::new(uses.fetch_add(1, Ordering::Relaxed));
-        let (has_asked, is_served) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { uses, last_use, has_asked, is_served, leave: Notify::new() }
+        let (has_asked, is_busy) = (AtomicBool::new(false), AtomicBool::new(false));
+        Self { uses, last_use, has_asked, is_busy, close: Notify::new() }
     }
 
-    fn begins(&self) {
+    fn begin_request(&self) {
         self.last_use.store(self.uses.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
         self.has_asked.store(true, Ordering::Relaxed);
-        self.is_served.store(true, Ordering::Relaxed);
+        self.is_busy.store(true, Ordering::Relaxed);
     }
 
-    fn ends(&self) {
-        self.is_served.store(false, Ordering::Relaxed);
+    fn end_request(&self) {
+        self.is_busy.store(false, Ordering::Relaxed);
     }
 }
 
 /// Closes the connection that was not used for the longest time. Many clients keep a connection and rarely use it.
-fn make_room(clients: &[Arc<HttpClient>]) {
+fn close_least_recently_used(clients: &[Arc<HttpClient>]) {
     let order = |client: &&Arc<HttpClient>| {
-        (client.is_served.load(Ordering::Relaxed), client.last_use.load(Ordering::Relaxed))
+        (client.is_busy.load(Ordering::Relaxed), client.last_use.load(Ordering::Relaxed))
     };
     if let Some(client) = clients.iter().min_by_key(order) {
-        client.leave.notify_one();
+        client.close.notify_one();
     }
 }
 
 /// Serves one connection. Errors are ignored: they mean that the client has gone, was too slow, or does not speak HTTP.
-async fn hold(arrival: Arrival, router: Router, client: Arc<HttpClient>, limits: Limits) {
+async fn serve_connection(
+    arrival: IncomingConnection,
+    router: Router,
+    client: Arc<HttpClient>,
+    limits: Limits,
+) {
     let mut first_request_within = pin!(sleep(FIRST_REQUEST_WITHIN));
     let stream = tokio::select! {
-        stream = arrival.begin(&WITHOUT_TLS) => stream,
+        stream = arrival.handshake(&WITHOUT_TLS) => stream,
         () = async {
-            client.leave.notified().await;
+            client.close.notified().await;
             // Restores the notification, because the code after the handshake waits for it, too.
-            client.leave.notify_one();
+            client.close.notify_one();
             first_request_within.as_mut().await;
         } => return,
     };
@@ -135,7 +140,7 @@ async fn hold(arrival: Arrival, router: Router, client: Arc<HttpClient>, limits:
     let router = TowerToHyperService::new(router);
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer);
-        client.begins();
+        client.begin_request();
         let answer = router.call(request);
         async {
             let answer = answer.await;
@@ -144,7 +149,7 @@ async fn hold(arrival: Arrival, router: Router, client: Arc<HttpClient>, limits:
                 answer.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream")
             };
             if !answer.as_ref().is_ok_and(goes_on) {
-                client.ends();
+                client.end_request();
             }
             answer
         }
@@ -157,7 +162,7 @@ async fn hold(arrival: Arrival, router: Router, client: Arc<HttpClient>, limits:
     let mut connection = pin!(connection);
     tokio::select! {
         _ = &mut connection => return,
-        () = client.leave.notified() => {}
+        () = client.close.notified() => {}
     }
     // hyper closes a connection after an answer. Without a request there is none yet, but one may be arriving.
     if !client.has_asked.load(Ordering::Relaxed) {

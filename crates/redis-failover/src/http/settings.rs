@@ -11,7 +11,7 @@ use failover_core::view::GroupView;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::groups::{find, named};
+use super::groups::{find, path_param};
 use super::reply::{self, Problem};
 use super::{ApiState, body};
 
@@ -34,7 +34,7 @@ pub(super) async fn show(
     State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
 ) -> Result<Response<Body>, Problem> {
-    let group = find(&context, &named(which)?)?;
+    let group = find(&context, &path_param(which)?)?;
     Ok(answer(&context, &group))
 }
 
@@ -43,7 +43,7 @@ pub(super) async fn change(
     which: Result<Path<String>, PathRejection>,
     request: Request,
 ) -> Result<Response<Body>, Problem> {
-    let name = find(&context, &named(which)?)?.name.clone();
+    let name = find(&context, &path_param(which)?)?.name.clone();
     let object: Map<String, Value> = body::optional(request.into_body(), &context.limits).await?;
     let changes = object.iter().map(read).collect::<Result<Vec<_>, Problem>>()?;
     context.ask(event::Request::Tune { group: name.clone(), changes }).await?;
@@ -60,7 +60,7 @@ fn read((name, value): (&String, &Value)) -> Result<(Tunable, Option<u64>), Prob
             names()
         ))
     })?;
-    match (value, value.as_number().and_then(body::whole)) {
+    match (value, value.as_number().and_then(body::integer)) {
         (Value::Null, _) => Ok((setting, None)),
         (_, Some(number)) => Ok((setting, Some(number))),
         (_, None) => Err(Problem::bad_request(format!(

@@ -32,7 +32,7 @@ use crate::cluster::Cluster;
 use crate::doctor::Examiner;
 use crate::published::Published;
 use crate::redis::Logins;
-use crate::requests::{Requests, Waiting};
+use crate::requests::{QueuedRequest, Requests};
 use crate::resolve::Resolver;
 
 /// What the loop does with a request.
@@ -73,9 +73,9 @@ impl Rig {
         let asked = Arc::new(Mutex::new(Vec::new()));
         let (for_loop, heard) = (Arc::clone(&published), Arc::clone(&asked));
         tokio::spawn(async move {
-            let mut held: Vec<Waiting> = Vec::new();
+            let mut held: Vec<QueuedRequest> = Vec::new();
             while let Some(next) = waiting.recv().await {
-                let Waiting { request, .. } = &next;
+                let QueuedRequest { request, .. } = &next;
                 heard.lock().expect("not poisoned").push(request.clone());
                 match kind {
                     FakeLoop::Commits => {

@@ -9,20 +9,20 @@ use failover_core::notice::{Notice, What};
 use failover_core::time::Time;
 
 /// This many notices of a kind are logged before the limit applies.
-const AT_ONCE: u32 = 5;
+const BURST: u32 = 5;
 /// After that, one notice is logged per interval.
-const AGAIN: Duration = Duration::from_secs(15 * 60);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// Old kinds are removed only when at least this many are stored.
 const REMEMBERED_MIN: usize = 1024;
 
 /// How often each kind was logged lately.
 #[derive(Debug, Default)]
 pub(super) struct Repeats {
-    said: BTreeMap<(GroupName, String), LoggedLine>,
+    logged: BTreeMap<(GroupName, String), LoggedLine>,
     /// The groups whose last diagnosis in the log is a problem. Its end is always logged.
     unhealthy: BTreeSet<GroupName>,
     /// The size at which old kinds are removed next.
-    crowded_at: usize,
+    prune_at_len: usize,
 }
 
 #[derive(Debug)]
@@ -42,16 +42,16 @@ impl Repeats {
             return Some(0);
         }
         let now = notice.at;
-        if self.said.len() >= self.crowded_at.max(REMEMBERED_MIN) {
-            self.said.retain(|_, said| said.new_at > now);
-            self.crowded_at = self.said.len() * 2;
+        if self.logged.len() >= self.prune_at_len.max(REMEMBERED_MIN) {
+            self.logged.retain(|_, said| said.new_at > now);
+            self.prune_at_len = self.logged.len() * 2;
         }
         let key = (notice.group.clone(), format!("{:?}", notice.what));
-        let said = self.said.entry(key).or_insert(LoggedLine { new_at: now, left_out: 0 });
+        let said = self.logged.entry(key).or_insert(LoggedLine { new_at: now, left_out: 0 });
         let is_healthy = matches!(notice.what, What::Diagnosed { healthy: true, .. });
         let ends_problem = is_healthy && self.unhealthy.remove(&notice.group);
-        if said.new_at.since(now) <= AGAIN * (AT_ONCE - 1) {
-            said.new_at = said.new_at.max(now) + AGAIN;
+        if said.new_at.since(now) <= REPEAT_INTERVAL * (BURST - 1) {
+            said.new_at = said.new_at.max(now) + REPEAT_INTERVAL;
         } else if !ends_problem {
             said.left_out += 1;
             return None;
@@ -99,7 +99,7 @@ mod tests {
         assert!((95..=101).contains(&said.len()), "{}", said.len());
         assert_eq!(repeats.note(&notice(day, down(2))), Some(0), "another server is news");
         assert_eq!(repeats.note(&notice(day, What::GroupAdded)), Some(0));
-        let later = day + AGAIN.as_secs() * 5;
+        let later = day + REPEAT_INTERVAL.as_secs() * 5;
         let said = (0..6).filter(|_| repeats.note(&notice(later, down(1))).is_some());
         assert_eq!(said.count(), 5, "after a quiet time it is news again");
     }

@@ -16,7 +16,7 @@ use super::seal::{Seal, Seals, Side, TAG_BYTES};
 
 /// The secret comes with the second message, when both keys are known.
 const PROTOCOL: &str = "Noise_NNpsk2_25519_ChaChaPoly_BLAKE2s";
-const SECRET_PLACE: u8 = 2;
+const PSK_POSITION: u8 = 2;
 /// Length of both messages: a public key, and a tag.
 pub(super) const KEY_BYTES: usize = 32 + TAG_BYTES;
 
@@ -43,7 +43,7 @@ impl Invitation {
 }
 
 /// The caller: takes the key of the node that it called, and answers with its own.
-pub(super) fn join(
+pub(super) fn answer_invitation(
     secret: &SecretString,
     hello: &[u8],
     invitation: &Key,
@@ -63,7 +63,7 @@ fn begin(side: Side, secret: &SecretString, hello: &[u8]) -> Result<HandshakeSta
         .finalize()
         .into_bytes()
         .into();
-    let builder = Builder::new(PROTOCOL.parse()?).psk(SECRET_PLACE, &key)?.prologue(hello)?;
+    let builder = Builder::new(PROTOCOL.parse()?).psk(PSK_POSITION, &key)?.prologue(hello)?;
     match side {
         Side::Answerer => builder.build_initiator(),
         Side::Caller => builder.build_responder(),
@@ -92,13 +92,13 @@ mod tests {
     fn agreed() -> (Seals, Seals) {
         let secret = secret("a secret");
         let (invitation, key) = Invitation::new(&secret, HELLO).expect("there is randomness");
-        let (key, caller) = join(&secret, HELLO, &key).expect("it is an invitation");
+        let (key, caller) = answer_invitation(&secret, HELLO, &key).expect("it is an invitation");
         (caller, invitation.accept(&key).expect("they have the same secret"))
     }
 
     fn sealed(by: &mut Seal, frame: &[u8]) -> BytesMut {
         let mut frame = BytesMut::from(frame);
-        by.close(&mut frame);
+        by.seal(&mut frame);
         frame
     }
 
@@ -112,7 +112,7 @@ mod tests {
         let (_, key) = Invitation::new(&secret("a secret"), HELLO).expect("there is randomness");
         // It does not show whether a guessed secret is right.
         for guess in ["a secret", "another"] {
-            assert!(join(&secret(guess), HELLO, &key).is_ok(), "{guess}");
+            assert!(answer_invitation(&secret(guess), HELLO, &key).is_ok(), "{guess}");
         }
     }
 
@@ -124,7 +124,7 @@ mod tests {
             ("a secret", &b"hellO"[..], false),
         ] {
             let (invitation, key) = Invitation::new(&secret("a secret"), HELLO).expect("a key");
-            let agreed = join(&secret(other), hello, &key)
+            let agreed = answer_invitation(&secret(other), hello, &key)
                 .is_ok_and(|(key, _)| invitation.accept(&key).is_ok());
             assert_eq!(agreed, agree, "{other} {hello:?}");
         }
@@ -181,7 +181,7 @@ mod tests {
         let (mut caller, answerer) = agreed();
         let frame = sealed(&mut caller.outgoing, b"a call that is sealed");
         let (invitation, first) = Invitation::new(&secret, HELLO).expect("there is randomness");
-        let (second, _) = join(&secret, HELLO, &first).expect("it is an invitation");
+        let (second, _) = answer_invitation(&secret, HELLO, &first).expect("it is an invitation");
         let mut waiting = invitation.0;
         for input in crate::damage::damaged(&[&first, &second, &frame]) {
             // Tried with the same state each time: it stays as it was when something is refused.
@@ -189,7 +189,7 @@ mod tests {
                 assert!(waiting.read_message(&input, &mut []).is_err());
             }
             if let Ok(key) = Key::try_from(&input[..]) {
-                assert!(join(&secret, HELLO, &key).is_err() || key == first);
+                assert!(answer_invitation(&secret, HELLO, &key).is_err() || key == first);
             }
             let mut incoming = answerer.incoming.clone();
             assert_eq!(opened(&mut incoming, &input).is_some(), input == frame);

@@ -30,7 +30,7 @@ pub(super) struct AcceptedCaller {
     pub(super) lane: Lane,
     pub(super) seals: Seals,
     /// The permit that counts this connection against the limit.
-    pub(super) place: OwnedSemaphorePermit,
+    pub(super) permit: OwnedSemaphorePermit,
 }
 
 /// Why a handshake failed. The text is printed after the name of the other side.
@@ -38,7 +38,7 @@ pub(super) struct AcceptedCaller {
 pub(super) struct HandshakeError {
     pub(super) why: String,
     /// The failure needs action by an operator, so it is logged.
-    pub(super) is_mistake: bool,
+    pub(super) needs_operator: bool,
 }
 
 /// The calling side.
@@ -64,7 +64,9 @@ pub(super) async fn open(
     let welcome = receive(wire).await?;
     let seals = match (secret, HelloReply::decode(&welcome)?) {
         (_, HelloReply::Refused(refusal)) => return Err(refused(refusal)),
-        (Some(secret), HelloReply::Invitation(key)) => join(wire, secret, &hello, &key).await?,
+        (Some(secret), HelloReply::Invitation(key)) => {
+            answer_invitation(wire, secret, &hello, &key).await?
+        }
         // An invitation is valid only if the caller offered encryption.
         (None, HelloReply::Invitation(_)) => return Err(InvalidMessage::Stranger.into()),
         (None, HelloReply::Welcome { has_secret: false, .. }) => Seals::plain(),
@@ -72,31 +74,35 @@ pub(super) async fn open(
             return Err(refused(HandshakeRefusal::NoSecret));
         }
         (Some(_), HelloReply::Welcome { has_secret: false, .. }) => {
-            return Err(refused(HandshakeRefusal::Secret));
+            return Err(refused(HandshakeRefusal::UnexpectedSecret));
         }
         (Some(secret), HelloReply::Welcome { has_secret: true, .. }) => {
-            prove(wire, Transcript { secret, hello: &hello, welcome: &welcome }).await?
+            prove_to_old_release(wire, Transcript { secret, hello: &hello, welcome: &welcome })
+                .await?
         }
     };
-    wire.open_up();
+    wire.allow_large_frames();
     Ok(seals)
 }
 
 /// Agrees with the other side on keys that only a node with the same secret can have.
-async fn join(
+async fn answer_invitation(
     wire: &mut Wire,
     secret: &SecretString,
     hello: &[u8],
     invitation: &Key,
 ) -> Result<Seals, HandshakeError> {
-    let (key, mut seals) = encryption::join(secret, hello, invitation)?;
+    let (key, mut seals) = encryption::answer_invitation(secret, hello, invitation)?;
     send(wire, BytesMut::from(&key[..])).await?;
     let mut welcome = receive(wire).await?;
     if seals.incoming.open(&mut welcome) { Ok(seals) } else { Err(not_proved(&welcome)) }
 }
 
 /// Proves to a node of an earlier release that this one has the secret, and checks its proof.
-async fn prove(wire: &mut Wire, transcript: Transcript<'_>) -> Result<Seals, HandshakeError> {
+async fn prove_to_old_release(
+    wire: &mut Wire,
+    transcript: Transcript<'_>,
+) -> Result<Seals, HandshakeError> {
     send(wire, BytesMut::from(&transcript.proof(Side::Caller)[..])).await?;
     let proof = receive(wire).await?;
     if !transcript.is_proof(Side::Answerer, &proof) {
@@ -143,9 +149,9 @@ pub(super) async fn accept(
     let from = &hello.from;
     let refusal = match secret {
         _ if from.parse().as_ref() == Ok(here.me) => Some(HandshakeRefusal::Itself),
-        _ if !here.is(&hello.to) => Some(HandshakeRefusal::Elsewhere),
+        _ if !here.matches_addr(&hello.to) => Some(HandshakeRefusal::WrongNode),
         Some(_) if !hello.has_secret => Some(HandshakeRefusal::NoSecret),
-        None if hello.has_secret => Some(HandshakeRefusal::Secret),
+        None if hello.has_secret => Some(HandshakeRefusal::UnexpectedSecret),
         Some(_) | None => None,
     };
     if let Some(refusal) = refusal {
@@ -157,17 +163,17 @@ pub(super) async fn accept(
             Some((welcome.encode(), Seals::plain()))
         }
         Some(secret) if hello.offers_encryption() => invite(wire, secret, &message).await?,
-        Some(secret) => examine(wire, secret, &message).await?,
+        Some(secret) => verify_old_release(wire, secret, &message).await?,
     };
     let Some((last, seals)) = proved else {
         return Err(refuse(wire, HandshakeRefusal::WrongSecret, from).await);
     };
-    let Some(place) = admit() else {
+    let Some(permit) = admit() else {
         return Err(refuse(wire, HandshakeRefusal::Full, from).await);
     };
     send(wire, last).await?;
-    wire.open_up();
-    Ok(AcceptedCaller { lane: hello.lane, seals, place })
+    wire.allow_large_frames();
+    Ok(AcceptedCaller { lane: hello.lane, seals, permit })
 }
 
 /// The last message of the handshake, from which the caller knows that this side has the secret, and the seals; `None` when
@@ -186,12 +192,12 @@ async fn invite(
         return Ok(None);
     };
     let mut last = BytesMut::new();
-    seals.outgoing.close(&mut last);
+    seals.outgoing.seal(&mut last);
     Ok(Some((last, seals)))
 }
 
 /// Verifies that a node of an earlier release has the secret.
-async fn examine(
+async fn verify_old_release(
     wire: &mut Wire,
     secret: &SecretString,
     hello: &[u8],
@@ -219,37 +225,37 @@ async fn refuse(wire: &mut Wire, refusal: HandshakeRefusal, from: &str) -> Hands
     };
     let why = match refusal {
         HandshakeRefusal::NoSecret => "has no cluster_secret, but this node has one",
-        HandshakeRefusal::Secret => "has a cluster_secret, but this node has none",
+        HandshakeRefusal::UnexpectedSecret => "has a cluster_secret, but this node has none",
         HandshakeRefusal::WrongSecret => "has a different cluster_secret from this node",
-        HandshakeRefusal::Elsewhere => "asks for a node with a different address",
+        HandshakeRefusal::WrongNode => "asks for a node with a different address",
         HandshakeRefusal::Itself => {
             "is this node itself: the name of another node resolves to this one"
         }
         HandshakeRefusal::Full => "exceeds the limit of connections from nodes",
         HandshakeRefusal::Version => "speaks another version of the protocol between nodes",
     };
-    HandshakeError { why: format!("{why}{name}"), is_mistake: true }
+    HandshakeError { why: format!("{why}{name}"), needs_operator: true }
 }
 
 /// The log message for a refusal, on the calling side.
 fn refused(refusal: HandshakeRefusal) -> HandshakeError {
     let why = match refusal {
         HandshakeRefusal::NoSecret => "has a cluster_secret, but this node has none",
-        HandshakeRefusal::Secret => "has no cluster_secret, but this node has one",
+        HandshakeRefusal::UnexpectedSecret => "has no cluster_secret, but this node has one",
         HandshakeRefusal::WrongSecret => "has a different cluster_secret from this node",
-        HandshakeRefusal::Elsewhere => "was not found: another node answers at that address",
+        HandshakeRefusal::WrongNode => "was not found: another node answers at that address",
         HandshakeRefusal::Itself => "was not found: its name resolves to this node itself",
         HandshakeRefusal::Full => "accepts no more connections",
         HandshakeRefusal::Version => "speaks another version of the protocol between nodes",
     };
-    HandshakeError { why: why.to_owned(), is_mistake: true }
+    HandshakeError { why: why.to_owned(), needs_operator: true }
 }
 
 impl LocalEndpoint<'_> {
     /// Whether the address that a caller asks for identifies this node. Addresses are reused: without this check, a call for
     /// a removed node could be answered by the node that now has its address. If this node has a host name, a different name
     /// that resolves to it belongs to another node. If it has no host name, only the port of a name can be compared.
-    fn is(self, asked: &str) -> bool {
+    fn matches_addr(self, asked: &str) -> bool {
         let Ok(asked) = asked.parse::<Addr>() else {
             return false;
         };
@@ -280,7 +286,7 @@ async fn receive(wire: &mut Wire) -> Result<BytesMut, HandshakeError> {
         Some(Err(error)) => Err(error.into()),
         None => Err(HandshakeError {
             why: "closed the connection during the handshake".to_owned(),
-            is_mistake: false,
+            needs_operator: false,
         }),
     }
 }
@@ -289,7 +295,7 @@ impl HandshakeError {
     fn without_random_numbers(error: &impl fmt::Display) -> Self {
         Self {
             why: format!("was not asked: the system cannot generate random numbers ({error})"),
-            is_mistake: true,
+            needs_operator: true,
         }
     }
 }
@@ -313,7 +319,7 @@ impl From<InvalidMessage> for HandshakeError {
                  {VERSION}"
             ),
         };
-        Self { why, is_mistake: true }
+        Self { why, needs_operator: true }
     }
 }
 
@@ -323,7 +329,7 @@ impl From<io::Error> for HandshakeError {
             // The length of a frame that no node would send.
             return InvalidMessage::Stranger.into();
         }
-        Self { why: format!("broke the connection: {error}"), is_mistake: false }
+        Self { why: format!("broke the connection: {error}"), needs_operator: false }
     }
 }
 
@@ -351,7 +357,7 @@ mod tests {
         ] {
             let me = me.parse().expect("an address");
             let here = LocalEndpoint { me: &me, local };
-            assert_eq!(here.is(asked), is, "{asked} at {local}, which is {me}");
+            assert_eq!(here.matches_addr(asked), is, "{asked} at {local}, which is {me}");
         }
     }
 }

@@ -34,7 +34,7 @@ type Calls = mpsc::Receiver<Call>;
 
 impl Call {
     /// Claims the call for writing; `false` if its caller has given up.
-    fn take(&self) -> bool {
+    fn claim(&self) -> bool {
         !self.reply.is_closed() && !self.taken.swap(true, Ordering::AcqRel)
     }
 }
@@ -82,13 +82,13 @@ impl Dialer {
             }
         }
         let Some(mut wire) = wire else {
-            self.resolver.forget(to);
+            self.resolver.mark_stale(to);
             return Err(why);
         };
         let shaken = handshake::open(&mut wire, lane, &self.me, to, secret.as_ref());
         let why = match timeout(CONNECT_TIMEOUT, shaken).await {
             Ok(Ok(seals)) => {
-                if secret.is_some() && seals.outgoing.is_readable() {
+                if secret.is_some() && seals.outgoing.is_unencrypted() {
                     let why = format!(
                         "the node {to} runs an earlier release, which cannot encrypt: others on the network can read \
                          what this node sends to it"
@@ -99,7 +99,7 @@ impl Dialer {
             }
             Ok(Err(failed)) => {
                 let why = format!("the node {to} {}", failed.why);
-                if failed.is_mistake {
+                if failed.needs_operator {
                     self.warnings.warn(to.clone(), &why);
                 }
                 why
@@ -107,7 +107,7 @@ impl Dialer {
             Err(_) => Self::timed_out(to, "did not finish the handshake"),
         };
         // The name may now resolve to another address.
-        self.resolver.forget(to);
+        self.resolver.mark_stale(to);
         Err(why)
     }
 
@@ -129,7 +129,7 @@ pub(super) async fn run(dialer: Arc<Dialer>, to: Addr, lane: Lane, mut calls: Ca
             }
         };
         match dialer.dial(&to, lane).await {
-            Ok((wire, seals)) => converse(&to, wire, seals, first, &mut calls).await,
+            Ok((wire, seals)) => run_connection(&to, wire, seals, first, &mut calls).await,
             Err(why) => {
                 refuse(first, &why);
                 while let Ok(call) = calls.try_recv() {
@@ -141,7 +141,7 @@ pub(super) async fn run(dialer: Arc<Dialer>, to: Addr, lane: Lane, mut calls: Ca
 }
 
 fn refuse(call: Call, why: &str) {
-    if call.take() {
+    if call.claim() {
         // The caller may have stopped waiting.
         let _ = call.reply.send(Err(CallError::NotSent(why.to_owned())));
     }
@@ -177,7 +177,7 @@ fn lock(pending: &SharedCalls) -> MutexGuard<'_, Pending> {
 
 /// Writes calls and hands out answers until the connection ends. Calls that were written but not answered then have an
 /// unknown outcome.
-async fn converse(to: &Addr, wire: Wire, seals: Seals, first: Call, calls: &mut Calls) {
+async fn run_connection(to: &Addr, wire: Wire, seals: Seals, first: Call, calls: &mut Calls) {
     let pending = SharedCalls::default();
     let Wire { mut reader, mut writer } = wire;
     let Seals { mut outgoing, mut incoming } = seals;
@@ -258,7 +258,7 @@ async fn write(
                 }
             }
         };
-        if !call.take() {
+        if !call.claim() {
             continue;
         }
         let number = match lock(pending).add(call.reply) {
@@ -271,7 +271,7 @@ async fn write(
             }
         };
         let mut frame = wire::call(number, &call.body);
-        seal.close(&mut frame);
+        seal.seal(&mut frame);
         if let Err(error) = writer.feed(frame.freeze()).await {
             return format!("the connection to the node {to} broke: {error}");
         }

@@ -71,7 +71,7 @@ impl Transcript<'_> {
             Side::Caller => b"frames of the caller",
             Side::Answerer => b"frames of the answerer",
         });
-        Seal { way: Protection::Signed(keyed(&key.finalize().into_bytes())), count: 0 }
+        Seal { protection: Protection::Signed(keyed(&key.finalize().into_bytes())), count: 0 }
     }
 
     /// Lengths come first, so that no two transcripts have the same bytes.
@@ -105,7 +105,7 @@ impl Seals {
 /// Seals the frames of one direction of one connection, or opens them.
 #[cfg_attr(test, derive(Clone))]
 pub(super) struct Seal {
-    way: Protection,
+    protection: Protection,
     /// The number of frames sealed or opened so far.
     count: u64,
 }
@@ -123,22 +123,22 @@ enum Protection {
 impl Seal {
     /// Between nodes that have no secret.
     pub(super) fn plain() -> Self {
-        Self { way: Protection::Plain, count: 0 }
+        Self { protection: Protection::Plain, count: 0 }
     }
 
     /// Between nodes that agreed on keys.
     pub(super) fn encrypted(by: Arc<StatelessTransportState>) -> Self {
-        Self { way: Protection::Encrypted(by), count: 0 }
+        Self { protection: Protection::Encrypted(by), count: 0 }
     }
 
     /// Whether others can read the frames.
-    pub(super) fn is_readable(&self) -> bool {
-        !matches!(self.way, Protection::Encrypted(_))
+    pub(super) fn is_unencrypted(&self) -> bool {
+        !matches!(self.protection, Protection::Encrypted(_))
     }
 
     /// Seals a frame that is about to be sent.
-    pub(super) fn close(&mut self, frame: &mut BytesMut) {
-        match &self.way {
+    pub(super) fn seal(&mut self, frame: &mut BytesMut) {
+        match &self.protection {
             Protection::Plain => {}
             Protection::Signed(key) => {
                 let mac = signed(key, self.count, frame).finalize();
@@ -154,7 +154,7 @@ impl Seal {
 
     /// Verifies a received frame and removes its seal. `false`: it is not the frame that was sent at this position.
     pub(super) fn open(&mut self, frame: &mut BytesMut) -> bool {
-        match &self.way {
+        match &self.protection {
             Protection::Plain => true,
             Protection::Signed(key) => {
                 let Some(at) = frame.len().checked_sub(SEAL_BYTES) else {
@@ -257,7 +257,7 @@ mod tests {
         let of = transcript(&secret);
         assert_eq!(of.proof(Side::Caller)[..8], [0x6f, 0xdc, 0xae, 0x29, 0x99, 0xed, 0x30, 0x09]);
         let mut frame = BytesMut::from(&b"first"[..]);
-        of.seal(Side::Caller).close(&mut frame);
+        of.seal(Side::Caller).seal(&mut frame);
         assert_eq!(frame[5..13], [0xa0, 0x57, 0x4d, 0x25, 0x9a, 0xc4, 0x78, 0xe7]);
     }
 
@@ -268,7 +268,7 @@ mod tests {
         let mut sender = of.seal(Side::Caller);
         let mut sealed = |text: &[u8]| {
             let mut frame = BytesMut::from(text);
-            sender.close(&mut frame);
+            sender.seal(&mut frame);
             frame
         };
         let (first, second) = (sealed(b"first"), sealed(b"second"));

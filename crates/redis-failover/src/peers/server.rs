@@ -24,8 +24,8 @@ use super::stream::{self, Wire};
 use super::warnings::Warnings;
 use super::wire::{self, CallStatus};
 use super::{
-    BODY_BYTES_MAX, CALLS_IN_FLIGHT_MAX, CONNECTIONS_MAX, HANDSHAKE_TIMEOUT, Lane, SILENT_CLOSE,
-    STRANGERS_MAX,
+    BODY_BYTES_MAX, CALLS_IN_FLIGHT_MAX, CONNECTIONS_MAX, HANDSHAKE_TIMEOUT, Lane,
+    SERVER_IDLE_CLOSE, STRANGERS_MAX,
 };
 use crate::clock::Clock;
 
@@ -36,7 +36,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 struct PeerServer {
     me: Addr,
     secret: Option<SecretString>,
-    room: Arc<Semaphore>,
+    connection_permits: Arc<Semaphore>,
     strangers: Mutex<VecDeque<(u64, AbortHandle)>>,
     warnings: Warnings<IpAddr>,
 }
@@ -54,7 +54,7 @@ pub(super) async fn serve<F, Fut>(
     let server = Arc::new(PeerServer {
         me,
         secret,
-        room: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+        connection_permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
         strangers: Mutex::default(),
         warnings: Warnings::new(Clock::start()),
     });
@@ -82,7 +82,7 @@ pub(super) async fn serve<F, Fut>(
         };
         // The lock is held until the task's handle is in the list, so that the task finds it there.
         let mut strangers = server.strangers();
-        let task = attend(Arc::clone(&server), id, stream, from, answer.clone());
+        let task = serve_connection(Arc::clone(&server), id, stream, from, answer.clone());
         strangers.push_back((id, connections.spawn(task)));
         drop(strangers);
         server.close_strangers(STRANGERS_MAX);
@@ -108,7 +108,7 @@ impl PeerServer {
     fn admit(&self, id: u64) -> Option<OwnedSemaphorePermit> {
         let mut strangers = self.strangers();
         let at = strangers.iter().position(|(stranger, _)| *stranger == id)?;
-        let place = Arc::clone(&self.room).try_acquire_owned().ok()?;
+        let place = Arc::clone(&self.connection_permits).try_acquire_owned().ok()?;
         strangers.remove(at);
         Some(place)
     }
@@ -120,7 +120,7 @@ impl PeerServer {
 }
 
 /// Serves one connection until it ends. The calling node also sees how it ends, and handles that.
-async fn attend<F, Fut>(
+async fn serve_connection<F, Fut>(
     server: Arc<PeerServer>,
     id: u64,
     stream: TcpStream,
@@ -139,11 +139,11 @@ async fn attend<F, Fut>(
     let shaken = timeout(HANDSHAKE_TIMEOUT, shaken).await;
     server.end_handshake(id);
     match shaken {
-        Ok(Ok(AcceptedCaller { lane, seals, place })) => {
-            converse(lane, wire, seals, answer).await;
-            drop(place);
+        Ok(Ok(AcceptedCaller { lane, seals, permit })) => {
+            answer_calls(lane, wire, seals, answer).await;
+            drop(permit);
         }
-        Ok(Err(failed)) if failed.is_mistake => {
+        Ok(Err(failed)) if failed.needs_operator => {
             let host = from.ip().to_canonical();
             let why = format!("a connection from {host} is refused: it {}", failed.why);
             server.warnings.warn(host, &why);
@@ -155,7 +155,7 @@ async fn attend<F, Fut>(
 
 type CallResult = (u64, CallStatus, Vec<u8>);
 
-async fn converse<F, Fut>(lane: Lane, wire: Wire, seals: Seals, answer: F)
+async fn answer_calls<F, Fut>(lane: Lane, wire: Wire, seals: Seals, answer: F)
 where
     F: Fn(Lane, Vec<u8>) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Vec<u8>> + Send + 'static,
@@ -182,7 +182,7 @@ async fn read<F, Fut>(
     // Dropped with the connection: the answers could not be delivered.
     let mut working = JoinSet::new();
     loop {
-        let mut frame = match timeout(SILENT_CLOSE, reader.next()).await {
+        let mut frame = match timeout(SERVER_IDLE_CLOSE, reader.next()).await {
             Ok(Some(Ok(frame))) => frame,
             Ok(Some(Err(_)) | None) => return,
             Err(_) => {
@@ -241,7 +241,7 @@ async fn write(
             }
         };
         let mut frame = wire::answer(number, status, &body);
-        seal.close(&mut frame);
+        seal.seal(&mut frame);
         if writer.feed(frame.freeze()).await.is_err() {
             return;
         }

@@ -61,7 +61,7 @@ impl Wire {
     }
 
     /// Allows long frames, once the other side is known to be a node.
-    pub(super) fn open_up(&mut self) {
+    pub(super) fn allow_large_frames(&mut self) {
         self.reader.decoder_mut().set_max_frame_length(SEALED_FRAME_BYTES_MAX);
         self.writer.encoder_mut().set_max_frame_length(SEALED_FRAME_BYTES_MAX);
     }

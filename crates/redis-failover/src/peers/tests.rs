@@ -97,13 +97,13 @@ fn peers(secret: Option<&str>) -> Peers {
 /// Calls with the name of the node, which leads to this address.
 fn peers_by_way_of(to: &Addr, way: SocketAddr, secret: Option<&str>) -> Peers {
     let resolver = Resolver::new();
-    resolver.pretend(to, way);
+    resolver.set_answer(to, way);
     let me = "127.0.0.1:1".parse().expect("an address");
     Peers::new(me, secret.map(SecretString::from), resolver, Clock::start())
 }
 
 async fn say(peers: &Peers, to: &Addr, text: &str) -> Result<String, CallError> {
-    let answer = peers.call(to, Lane::Talk, text.into(), PATIENCE).await?;
+    let answer = peers.call(to, Lane::NodeCalls, text.into(), PATIENCE).await?;
     Ok(String::from_utf8(answer).expect("it is an echo"))
 }
 
@@ -131,7 +131,7 @@ fn unknown<T: std::fmt::Debug>(result: Result<T, CallError>) -> String {
 async fn by_hand(node: &PeerNode, secret: Option<&SecretString>) -> Result<(Wire, Seals), String> {
     let mut wire = stream::connect(node.socket()).await.expect("it listens");
     let me = "127.0.0.1:1".parse().expect("an address");
-    match handshake::open(&mut wire, Lane::Talk, &me, &node.addr, secret).await {
+    match handshake::open(&mut wire, Lane::NodeCalls, &me, &node.addr, secret).await {
         Ok(seals) => Ok((wire, seals)),
         Err(failed) => Err(failed.why),
     }

@@ -9,7 +9,7 @@ use failover_core::time::Time;
 use crate::clock::Clock;
 
 /// Minimum time between two warnings about the same node or host.
-const QUIET: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of tracked nodes or hosts. Warnings about further ones are dropped until an entry expires.
 const REMEMBERED_MAX: usize = 256;
 
@@ -17,28 +17,28 @@ const REMEMBERED_MAX: usize = 256;
 #[derive(Debug)]
 pub(super) struct Warnings<K> {
     clock: Clock,
-    said: Mutex<BTreeMap<K, Time>>,
+    last_logged: Mutex<BTreeMap<K, Time>>,
 }
 
 impl<K: Ord> Warnings<K> {
     pub(super) fn new(clock: Clock) -> Self {
-        Self { clock, said: Mutex::default() }
+        Self { clock, last_logged: Mutex::default() }
     }
 
     /// Logs the warning, unless one was logged for the same key within the last minute.
     pub(super) fn warn(&self, about: K, sentence: &str) {
-        if self.is_due(about, self.clock.now()) {
+        if self.record_if_due(about, self.clock.now()) {
             tracing::warn!("{sentence}");
         }
     }
 
-    fn is_due(&self, about: K, now: Time) -> bool {
-        let mut said = self.said.lock().unwrap_or_else(PoisonError::into_inner);
-        if said.get(&about).is_some_and(|at| now.since(*at) < QUIET) {
+    fn record_if_due(&self, about: K, now: Time) -> bool {
+        let mut said = self.last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+        if said.get(&about).is_some_and(|at| now.since(*at) < WARN_INTERVAL) {
             return false;
         }
         if said.len() >= REMEMBERED_MAX {
-            said.retain(|_, at| now.since(*at) < QUIET);
+            said.retain(|_, at| now.since(*at) < WARN_INTERVAL);
         }
         if said.len() >= REMEMBERED_MAX {
             return false;
@@ -56,12 +56,12 @@ mod tests {
     fn each_warning_is_logged_once_a_minute_and_memory_is_bounded() {
         let warnings = Warnings::new(Clock::start());
         let at = Time::from_millis;
-        assert!(warnings.is_due(1, at(0)));
-        assert!(!warnings.is_due(1, at(59_999)));
-        assert!(warnings.is_due(2, at(59_999)));
-        assert!(warnings.is_due(1, at(60_000)));
-        let heard = (10..10_000).filter(|about| warnings.is_due(*about, at(60_001))).count();
+        assert!(warnings.record_if_due(1, at(0)));
+        assert!(!warnings.record_if_due(1, at(59_999)));
+        assert!(warnings.record_if_due(2, at(59_999)));
+        assert!(warnings.record_if_due(1, at(60_000)));
+        let heard = (10..10_000).filter(|about| warnings.record_if_due(*about, at(60_001))).count();
         assert_eq!(heard, REMEMBERED_MAX - 2);
-        assert!(warnings.is_due(9_999, at(130_000)), "there is room again");
+        assert!(warnings.record_if_due(9_999, at(130_000)), "there is room again");
     }
 }

@@ -52,11 +52,11 @@ pub(super) enum HandshakeRefusal {
     /// The called node has a secret and the caller has none.
     NoSecret,
     /// The called node has no secret and the caller has one.
-    Secret,
+    UnexpectedSecret,
     /// The nodes have different secrets.
     WrongSecret,
     /// The called node is not the one that the caller asks for.
-    Elsewhere,
+    WrongNode,
     /// The node has called itself.
     Itself,
     /// The called node has reached its connection limit.
@@ -89,7 +89,7 @@ impl Greeting {
         let mut out = begin(HELLO);
         out.put_u8(match self.lane {
             Lane::Raft => 0,
-            Lane::Talk => 1,
+            Lane::NodeCalls => 1,
         });
         out.put_u8(self.has_secret.into());
         out.put_slice(&self.nonce);
@@ -108,7 +108,7 @@ impl Greeting {
         }
         let lane = match take_u8(input)? {
             0 => Lane::Raft,
-            1 => Lane::Talk,
+            1 => Lane::NodeCalls,
             _ => return Err(InvalidMessage::Stranger),
         };
         let hello = Self {
@@ -118,7 +118,7 @@ impl Greeting {
             to: take_text(input)?,
             from: take_text(input)?,
         };
-        end(input)?;
+        expect_end(input)?;
         Ok(hello)
     }
 }
@@ -141,9 +141,9 @@ impl HelloReply {
                 let mut out = begin(REFUSED);
                 out.put_u8(match refusal {
                     HandshakeRefusal::NoSecret => 0,
-                    HandshakeRefusal::Secret => 1,
+                    HandshakeRefusal::UnexpectedSecret => 1,
                     HandshakeRefusal::WrongSecret => 2,
-                    HandshakeRefusal::Elsewhere => 3,
+                    HandshakeRefusal::WrongNode => 3,
                     HandshakeRefusal::Full => 4,
                     HandshakeRefusal::Version => 5,
                     HandshakeRefusal::Itself => 6,
@@ -160,9 +160,9 @@ impl HelloReply {
             INVITATION => Self::Invitation(take_bytes(input)?),
             REFUSED => Self::Refused(match take_u8(input)? {
                 0 => HandshakeRefusal::NoSecret,
-                1 => HandshakeRefusal::Secret,
+                1 => HandshakeRefusal::UnexpectedSecret,
                 2 => HandshakeRefusal::WrongSecret,
-                3 => HandshakeRefusal::Elsewhere,
+                3 => HandshakeRefusal::WrongNode,
                 4 => HandshakeRefusal::Full,
                 5 => HandshakeRefusal::Version,
                 6 => HandshakeRefusal::Itself,
@@ -170,7 +170,7 @@ impl HelloReply {
             }),
             _ => return Err(InvalidMessage::Stranger),
         };
-        end(input)?;
+        expect_end(input)?;
         Ok(reply)
     }
 }
@@ -220,7 +220,7 @@ fn take_text(input: &mut &[u8]) -> Result<String, InvalidMessage> {
     std::str::from_utf8(text).map(str::to_owned).map_err(|_| InvalidMessage::Stranger)
 }
 
-fn end(input: &[u8]) -> Result<(), InvalidMessage> {
+fn expect_end(input: &[u8]) -> Result<(), InvalidMessage> {
     if input.is_empty() { Ok(()) } else { Err(InvalidMessage::Stranger) }
 }
 
@@ -294,7 +294,7 @@ mod tests {
 
     fn hello() -> Greeting {
         Greeting {
-            lane: Lane::Talk,
+            lane: Lane::NodeCalls,
             has_secret: true,
             nonce: [7; NONCE_BYTES],
             to: "node-b:12000".to_owned(),
@@ -312,9 +312,9 @@ mod tests {
             HelloReply::Welcome { has_secret: false, nonce: [9; NONCE_BYTES] },
             HelloReply::Invitation([5; KEY_BYTES]),
             HelloReply::Refused(HandshakeRefusal::NoSecret),
-            HelloReply::Refused(HandshakeRefusal::Secret),
+            HelloReply::Refused(HandshakeRefusal::UnexpectedSecret),
             HelloReply::Refused(HandshakeRefusal::WrongSecret),
-            HelloReply::Refused(HandshakeRefusal::Elsewhere),
+            HelloReply::Refused(HandshakeRefusal::WrongNode),
             HelloReply::Refused(HandshakeRefusal::Full),
             HelloReply::Refused(HandshakeRefusal::Version),
             HelloReply::Refused(HandshakeRefusal::Itself),

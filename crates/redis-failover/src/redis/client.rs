@@ -65,7 +65,7 @@ impl Client {
     pub(crate) async fn log_in(addr: &Addr, login: &mut Login) -> Result<Self, Unanswered> {
         for _ in 0..OTHER_PASSWORDS_MAX {
             let opened = Self::open(addr, login.user.as_deref(), login.password.as_ref()).await;
-            if !matches!(opened, Err(Unanswered::Refused(_))) || !login.refused().await {
+            if !matches!(opened, Err(Unanswered::Refused(_))) || !login.switch_password().await {
                 return opened;
             }
         }

@@ -15,14 +15,14 @@ use failover_core::time::Time;
 
 use super::connection::ServerConnection;
 use super::dialogue::{Broken, ReplyMeaning};
-use super::flavor::Words;
+use super::flavor::CommandSet;
 use super::info::{self, ServerInfo};
 use super::resp::Frame;
 use crate::clock::Clock;
 use crate::fault;
 
 /// If the last valid reply is older than this, the connection is checked before a command is sent.
-pub(super) const WARM: Duration = Duration::from_millis(200);
+pub(super) const REPLY_AGE_MAX: Duration = Duration::from_millis(200);
 
 /// Replies to probes that arrived meanwhile.
 pub(super) type ProbeReplies = Vec<ReplyMeaning>;
@@ -45,12 +45,12 @@ pub(super) fn fault_before(command: &Command) -> &'static str {
 /// Sends a command and reads the result, if the server is the process that the command is for. The caller limits the
 /// time, and has checked that this node may act; that is checked again before a second write. A promoted server saves
 /// its new role before it accepts a write, if its flavor supports that. Otherwise it is told to save later.
-pub(super) async fn carry_out(
+pub(super) async fn run_command(
     connection: &mut ServerConnection,
     (run_id, command, remembers): (Option<&Arc<str>>, &Command, bool),
     clock: &Clock,
     allowed: &(dyn Fn() -> bool + Sync),
-    answered: &mut ProbeReplies,
+    probe_replies: &mut ProbeReplies,
 ) -> CommandResult {
     let Some(server) = connection.dialogue.server().cloned() else {
         return CommandResult::Refused(
@@ -58,7 +58,7 @@ pub(super) async fn carry_out(
                 .to_owned(),
         );
     };
-    let known = server.words;
+    let known = server.commands;
     if let Command::Promote { run_id: Some(run_id), .. } = command
         && server.run_id.as_ref() != Some(run_id)
     {
@@ -81,9 +81,11 @@ pub(super) async fn carry_out(
                 .to_owned(),
         );
     }
-    let mut talk = CommandExchange { connection, clock, allowed, answered };
+    let mut talk = CommandExchange { connection, clock, allowed, probe_replies };
     let before = match command {
-        Command::Promote { .. } | Command::Follow { .. } | Command::Part if known.restart => {
+        Command::Promote { .. } | Command::Follow { .. } | Command::Part
+            if known.has_restart_option =>
+        {
             match talk.read_before(&known).await {
                 Ok(facts) => Some(facts),
                 Err(why) => return CommandResult::Refused(why),
@@ -99,12 +101,12 @@ pub(super) async fn carry_out(
         | Command::Demote { .. }
         | Command::Fence { .. } => None,
     };
-    let mut done = talk.carry_out((&server, before), &known, command, remembers).await;
+    let mut done = talk.run((&server, before), &known, command, remembers).await;
     if let Ok(Err(refused)) = &done
-        && let Some(older) = known.older_for(refused)
+        && let Some(older) = known.fallback_for(refused)
         && allowed()
     {
-        let again = talk.carry_out((&server, None), &older, command, remembers).await;
+        let again = talk.run((&server, None), &older, command, remembers).await;
         // If both names are refused, the newer one is reported, because it needs the ACL permission.
         if !matches!(&again, Ok(Err(why)) if older.is_refused(why)) {
             done = again;
@@ -113,7 +115,7 @@ pub(super) async fn carry_out(
     match done {
         Ok(Ok((facts, warnings))) => CommandResult::Done { facts: Box::new(facts), warnings },
         Ok(Err(refused)) => CommandResult::Refused(refused),
-        Err(Broken::Ended | Broken::TurnedAway(_)) => {
+        Err(Broken::Ended | Broken::Rejected(_)) => {
             CommandResult::Unknown("the connection ended after the command was sent".to_owned())
         }
         Err(Broken::Garbage(what)) => {
@@ -128,14 +130,14 @@ struct CommandExchange<'a> {
     connection: &'a mut ServerConnection,
     clock: &'a Clock,
     allowed: &'a (dyn Fn() -> bool + Sync),
-    answered: &'a mut ProbeReplies,
+    probe_replies: &'a mut ProbeReplies,
 }
 
 impl CommandExchange<'_> {
-    async fn carry_out(
+    async fn run(
         &mut self,
         (server, before): (&ServerInfo, Option<Facts>),
-        known: &Words,
+        known: &CommandSet,
         command: &Command,
         remembers: bool,
     ) -> CommandOutcome {
@@ -144,26 +146,26 @@ impl CommandExchange<'_> {
                 self.promote(before, known, remembers, (*at_least, *fence)).await
             }
             // This is done on a connection of its own.
-            Command::Snapshot => Ok(Err(cannot(server, "make a copy here"))),
+            Command::Snapshot => Ok(Err(unsupported(server, "make a copy here"))),
             Command::Fence { .. } if known.min_replicas.is_none() => {
-                Ok(Err(cannot(server, "make its writes depend on its replicas")))
+                Ok(Err(unsupported(server, "make its writes depend on its replicas")))
             }
             Command::Fence { set } => self.fence(known, *set).await,
             Command::Pause { ms } => match known.pause_writes(*ms) {
                 Some(pause) => self.pause(known, &pause).await,
-                None => Ok(Err(cannot(server, "pause writes alone"))),
+                None => Ok(Err(unsupported(server, "pause writes alone"))),
             },
             Command::Unpause => match known.resume_writes() {
                 Some(resume) => self.change(known, &resume).await,
-                None => Ok(Err(cannot(server, "pause writes alone"))),
+                None => Ok(Err(unsupported(server, "pause writes alone"))),
             },
-            Command::Part => match known.part() {
+            Command::Part => match known.make_read_only() {
                 Some(part) => self.change(known, &part).await,
-                None => Ok(Err(cannot(server, "be a master that refuses writes"))),
+                None => Ok(Err(unsupported(server, "be a master that refuses writes"))),
             },
             Command::Relink => match known.relink() {
                 Some(relink) => self.change(known, &relink).await,
-                None => Ok(Err(cannot(server, "reconnect to its master"))),
+                None => Ok(Err(unsupported(server, "reconnect to its master"))),
             },
             Command::Demote { master, .. } => self.change(known, &known.demote(master)).await,
             Command::Follow { master, keep, .. } => self.follow(before, known, master, *keep).await,
@@ -173,7 +175,7 @@ impl CommandExchange<'_> {
     async fn promote(
         &mut self,
         before: Option<Facts>,
-        known: &Words,
+        known: &CommandSet,
         remembers: bool,
         (at_least, fence): (Option<u64>, Option<MinReplicas>),
     ) -> CommandOutcome {
@@ -181,7 +183,7 @@ impl CommandExchange<'_> {
         let mut commands = fence.map(|set| known.fence(set)).unwrap_or_default();
         let settings = commands.len();
         commands.push(known.promote());
-        commands.extend(known.standing());
+        commands.extend(known.state_queries());
         // Without a run id, the process may have been replaced.
         if let Some(facts) = &before
             && let Some(least) = at_least.filter(|least| facts.offset < *least)
@@ -215,7 +217,7 @@ impl CommandExchange<'_> {
     }
 
     /// Sets the minimum of replicas for writes, and saves the configuration. If only saving fails, that is a warning.
-    async fn fence(&mut self, known: &Words, set: MinReplicas) -> CommandOutcome {
+    async fn fence(&mut self, known: &CommandSet, set: MinReplicas) -> CommandOutcome {
         let asked_at = self.clock.now();
         let mut commands = known.fence(set);
         let settings = commands.len();
@@ -232,10 +234,10 @@ impl CommandExchange<'_> {
     }
 
     /// Changes one thing, and reads the new state in the same write.
-    async fn change(&mut self, known: &Words, change: &[Bytes]) -> CommandOutcome {
+    async fn change(&mut self, known: &CommandSet, change: &[Bytes]) -> CommandOutcome {
         let asked_at = self.clock.now();
         let mut commands = vec![change.to_vec()];
-        commands.extend(known.standing());
+        commands.extend(known.state_queries());
         let replies = self.exchange(&commands).await?;
         if let Some(refusal) = refusal(&replies[0]) {
             return Ok(Err(refusal));
@@ -243,7 +245,7 @@ impl CommandExchange<'_> {
         Ok(Ok((self.facts(known, &replies[1..], asked_at)?, Vec::new())))
     }
 
-    async fn pause(&mut self, known: &Words, pause: &[Bytes]) -> CommandOutcome {
+    async fn pause(&mut self, known: &CommandSet, pause: &[Bytes]) -> CommandOutcome {
         let done = self.change(known, pause).await?;
         fault::point("switchover-paused").await.map_err(Broken::Garbage)?;
         Ok(done)
@@ -251,15 +253,15 @@ impl CommandExchange<'_> {
 
     /// Reads the state of a server right before a command, if its flavor does not report the old state itself. During a
     /// full copy nothing may be sent, because the process would end.
-    async fn read_before(&mut self, known: &Words) -> Result<Facts, String> {
+    async fn read_before(&mut self, known: &CommandSet) -> Result<Facts, String> {
         let asked_at = self.clock.now();
-        let facts = match self.exchange(&known.standing()).await {
+        let facts = match self.exchange(&known.state_queries()).await {
             Ok(replies) => self.facts(known, &replies, asked_at),
             Err(broken) => Err(broken),
         };
         let facts = facts.map_err(|broken| match broken {
             Broken::Garbage(what) => format!("{what}; it was not changed"),
-            Broken::Ended | Broken::TurnedAway(_) => {
+            Broken::Ended | Broken::Rejected(_) => {
                 "the connection ended before the command was sent".to_owned()
             }
         })?;
@@ -279,7 +281,7 @@ impl CommandExchange<'_> {
     async fn follow(
         &mut self,
         before: Option<Facts>,
-        known: &Words,
+        known: &CommandSet,
         master: &Addr,
         keep: Keep,
     ) -> CommandOutcome {
@@ -310,7 +312,7 @@ impl CommandExchange<'_> {
         let mut warnings = Vec::new();
         let mut done = None;
         if known.multi {
-            done = self.follow_at_once(follow, known, &mut warnings).await?;
+            done = self.follow_in_transaction(follow, known, &mut warnings).await?;
         }
         let facts = if let Some(facts) = done {
             facts
@@ -326,11 +328,11 @@ impl CommandExchange<'_> {
             if let Some(refusal) = refusal(&replies[0]) {
                 return Ok(Err(refusal));
             }
-            let rest = beside(known);
+            let rest = role_change_extras(known);
             let replies = self.exchange(&rest).await?;
             warnings = warnings_of(&rest, &replies);
             let asked_at = self.clock.now();
-            let replies = self.exchange(&known.standing()).await?;
+            let replies = self.exchange(&known.state_queries()).await?;
             self.facts(known, &replies, asked_at)?
         };
         Ok(Ok((facts, warnings)))
@@ -339,14 +341,14 @@ impl CommandExchange<'_> {
     /// Changes the master, saves the configuration and disconnects the clients in one transaction. The new state is
     /// read in the same write: it has the offset at which the server stopped accepting writes, before it receives
     /// anything from its new master.
-    async fn follow_at_once(
+    async fn follow_in_transaction(
         &mut self,
         follow: &[Bytes],
-        known: &Words,
+        known: &CommandSet,
         warnings: &mut Vec<String>,
     ) -> Result<Option<Facts>, Broken> {
         let mut body = vec![follow.to_vec()];
-        body.extend(beside(known));
+        body.extend(role_change_extras(known));
         let mut commands = vec![words(&["MULTI"])];
         commands.extend(body.iter().cloned());
         commands.push(words(&["EXEC"]));
@@ -370,17 +372,22 @@ impl CommandExchange<'_> {
         let mut replies = Vec::with_capacity(count);
         while replies.len() < count {
             let frame = self.connection.receive().await?;
-            match self.connection.dialogue.take(frame, self.clock.now())? {
-                ReplyMeaning::Nothing => {}
+            match self.connection.dialogue.handle_reply(frame, self.clock.now())? {
+                ReplyMeaning::Partial => {}
                 ReplyMeaning::Command(frame) => replies.push(frame),
-                probe @ ReplyMeaning::Probe(..) => self.answered.push(probe),
+                probe @ ReplyMeaning::Probe(..) => self.probe_replies.push(probe),
             }
         }
         Ok(replies)
     }
 
     /// The state of a server, from its answers to [`CommandSet::state_queries`].
-    fn facts(&mut self, known: &Words, replies: &[Frame], asked_at: Time) -> Result<Facts, Broken> {
+    fn facts(
+        &mut self,
+        known: &CommandSet,
+        replies: &[Frame],
+        asked_at: Time,
+    ) -> Result<Facts, Broken> {
         let refused = || Broken::Garbage("INFO was refused after the command".to_owned());
         let (replication, role) = match replies {
             [server, replication, role] if known.has_split_state => {
@@ -396,9 +403,9 @@ impl CommandExchange<'_> {
         };
         let (mut facts, dependence) = info::replication(text, server, None, asked_at)
             .map_err(|error| Broken::Garbage(error.to_string()))?;
-        self.connection.dialogue.complete(&mut facts, dependence);
+        self.connection.dialogue.complete_facts(&mut facts, dependence);
         if let Some(role) = role {
-            info::settle(&mut facts, role);
+            info::apply_role_reply(&mut facts, role);
         }
         Ok(facts)
     }
@@ -406,7 +413,7 @@ impl CommandExchange<'_> {
 
 /// The other parts of a change of role: save the configuration, and disconnect the clients so that they look for the
 /// master again.
-fn beside(known: &Words) -> Vec<Vec<Bytes>> {
+fn role_change_extras(known: &CommandSet) -> Vec<Vec<Bytes>> {
     let mut commands = Vec::new();
     if known.config_rewrite {
         commands.push(words(&["CONFIG", "REWRITE"]));
@@ -421,7 +428,7 @@ fn words(words: &[&str]) -> Vec<Bytes> {
     words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect()
 }
 
-fn cannot(server: &ServerInfo, what: &str) -> String {
+fn unsupported(server: &ServerInfo, what: &str) -> String {
     format!("{} {} cannot {what}", server.flavor.name(), server.version)
 }
 

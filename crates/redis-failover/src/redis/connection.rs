@@ -34,7 +34,7 @@ const READ_BYTES: usize = 4 * 1024;
 
 thread_local! {
     /// The read buffer for all connections of a thread. Thousands of idle connections need no buffer of their own.
-    static READ: RefCell<[u8; READ_BYTES]> = const { RefCell::new([0; READ_BYTES]) };
+    static READ_BUFFER: RefCell<[u8; READ_BYTES]> = const { RefCell::new([0; READ_BYTES]) };
 }
 
 /// The result of a probe, or the end of the connection.
@@ -50,7 +50,7 @@ pub(super) struct ServerConnection {
 
 /// A connection that is lent to the loop. Dropping it closes it.
 #[derive(Debug)]
-pub(super) struct Lent {
+pub(super) struct LentConnection {
     pub(super) stream: net::TcpStream,
     tls: Option<TlsSession>,
     dialogue: Box<Dialogue>,
@@ -80,25 +80,25 @@ impl ServerConnection {
         now: Time,
     ) -> Result<(), Broken> {
         self.tls = login.encrypt(addr.host()).map_err(Broken::Garbage)?;
-        let greeting = self.dialogue.greet(login, seq, now);
+        let greeting = self.dialogue.encode_greeting(login, seq, now);
         self.write(&greeting).await
     }
 
     /// Sends a probe.
-    pub(super) async fn ask(&mut self, seq: ProbeSeq, now: Time) -> Result<(), Broken> {
-        let question = self.dialogue.ask(seq, now);
+    pub(super) async fn send_probe(&mut self, seq: ProbeSeq, now: Time) -> Result<(), Broken> {
+        let question = self.dialogue.encode_probe(seq, now);
         self.write(&question).await
     }
 
     /// Sets the name of the connection.
-    pub(super) async fn introduce(&mut self) -> Result<(), Broken> {
-        let name = self.dialogue.introduce();
+    pub(super) async fn set_client_name(&mut self) -> Result<(), Broken> {
+        let name = self.dialogue.encode_client_name();
         self.write(&name).await
     }
 
     /// Sends commands. There is a reply for each.
     pub(super) async fn command(&mut self, commands: &[Vec<Bytes>]) -> Result<(), Broken> {
-        let commands = self.dialogue.command(commands);
+        let commands = self.dialogue.encode_commands(commands);
         self.write(&commands).await
     }
 
@@ -108,13 +108,14 @@ impl ServerConnection {
         &mut self,
         commands: &[Vec<Bytes>],
     ) -> Result<(), Broken> {
-        let out = [self.dialogue.command(commands), self.dialogue.rewrite()].concat();
+        let out =
+            [self.dialogue.encode_commands(commands), self.dialogue.encode_rewrite()].concat();
         self.write(&out).await
     }
 
     /// Tells the server to save its new role in its configuration file.
-    pub(super) async fn rewrite(&mut self) -> Result<(), Broken> {
-        let command = self.dialogue.rewrite();
+    pub(super) async fn rewrite_config(&mut self) -> Result<(), Broken> {
+        let command = self.dialogue.encode_rewrite();
         self.write(&command).await
     }
 
@@ -151,7 +152,7 @@ impl ServerConnection {
     }
 
     /// Waits for the beginning of a reply that is too long to read. Returns the text of a refusal.
-    pub(super) async fn begins_text(&mut self) -> Result<Option<String>, Broken> {
+    pub(super) async fn wait_for_reply_start(&mut self) -> Result<Option<String>, Broken> {
         while self.dialogue.input.is_empty() {
             poll_fn(|cx| self.poll_read(cx)).await?;
         }
@@ -163,11 +164,11 @@ impl ServerConnection {
     }
 
     pub(super) fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Result<Frame, Broken>> {
-        self.poll_next(cx, Dialogue::received)
+        self.poll_next(cx, Dialogue::next_frame)
     }
 
     /// The result of the next probe, or the end of the connection.
-    pub(super) fn poll_hear(
+    pub(super) fn poll_event(
         &mut self,
         clock: &Clock,
         cx: &mut Context<'_>,
@@ -218,13 +219,19 @@ impl ServerConnection {
     }
 
     /// Lends the connection to the loop.
-    pub(super) fn lend(self) -> io::Result<Lent> {
+    pub(super) fn lend(self) -> io::Result<LentConnection> {
         let stream = self.stream.into_std()?;
-        Ok(Lent { stream, tls: self.tls, dialogue: self.dialogue, has_more: false, end: None })
+        Ok(LentConnection {
+            stream,
+            tls: self.tls,
+            dialogue: self.dialogue,
+            has_more: false,
+            end: None,
+        })
     }
 }
 
-impl Lent {
+impl LentConnection {
     /// Returns the connection to its task.
     pub(super) fn give_back(self) -> io::Result<ServerConnection> {
         let stream = TcpStream::from_std(self.stream)?;
@@ -232,8 +239,8 @@ impl Lent {
     }
 
     /// Sends a probe. Returns false if the connection no longer works; the next read reports its end.
-    pub(super) fn ask(&mut self, seq: ProbeSeq, now: Time) -> bool {
-        let question = self.dialogue.ask(seq, now);
+    pub(super) fn send_probe(&mut self, seq: ProbeSeq, now: Time) -> bool {
+        let question = self.dialogue.encode_probe(seq, now);
         let question = encrypted(&mut self.tls, &question);
         let is_asked = self.stream.write(&question).is_ok_and(|taken| taken == question.len());
         if !is_asked {
@@ -255,7 +262,7 @@ impl Lent {
     }
 
     /// The next result from the data that has arrived.
-    pub(super) fn hear(&mut self, clock: &Clock) -> Option<ConnectionEvent> {
+    pub(super) fn next_event(&mut self, clock: &Clock) -> Option<ConnectionEvent> {
         loop {
             if let Some(heard) = self.dialogue.next_probe(clock.now()) {
                 return Some(heard);
@@ -285,7 +292,7 @@ fn receive(
     tls: &mut Option<TlsSession>,
     input: &mut BytesMut,
 ) -> io::Result<usize> {
-    READ.with_borrow_mut(|room| {
+    READ_BUFFER.with_borrow_mut(|room| {
         let bytes = rustix::net::recv(&socket, &mut room[..], RecvFlags::empty())?.0;
         let Some(tls) = tls else {
             input.extend_from_slice(&room[..bytes]);

@@ -1,6 +1,6 @@
 //! What the tasks of all servers share.
 
-use super::turns::Turns;
+use super::rewrite_schedule::RewriteSchedule;
 use super::unannounced::Unannounced;
 use crate::broker::Broker;
 use crate::clock::Clock;
@@ -13,6 +13,6 @@ pub(crate) struct ProbeContext {
     pub(crate) events: Events,
     pub(crate) broker: Broker,
     pub(crate) resolver: Resolver,
-    pub(crate) turns: Turns,
+    pub(crate) rewrite_schedule: RewriteSchedule,
     pub(crate) unannounced: Unannounced,
 }

@@ -14,7 +14,7 @@ use crate::resolve::Resolver;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// After this time without an answer, a second attempt is started.
-const SECOND_ATTEMPT: Duration = Duration::from_millis(50);
+const SECOND_ATTEMPT_DELAY: Duration = Duration::from_millis(50);
 
 /// Why a connection could not be opened.
 pub(super) enum ConnectError {
@@ -38,11 +38,11 @@ pub(super) async fn connect(
     let mut opened = connect_first(&sockets).await;
     match &mut opened {
         Ok(connection) => {
-            connection.dialogue.reached_by_name();
+            connection.dialogue.mark_reached_by_name();
             resolver.prefer(&addr, connection.dialogue.socket());
         }
         // The name may lead to another address by now.
-        Err(_) => resolver.forget(&addr),
+        Err(_) => resolver.mark_stale(&addr),
     }
     opened
 }
@@ -68,7 +68,7 @@ async fn connect_socket(socket: SocketAddr) -> Result<ServerConnection, ConnectE
     tokio::select! {
         biased;
         opened = &mut first => return opened,
-        () = tokio::time::sleep(SECOND_ATTEMPT) => {}
+        () = tokio::time::sleep(SECOND_ATTEMPT_DELAY) => {}
     }
     tokio::select! {
         opened = first => opened,
@@ -82,7 +82,7 @@ async fn connect_once(socket: SocketAddr) -> Result<ServerConnection, ConnectErr
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
             Err(ConnectError::Refused)
         }
-        Ok(Err(error)) if is_ours(&error) => {
+        Ok(Err(error)) if is_local_error(&error) => {
             Err(ConnectError::Local(format!("this node cannot open a connection: {error}")))
         }
         Ok(Err(error)) => Err(ConnectError::Unreachable(format!("connecting failed: {error}"))),
@@ -94,7 +94,7 @@ async fn connect_once(socket: SocketAddr) -> Result<ServerConnection, ConnectErr
 }
 
 /// Whether a connection failed because this node lacks a resource.
-fn is_ours(error: &std::io::Error) -> bool {
+fn is_local_error(error: &std::io::Error) -> bool {
     use rustix::io::Errno;
     let code = error.raw_os_error().map(Errno::from_raw_os_error);
     matches!(
@@ -128,7 +128,7 @@ mod tests {
         let addr = listener.local_addr().expect("it is bound");
         let mut connection = connect_first(&[addr]).await.ok().expect("it accepts");
         let (mut stream, _) = listener.accept().await.expect("a client");
-        connection.ask(1, Time::ZERO).await.expect("it is written");
+        connection.send_probe(1, Time::ZERO).await.expect("it is written");
         drop(connection);
         let mut received = Vec::new();
         let end = stream.read_to_end(&mut received).await;
@@ -148,7 +148,7 @@ mod tests {
         let _waiting = TcpStream::connect(addr).await.expect("there is room for one");
         let started_at = tokio::time::Instant::now();
         let connecting = tokio::spawn(connect_socket(addr));
-        tokio::time::sleep(SECOND_ATTEMPT / 2).await;
+        tokio::time::sleep(SECOND_ATTEMPT_DELAY / 2).await;
         assert!(!connecting.is_finished(), "the first attempt is lost");
         let _accepted = listener.accept().expect("the one that waits");
         connecting.await.expect("no panic").ok().expect("the second attempt gets through");

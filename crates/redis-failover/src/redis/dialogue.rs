@@ -14,8 +14,8 @@ use failover_core::instance::{Facts, Fence, Memory, MinReplicas, ReplicationId};
 use failover_core::time::Time;
 use secrecy::ExposeSecret;
 
-use super::flavor::{ErrorKind, MIN_REPLICAS_NAMES, ServerError, Words, min_replicas};
-use super::info::{self, Dependence, ServerInfo};
+use super::flavor::{CommandSet, ErrorKind, MIN_REPLICAS_NAMES, ServerError, min_replicas};
+use super::info::{self, FenceStatus, ServerInfo};
 use super::login::Login;
 use super::resp::{Decoder, Frame, ReplyLimits, encode_command};
 use super::unannounced::Announcement;
@@ -29,7 +29,7 @@ const MIN_REPLICAS_PERIOD: Duration = Duration::from_secs(10);
 /// How often the memory usage is read. Data do not grow much faster than that.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(10);
 /// The usual probe: `PING` and `INFO replication`.
-const QUESTION: &[u8] = b"*1\r\n$4\r\nPING\r\n*2\r\n$4\r\nINFO\r\n$11\r\nreplication\r\n";
+const BASIC_PROBE: &[u8] = b"*1\r\n$4\r\nPING\r\n*2\r\n$4\r\nINFO\r\n$11\r\nreplication\r\n";
 /// Maximum number of open questions on a connection.
 const EXPECTED_MAX: usize = 64;
 
@@ -41,7 +41,7 @@ pub(super) enum Broken {
     /// The data do not follow the protocol.
     Garbage(String),
     /// The server refuses all clients, for this reason, and closes the connection.
-    TurnedAway(Health),
+    Rejected(Health),
 }
 
 /// The question that the next reply belongs to.
@@ -65,7 +65,7 @@ enum ExpectedReply {
 #[derive(Debug)]
 pub(super) enum ReplyMeaning {
     /// The reply is part of a result that is not complete yet.
-    Nothing,
+    Partial,
     /// The result of a probe.
     Probe(ProbeSeq, Probed),
     /// The reply to a command.
@@ -87,7 +87,7 @@ pub(super) struct Dialogue {
     min_replicas: Option<MinReplicas>,
     ping_period_secs: Option<u32>,
     /// The address of the socket, if the server was reached by a name.
-    other_name: Option<Arc<Addr>>,
+    resolved_addr: Option<Arc<Addr>>,
     /// Its last known replication history.
     history: Option<ReplicationId>,
     /// The number of keys, until it is reported with the next facts.
@@ -101,7 +101,7 @@ pub(super) struct Dialogue {
     decoder: Decoder,
     login_error: Option<String>,
     /// The facts of a LedisDB probe that waits for the reply to `ROLE`.
-    waiting: Option<(ProbeSeq, Probed)>,
+    awaiting_role: Option<(ProbeSeq, Probed)>,
     socket: SocketAddr,
 }
 
@@ -116,7 +116,7 @@ impl Dialogue {
             server: None,
             announcement: None,
             history: None,
-            other_name: None,
+            resolved_addr: None,
             ping_period_secs: None,
             keys_asked_at: None,
             keys: None,
@@ -127,13 +127,13 @@ impl Dialogue {
             last_reply: None,
             login_error: None,
             health: None,
-            waiting: None,
+            awaiting_role: None,
         }
     }
 
     /// Records that the server was reached by a host name, so that its address is reported as well.
-    pub(super) fn reached_by_name(&mut self) {
-        self.other_name = Some(Arc::new(self.socket.into()));
+    pub(super) fn mark_reached_by_name(&mut self) {
+        self.resolved_addr = Some(Arc::new(self.socket.into()));
     }
 
     /// Sets where probe replies record whether the server is announced to clients.
@@ -152,8 +152,8 @@ impl Dialogue {
     }
 
     /// The commands of this server.
-    fn words(&self) -> Option<&Words> {
-        self.server.as_ref().map(|server| &server.words)
+    fn commands(&self) -> Option<&CommandSet> {
+        self.server.as_ref().map(|server| &server.commands)
     }
 
     /// The time of the last valid reply.
@@ -162,7 +162,7 @@ impl Dialogue {
     }
 
     /// The bytes of the login and the first probe, for one write.
-    pub(super) fn greet(&mut self, login: &Login, seq: ProbeSeq, now: Time) -> Bytes {
+    pub(super) fn encode_greeting(&mut self, login: &Login, seq: ProbeSeq, now: Time) -> Bytes {
         let mut out = BytesMut::new();
         if let Some(password) = &login.password {
             let password = password.expose_secret();
@@ -172,27 +172,27 @@ impl Dialogue {
             }
             self.expected.push_back(ExpectedReply::Login);
         }
-        self.write_question(&mut out, seq, now);
+        self.write_probe(&mut out, seq, now);
         out.freeze()
     }
 
     /// The bytes of a probe. Empty if too many questions are open: another one would not help.
-    pub(super) fn ask(&mut self, seq: ProbeSeq, now: Time) -> Bytes {
+    pub(super) fn encode_probe(&mut self, seq: ProbeSeq, now: Time) -> Bytes {
         if self.expected.len() >= EXPECTED_MAX {
             return Bytes::new();
         }
-        if now < self.usual_until() {
-            self.expect_usual(seq, now);
-            return Bytes::from_static(QUESTION);
+        if now < self.basic_probe_until() {
+            self.expect_basic_probe(seq, now);
+            return Bytes::from_static(BASIC_PROBE);
         }
         let mut out = BytesMut::with_capacity(128);
-        self.write_question(&mut out, seq, now);
+        self.write_probe(&mut out, seq, now);
         out.freeze()
     }
 
     /// Until when the usual probe is sufficient. In the past if there is more to ask.
-    fn usual_until(&self) -> Time {
-        let is_usual = self.words().is_some_and(|words| !words.has_split_state);
+    fn basic_probe_until(&self) -> Time {
+        let is_usual = self.commands().is_some_and(|words| !words.has_split_state);
         match (self.keys_asked_at, self.min_replicas_at, self.memory_asked_at) {
             (Some(keys), Some(min_replicas), Some(memory)) if is_usual => (keys + KEYS_INTERVAL)
                 .min(min_replicas + MIN_REPLICAS_PERIOD)
@@ -201,7 +201,7 @@ impl Dialogue {
         }
     }
 
-    fn expect_usual(&mut self, seq: ProbeSeq, asked_at: Time) {
+    fn expect_basic_probe(&mut self, seq: ProbeSeq, asked_at: Time) {
         if self.expected.is_empty() {
             // `clear` moves the ring buffer back to its start, so that the next entries use the same memory again.
             self.expected.clear();
@@ -211,12 +211,12 @@ impl Dialogue {
     }
 
     /// Whether there are no open questions, and the server is known.
-    pub(super) fn is_at_rest(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.server.is_some() && self.expected.is_empty() && self.input.is_empty()
     }
 
-    fn write_question(&mut self, out: &mut BytesMut, seq: ProbeSeq, asked_at: Time) {
-        let has_split_state = self.words().map(|words| words.has_split_state);
+    fn write_probe(&mut self, out: &mut BytesMut, seq: ProbeSeq, asked_at: Time) {
+        let has_split_state = self.commands().map(|words| words.has_split_state);
         if has_split_state != Some(false) {
             encode_command(out, &["INFO", "server"]);
             self.expected.push_back(ExpectedReply::Server);
@@ -244,8 +244,8 @@ impl Dialogue {
             encode_command(out, &["INFO", "memory"]);
             self.expected.push_back(ExpectedReply::Memory);
         }
-        out.extend_from_slice(QUESTION);
-        self.expect_usual(seq, asked_at);
+        out.extend_from_slice(BASIC_PROBE);
+        self.expect_basic_probe(seq, asked_at);
         if has_split_state == Some(true) {
             encode_command(out, &["ROLE"]);
             self.expected.push_back(ExpectedReply::Role);
@@ -253,9 +253,9 @@ impl Dialogue {
     }
 
     /// The bytes that name the connection; empty if the server cannot do that. This is known after its first answer.
-    pub(super) fn introduce(&mut self) -> Bytes {
+    pub(super) fn encode_client_name(&mut self) -> Bytes {
         let mut out = BytesMut::new();
-        if self.words().is_some_and(|words| words.client_name) {
+        if self.commands().is_some_and(|words| words.client_name) {
             encode_command(&mut out, &["CLIENT", "SETNAME", CLIENT_NAME]);
             self.expected.push_back(ExpectedReply::Name);
         }
@@ -263,7 +263,7 @@ impl Dialogue {
     }
 
     /// Encodes commands. Each is answered as [`ReplyMeaning::Command`].
-    pub(super) fn command(&mut self, commands: &[Vec<Bytes>]) -> Bytes {
+    pub(super) fn encode_commands(&mut self, commands: &[Vec<Bytes>]) -> Bytes {
         let mut out = BytesMut::new();
         for command in commands {
             encode_command(&mut out, command);
@@ -273,9 +273,9 @@ impl Dialogue {
     }
 
     /// The bytes of `CONFIG REWRITE`; empty if the server cannot save its role. A refusal is only logged.
-    pub(super) fn rewrite(&mut self) -> Bytes {
+    pub(super) fn encode_rewrite(&mut self) -> Bytes {
         let mut out = BytesMut::new();
-        if self.words().is_some_and(|words| words.config_rewrite) {
+        if self.commands().is_some_and(|words| words.config_rewrite) {
             encode_command(&mut out, &["CONFIG", "REWRITE"]);
             self.expected.push_back(ExpectedReply::Rewrite);
         }
@@ -285,8 +285,8 @@ impl Dialogue {
     /// The next result of a probe, or the end of the connection, from the data that have arrived.
     pub(super) fn next_probe(&mut self, now: Time) -> Option<Result<(ProbeSeq, Probed), Broken>> {
         loop {
-            match self.received()?.and_then(|frame| self.take(frame, now)) {
-                Ok(ReplyMeaning::Nothing | ReplyMeaning::Command(_)) => {}
+            match self.next_frame()?.and_then(|frame| self.handle_reply(frame, now)) {
+                Ok(ReplyMeaning::Partial | ReplyMeaning::Command(_)) => {}
                 Ok(ReplyMeaning::Probe(seq, outcome)) => return Some(Ok((seq, outcome))),
                 Err(broken) => return Some(Err(broken)),
             }
@@ -294,7 +294,7 @@ impl Dialogue {
     }
 
     /// The next reply, if it has arrived. The replies to one probe usually arrive together.
-    pub(super) fn received(&mut self) -> Option<Result<Frame, Broken>> {
+    pub(super) fn next_frame(&mut self) -> Option<Result<Frame, Broken>> {
         match self.decoder.decode(&mut self.input, &ReplyLimits::DEFAULT) {
             Ok(Some(frame)) => {
                 if self.input.is_empty() {
@@ -309,7 +309,7 @@ impl Dialogue {
     }
 
     /// Matches a reply to the oldest open question, and interprets it.
-    pub(super) fn take(&mut self, frame: Frame, now: Time) -> Result<ReplyMeaning, Broken> {
+    pub(super) fn handle_reply(&mut self, frame: Frame, now: Time) -> Result<ReplyMeaning, Broken> {
         let Some(expect) = self.expected.pop_front() else {
             // A server that refuses a client sends the reason before any question.
             return Err(Broken::Garbage(match frame.refusal() {
@@ -324,7 +324,7 @@ impl Dialogue {
             // These errors are sent before the server reads anything, so they are not replies to a question.
             if error.kind() == ErrorKind::TooManyClients || error.sentence().starts_with("DENIED") {
                 let health = error.health(self.login_error.as_deref()).map_err(Broken::Garbage)?;
-                return Err(Broken::TurnedAway(health));
+                return Err(Broken::Rejected(health));
             }
         }
         match expect {
@@ -332,14 +332,14 @@ impl Dialogue {
                 if let Frame::Error(text) = &frame {
                     self.login_error = Some(ServerError::new(text).sentence().to_owned());
                 }
-                Ok(ReplyMeaning::Nothing)
+                Ok(ReplyMeaning::Partial)
             }
-            ExpectedReply::Name => Ok(ReplyMeaning::Nothing),
+            ExpectedReply::Name => Ok(ReplyMeaning::Partial),
             ExpectedReply::Server => {
                 if let Some(text) = frame.text() {
                     self.note_server(text)?;
                 }
-                Ok(ReplyMeaning::Nothing)
+                Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::PingPeriod => {
                 if let Frame::Array(pair) = &frame {
@@ -347,42 +347,42 @@ impl Dialogue {
                     self.ping_period_secs =
                         secs.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
                 }
-                Ok(ReplyMeaning::Nothing)
+                Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::Keys => {
                 self.keys = frame.text().and_then(info::keys);
-                Ok(ReplyMeaning::Nothing)
+                Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::Memory => {
                 self.memory = frame.text().and_then(info::memory);
-                Ok(ReplyMeaning::Nothing)
+                Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::MinReplicas => {
                 self.min_replicas = None;
                 if let Frame::Array(pairs) = &frame {
                     self.min_replicas = min_replicas(pairs);
                 }
-                Ok(ReplyMeaning::Nothing)
+                Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::Ping => {
                 self.health = Some(self.health_of(&frame));
-                Ok(ReplyMeaning::Nothing)
+                Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::Replication { seq, asked_at } => {
-                let probed = self.probed(&frame, asked_at)?;
+                let probed = self.probe_result(&frame, asked_at)?;
                 self.last_reply = Some(now);
                 if matches!(self.expected.front(), Some(ExpectedReply::Role)) {
-                    self.waiting = Some((seq, probed));
-                    return Ok(ReplyMeaning::Nothing);
+                    self.awaiting_role = Some((seq, probed));
+                    return Ok(ReplyMeaning::Partial);
                 }
                 Ok(ReplyMeaning::Probe(seq, probed))
             }
             ExpectedReply::Role => {
-                let Some((seq, mut probed)) = self.waiting.take() else {
-                    return Ok(ReplyMeaning::Nothing);
+                let Some((seq, mut probed)) = self.awaiting_role.take() else {
+                    return Ok(ReplyMeaning::Partial);
                 };
                 if let Probed::Replied { facts: Some(facts), .. } = &mut probed {
-                    info::settle(facts, &frame);
+                    info::apply_role_reply(facts, &frame);
                 }
                 Ok(ReplyMeaning::Probe(seq, probed))
             }
@@ -398,7 +398,7 @@ impl Dialogue {
                         "CONFIG REWRITE failed, {sentence}: after a restart the server will not remember its new role"
                     );
                 }
-                Ok(ReplyMeaning::Nothing)
+                Ok(ReplyMeaning::Partial)
             }
         }
     }
@@ -419,7 +419,7 @@ impl Dialogue {
     }
 
     /// Adds the data that are not in the reply to `INFO replication`.
-    pub(super) fn complete(&mut self, facts: &mut Facts, dependence: Dependence) {
+    pub(super) fn complete_facts(&mut self, facts: &mut Facts, dependence: FenceStatus) {
         facts.ping_period_secs = self.ping_period_secs;
         facts.memory = self.memory;
         if self.min_replicas.is_some_and(|set| set.is_on() != dependence.is_on) {
@@ -439,13 +439,13 @@ impl Dialogue {
         Err("its reply to PING is invalid".to_owned())
     }
 
-    fn probed(&mut self, frame: &Frame, asked_at: Time) -> Result<Probed, Broken> {
+    fn probe_result(&mut self, frame: &Frame, asked_at: Time) -> Result<Probed, Broken> {
         let health = self
             .health
             .take()
             .unwrap_or_else(|| Err("it skipped an answer".to_owned()))
             .map_err(Broken::Garbage)?;
-        let socket = self.other_name.clone();
+        let socket = self.resolved_addr.clone();
         if let Frame::Error(text) = frame {
             // A server that is busy or refuses the login also reports it here. One that only refuses this command is
             // treated like a refused login.
@@ -466,7 +466,7 @@ impl Dialogue {
                 if let Some(announcement) = &mut self.announcement {
                     announcement.note(info::is_announced(text));
                 }
-                self.complete(&mut facts, dependence);
+                self.complete_facts(&mut facts, dependence);
                 facts.keys = self.keys.take();
                 Some(Box::new(facts))
             }

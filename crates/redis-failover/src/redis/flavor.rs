@@ -49,7 +49,7 @@ pub(crate) const SLAVEOF: &str = "SLAVEOF";
 
 /// The commands of one kind and version of server. The fields are those that not all servers have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Words {
+pub(crate) struct CommandSet {
     /// The command that changes the master of a server.
     pub(crate) replicaof: &'static str,
     /// `MULTI` and `EXEC`.
@@ -70,11 +70,11 @@ pub(crate) struct Words {
     /// whether a full copy is in progress.
     pub(crate) has_split_state: bool,
     /// The command to follow a master has an option to discard the data and copy everything.
-    pub(crate) restart: bool,
+    pub(crate) has_restart_option: bool,
     /// `CONFIG GET`, `ACL` and `PUBSUB` show settings, rights and subscribers.
     pub(crate) reports_settings: bool,
     /// The word for a replica in the names of settings.
-    pub(crate) replica: &'static str,
+    pub(crate) replica_term: &'static str,
 }
 
 /// How writes can be paused.
@@ -93,7 +93,7 @@ const RESTART: &str = "RESTART";
 /// Makes a server a master that refuses writes.
 const READ_ONLY: [&str; 3] = ["NO", "ONE", "READONLY"];
 
-const ALL_REDIS: Words = Words {
+const ALL_REDIS: CommandSet = CommandSet {
     replicaof: REPLICAOF,
     multi: true,
     client_kill_types: &["normal", "pubsub"],
@@ -102,12 +102,12 @@ const ALL_REDIS: Words = Words {
     write_pause: PauseCommands::Timed,
     min_replicas: Some(["min-replicas-to-write", "min-replicas-max-lag"]),
     has_split_state: false,
-    restart: false,
+    has_restart_option: false,
     reports_settings: true,
-    replica: "replica",
+    replica_term: "replica",
 };
 
-const LEDISDB: Words = Words {
+const LEDISDB: CommandSet = CommandSet {
     replicaof: SLAVEOF,
     multi: false,
     client_kill_types: &[],
@@ -117,12 +117,12 @@ const LEDISDB: Words = Words {
     write_pause: PauseCommands::ReadOnly,
     min_replicas: None,
     has_split_state: true,
-    restart: true,
+    has_restart_option: true,
     reports_settings: false,
-    replica: "slave",
+    replica_term: "slave",
 };
 
-impl Words {
+impl CommandSet {
     /// The commands of a server with this version.
     #[must_use]
     pub(crate) fn of(flavor: Flavor, version: Version) -> Self {
@@ -144,7 +144,7 @@ impl Words {
     pub(crate) fn follow(&self, master: &Addr, keep: Keep) -> Vec<Bytes> {
         let port = master.port().to_string();
         let mut words = vec![self.replicaof, master.host(), &port];
-        if self.restart && keep == Keep::Nothing {
+        if self.has_restart_option && keep == Keep::Nothing {
             words.push(RESTART);
         }
         command(&words)
@@ -153,12 +153,12 @@ impl Words {
     /// Makes a master refuse writes, as a replica of `master` or without a change of role.
     #[must_use]
     pub(crate) fn demote(&self, master: &Addr) -> Vec<Bytes> {
-        self.part().unwrap_or_else(|| self.follow(master, Keep::Common))
+        self.make_read_only().unwrap_or_else(|| self.follow(master, Keep::Common))
     }
 
     /// Makes a server refuse writes without following another one, if it has such a state.
     #[must_use]
-    pub(crate) fn part(&self) -> Option<Vec<Bytes>> {
+    pub(crate) fn make_read_only(&self) -> Option<Vec<Bytes>> {
         let is_there = self.write_pause == PauseCommands::ReadOnly;
         is_there.then(|| command(&[&[self.replicaof][..], &READ_ONLY].concat()))
     }
@@ -176,19 +176,19 @@ impl Words {
         match self.write_pause {
             PauseCommands::None => None,
             PauseCommands::Timed => Some(command(&["CLIENT", "PAUSE", &ms.to_string(), "WRITE"])),
-            PauseCommands::ReadOnly => self.part(),
+            PauseCommands::ReadOnly => self.make_read_only(),
         }
     }
 
     /// Makes a new copy of all data for the next full copy, if the server would use an old one otherwise.
     #[must_use]
     pub(crate) fn snapshot(&self) -> Option<Vec<Bytes>> {
-        self.restart.then(|| command(&["FULLSYNC", "NEW"]))
+        self.has_restart_option.then(|| command(&["FULLSYNC", "NEW"]))
     }
 
     /// The questions whose answers show the state of a server.
     #[must_use]
-    pub(crate) fn standing(&self) -> Vec<Vec<Bytes>> {
+    pub(crate) fn state_queries(&self) -> Vec<Vec<Bytes>> {
         let replication = command(&["INFO", "replication"]);
         match self.has_split_state {
             true => vec![command(&["INFO", "server"]), replication, command(&["ROLE"])],
@@ -224,7 +224,7 @@ impl Words {
     /// The same commands with the older name of the refused one. ACLs allow commands by name, and Sentinel's
     /// documentation lists the older one. `None` if there is no older name, or the reason was different.
     #[must_use]
-    pub(crate) fn older_for(&self, refusal: &str) -> Option<Self> {
+    pub(crate) fn fallback_for(&self, refusal: &str) -> Option<Self> {
         let has_other = self.replicaof == REPLICAOF && self.is_refused(refusal);
         has_other.then_some(Self { replicaof: SLAVEOF, ..*self })
     }
@@ -241,7 +241,7 @@ impl Words {
         let mut words = ALL_REDIS;
         if version < Version::new(5, 0, 0) {
             words.replicaof = SLAVEOF;
-            words.replica = "slave";
+            words.replica_term = "slave";
             words.min_replicas = Some(["min-slaves-to-write", "min-slaves-max-lag"]);
         }
         // `CLIENT PAUSE` of older servers has no `WRITE`, and would also pause this program.
@@ -257,7 +257,7 @@ impl Words {
 
 /// Whether a server is Valkey, or a Redis whose version `number` is at least `version`.
 #[must_use]
-pub(crate) fn is_from(flavor: Flavor, number: Version, version: Version) -> bool {
+pub(crate) fn is_at_least(flavor: Flavor, number: Version, version: Version) -> bool {
     match flavor {
         Flavor::Valkey => true,
         Flavor::Redis => number >= version,

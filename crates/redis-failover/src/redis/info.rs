@@ -13,7 +13,7 @@ use failover_core::instance::{Facts, Flavor, Link, ReplicationId, Role};
 use failover_core::time::Time;
 use memchr::{memchr, memchr_iter};
 
-use super::flavor::{PauseCommands, Version, Words, shortened};
+use super::flavor::{CommandSet, PauseCommands, Version, shortened};
 use super::resp::Frame;
 
 mod usage;
@@ -55,7 +55,7 @@ pub(crate) struct ServerInfo {
     /// It runs in cluster mode.
     pub(crate) is_clustered: bool,
     /// Its commands.
-    pub(crate) words: Words,
+    pub(crate) commands: CommandSet,
 }
 
 /// Why a text is not sufficient.
@@ -126,13 +126,13 @@ impl ServerInfo {
             run_id: run_id.map(Into::into),
             read_only,
             is_clustered,
-            words: Words::of(flavor, Version::parse(version)),
+            commands: CommandSet::of(flavor, Version::parse(version)),
         })
     }
 
     /// The version as a number that can be compared.
     #[must_use]
-    pub(crate) fn number(&self) -> Version {
+    pub(crate) fn parsed_version(&self) -> Version {
         Version::parse(&self.version)
     }
 }
@@ -163,7 +163,7 @@ struct ReplicationFields<'a> {
     /// The attached replicas in their order, and whether each acknowledges its data.
     attached: Vec<(Addr, bool)>,
     /// Whether the server counts the good replicas.
-    counts_good: bool,
+    reports_good_replicas: bool,
 }
 
 impl<'a> ReplicationFields<'a> {
@@ -197,10 +197,10 @@ impl<'a> ReplicationFields<'a> {
                 "last_log_id" => &mut all.last_log_id,
                 "commit_log_id" => &mut all.commit_log_id,
                 "min_slaves_good_slaves" | "min_replicas_good_replicas" => {
-                    all.counts_good = true;
+                    all.reports_good_replicas = true;
                     continue;
                 }
-                _ if names_attached(key) => {
+                _ if is_replica_field(key) => {
                     all.attached.extend(attached_replica(value));
                     continue;
                 }
@@ -224,9 +224,12 @@ impl<'a> ReplicationFields<'a> {
         self.master_link_status == Some("up")
     }
 
-    fn dependence(&self) -> Dependence {
+    fn fence_status(&self) -> FenceStatus {
         let online = self.attached.iter().filter(|(_, acknowledges)| *acknowledges).count();
-        Dependence { is_on: self.counts_good, online: u32::try_from(online).unwrap_or(u32::MAX) }
+        FenceStatus {
+            is_on: self.reports_good_replicas,
+            online: u32::try_from(online).unwrap_or(u32::MAX),
+        }
     }
 }
 
@@ -240,7 +243,7 @@ pub(crate) fn replication(
     server: &ServerInfo,
     before: Option<&ReplicationId>,
     asked_at: Time,
-) -> Result<(Facts, Dependence), InfoError> {
+) -> Result<(Facts, FenceStatus), InfoError> {
     // Parsed only once for both results, because this is done for every probe.
     let fields = ReplicationFields::parse(text);
     let is_master = fields.is_master()?;
@@ -253,7 +256,7 @@ pub(crate) fn replication(
     let facts = Facts {
         // This value is not in this section. The connection reads it once.
         ping_period_secs: None,
-        can_pause_writes: server.words.write_pause != PauseCommands::None,
+        can_pause_writes: server.commands.write_pause != PauseCommands::None,
         read_only: is_master && server.read_only,
         log_is_empty: server.flavor == Flavor::Ledisdb && is_zero(fields.last_log_id) && offset > 0,
         keys: None,
@@ -284,7 +287,7 @@ pub(crate) fn replication(
             .and_then(|text| text.parse().ok())
             .unwrap_or(PRIORITY_DEFAULT),
     };
-    Ok((facts, fields.dependence()))
+    Ok((facts, fields.fence_status()))
 }
 
 /// Whether clients may be told of a server, according to `INFO replication`. Only a replica can be hidden.
@@ -294,7 +297,7 @@ pub(super) fn is_announced(text: &[u8]) -> bool {
 
 /// How the writes of a server depend on its replicas, according to `INFO replication`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Dependence {
+pub(crate) struct FenceStatus {
     /// Writes may be refused if there are too few replicas.
     pub(crate) is_on: bool,
     /// The number of replicas that have all data and acknowledged them a moment ago.
@@ -384,7 +387,7 @@ fn is_zero(text: Option<&str>) -> bool {
 
 /// Corrects the link of a LedisDB replica with its reply to `ROLE`, which shows whether a full copy is in progress.
 /// Does not change facts of masters or of other flavors.
-pub(crate) fn settle(facts: &mut Facts, role: &Frame) {
+pub(crate) fn apply_role_reply(facts: &mut Facts, role: &Frame) {
     let (Flavor::Ledisdb, Role::Replica { link, .. }) = (facts.flavor, &mut facts.role) else {
         return;
     };
@@ -399,7 +402,7 @@ pub(crate) fn settle(facts: &mut Facts, role: &Frame) {
 }
 
 /// Whether a field describes an attached replica: `slave0`, `slave1` and so on.
-fn names_attached(key: &str) -> bool {
+fn is_replica_field(key: &str) -> bool {
     let index = key.strip_prefix("slave").or_else(|| key.strip_prefix("replica"));
     index.is_some_and(|index| !index.is_empty() && index.bytes().all(|byte| byte.is_ascii_digit()))
 }

@@ -19,28 +19,28 @@ use slab::Slab;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use super::connection::Lent;
+use super::connection::LentConnection;
 use super::context::ProbeContext;
 use super::login::Login;
 use super::order::Order;
-use super::probe::{ProbeTask, told};
+use super::probe::{ProbeTask, to_event};
 use super::slot::Backlog;
 use crate::clock::Clock;
 use crate::tls::Tls;
 
 /// Maximum number of connections that are returned by one call of the epoll.
-const HEARD_AT_ONCE_MAX: usize = 64;
+const EPOLL_EVENTS_MAX: usize = 64;
 /// With more probes than this waiting for their tasks, the node is behind.
 const BACKLOG_MAX: usize = 64;
 /// The flags of a connection that has ended.
-const ENDS: epoll::EventFlags =
+const CLOSED_FLAGS: epoll::EventFlags =
     epoll::EventFlags::RDHUP.union(epoll::EventFlags::HUP).union(epoll::EventFlags::ERR);
-const AT_ONCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
+const NO_WAIT: Timespec = Timespec { tv_sec: 0, tv_nsec: 0 };
 
 pub(crate) struct Instances {
     probe_context: Arc<ProbeContext>,
     logins: Logins,
-    places: FxHashMap<Addr, usize>,
+    index_by_addr: FxHashMap<Addr, usize>,
     all: Slab<InstanceEntry>,
     /// Waits for data on the lent connections. The data of an event is the index in `all`.
     poll: AsyncFd<OwnedFd>,
@@ -85,10 +85,10 @@ impl Logins {
     /// Replaces the groups and passwords. Connected servers use a new password only after they refuse the old one.
     pub(crate) fn replace(&self, mut logins: LoginsByGroup) {
         let before = self.0.load();
-        logins.default.succeed(&before.default);
+        logins.default.take_over_from(&before.default);
         for (group, login) in &mut logins.by_group {
             if let Some(before) = before.by_group.get(group) {
-                login.succeed(before);
+                login.take_over_from(before);
             }
         }
         self.0.store(Arc::new(logins));
@@ -97,9 +97,9 @@ impl Logins {
 
 #[derive(Debug)]
 struct InstanceEntry {
-    lent: Option<Lent>,
+    lent: Option<LentConnection>,
     addr: Addr,
-    instance: ProbeTask,
+    task: ProbeTask,
 }
 
 impl Instances {
@@ -107,7 +107,7 @@ impl Instances {
     ///
     /// # Errors
     /// If the system refuses the epoll.
-    pub(crate) fn none(probe_context: ProbeContext, logins: Logins) -> io::Result<Self> {
+    pub(crate) fn new(probe_context: ProbeContext, logins: Logins) -> io::Result<Self> {
         let poll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         #[expect(
             deprecated,
@@ -118,7 +118,7 @@ impl Instances {
         Ok(Self {
             probe_context,
             logins,
-            places: FxHashMap::default(),
+            index_by_addr: FxHashMap::default(),
             all: Slab::new(),
             poll,
             has_more: false,
@@ -133,7 +133,7 @@ impl Instances {
 
     /// Stops the task of a server and closes its connections.
     pub(crate) fn forget(&mut self, addr: &Addr) {
-        if let Some(number) = self.places.remove(addr) {
+        if let Some(number) = self.index_by_addr.remove(addr) {
             self.all.remove(number);
         }
         self.probe_context.unannounced.remove(addr);
@@ -142,12 +142,12 @@ impl Instances {
     /// Probes a server. Replaces a probe that was not sent yet.
     pub(crate) fn probe(&mut self, group: &GroupName, addr: &Addr, seq: ProbeSeq, fresh: bool) {
         let (poll, clock) = (self.poll.get_ref(), self.probe_context.clock);
-        if !fresh && let Some(number) = self.places.get(addr) {
+        if !fresh && let Some(number) = self.index_by_addr.get(addr) {
             let place = &mut self.all[*number];
             if place.lent.is_none() {
-                place.borrow(poll, *number);
+                place.borrow_connection(poll, *number);
             }
-            if place.lent.as_mut().is_some_and(|lent| lent.ask(seq, clock.now())) {
+            if place.lent.as_mut().is_some_and(|lent| lent.send_probe(seq, clock.now())) {
                 return;
             }
         }
@@ -166,20 +166,20 @@ impl Instances {
             let login = self.logins.of(group);
             ProbeTask::start(addr.clone(), login, Arc::clone(&self.probe_context))
         };
-        let number = *self.places.entry(addr.clone()).or_insert_with(|| {
-            self.all.insert(InstanceEntry { lent: None, addr: addr.clone(), instance: start() })
+        let number = *self.index_by_addr.entry(addr.clone()).or_insert_with(|| {
+            self.all.insert(InstanceEntry { lent: None, addr: addr.clone(), task: start() })
         });
         let place = &mut self.all[number];
-        if place.instance.ended() {
+        if place.task.is_finished() {
             tracing::error!(%group, "the probe task for {addr} crashed and was restarted; please report this");
-            place.instance = start();
+            place.task = start();
         }
         place.give_back(self.poll.get_ref());
-        &place.instance
+        &place.task
     }
 
     /// Waits for data on lent connections, and adds the events for it.
-    pub(crate) fn poll_hear(
+    pub(crate) fn poll_events(
         &mut self,
         cx: &mut Context<'_>,
         events: &mut VecDeque<Event>,
@@ -192,16 +192,16 @@ impl Instances {
                 };
                 ready.clear_ready();
             }
-            if self.hear(events) {
+            if self.read_events(events) {
                 return Poll::Ready(());
             }
         }
     }
 
     /// Adds the events for all data that has arrived on lent connections.
-    pub(crate) fn hear_all(&mut self, events: &mut VecDeque<Event>) {
-        for _ in 0..=self.all.len() / HEARD_AT_ONCE_MAX {
-            self.hear(events);
+    pub(crate) fn read_all_events(&mut self, events: &mut VecDeque<Event>) {
+        for _ in 0..=self.all.len() / EPOLL_EVENTS_MAX {
+            self.read_events(events);
             if !self.has_more {
                 return;
             }
@@ -209,16 +209,20 @@ impl Instances {
     }
 
     /// Adds the events for data on some lent connections. Returns whether there was any.
-    fn hear(&mut self, events: &mut VecDeque<Event>) -> bool {
+    fn read_events(&mut self, events: &mut VecDeque<Event>) -> bool {
         let nothing =
             epoll::Event { flags: epoll::EventFlags::empty(), data: epoll::EventData::new_u64(0) };
-        let mut woken = [nothing; HEARD_AT_ONCE_MAX];
-        let count = epoll::wait(self.poll.get_ref(), &mut woken, Some(&AT_ONCE)).unwrap_or(0);
-        self.has_more = count == HEARD_AT_ONCE_MAX;
+        let mut woken = [nothing; EPOLL_EVENTS_MAX];
+        let count = epoll::wait(self.poll.get_ref(), &mut woken, Some(&NO_WAIT)).unwrap_or(0);
+        self.has_more = count == EPOLL_EVENTS_MAX;
         for event in &woken[..count] {
             let (flags, number) = (event.flags, usize::try_from(event.data.u64()));
             if let Some(place) = number.ok().and_then(|number| self.all.get_mut(number)) {
-                place.hear(flags.intersects(ENDS), &self.probe_context.clock, events);
+                place.read_events(
+                    flags.intersects(CLOSED_FLAGS),
+                    &self.probe_context.clock,
+                    events,
+                );
             }
         }
         count > 0
@@ -227,8 +231,8 @@ impl Instances {
 
 impl InstanceEntry {
     /// Takes the connection of the task, if it is lent.
-    fn borrow(&mut self, poll: &OwnedFd, number: usize) {
-        let Some(connection) = self.instance.slot.borrow() else { return };
+    fn borrow_connection(&mut self, poll: &OwnedFd, number: usize) {
+        let Some(connection) = self.task.slot.borrow_connection() else { return };
         // If this fails, the connection is closed, and the task opens a new one.
         let Ok(lent) = connection.lend() else { return };
         let flags = epoll::EventFlags::IN | epoll::EventFlags::RDHUP | epoll::EventFlags::ET;
@@ -243,17 +247,17 @@ impl InstanceEntry {
             && epoll::delete(poll, &lent.stream).is_ok()
             && let Ok(connection) = lent.give_back()
         {
-            self.instance.slot.give_back(connection);
+            self.task.slot.give_back(connection);
         }
     }
 
     /// Adds the events for data on the lent connection. `is_over`: the connection has ended.
-    fn hear(&mut self, is_over: bool, clock: &Clock, events: &mut VecDeque<Event>) {
+    fn read_events(&mut self, is_over: bool, clock: &Clock, events: &mut VecDeque<Event>) {
         if let Some(lent) = &mut self.lent {
             lent.receive(is_over);
         }
-        while let Some(heard) = self.lent.as_mut().and_then(|lent| lent.hear(clock)) {
-            let (event, goes_on) = told(&self.addr, heard);
+        while let Some(heard) = self.lent.as_mut().and_then(|lent| lent.next_event(clock)) {
+            let (event, goes_on) = to_event(&self.addr, heard);
             events.push_back(event);
             if !goes_on {
                 self.lent = None;

@@ -31,7 +31,7 @@ pub(crate) enum InterviewError {
     /// The host does not answer, or its name cannot be resolved.
     Unreachable(String),
     /// It refuses this login, in its own words.
-    TurnedAway(String),
+    Rejected(String),
     /// It closed the connection, violated the protocol, or is silent.
     Broken(String),
     /// This node could not connect, for example because it has no free descriptors.
@@ -57,10 +57,10 @@ impl Interview {
     ) -> Result<Self, InterviewError> {
         let mut login = login.clone();
         let first = Self::begin_with(addr, &login, resolver, clock);
-        let begun = if login.may_do_without_tls() {
+        let begun = if login.is_tls_optional() {
             match timeout(TLS_TIMEOUT, first).await {
                 Ok(Err(InterviewError::Broken(_))) | Err(_) => {
-                    login.note(false);
+                    login.record_attempt(false);
                     Self::begin_with(addr, &login, resolver, clock).await?
                 }
                 Ok(begun) => begun?,
@@ -68,7 +68,7 @@ impl Interview {
         } else {
             first.await?
         };
-        if matches!(begun.health, Health::Auth(_)) && login.refused().await {
+        if matches!(begun.health, Health::Auth(_)) && login.switch_password().await {
             return Self::begin_with(addr, &login, resolver, clock).await;
         }
         Ok(begun)
@@ -85,7 +85,7 @@ impl Interview {
         loop {
             let frame = connection.receive().await?;
             if let ReplyMeaning::Probe(_, Probed::Replied { health, facts, .. }) =
-                connection.dialogue.take(frame, clock.now())?
+                connection.dialogue.handle_reply(frame, clock.now())?
             {
                 let facts = facts.map(|facts| *facts);
                 return Ok(Self { connection, clock, health, facts });
@@ -117,7 +117,7 @@ impl Interview {
         while answers.len() < commands.len() {
             let frame = self.connection.receive().await?;
             if let ReplyMeaning::Command(answer) =
-                self.connection.dialogue.take(frame, self.clock.now())?
+                self.connection.dialogue.handle_reply(frame, self.clock.now())?
             {
                 answers.push(answer);
             }
@@ -127,12 +127,12 @@ impl Interview {
 
     /// Sends a command whose reply is too long to read, and waits until the reply begins. Returns the text of a
     /// refusal. No other question can follow.
-    pub(super) async fn wait_for(
+    pub(super) async fn start_long_command(
         &mut self,
         command: Vec<Bytes>,
     ) -> Result<Option<String>, InterviewError> {
         self.connection.command(&[command]).await?;
-        Ok(self.connection.begins_text().await?)
+        Ok(self.connection.wait_for_reply_start().await?)
     }
 }
 
@@ -153,12 +153,12 @@ impl From<Broken> for InterviewError {
         match broken {
             Broken::Ended => Self::Broken("the connection ended".to_owned()),
             Broken::Garbage(what) => Self::Broken(what),
-            Broken::TurnedAway(health) => match health {
+            Broken::Rejected(health) => match health {
                 Health::Auth(words) | Health::Busy(words) | Health::Misconfigured(words) => {
-                    Self::TurnedAway(words)
+                    Self::Rejected(words)
                 }
                 Health::Fine | Health::Loading => {
-                    Self::TurnedAway("it refuses all logins".to_owned())
+                    Self::Rejected("it refuses all logins".to_owned())
                 }
             },
         }

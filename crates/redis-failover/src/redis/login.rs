@@ -14,7 +14,7 @@ use crate::config::{Credentials, read_password};
 use crate::tls::{Tls, TlsSession};
 
 /// Maximum time to read the file. If the disk hangs, the server must still be monitored.
-const READ_MAX: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The login for a server. Clones share the passwords.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,7 @@ pub(crate) struct Login {
     tls: Option<Tls>,
     /// If TLS is optional: whether the next connection goes without it, and whether the last one worked.
     is_plain: bool,
-    worked: bool,
+    last_worked: bool,
 }
 
 /// The known passwords, and the file with the newest one if there is one.
@@ -40,10 +40,10 @@ struct Passwords {
 #[derive(Debug, Default)]
 struct RecentPasswords {
     newest: Option<SecretString>,
-    before: Option<SecretString>,
+    previous: Option<SecretString>,
     problem: Option<String>,
     /// Whether a probable space or newline around the password was logged.
-    has_spaces: bool,
+    has_logged_spaces: bool,
 }
 
 impl TryFrom<&Credentials> for Login {
@@ -55,7 +55,7 @@ impl TryFrom<&Credentials> for Login {
         let known =
             Mutex::new(RecentPasswords { newest: password.clone(), ..RecentPasswords::default() });
         let passwords = Arc::new(Passwords { file: password_file, known });
-        Ok(Self { user, password, passwords, tls, is_plain: false, worked: false })
+        Ok(Self { user, password, passwords, tls, is_plain: false, last_worked: false })
     }
 }
 
@@ -73,69 +73,69 @@ impl Login {
 
     /// Notes whether a new connection worked. If TLS is optional, the second failure in a row changes between TLS and
     /// plain connections. The first one may only mean that the server has died.
-    pub(super) fn note(&mut self, worked: bool) {
-        self.is_plain ^= !worked && !self.worked && self.may_do_without_tls();
-        self.worked = worked;
+    pub(super) fn record_attempt(&mut self, worked: bool) {
+        self.is_plain ^= !worked && !self.last_worked && self.is_tls_optional();
+        self.last_worked = worked;
     }
 
     /// Whether TLS is optional for this server.
-    pub(super) fn may_do_without_tls(&self) -> bool {
+    pub(super) fn is_tls_optional(&self) -> bool {
         self.tls.as_ref().is_some_and(Tls::is_optional)
     }
 
     /// Chooses the password for the next connection after a refusal. Returns whether it is a different one.
-    pub(super) async fn refused(&mut self) -> bool {
+    pub(super) async fn switch_password(&mut self) -> bool {
         let (passwords, refused) = (Arc::clone(&self.passwords), self.password.clone());
-        let read = tokio::task::spawn_blocking(move || passwords.after(refused.as_ref()));
-        let Ok(Ok(next)) = tokio::time::timeout(READ_MAX, read).await else { return false };
+        let read = tokio::task::spawn_blocking(move || passwords.next_after(refused.as_ref()));
+        let Ok(Ok(next)) = tokio::time::timeout(READ_TIMEOUT, read).await else { return false };
         let is_another = !is_same(next.as_ref(), self.password.as_ref());
         self.password = next;
         is_another
     }
 
     /// The same login with the password that its file has now.
-    pub(crate) async fn newest(mut self) -> Self {
+    pub(crate) async fn with_newest_password(mut self) -> Self {
         let last = self.password.take();
-        if !self.refused().await {
+        if !self.switch_password().await {
             self.password = last;
         }
         self
     }
 
     /// Replaces an older login. The clones of the older login receive the new password.
-    pub(super) fn succeed(&mut self, before: &Self) {
-        before.passwords.learn(self.password.clone());
+    pub(super) fn take_over_from(&mut self, before: &Self) {
+        before.passwords.set_newest(self.password.clone());
         self.passwords = Arc::clone(&before.passwords);
     }
 }
 
 impl Passwords {
     /// Stores the newest password.
-    fn learn(&self, password: Option<SecretString>) {
+    fn set_newest(&self, password: Option<SecretString>) {
         let mut known = self.known();
         if !is_same(known.newest.as_ref(), password.as_ref()) {
-            known.before = std::mem::replace(&mut known.newest, password);
+            known.previous = std::mem::replace(&mut known.newest, password);
         }
     }
 
     /// The password to try after this one was refused: the newest one, or else the previous one.
-    fn after(&self, refused: Option<&SecretString>) -> Option<SecretString> {
+    fn next_after(&self, refused: Option<&SecretString>) -> Option<SecretString> {
         if let Some(file) = &self.file {
             self.read(file);
         }
         let mut known = self.known();
         let bare = known.newest.as_ref().filter(|_| self.file.is_some()).and_then(without_spaces);
         let mut next =
-            [known.newest.clone(), bare.clone(), known.before.clone()].into_iter().flatten();
+            [known.newest.clone(), bare.clone(), known.previous.clone()].into_iter().flatten();
         let newest = next.clone().next();
         next.find(|password| is_same(Some(password), refused));
         let next = next.next().or(newest);
         if let Some(file) = &self.file
             && bare.is_some()
             && is_same(next.as_ref(), bare.as_ref())
-            && !known.has_spaces
+            && !known.has_logged_spaces
         {
-            known.has_spaces = true;
+            known.has_logged_spaces = true;
             tracing::warn!(
                 "a server refuses the password in {}, which begins or ends with spaces or empty lines; trying it without them",
                 file.display()
@@ -149,7 +149,7 @@ impl Passwords {
         match read_password(file, "password") {
             Ok(password) => {
                 self.known().problem = None;
-                self.learn(Some(password));
+                self.set_newest(Some(password));
             }
             Err(problem) => {
                 let mut known = self.known();
@@ -190,14 +190,14 @@ mod tests {
             Login::try_from(&Credentials { password, ..Credentials::default() }).expect("no TLS")
         };
         let mut connected = login("old");
-        assert!(!connected.refused().await, "there is no other one");
+        assert!(!connected.switch_password().await, "there is no other one");
         let mut newer = login("new");
-        newer.succeed(&connected);
+        newer.take_over_from(&connected);
         for next in ["new", "old", "new"] {
-            assert!(connected.refused().await);
+            assert!(connected.switch_password().await);
             assert!(is_same(connected.password.as_ref(), Some(&SecretString::from(next))));
         }
-        assert!(newer.refused().await, "a server that still has the old one");
+        assert!(newer.switch_password().await, "a server that still has the old one");
     }
 
     #[tokio::test]
@@ -217,11 +217,11 @@ mod tests {
             if let Some(text) = text {
                 fs::write(&path, text).expect("the directory is ours");
             }
-            login.refused().await;
+            login.switch_password().await;
             tried.push(login.password.clone().expect("there is one").expose_secret().to_owned());
         }
         assert_eq!(tried, ["old", "new", "old", "new", "old"]);
-        another.refused().await;
+        another.switch_password().await;
         assert!(is_same(another.password.as_ref(), Some(&"new".into())));
     }
 
@@ -241,7 +241,7 @@ mod tests {
         for _ in 0..3 {
             let password = login.password.clone().expect("there is one");
             tried.push(password.expose_secret().to_owned());
-            login.refused().await;
+            login.switch_password().await;
         }
         assert_eq!(tried, ["secret \n", "secret", "secret \n"]);
     }

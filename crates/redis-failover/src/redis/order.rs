@@ -36,12 +36,12 @@ impl OrderedBy {
     pub(super) fn allows(&self, broker: &Broker, token: Token) -> bool {
         match self {
             Self::Loop(..) => broker.allows(token),
-            Self::Leader(_) => broker.allows_leader(token),
+            Self::Leader(_) => broker.allows_relayed_command(token),
         }
     }
 
     /// Sends the result of the command.
-    pub(super) async fn hear(self, events: &Events, result: CommandResult) {
+    pub(super) async fn send_result(self, events: &Events, result: CommandResult) {
         match self {
             Self::Loop(group, id) => events.send(Event::Commanded { group, id, result }).await,
             // If the leader no longer waits, it has recorded the result as unknown.

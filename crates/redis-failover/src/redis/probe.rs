@@ -16,7 +16,7 @@ use failover_core::time::Time;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::command::{ProbeReplies, WARM, carry_out, fault_before};
+use super::command::{ProbeReplies, REPLY_AGE_MAX, fault_before, run_command};
 use super::connection::{ConnectionEvent, ServerConnection};
 use super::context::ProbeContext;
 use super::dial::{ConnectError, connect};
@@ -29,11 +29,11 @@ use super::snapshot;
 use crate::fault;
 
 /// Time that a new connection may stay silent before another one is opened. It is longer than the limit for connecting.
-const FRESH_AGE_MIN: Duration = Duration::from_millis(1500);
+const FRESH_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
 /// Each new connection without an answer doubles that time for the next one, up to this limit. Otherwise a slow server,
 /// or one that waits behind thousands of others in this node, could never answer. If the host is gone, the connection
 /// fails much earlier.
-const FRESH_AGE_MAX: Duration = Duration::from_secs(24);
+const FRESH_TIMEOUT_MAX: Duration = Duration::from_secs(24);
 
 /// The handle of a server's task. Dropping it stops the task and closes its connections.
 #[derive(Debug)]
@@ -54,15 +54,15 @@ impl ProbeTask {
             main: None,
             fresh: None,
             newest_probe: 0,
-            fresh_age: FRESH_AGE_MIN,
-            turn: None,
+            fresh_timeout: FRESH_TIMEOUT_MIN,
+            rewrite_timer: None,
             snapshot: None,
         };
         Self { slot, task: tokio::spawn(task.run()).abort_handle() }
     }
 
     /// Whether the task has ended. It does so only after a panic.
-    pub(super) fn ended(&self) -> bool {
+    pub(super) fn is_finished(&self) -> bool {
         self.task.is_finished()
     }
 }
@@ -81,13 +81,13 @@ struct Task {
     /// The connection that answered last, unless it is in the slot or with the loop.
     main: Option<ServerConnection>,
     /// How long a newer connection may stay silent.
-    fresh_age: Duration,
+    fresh_timeout: Duration,
     /// The newer connection. It is opened if the main one is silent, or if there is none.
     fresh: Option<NewConnection>,
     /// The last probe that this task was asked for.
     newest_probe: ProbeSeq,
     /// Expires when a promoted server has to save its configuration, on a later connection if necessary.
-    turn: Option<Pin<Box<Sleep>>>,
+    rewrite_timer: Option<Pin<Box<Sleep>>>,
     /// A running request for a copy of all data.
     snapshot: Option<JoinSet<()>>,
 }
@@ -111,12 +111,12 @@ enum ConnectionOutput {
 
 /// The next thing to do.
 enum NextWork {
-    Wanted(TaskWork),
+    Requested(TaskWork),
     Fresh(ConnectionOutput),
     /// The server can save its configuration file now.
-    Turn,
+    RewriteConfig,
     /// The queue had no room for this event.
-    Untold(Event),
+    SendEvent(Event),
 }
 
 impl Task {
@@ -131,9 +131,9 @@ impl Task {
 
     async fn handle_work(&mut self, next: NextWork) {
         match next {
-            NextWork::Wanted(TaskWork { probe, order }) => {
+            NextWork::Requested(TaskWork { probe, order }) => {
                 if let Some((seq, fresh)) = probe {
-                    self.ask(seq, fresh).await;
+                    self.send_probe(seq, fresh).await;
                 }
                 match order {
                     Some(order) if matches!(order.command, Command::Snapshot) => {
@@ -147,14 +147,14 @@ impl Task {
                 }
             }
             NextWork::Fresh(received) => self.handle_fresh(received).await,
-            NextWork::Turn => {
-                self.turn = None;
+            NextWork::RewriteConfig => {
+                self.rewrite_timer = None;
                 if let Some(main) = &mut self.main {
                     // The next read notices if the connection has failed.
-                    let _ = main.rewrite().await;
+                    let _ = main.rewrite_config().await;
                 }
             }
-            NextWork::Untold(event) => self.send(event).await,
+            NextWork::SendEvent(event) => self.send(event).await,
         }
     }
 
@@ -165,18 +165,18 @@ impl Task {
             self.main = self.slot.take_back();
         }
         while let Some(main) = &mut self.main
-            && let Poll::Ready(heard) = main.poll_hear(&self.probe_context.clock, cx)
+            && let Poll::Ready(heard) = main.poll_event(&self.probe_context.clock, cx)
         {
-            let (event, goes_on) = told(&self.addr, heard);
+            let (event, goes_on) = to_event(&self.addr, heard);
             if !goes_on {
                 self.main = None;
             }
             if let Event::Probed { outcome: Probed::Replied { .. }, .. } = event {
                 self.fresh = None;
-                self.fresh_age = FRESH_AGE_MIN;
+                self.fresh_timeout = FRESH_TIMEOUT_MIN;
             }
             if let Err(event) = self.probe_context.events.try_send(event) {
-                return Poll::Ready(NextWork::Untold(event));
+                return Poll::Ready(NextWork::SendEvent(event));
             }
         }
         if let Some(fresh) = &mut self.fresh {
@@ -184,21 +184,21 @@ impl Task {
                 return Poll::Ready(NextWork::Fresh(received));
             }
             // The connection that answers first is used from then on.
-            return self.slot.poll(cx, &mut None).map(NextWork::Wanted);
+            return self.slot.poll(cx, &mut None).map(NextWork::Requested);
         }
-        if let Some(turn) = self.turn.as_mut().filter(|_| self.main.is_some()) {
+        if let Some(turn) = self.rewrite_timer.as_mut().filter(|_| self.main.is_some()) {
             if turn.as_mut().poll(cx).is_ready() {
-                return Poll::Ready(NextWork::Turn);
+                return Poll::Ready(NextWork::RewriteConfig);
             }
-            return self.slot.poll(cx, &mut None).map(NextWork::Wanted);
+            return self.slot.poll(cx, &mut None).map(NextWork::Requested);
         }
-        self.slot.poll(cx, &mut self.main).map(NextWork::Wanted)
+        self.slot.poll(cx, &mut self.main).map(NextWork::Requested)
     }
 
-    async fn ask(&mut self, seq: ProbeSeq, fresh: bool) {
+    async fn send_probe(&mut self, seq: ProbeSeq, fresh: bool) {
         self.newest_probe = seq;
         if let Some(main) = self.main.as_mut().filter(|_| !fresh) {
-            if main.ask(seq, self.probe_context.clock.now()).await.is_err() {
+            if main.send_probe(seq, self.probe_context.clock.now()).await.is_err() {
                 self.main = None;
                 self.send(Event::Ended { addr: self.addr.clone() }).await;
             }
@@ -207,13 +207,15 @@ impl Task {
         match &mut self.fresh {
             // A connection that was opened a moment ago can be used for this probe: more of them would only fill the
             // queue of the server. After a longer silence, the process behind it may be gone.
-            Some(fresh) if self.probe_context.clock.now().since(fresh.begun) < self.fresh_age => {
+            Some(fresh)
+                if self.probe_context.clock.now().since(fresh.begun) < self.fresh_timeout =>
+            {
                 fresh.seq = seq;
             }
             given_up => {
                 if given_up.is_some() {
-                    self.login.note(false);
-                    self.fresh_age = (self.fresh_age * 2).min(FRESH_AGE_MAX);
+                    self.login.record_attempt(false);
+                    self.fresh_timeout = (self.fresh_timeout * 2).min(FRESH_TIMEOUT_MAX);
                 }
                 let state = FreshState::Connecting(Box::pin(connect(
                     self.addr.clone(),
@@ -238,7 +240,7 @@ impl Task {
                 match greeted {
                     Ok(()) => return,
                     Err(Broken::Garbage(what)) => Probed::Garbage(what),
-                    Err(Broken::Ended | Broken::TurnedAway(_)) => Probed::Ended,
+                    Err(Broken::Ended | Broken::Rejected(_)) => Probed::Ended,
                 }
             }
             // While an older connection is open, a refused new one does not mean that the process is dead.
@@ -259,15 +261,15 @@ impl Task {
             }
             (ConnectionOutput::Frame(frame), FreshState::Open(connection)) => {
                 match frame.and_then(|frame| {
-                    connection.dialogue.take(frame, self.probe_context.clock.now())
+                    connection.dialogue.handle_reply(frame, self.probe_context.clock.now())
                 }) {
                     Ok(ReplyMeaning::Probe(_, outcome)) => {
                         return self.adopt_fresh(seq, outcome).await;
                     }
-                    Ok(ReplyMeaning::Nothing | ReplyMeaning::Command(_)) => return,
+                    Ok(ReplyMeaning::Partial | ReplyMeaning::Command(_)) => return,
                     Err(Broken::Ended) => Probed::Ended,
                     Err(Broken::Garbage(what)) => Probed::Garbage(what),
-                    Err(Broken::TurnedAway(health)) => {
+                    Err(Broken::Rejected(health)) => {
                         Probed::Replied { health, facts: None, socket: None }
                     }
                 }
@@ -276,36 +278,36 @@ impl Task {
         };
         self.fresh = None;
         if matches!(outcome, Probed::Garbage(_) | Probed::Ended) {
-            self.login.note(false);
+            self.login.record_attempt(false);
         }
         let is_unsent = matches!(outcome, Probed::NotAsked(_));
-        self.probed(seq, outcome).await;
-        if is_unsent && self.main.as_ref().is_some_and(|main| main.dialogue.is_at_rest()) {
+        self.report_probe(seq, outcome).await;
+        if is_unsent && self.main.as_ref().is_some_and(|main| main.dialogue.is_idle()) {
             // An answer on the old connection ends the doubt as well.
-            self.ask(self.newest_probe, false).await;
+            self.send_probe(self.newest_probe, false).await;
         }
     }
 
     /// The new connection has answered first, and replaces the main one.
     async fn adopt_fresh(&mut self, seq: ProbeSeq, outcome: Probed) {
-        self.login.note(true);
-        self.fresh_age = FRESH_AGE_MIN;
+        self.login.record_attempt(true);
+        self.fresh_timeout = FRESH_TIMEOUT_MIN;
         self.main = None;
         let is_refused = !accepts_login(&outcome);
         if let Some(FreshState::Open(mut connection)) = self.fresh.take().map(|fresh| fresh.state)
             && !is_refused
         {
             // The next read notices if the connection has failed.
-            let _ = connection.introduce().await;
+            let _ = connection.set_client_name().await;
             self.main = Some(connection);
         }
-        self.probed(seq, outcome).await;
+        self.report_probe(seq, outcome).await;
         if is_refused {
-            self.login.refused().await;
+            self.login.switch_password().await;
         }
         if self.newest_probe > seq {
             // It was sent on the connection that is closed now. Without an answer the server would count as silent.
-            self.ask(self.newest_probe, false).await;
+            self.send_probe(self.newest_probe, false).await;
         }
     }
 
@@ -332,10 +334,10 @@ impl Task {
         }
         for taken in answered {
             if let ReplyMeaning::Probe(seq, outcome) = taken {
-                self.probed(seq, outcome).await;
+                self.report_probe(seq, outcome).await;
             }
         }
-        order.by.hear(&self.probe_context.events, result).await;
+        order.by.send_result(&self.probe_context.events, result).await;
     }
 
     async fn execute(
@@ -373,11 +375,16 @@ impl Task {
         };
         *written = true;
         let promotes = matches!(order.command, Command::Promote { .. });
-        let later = if promotes { self.probe_context.turns.take(Instant::now()) } else { None };
+        let later = if promotes {
+            self.probe_context.rewrite_schedule.reserve(Instant::now())
+        } else {
+            None
+        };
         let command = (order.run_id.as_ref(), &order.command, later.is_none());
-        let result = carry_out(main, command, &self.probe_context.clock, &allowed, answered).await;
+        let result =
+            run_command(main, command, &self.probe_context.clock, &allowed, answered).await;
         if let (Some(turn), CommandResult::Done { .. }) = (later, &result) {
-            self.turn = Some(Box::pin(sleep_until(turn)));
+            self.rewrite_timer = Some(Box::pin(sleep_until(turn)));
         }
         if point != "before-repoint" {
             return result;
@@ -392,13 +399,13 @@ impl Task {
     async fn ensure_responsive(&mut self, answered: &mut ProbeReplies) -> Result<(), String> {
         let now = self.probe_context.clock.now();
         let last_reply = self.main.as_ref().and_then(|main| main.dialogue.last_reply());
-        if last_reply.is_some_and(|at| now.since(at) <= WARM) {
+        if last_reply.is_some_and(|at| now.since(at) <= REPLY_AGE_MAX) {
             return Ok(());
         }
         let broken = |broken| match broken {
             Broken::Ended => "the connection ended".to_owned(),
             Broken::Garbage(what) => what,
-            Broken::TurnedAway(_) => "the server refuses all clients".to_owned(),
+            Broken::Rejected(_) => "the server refuses all clients".to_owned(),
         };
         let is_new = self.main.is_none();
         if is_new {
@@ -413,22 +420,24 @@ impl Task {
             connection.greet(&self.addr, &self.login, 0, now).await.map_err(broken)?;
             self.main = Some(connection);
         } else if let Some(main) = &mut self.main {
-            main.ask(0, now).await.map_err(broken)?;
+            main.send_probe(0, now).await.map_err(broken)?;
         }
         while let Some(main) = &mut self.main {
             let frame = main.receive().await.map_err(broken)?;
-            let taken =
-                main.dialogue.take(frame, self.probe_context.clock.now()).map_err(broken)?;
+            let taken = main
+                .dialogue
+                .handle_reply(frame, self.probe_context.clock.now())
+                .map_err(broken)?;
             let asked_here = matches!(taken, ReplyMeaning::Probe(0, _));
             answered.push(taken);
             if asked_here {
-                return if is_new { main.introduce().await.map_err(broken) } else { Ok(()) };
+                return if is_new { main.set_client_name().await.map_err(broken) } else { Ok(()) };
             }
         }
         Err("the connection ended".to_owned())
     }
 
-    async fn probed(&mut self, seq: ProbeSeq, outcome: Probed) {
+    async fn report_probe(&mut self, seq: ProbeSeq, outcome: Probed) {
         self.send(Event::Probed { addr: self.addr.clone(), seq, outcome }).await;
     }
 
@@ -438,12 +447,12 @@ impl Task {
 }
 
 /// The event for what arrived on a connection, and whether the connection can still be used.
-pub(super) fn told(addr: &Addr, heard: ConnectionEvent) -> (Event, bool) {
+pub(super) fn to_event(addr: &Addr, heard: ConnectionEvent) -> (Event, bool) {
     let (addr, goes_on) =
         (addr.clone(), heard.as_ref().is_ok_and(|(_, outcome)| accepts_login(outcome)));
     let event = match heard {
         Ok((seq, outcome)) => Event::Probed { addr, seq, outcome },
-        Err(Broken::Ended | Broken::TurnedAway(_)) => Event::Ended { addr },
+        Err(Broken::Ended | Broken::Rejected(_)) => Event::Ended { addr },
         // This ends all open questions on the connection.
         Err(Broken::Garbage(what)) => {
             Event::Probed { addr, seq: ProbeSeq::MAX, outcome: Probed::Garbage(what) }

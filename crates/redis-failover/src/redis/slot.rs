@@ -48,30 +48,30 @@ pub(super) struct TaskWork {
 }
 
 impl Slot {
-    fn shared(&self) -> MutexGuard<'_, SlotContent> {
+    fn lock(&self) -> MutexGuard<'_, SlotContent> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes the connection for the loop, unless the task has work. Without it the task would open a second one.
-    pub(super) fn borrow(&self) -> Option<ServerConnection> {
-        let mut shared = self.shared();
+    pub(super) fn borrow_connection(&self) -> Option<ServerConnection> {
+        let mut shared = self.lock();
         let is_idle = shared.probe.is_none() && shared.orders.is_empty();
         shared.idle_connection.take_if(|_| is_idle)
     }
 
     /// Takes the connection for the task.
     pub(super) fn take_back(&self) -> Option<ServerConnection> {
-        self.shared().idle_connection.take()
+        self.lock().idle_connection.take()
     }
 
     /// Returns the connection. Call this before giving the task work.
     pub(super) fn give_back(&self, connection: ServerConnection) {
-        self.shared().idle_connection = Some(connection);
+        self.lock().idle_connection = Some(connection);
     }
 
     /// Requests a probe. Replaces a probe that was not sent yet.
     pub(super) fn request_probe(&self, seq: ProbeSeq, fresh: bool, backlog: Backlog) {
-        let mut shared = self.shared();
+        let mut shared = self.lock();
         let fresh = fresh || shared.probe.is_some_and(|(_, fresh)| fresh);
         shared.probe = Some((seq, fresh));
         shared.counted = Some(backlog).filter(|_| !shared.is_busy);
@@ -80,13 +80,13 @@ impl Slot {
 
     /// The task runs, and is busy until it finds no more work here.
     pub(super) fn note_busy(&self) {
-        let mut shared = self.shared();
+        let mut shared = self.lock();
         (shared.is_busy, shared.counted) = (true, None);
     }
 
     /// Queues a command that changes the instance.
     pub(super) fn order(&self, order: Order) {
-        let mut shared = self.shared();
+        let mut shared = self.lock();
         shared.orders.push_back(order);
         shared.wake();
     }
@@ -97,13 +97,13 @@ impl Slot {
         cx: &Context<'_>,
         main: &mut Option<ServerConnection>,
     ) -> Poll<TaskWork> {
-        let mut shared = self.shared();
+        let mut shared = self.lock();
         let wanted = TaskWork { probe: shared.probe.take(), order: shared.orders.pop_front() };
         if wanted.probe.is_some() || wanted.order.is_some() {
             return Poll::Ready(wanted);
         }
         shared.is_busy = false;
-        shared.idle_connection = main.take_if(|main| main.dialogue.is_at_rest());
+        shared.idle_connection = main.take_if(|main| main.dialogue.is_idle());
         if !shared.task.as_ref().is_some_and(|task| task.will_wake(cx.waker())) {
             shared.task = Some(cx.waker().clone());
         }
@@ -145,9 +145,9 @@ mod tests {
         let stream = tokio::net::TcpStream::connect(addr).await.expect("it listens");
         let slot = Slot::default();
         slot.give_back(ServerConnection::new(stream, addr));
-        slot.give_back(slot.borrow().expect("the task is idle"));
+        slot.give_back(slot.borrow_connection().expect("the task is idle"));
         slot.request_probe(1, true, Backlog::default());
-        assert!(slot.borrow().is_none());
+        assert!(slot.borrow_connection().is_none());
         assert!(slot.take_back().is_some());
     }
 }

@@ -16,12 +16,14 @@ use super::order::Order;
 /// Carries out the order, and reports the result to its sender.
 pub(super) async fn make(addr: Addr, login: Login, probe_context: Arc<ProbeContext>, order: Order) {
     let deadline = probe_context.clock.instant(order.deadline);
-    let made = tokio::time::timeout_at(deadline, ask(&addr, &login, &probe_context, &order)).await;
+    let made =
+        tokio::time::timeout_at(deadline, request_snapshot(&addr, &login, &probe_context, &order))
+            .await;
     let late = || CommandResult::Unknown("no reply came before the deadline".to_owned());
-    order.by.hear(&probe_context.events, made.unwrap_or_else(|_| late())).await;
+    order.by.send_result(&probe_context.events, made.unwrap_or_else(|_| late())).await;
 }
 
-async fn ask(
+async fn request_snapshot(
     addr: &Addr,
     login: &Login,
     probe_context: &ProbeContext,
@@ -31,11 +33,11 @@ async fn ask(
     let mut interview = match begun {
         Ok(interview) => interview,
         Err(mute) => {
-            let why = in_words(mute);
+            let why = describe(mute);
             return CommandResult::Refused(format!("{why}; the command was not sent"));
         }
     };
-    let command = interview.server().and_then(|server| server.words.snapshot());
+    let command = interview.server().and_then(|server| server.commands.snapshot());
     let (Some(command), Some(facts)) = (command, interview.facts.take()) else {
         return CommandResult::Refused("it has no command to make a copy".to_owned());
     };
@@ -43,18 +45,18 @@ async fn ask(
         let why = "the leader that decided it no longer leads, or its lease has expired";
         return CommandResult::NotSent(why.to_owned());
     }
-    match interview.wait_for(command).await {
+    match interview.start_long_command(command).await {
         Ok(None) => CommandResult::Done { facts: Box::new(facts), warnings: Vec::new() },
         Ok(Some(refusal)) => CommandResult::Refused(refusal),
-        Err(mute) => CommandResult::Unknown(in_words(mute)),
+        Err(mute) => CommandResult::Unknown(describe(mute)),
     }
 }
 
-fn in_words(mute: InterviewError) -> String {
+fn describe(mute: InterviewError) -> String {
     match mute {
         InterviewError::Refused => "connection refused".to_owned(),
         InterviewError::Unreachable(why)
-        | InterviewError::TurnedAway(why)
+        | InterviewError::Rejected(why)
         | InterviewError::Broken(why)
         | InterviewError::Local(why) => why,
     }

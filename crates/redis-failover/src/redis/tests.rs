@@ -73,7 +73,7 @@ fn play(kind: ServerKind, script: &Script) {
     for (number, step) in (1..).zip(script.steps) {
         let place = format!("{kind:?}, {}, step {number}, {step:?}", script.name);
         assert_eq!(on_stage(&mut model, *step, script.keeps), real.take(*step), "{place}");
-        model.pass(SETTLES_IN);
+        model.run_for(SETTLES_IN);
         let standing = ServerStates::of_model(&model, script.servers);
         let (wanted, after) = names_of_model.put(&standing, &addrs);
         names_of_model = after;
@@ -116,7 +116,7 @@ fn settle(
 fn on_stage(stage: &mut Stage, step: Step, keeps: Keeps) -> Option<bool> {
     let addrs = stage.addrs();
     if let Some((who, command)) = step.command(&addrs) {
-        let done = stage.order(who, &command).map(|done| done.is_ok());
+        let done = stage.send_command(who, &command).map(|done| done.is_ok());
         if let Step::PauseAndWrite(..) = step {
             stage.write(who);
         }
@@ -132,7 +132,7 @@ fn on_stage(stage: &mut Stage, step: Step, keeps: Keeps) -> Option<bool> {
         Step::Start(who) => stage.start(who, disk, Duration::ZERO),
         Step::StartEmpty(who) => stage.start(who, Disk::Nothing, Duration::ZERO),
         Step::StartLoading(who) => stage.start(who, disk, FOR_LONG),
-        Step::Loaded(who) => stage.load(who),
+        Step::Loaded(who) => stage.finish_loading(who),
         Step::Save(who) => stage.save(who),
         Step::Hang(who) => stage.hang(who),
         Step::Wake(who) => stage.wake(who),
@@ -142,7 +142,7 @@ fn on_stage(stage: &mut Stage, step: Step, keeps: Keeps) -> Option<bool> {
             stage.set_misconfigured(who, false);
             stage.save(who);
         }
-        Step::SlowCopies(who) => stage.slow_copies(who, FOR_LONG),
+        Step::SlowCopies(who) => stage.set_copy_time(who, FOR_LONG),
         Step::HideStaleData(_) => {}
         Step::Follow(..)
         | Step::Demote(..)

@@ -11,15 +11,15 @@ use failover_core::node::GroupName;
 use failover_core::view::{GroupView, State, StatusView};
 use tokio::time::timeout;
 
-use super::groups::{replicas_of, unknown};
+use super::groups::{no_such_master, replicas_of};
 use super::reply::{ClientReply, refused};
 use super::request::text;
 use super::{ANSWER_TIMEOUT, SentinelState, events, removals, settings};
 use crate::glob;
-use crate::requests::patience;
+use crate::requests::extra_timeout;
 
 /// Maximum time to wait for the result of a failover. Sentinel does not wait at all, but then a refusal would be lost.
-const FAILOVER_BEGUN: Duration = Duration::from_millis(500);
+const FAILOVER_REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// `FAILOVER name`: a switchover if the master is up, otherwise a failover. `by` names the caller.
 pub(super) async fn failover(
@@ -27,7 +27,7 @@ pub(super) async fn failover(
     by: Option<String>,
     args: &[Bytes],
 ) -> ClientReply {
-    let Some(group) = context.group(&text(&args[0])) else { return unknown() };
+    let Some(group) = context.group(&text(&args[0])) else { return no_such_master() };
     // Valkey 9 has this option for a failover without lost writes, which is the default here.
     if args[1..].iter().any(|option| !option.eq_ignore_ascii_case(b"coordinated")) {
         return ClientReply::error("ERR Unknown failover option specified");
@@ -54,7 +54,7 @@ pub(super) async fn failover(
     let work = tokio::spawn({
         let context = Arc::clone(context);
         async move {
-            let limit = ANSWER_TIMEOUT + patience(&request);
+            let limit = ANSWER_TIMEOUT + extra_timeout(&request);
             let answer = context.requests.ask_within(request, limit).await;
             if let Some(Answer::Refused { message, .. }) = &answer {
                 tracing::warn!(group = %name, "SENTINEL FAILOVER was refused: {message}");
@@ -62,7 +62,7 @@ pub(super) async fn failover(
             answer
         }
     });
-    match timeout(FAILOVER_BEGUN, work).await {
+    match timeout(FAILOVER_REPLY_TIMEOUT, work).await {
         Ok(Ok(Some(Answer::Refused { code: RefusalCode::Busy, .. }))) => in_progress(),
         Ok(Ok(Some(Answer::Refused { message, .. }))) => refused(&message),
         Ok(_) | Err(_) => ClientReply::ok(),
@@ -90,31 +90,31 @@ pub(super) async fn monitor(context: &SentinelState, args: &[Bytes]) -> ClientRe
         Ok(name) => name,
         Err(why) => return refused(&why),
     };
-    context.removals.added(&name);
+    context.removals.mark_added(&name);
     match context.published.named(name.as_str()) {
-        Some(group) if context.removals.hides(&name) => {
-            if group.master == master && context.removals.keep(&name) {
-                return with_quorum(context, &name, quorum).await;
+        Some(group) if context.removals.is_hidden(&name) => {
+            if group.master == master && context.removals.cancel(&name) {
+                return set_quorum(context, &name, quorum).await;
             }
             // It is too late, or the master was changed by somebody else in between, as codis does: start again.
             if let Err(refusal) = ask(context, Request::Remove(vec![name.to_string()])).await {
                 return refusal;
             }
-            context.removals.forget(&name);
+            context.removals.unhide(&name);
         }
-        Some(group) if leads_to(&group, &master) => {
-            return with_quorum(context, &name, quorum).await;
+        Some(group) if has_instance(&group, &master) => {
+            return set_quorum(context, &name, quorum).await;
         }
         Some(_) => return ClientReply::error("ERR Duplicate master name."),
-        None => context.removals.forget(&name),
+        None => context.removals.unhide(&name),
     }
     if master.socket().is_none() && context.resolver.resolve(&master).await.is_err() {
         return invalid();
     }
     let spec = GroupSpec { name: Some(name.clone()), master: master.clone(), replicas: Vec::new() };
     match ask(context, Request::Add(vec![spec])).await {
-        Ok(()) if removals::settled(context, name.as_str()).await.is_some() => {
-            with_quorum(context, &name, quorum).await
+        Ok(()) if removals::wait_for_group(context, name.as_str()).await.is_some() => {
+            set_quorum(context, &name, quorum).await
         }
         // Adding a known address succeeds and changes nothing.
         Ok(()) => refused(&format!("{master} belongs to a group with another name")),
@@ -123,7 +123,7 @@ pub(super) async fn monitor(context: &SentinelState, args: &[Bytes]) -> ClientRe
 }
 
 /// Sets the quorum of a group that was added. The group is accepted even if this cluster cannot have that quorum.
-async fn with_quorum(context: &SentinelState, name: &GroupName, quorum: u64) -> ClientReply {
+async fn set_quorum(context: &SentinelState, name: &GroupName, quorum: u64) -> ClientReply {
     if let Err(ClientReply::Error(why)) =
         settings::tune(context, name, &[(Tunable::Quorum, quorum)]).await
     {
@@ -133,13 +133,13 @@ async fn with_quorum(context: &SentinelState, name: &GroupName, quorum: u64) -> 
 }
 
 /// Whether the address belongs to the group. A playbook still has the first master after a failover.
-fn leads_to(group: &GroupView, addr: &Addr) -> bool {
+fn has_instance(group: &GroupView, addr: &Addr) -> bool {
     group.instances.iter().any(|instance| instance.addr == *addr)
 }
 
 /// `REMOVE name`. It can be repeated, and undone by `MONITOR` within 5 s; see `removals`.
 pub(super) fn remove(context: &Arc<SentinelState>, name: &str) -> ClientReply {
-    let Some(group) = context.published.named(name) else { return unknown() };
+    let Some(group) = context.published.named(name) else { return no_such_master() };
     if context.published.leader().is_none() {
         return refused("no leader is known; nothing was removed");
     }
@@ -150,8 +150,9 @@ pub(super) fn remove(context: &Arc<SentinelState>, name: &str) -> ClientReply {
 /// `RESET pattern`: forgets the replicas that are down, which is why operators use it.
 pub(super) async fn reset(context: &SentinelState, pattern: &str) -> ClientReply {
     let groups = context.groups();
-    let fits =
-        |group: &&Arc<GroupView>| glob::fits(pattern.as_bytes(), group.name.as_str().as_bytes());
+    let fits = |group: &&Arc<GroupView>| {
+        glob::is_match(pattern.as_bytes(), group.name.as_str().as_bytes())
+    };
     let mut count = 0;
     for group in groups.iter().filter(fits) {
         count += 1;

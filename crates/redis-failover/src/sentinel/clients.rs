@@ -56,7 +56,7 @@ pub(super) struct Registration {
 }
 
 impl Clients {
-    pub(super) fn enter(
+    pub(super) fn register(
         self: &Arc<Self>,
         addr: SocketAddr,
         local_addr: SocketAddr,
@@ -96,7 +96,7 @@ impl Clients {
     }
 
     /// The number of connections since the start.
-    pub(super) fn ever(&self) -> i64 {
+    pub(super) fn total_accepted(&self) -> i64 {
         self.lock().last_id
     }
 

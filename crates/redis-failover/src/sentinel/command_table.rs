@@ -9,22 +9,28 @@ pub(super) struct CommandSpec {
     pub(super) flags: &'static [&'static str],
     pub(super) categories: &'static [&'static str],
     /// Subcommands, with their full name and arity.
-    pub(super) within: &'static [(&'static str, i64)],
+    pub(super) subcommands: &'static [(&'static str, i64)],
 }
 
 const fn command(name: &'static str, arity: i64) -> CommandSpec {
-    CommandSpec { name, arity, flags: &["fast"], categories: &["fast", "connection"], within: &[] }
+    CommandSpec {
+        name,
+        arity,
+        flags: &["fast"],
+        categories: &["fast", "connection"],
+        subcommands: &[],
+    }
 }
 
 const fn subscription(name: &'static str, arity: i64) -> CommandSpec {
     CommandSpec { flags: &["pubsub"], categories: &["pubsub", "slow"], ..command(name, arity) }
 }
 
-const fn container(name: &'static str, within: &'static [(&'static str, i64)]) -> CommandSpec {
+const fn container(name: &'static str, subcommands: &'static [(&'static str, i64)]) -> CommandSpec {
     CommandSpec {
         flags: &["admin"],
         categories: &["admin", "slow", "dangerous"],
-        within,
+        subcommands,
         ..command(name, -2)
     }
 }
@@ -42,7 +48,7 @@ pub(super) static COMMANDS: &[CommandSpec] = &[
         ("client|kill", -3), ("client|list", -2), ("client|no-evict", 3), ("client|reply", 3), ("client|setinfo", 4),
         ("client|setname", 3), ("client|tracking", -3),
     ]),
-    CommandSpec { within: &[
+    CommandSpec { subcommands: &[
         ("command|count", 2), ("command|docs", -2), ("command|help", 2), ("command|info", -2), ("command|list", -2),
     ], ..command("command", -1) },
     command("hello", -1),
@@ -76,7 +82,7 @@ mod tests {
     fn the_table_is_sorted() {
         assert!(COMMANDS.is_sorted_by_key(|command| command.name));
         for command in COMMANDS {
-            assert!(command.within.is_sorted_by_key(|(name, _)| *name), "{}", command.name);
+            assert!(command.subcommands.is_sorted_by_key(|(name, _)| *name), "{}", command.name);
         }
     }
 }

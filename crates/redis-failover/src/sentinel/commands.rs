@@ -24,7 +24,7 @@ const CHANGES: &[&str] = &[
 ];
 
 /// Maximum number of characters of an unknown command, and of its arguments, in the error message.
-const REPEATED_CHARS_MAX: usize = 128;
+const ECHOED_CHARS_MAX: usize = 128;
 
 /// Answers a request. An empty request has no answer.
 pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> ClientReply {
@@ -32,7 +32,7 @@ pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> ClientRepl
     // A web page can make a browser send HTTP to this port. Redis closes such connections too.
     if first.eq_ignore_ascii_case(b"post") || first.eq_ignore_ascii_case(b"host:") {
         tracing::warn!("{} sent HTTP to sentinel_addr and was disconnected", session.client().addr);
-        session.ends = true;
+        session.should_close = true;
         return ClientReply::Several(Vec::new());
     }
     let (name, args) = match find(first, args) {
@@ -69,9 +69,10 @@ pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> ClientRepl
         "punsubscribe" => session.unsubscribe(args, true),
         "info" => {
             let wanted: Vec<String> = args.iter().map(text).collect();
-            lists::long(&session.context, move |context| info::sections(context, &wanted)).await
+            lists::build_blocking(&session.context, move |context| info::sections(context, &wanted))
+                .await
         }
-        "role" => lists::long(&session.context, groups::role).await,
+        "role" => lists::build_blocking(&session.context, groups::role).await,
         _ => match name.split_once('|') {
             Some(("sentinel", what)) => sentinel(session, what, args).await,
             Some(("acl", what)) => acl::answer(session, what, args),
@@ -111,8 +112,8 @@ fn find<'a>(first: &Bytes, args: &'a [Bytes]) -> Result<(&'static str, &'a [Byte
     let command =
         COMMANDS.iter().find(|command| first.eq_ignore_ascii_case(command.name.as_bytes()));
     let Some(command) = command else { return Err(unknown(first, args)) };
-    if let (Some(word), false) = (args.first(), command.within.is_empty()) {
-        let found = command.within.iter().find(|(name, _)| {
+    if let (Some(word), false) = (args.first(), command.subcommands.is_empty()) {
+        let found = command.subcommands.iter().find(|(name, _)| {
             let own = name.split_once('|').map_or(*name, |(_, own)| own);
             word.eq_ignore_ascii_case(own.as_bytes())
         });
@@ -123,24 +124,32 @@ fn find<'a>(first: &Bytes, args: &'a [Bytes]) -> Result<(&'static str, &'a [Byte
                 "ERR unknown subcommand '{word}'. Try {container} HELP."
             )));
         };
-        return if fits(*arity, words) { Ok((name, &args[1..])) } else { Err(wrong(name)) };
+        return if matches_arity(*arity, words) {
+            Ok((name, &args[1..]))
+        } else {
+            Err(wrong_arity(name))
+        };
     }
-    if fits(command.arity, words) { Ok((command.name, args)) } else { Err(wrong(command.name)) }
+    if matches_arity(command.arity, words) {
+        Ok((command.name, args))
+    } else {
+        Err(wrong_arity(command.name))
+    }
 }
 
-fn fits(arity: i64, words: usize) -> bool {
+fn matches_arity(arity: i64, words: usize) -> bool {
     let words = i64::try_from(words).unwrap_or(i64::MAX);
     if arity < 0 { words >= -arity } else { words == arity }
 }
 
-fn wrong(name: &str) -> ClientReply {
+fn wrong_arity(name: &str) -> ClientReply {
     ClientReply::error(format!("ERR wrong number of arguments for '{name}' command"))
 }
 
 fn unknown(name: &Bytes, args: &[Bytes]) -> ClientReply {
     let mut repeated = String::new();
     for arg in args {
-        if repeated.len() >= REPEATED_CHARS_MAX {
+        if repeated.len() >= ECHOED_CHARS_MAX {
             break;
         }
         repeated.push_str(&format!("'{}' ", shortened(arg)));
@@ -152,7 +161,7 @@ fn unknown(name: &Bytes, args: &[Bytes]) -> ClientReply {
 }
 
 fn shortened(word: &Bytes) -> String {
-    text(word).chars().take(REPEATED_CHARS_MAX).collect()
+    text(word).chars().take(ECHOED_CHARS_MAX).collect()
 }
 
 #[cfg(test)]

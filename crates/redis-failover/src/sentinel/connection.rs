@@ -9,7 +9,7 @@ use super::clients::SentinelClient;
 use super::reply::{ClientReply, Proto};
 use super::request::text;
 use super::session::Session;
-use super::{SPOKEN_VERSION, SentinelState};
+use super::{REPORTED_VERSION, SentinelState};
 use crate::auth::{Caller, Rights};
 
 /// Maximum length of the name of a connection or library, in bytes.
@@ -51,7 +51,7 @@ pub(super) async fn answer(session: &mut Session, name: &str, args: &[Bytes]) ->
             Err(refusal) => refusal,
         },
         "quit" => {
-            session.ends = true;
+            session.should_close = true;
             ClientReply::ok()
         }
         "publish" => publish(args),
@@ -64,7 +64,7 @@ pub(super) async fn answer(session: &mut Session, name: &str, args: &[Bytes]) ->
             name => ClientReply::text(name),
         },
         "client|setname" => {
-            let named = set(&args[0], |name| client.details().name = name, "Client names");
+            let named = store_name(&args[0], |name| client.details().name = name, "Client names");
             named.err().unwrap_or_else(ClientReply::ok)
         }
         "client|setinfo" => set_info(client, args),
@@ -137,14 +137,14 @@ async fn hello(session: &mut Session, args: &[Bytes]) -> ClientReply {
     }
     let client = session.client();
     if let Some(name) = name
-        && let Err(refusal) = set(&name, |name| client.details().name = name, "Client names")
+        && let Err(refusal) = store_name(&name, |name| client.details().name = name, "Client names")
     {
         return refusal;
     }
     client.details().proto = proto;
     let fields = [
         ("server", ClientReply::text("redis")),
-        ("version", ClientReply::text(SPOKEN_VERSION)),
+        ("version", ClientReply::text(REPORTED_VERSION)),
         ("proto", ClientReply::Integer(if proto == Proto::Resp3 { 3 } else { 2 })),
         ("id", ClientReply::Integer(client.id)),
         ("mode", ClientReply::text("sentinel")),
@@ -183,7 +183,7 @@ fn publish(args: &[Bytes]) -> ClientReply {
 }
 
 /// Stores a name if it is valid in `CLIENT LIST`.
-fn set(name: &Bytes, store: impl FnOnce(String), what: &str) -> Result<(), ClientReply> {
+fn store_name(name: &Bytes, store: impl FnOnce(String), what: &str) -> Result<(), ClientReply> {
     if name.len() > NAME_BYTES_MAX {
         return Err(ClientReply::error(format!(
             "ERR {what} cannot be longer than {NAME_BYTES_MAX} bytes"
@@ -201,8 +201,10 @@ fn set(name: &Bytes, store: impl FnOnce(String), what: &str) -> Result<(), Clien
 fn set_info(client: &SentinelClient, args: &[Bytes]) -> ClientReply {
     let option = text(&args[0]);
     let set = match option.to_ascii_lowercase().as_str() {
-        "lib-name" => set(&args[1], |name| client.details().library = name, "lib-name"),
-        "lib-ver" => set(&args[1], |version| client.details().library_version = version, "lib-ver"),
+        "lib-name" => store_name(&args[1], |name| client.details().library = name, "lib-name"),
+        "lib-ver" => {
+            store_name(&args[1], |version| client.details().library_version = version, "lib-ver")
+        }
         _ => Err(ClientReply::error(format!("ERR Unrecognized option '{option}'"))),
     };
     set.err().unwrap_or_else(ClientReply::ok)
@@ -225,7 +227,7 @@ fn list(context: &SentinelState, args: &[Bytes], now: Time) -> ClientReply {
         _ => return ClientReply::error("ERR syntax error"),
     };
     let clients = context.clients.all();
-    let lines = clients.iter().filter(|client| wanted.fits(client));
+    let lines = clients.iter().filter(|client| wanted.matches(client));
     ClientReply::Verbatim(lines.map(|client| client.line(now) + "\n").collect())
 }
 
@@ -246,11 +248,11 @@ fn kill(session: &mut Session, args: &[Bytes], now: Time) -> ClientReply {
         }
     };
     let mut killed = 0;
-    for client in session.context.clients.all().iter().filter(|client| wanted.fits(client)) {
+    for client in session.context.clients.all().iter().filter(|client| wanted.matches(client)) {
         killed += 1;
         if client.id == session.client().id {
             // Close the connection after the reply.
-            session.ends = true;
+            session.should_close = true;
         } else {
             client.killed.notify_one();
         }
@@ -273,7 +275,7 @@ struct ClientFilter {
     before: Option<Time>,
     skip_id: Option<i64>,
     /// The filter asks for a type of client that does not exist here.
-    nobody: bool,
+    matches_none: bool,
 }
 
 impl ClientFilter {
@@ -289,7 +291,7 @@ impl ClientFilter {
             "type" => match value.to_ascii_lowercase().as_str() {
                 "normal" => Self { subscribed: Some(false), ..self },
                 "pubsub" => Self { subscribed: Some(true), ..self },
-                "master" | "primary" | "slave" | "replica" => Self { nobody: true, ..self },
+                "master" | "primary" | "slave" | "replica" => Self { matches_none: true, ..self },
                 _ => return Err(ClientReply::error(format!("ERR Unknown client type '{value}'"))),
             },
             "user" if value == "default" => self,
@@ -306,8 +308,8 @@ impl ClientFilter {
         })
     }
 
-    fn fits(&self, client: &SentinelClient) -> bool {
-        !self.nobody
+    fn matches(&self, client: &SentinelClient) -> bool {
+        !self.matches_none
             && self.skip_id != Some(client.id)
             && (self.ids.is_empty() || self.ids.contains(&client.id))
             && self.addr.as_ref().is_none_or(|addr| *addr == client.addr.to_string())

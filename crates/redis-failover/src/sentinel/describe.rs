@@ -28,7 +28,7 @@ pub(super) fn answer(what: &str, args: &[Bytes]) -> ClientReply {
         "docs" => ClientReply::Map(Vec::new()),
         "list" => {
             let within =
-                |command: &'static CommandSpec| command.within.iter().map(|(name, _)| *name);
+                |command: &'static CommandSpec| command.subcommands.iter().map(|(name, _)| *name);
             ClientReply::texts(
                 COMMANDS.iter().flat_map(|all| std::iter::once(all.name).chain(within(all))),
             )
@@ -46,7 +46,7 @@ fn one(name: &str) -> ClientReply {
 
 fn details(command: &CommandSpec) -> ClientReply {
     let within =
-        command.within.iter().map(|(name, arity)| entry(command, name, *arity, Vec::new()));
+        command.subcommands.iter().map(|(name, arity)| entry(command, name, *arity, Vec::new()));
     entry(command, command.name, command.arity, within.collect())
 }
 

@@ -18,7 +18,7 @@ use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep_until};
 
 use super::SentinelState;
-use crate::feed::{Feed, News};
+use crate::feed::{Feed, FeedItem};
 use crate::published::Published;
 
 /// One message to subscribers.
@@ -39,7 +39,7 @@ struct HeldEvents {
 }
 
 /// Sends events to subscribers until the program stops.
-pub(super) async fn tell(
+pub(super) async fn broadcast_events(
     mut feed: Feed,
     published: Arc<Published>,
     events: broadcast::Sender<Arc<ChannelEvent>>,
@@ -47,7 +47,7 @@ pub(super) async fn tell(
     let mut teller = EventTranslator::default();
     teller.catch_up(&feed.groups());
     // The state at the start is not an event.
-    teller.told.clear();
+    teller.pending.clear();
     let mut held: BTreeMap<GroupName, HeldEvents> = BTreeMap::new();
     let send = |told: Vec<ChannelEvent>| {
         for event in told {
@@ -61,21 +61,21 @@ pub(super) async fn tell(
         tokio::select! {
             news = feed.next() => match news {
                 None => return,
-                Some(News::Missed) => {
+                Some(FeedItem::Missed) => {
                     teller.catch_up(&feed.groups());
                     held.into_values().for_each(|held| send(held.events));
                     held = BTreeMap::new();
-                    send(std::mem::take(&mut teller.told));
+                    send(std::mem::take(&mut teller.pending));
                 }
-                Some(News::Notice(notice)) => {
+                Some(FeedItem::Notice(notice)) => {
                     let (name, what) = (&notice.group, &notice.what);
                     let group = feed.group(name.as_str());
-                    teller.tell(name, what, group.as_deref(), published.leader().as_ref());
-                    if teller.lost_master(name, what) {
+                    teller.translate(name, what, group.as_deref(), published.leader().as_ref());
+                    if teller.is_master_down(name, what) {
                         let until = Instant::now() + HELD_MAX;
                         held.entry(name.clone()).or_insert(HeldEvents { until, events: Vec::new() });
                     }
-                    let told = std::mem::take(&mut teller.told);
+                    let told = std::mem::take(&mut teller.pending);
                     match held.get_mut(name) {
                         Some(held) => held.events.extend(told),
                         None => send(told),
@@ -87,7 +87,7 @@ pub(super) async fn tell(
                     }
                 }
             },
-            Some(name) = over(next) => {
+            Some(name) = hold_expired(next) => {
                 if let Some(held) = held.remove(&name) {
                     send(held.events);
                 }
@@ -109,7 +109,7 @@ pub(super) fn set(context: &SentinelState, group: &GroupView, option: &str, valu
 }
 
 /// Waits until the events of a group have been held back for the maximum time.
-async fn over(next: Option<(GroupName, Instant)>) -> Option<GroupName> {
+async fn hold_expired(next: Option<(GroupName, Instant)>) -> Option<GroupName> {
     let Some((name, until)) = next else { return std::future::pending().await };
     sleep_until(until).await;
     Some(name)
@@ -119,7 +119,7 @@ async fn over(next: Option<(GroupName, Instant)>) -> Option<GroupName> {
 #[derive(Debug, Default)]
 struct EventTranslator {
     groups: BTreeMap<GroupName, AnnouncedGroup>,
-    told: Vec<ChannelEvent>,
+    pending: Vec<ChannelEvent>,
 }
 
 /// A group, as subscribers know it.
@@ -147,7 +147,7 @@ impl AnnouncedGroup {
 
 impl EventTranslator {
     /// Handles one notice. The group may have changed again since then, or be removed.
-    fn tell(
+    fn translate(
         &mut self,
         name: &GroupName,
         what: &What,
@@ -156,26 +156,26 @@ impl EventTranslator {
     ) {
         if *what == What::GroupRemoved {
             if let Some(known) = self.groups.remove(name) {
-                self.say("-monitor", master(name, &known.master));
+                self.emit("-monitor", master(name, &known.master));
             }
             return;
         }
         if !self.groups.contains_key(name) {
             let Some(group) = group else { return };
-            self.begin(group);
+            self.announce_group(group);
         }
         let Some(mut known) = self.groups.remove(name) else { return };
-        self.tell_of(name, &mut known, what, group, leader);
+        self.translate_for_group(name, &mut known, what, group, leader);
         self.groups.insert(name.clone(), known);
     }
 
     /// Whether the notice says that the master of the group is down.
-    fn lost_master(&self, name: &GroupName, what: &What) -> bool {
+    fn is_master_down(&self, name: &GroupName, what: &What) -> bool {
         let known = self.groups.get(name);
         matches!(what, What::InstanceDown { addr } if known.is_some_and(|known| known.master == *addr))
     }
 
-    fn tell_of(
+    fn translate_for_group(
         &mut self,
         name: &GroupName,
         known: &mut AnnouncedGroup,
@@ -192,7 +192,7 @@ impl EventTranslator {
             What::FailoverDecided { old_master, candidate, epoch } => {
                 if known.down.contains(old_master) && !known.is_objectively_down {
                     known.is_objectively_down = true;
-                    self.say("+odown", master(name, old_master) + &quorum(group, old_master));
+                    self.emit("+odown", master(name, old_master) + &quorum(group, old_master));
                 }
                 self.begin_failover(name, known, candidate, *epoch, leader);
             }
@@ -200,49 +200,49 @@ impl EventTranslator {
                 self.begin_failover(name, known, candidate, *epoch, leader);
             }
             What::MasterChanged { new_master, .. } => {
-                self.say("+promoted-slave", instance(name, known, new_master));
-                self.say("+failover-state-reconf-slaves", master(name, &known.master));
+                self.emit("+promoted-slave", instance(name, known, new_master));
+                self.emit("+failover-state-reconf-slaves", master(name, &known.master));
                 self.switch(name, known, new_master);
             }
             What::Repointed { addr } => {
                 known.repointed.insert(addr.clone());
-                self.say("+slave-reconf-sent", instance(name, known, addr));
+                self.emit("+slave-reconf-sent", instance(name, known, addr));
             }
             What::RepointFailed { addr } => {
                 known.repointed.remove(addr);
-                self.say("-slave-reconf-sent-timeout", instance(name, known, addr));
+                self.emit("-slave-reconf-sent-timeout", instance(name, known, addr));
             }
             What::FailoverDone { .. } | What::SwitchoverDone { .. } => {
                 for addr in std::mem::take(&mut known.repointed) {
-                    self.say("+slave-reconf-inprog", instance(name, known, &addr));
-                    self.say("+slave-reconf-done", instance(name, known, &addr));
+                    self.emit("+slave-reconf-inprog", instance(name, known, &addr));
+                    self.emit("+slave-reconf-done", instance(name, known, &addr));
                 }
-                self.say("+failover-end", master(name, &known.master));
+                self.emit("+failover-end", master(name, &known.master));
             }
             What::CandidateAbandoned { .. }
             | What::FailoverFailed
             | What::FailoverUndone
             | What::SwitchoverUndone
             | What::SwitchoverFailed => {
-                self.say("-failover-abort-slave-timeout", master(name, &known.master));
+                self.emit("-failover-abort-slave-timeout", master(name, &known.master));
             }
             What::FailoverVetoed => {
-                self.say("-failover-abort-vetoed", master(name, &known.master));
+                self.emit("-failover-abort-vetoed", master(name, &known.master));
             }
             What::Diagnosed { name: diagnosis, .. } => {
                 let nobody = diagnosis == Diagnosis::NoEligibleReplica.name();
                 if nobody && known.down.contains(&known.master) {
-                    self.say("-failover-abort-no-good-slave", master(name, &known.master));
+                    self.emit("-failover-abort-no-good-slave", master(name, &known.master));
                 }
             }
-            What::Halted => self.say("+halted", master(name, &known.master)),
-            What::Paused => self.say("+paused", master(name, &known.master)),
-            What::Resumed => self.say("+resumed", master(name, &known.master)),
+            What::Halted => self.emit("+halted", master(name, &known.master)),
+            What::Paused => self.emit("+paused", master(name, &known.master)),
+            What::Resumed => self.emit("+resumed", master(name, &known.master)),
             What::Repaired { addr } if *addr != known.master => {
                 let newest = group.and_then(|group| group.history.first());
                 let returned = newest.is_some_and(|entry| entry.kind == Kind::Demotion);
                 let channel = if returned { "+convert-to-slave" } else { "+fix-slave-config" };
-                self.say(channel, instance(name, known, addr));
+                self.emit(channel, instance(name, known, addr));
             }
             // The replica may have been forgotten.
             What::ReplicaEvent { addr } => {
@@ -272,16 +272,16 @@ impl EventTranslator {
         leader: Option<&NodeId>,
     ) {
         let (master, candidate) = (master(name, &known.master), instance(name, known, candidate));
-        self.say("+new-epoch", epoch.to_string());
-        self.say("+try-failover", master.clone());
+        self.emit("+new-epoch", epoch.to_string());
+        self.emit("+try-failover", master.clone());
         if let Some(leader) = leader {
-            self.say("+vote-for-leader", format!("{} {epoch}", super::id_of(leader)));
+            self.emit("+vote-for-leader", format!("{} {epoch}", super::id_of(leader)));
         }
-        self.say("+elected-leader", master.clone());
-        self.say("+failover-state-select-slave", master);
-        self.say("+selected-slave", candidate.clone());
-        self.say("+failover-state-send-slaveof-noone", candidate.clone());
-        self.say("+failover-state-wait-promotion", candidate);
+        self.emit("+elected-leader", master.clone());
+        self.emit("+failover-state-select-slave", master);
+        self.emit("+selected-slave", candidate.clone());
+        self.emit("+failover-state-send-slaveof-noone", candidate.clone());
+        self.emit("+failover-state-wait-promotion", candidate);
     }
 
     /// The group has a new master. node-redis reads the group again only when a `+slave` follows.
@@ -294,18 +294,18 @@ impl EventTranslator {
         known.others.remove(new);
         known.others.insert(old.clone());
         let text = format!("{name} {} {} {} {}", old.host(), old.port(), new.host(), new.port());
-        self.say("+switch-master", text);
+        self.emit("+switch-master", text);
         for addr in &known.others {
-            self.say("+slave", instance(name, known, addr));
+            self.emit("+slave", instance(name, known, addr));
         }
         for addr in known.others.intersection(&known.down) {
-            self.say("+sdown", instance(name, known, addr));
+            self.emit("+sdown", instance(name, known, addr));
         }
     }
 
     fn add(&mut self, name: &GroupName, known: &mut AnnouncedGroup, addr: &Addr) {
         if *addr != known.master && known.others.insert(addr.clone()) {
-            self.say("+slave", instance(name, known, addr));
+            self.emit("+slave", instance(name, known, addr));
         }
     }
 
@@ -323,16 +323,16 @@ impl EventTranslator {
         if !is_news {
             return;
         }
-        self.say(if is_down { "+sdown" } else { "-sdown" }, instance(name, known, addr));
+        self.emit(if is_down { "+sdown" } else { "-sdown" }, instance(name, known, addr));
         if *addr == known.master && !is_down && std::mem::take(&mut known.is_objectively_down) {
-            self.say("-odown", master(name, addr));
+            self.emit("-odown", master(name, addr));
         }
     }
 
     /// Announces a group that subscribers do not know yet.
-    fn begin(&mut self, group: &GroupView) {
+    fn announce_group(&mut self, group: &GroupView) {
         let text = format!("{} quorum {}", master(&group.name, &group.master), group.quorum);
-        self.say("+monitor", text);
+        self.emit("+monitor", text);
         self.groups.insert(group.name.clone(), AnnouncedGroup::new(group.master.clone()));
         self.compare(group);
     }
@@ -342,12 +342,12 @@ impl EventTranslator {
         let names: BTreeSet<&GroupName> = groups.iter().map(|group| &group.name).collect();
         let gone = |name: &&GroupName| !names.contains(name);
         for name in self.groups.keys().filter(gone).cloned().collect::<Vec<_>>() {
-            self.tell(&name, &What::GroupRemoved, None, None);
+            self.translate(&name, &What::GroupRemoved, None, None);
         }
         for group in groups {
             match self.groups.contains_key(&group.name) {
                 true => self.compare(group),
-                false => self.begin(group),
+                false => self.announce_group(group),
             }
         }
     }
@@ -363,8 +363,8 @@ impl EventTranslator {
         self.groups.insert(name.clone(), known);
     }
 
-    fn say(&mut self, channel: &'static str, text: String) {
-        self.told.push(ChannelEvent { channel, text });
+    fn emit(&mut self, channel: &'static str, text: String) {
+        self.pending.push(ChannelEvent { channel, text });
     }
 }
 

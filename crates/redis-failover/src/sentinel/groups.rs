@@ -15,15 +15,15 @@ pub(super) fn role(context: &SentinelState) -> ClientReply {
 }
 
 pub(super) fn master(context: &SentinelState, proto: Proto, name: &str) -> ClientReply {
-    let Some(group) = context.group(name) else { return unknown() };
+    let Some(group) = context.group(name) else { return no_such_master() };
     let mut out = BytesMut::new();
     let policies = context.policies.load();
-    maps::master(common(context, proto), &group, &policies.in_force(&group), &mut out);
-    ClientReply::Written(out.freeze())
+    maps::master(shared_fields(context, proto), &group, &policies.in_force(&group), &mut out);
+    ClientReply::Encoded(out.freeze())
 }
 
 pub(super) fn replicas(context: &SentinelState, proto: Proto, name: &str) -> ClientReply {
-    let Some(group) = context.group(name) else { return unknown() };
+    let Some(group) = context.group(name) else { return no_such_master() };
     let policies = context.policies.load();
     let policy = policies.in_force(&group);
     let hidden = context.published.unannounced();
@@ -32,22 +32,22 @@ pub(super) fn replicas(context: &SentinelState, proto: Proto, name: &str) -> Cli
     let mut out = BytesMut::new();
     put_array_head(&mut out, replicas.len());
     for replica in replicas {
-        maps::replica(common(context, proto), replica, &policy, &mut out);
+        maps::replica(shared_fields(context, proto), replica, &policy, &mut out);
     }
-    ClientReply::Written(out.freeze())
+    ClientReply::Encoded(out.freeze())
 }
 
 pub(super) fn sentinels(context: &SentinelState, proto: Proto, name: &str) -> ClientReply {
-    let Some(group) = context.group(name) else { return unknown() };
+    let Some(group) = context.group(name) else { return no_such_master() };
     let policies = context.policies.load();
     let policy = policies.in_force(&group);
     let nodes = context.cluster.neighbours();
     let mut out = BytesMut::new();
     put_array_head(&mut out, nodes.len());
     for node in &nodes {
-        maps::sentinel(common(context, proto), node, &policy, &mut out);
+        maps::sentinel(shared_fields(context, proto), node, &policy, &mut out);
     }
-    ClientReply::Written(out.freeze())
+    ClientReply::Encoded(out.freeze())
 }
 
 /// An unknown name is not an error, but a null array. Clients then ask the next Sentinel.
@@ -78,7 +78,7 @@ pub(super) fn is_down(context: &SentinelState, args: &[Bytes]) -> ClientReply {
 
 /// Whether a failover would be possible now: enough nodes for the quorum, and a leader.
 pub(super) fn check_quorum(context: &SentinelState, name: &str) -> ClientReply {
-    let Some(group) = context.group(name) else { return unknown() };
+    let Some(group) = context.group(name) else { return no_such_master() };
     let cluster = context.cluster.view();
     let me = context.published.node();
     let voters = cluster.members.iter().filter(|member| member.role != MemberRole::Learner);
@@ -114,12 +114,12 @@ pub(super) fn info_cache(context: &SentinelState, args: &[Bytes]) -> ClientReply
     let mut reply = Vec::new();
     for group in args.iter().filter_map(|name| context.group(&text(name))) {
         reply.push(ClientReply::text(group.name.as_str()));
-        reply.push(ClientReply::Array(group.instances.iter().map(said).collect()));
+        reply.push(ClientReply::Array(group.instances.iter().map(cached_info).collect()));
     }
     ClientReply::Array(reply)
 }
 
-fn said(instance: &InstanceView) -> ClientReply {
+fn cached_info(instance: &InstanceView) -> ClientReply {
     let age_ms = instance.views.first().map_or(0, |view| view.age_ms);
     let age = ClientReply::Integer(i64::try_from(age_ms).unwrap_or(i64::MAX));
     let (Some(version), false) = (&instance.version, instance.role == "unknown") else {
@@ -153,10 +153,10 @@ pub(super) fn replicas_of(group: &GroupView) -> impl Iterator<Item = &InstanceVi
     group.instances.iter().filter(|instance| instance.addr != group.master)
 }
 
-pub(super) fn unknown() -> ClientReply {
+pub(super) fn no_such_master() -> ClientReply {
     ClientReply::error("ERR No such master with that name")
 }
 
-fn common(context: &SentinelState, proto: Proto) -> SharedFields {
+fn shared_fields(context: &SentinelState, proto: Proto) -> SharedFields {
     SharedFields { proto, now: context.now(), others: context.cluster.neighbours().len() }
 }

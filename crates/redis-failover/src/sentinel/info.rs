@@ -7,7 +7,7 @@ use failover_core::view::State;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::reply::ClientReply;
-use super::{SPOKEN_VERSION, SentinelState, maps};
+use super::{REPORTED_VERSION, SentinelState, maps};
 
 /// In the order in which they are sent.
 const SECTIONS: [&str; 5] = ["server", "clients", "stats", "cpu", "sentinel"];
@@ -44,7 +44,7 @@ fn put(info: &mut String, lines: std::fmt::Arguments<'_>) {
 fn server(context: &SentinelState, info: &mut String) {
     let up = context.now().since(context.started).as_secs();
     put(info, format_args!("# Server"));
-    put(info, format_args!("redis_version:{SPOKEN_VERSION}"));
+    put(info, format_args!("redis_version:{REPORTED_VERSION}"));
     put(info, format_args!("redis_mode:sentinel"));
     put(info, format_args!("redis_failover_version:{}", env!("CARGO_PKG_VERSION")));
     put(info, format_args!("os:Linux"));
@@ -65,7 +65,7 @@ fn clients(context: &SentinelState, info: &mut String) {
 
 fn stats(context: &SentinelState, info: &mut String) {
     put(info, format_args!("# Stats"));
-    put(info, format_args!("total_connections_received:{}", context.clients.ever()));
+    put(info, format_args!("total_connections_received:{}", context.clients.total_accepted()));
 }
 
 /// Only the sum of user and system time is known.

@@ -19,7 +19,7 @@ use super::reply::{ClientReply, Proto, put_array_head};
 #[derive(Debug)]
 pub(super) struct Lists {
     kept: [Mutex<Arc<EncodedList>>; 2],
-    turn: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 #[derive(Debug, Default)]
@@ -33,20 +33,20 @@ struct EncodedList {
 
 impl Default for Lists {
     fn default() -> Self {
-        Self { kept: Default::default(), turn: Arc::new(Semaphore::new(1)) }
+        Self { kept: Default::default(), permits: Arc::new(Semaphore::new(1)) }
     }
 }
 
 impl Lists {
     fn newest(&self, proto: Proto) -> Arc<EncodedList> {
-        Arc::clone(&self.place(proto).lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.slot(proto).lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn keep(&self, proto: Proto, kept: Arc<EncodedList>) {
-        *self.place(proto).lock().unwrap_or_else(PoisonError::into_inner) = kept;
+        *self.slot(proto).lock().unwrap_or_else(PoisonError::into_inner) = kept;
     }
 
-    fn place(&self, proto: Proto) -> &Mutex<Arc<EncodedList>> {
+    fn slot(&self, proto: Proto) -> &Mutex<Arc<EncodedList>> {
         match proto {
             Proto::Resp2 => &self.kept[0],
             Proto::Resp3 => &self.kept[1],
@@ -55,11 +55,11 @@ impl Lists {
 }
 
 /// Makes an answer about all groups, one at a time, on a thread that neither the loop nor other clients need.
-pub(super) async fn long(
+pub(super) async fn build_blocking(
     context: &Arc<SentinelState>,
     make: impl FnOnce(&SentinelState) -> ClientReply + Send + 'static,
 ) -> ClientReply {
-    let turn = Arc::clone(&context.lists.turn).acquire_owned().await;
+    let turn = Arc::clone(&context.lists.permits).acquire_owned().await;
     let context = Arc::clone(context);
     let work = move || {
         let reply = make(&context);
@@ -77,22 +77,27 @@ pub(super) async fn masters(context: &Arc<SentinelState>, proto: Proto) -> Clien
     let is_new = move |kept: &EncodedList| kept.version >= Some(version) && kept.others == others;
     let kept = context.lists.newest(proto);
     if is_new(&kept) {
-        return ClientReply::Written(kept.answer.clone());
+        return ClientReply::Encoded(kept.answer.clone());
     }
-    long(context, move |context| {
+    build_blocking(context, move |context| {
         let kept = context.lists.newest(proto);
         // Another client may have made it in the meantime.
         if is_new(&kept) {
-            return ClientReply::Written(kept.answer.clone());
+            return ClientReply::Encoded(kept.answer.clone());
         }
-        let kept = Arc::new(written(context, proto, others, &kept));
+        let kept = Arc::new(encode_masters(context, proto, others, &kept));
         context.lists.keep(proto, Arc::clone(&kept));
-        ClientReply::Written(kept.answer.clone())
+        ClientReply::Encoded(kept.answer.clone())
     })
     .await
 }
 
-fn written(context: &SentinelState, proto: Proto, others: usize, old: &EncodedList) -> EncodedList {
+fn encode_masters(
+    context: &SentinelState,
+    proto: Proto,
+    others: usize,
+    old: &EncodedList,
+) -> EncodedList {
     let version = context.version();
     let groups = context.groups();
     let policies = context.policies.load();

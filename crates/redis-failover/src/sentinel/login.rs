@@ -29,7 +29,11 @@ struct PasswordFile(PathBuf);
 impl ClientLogins {
     /// Reads the file. If the file is unusable, no client can log in with its password.
     pub(crate) fn new(file: Option<PathBuf>, users: Vec<SentinelUser>, access: Access) -> Self {
-        Self { file: file.map(|path| WatchedFiles::or_nothing(PasswordFile(path))), users, access }
+        Self {
+            file: file.map(|path| WatchedFiles::new_or_default(PasswordFile(path))),
+            users,
+            access,
+        }
     }
 
     /// Whether the default user has a password.
@@ -39,11 +43,11 @@ impl ClientLogins {
     }
 
     /// The rights of a connection that has not logged in.
-    pub(super) fn of_stranger(&self, peer: Peer) -> Rights {
+    pub(super) fn anonymous_rights(&self, peer: Peer) -> Rights {
         match self.user(DEFAULT_USER.as_bytes()) {
             _ if self.has_password() => Rights::None,
             Some(user) => self.rights_of(user, peer),
-            None => self.access.of_stranger(peer),
+            None => self.access.anonymous_rights(peer),
         }
     }
 
@@ -53,7 +57,7 @@ impl ClientLogins {
         if let Some(caller) = self.access.log_in(Some(name), password).await {
             return Some(caller);
         }
-        if self.access.misses_certificate(peer) {
+        if self.access.lacks_certificate(peer) {
             return None;
         }
         // Digests are compared, so that the time does not tell how much of a password is right.
@@ -63,7 +67,7 @@ impl ClientLogins {
             (name == DEFAULT_USER && is_right).then_some(Rights::Read)?
         } else if self.users.is_empty() {
             // As a server without a password does.
-            let rights = self.access.of_stranger(peer);
+            let rights = self.access.anonymous_rights(peer);
             (name == DEFAULT_USER && rights > Rights::None).then_some(rights)?
         } else {
             let user = self.user(user)?;
@@ -76,7 +80,7 @@ impl ClientLogins {
     /// Anyone can log in as a user without a password, so such a user gets at most the rights of an anonymous client.
     fn rights_of(&self, user: &SentinelUser, peer: Peer) -> Rights {
         let rights = if user.may_change { Rights::All } else { Rights::Read };
-        if user.digests.is_some() { rights } else { rights.min(self.access.of_stranger(peer)) }
+        if user.digests.is_some() { rights } else { rights.min(self.access.anonymous_rights(peer)) }
     }
 
     fn user(&self, name: &[u8]) -> Option<&SentinelUser> {
@@ -112,7 +116,7 @@ mod tests {
         let path = dir.path().join("password");
         std::fs::write(&path, "first\n").expect("the directory is ours");
         let logins = ClientLogins::new(Some(path), Vec::new(), Access::default());
-        assert_eq!(logins.of_stranger(Peer::OF_HOST), Rights::None);
+        assert_eq!(logins.anonymous_rights(Peer::OF_HOST), Rights::None);
         for (name, password, rights) in [
             ("default", "first", Some(Rights::Read)),
             ("default", "second", None),
@@ -124,7 +128,7 @@ mod tests {
         }
         let missing = ClientLogins::new(Some(dir.path().join("no")), Vec::new(), Access::default());
         assert!(missing.log_in(Peer::OF_HOST, b"default", b"").await.is_none());
-        assert_eq!(ClientLogins::default().of_stranger(Peer::OF_HOST), Rights::All);
+        assert_eq!(ClientLogins::default().anonymous_rights(Peer::OF_HOST), Rights::All);
     }
 
     #[tokio::test(flavor = "current_thread")]
@@ -148,6 +152,6 @@ mod tests {
         }
         let logins = ClientLogins::new(None, vec![user("default", None, false)], Access::default());
         assert!(!logins.has_password());
-        assert_eq!(logins.of_stranger(Peer::OF_HOST), Rights::Read);
+        assert_eq!(logins.anonymous_rights(Peer::OF_HOST), Rights::Read);
     }
 }

@@ -133,7 +133,7 @@ fn config(context: &SentinelState, args: &[Bytes]) -> ClientReply {
     match (word.as_str(), args) {
         ("get", [_, ..]) => {
             let is_asked = |name: &str| {
-                let fits = |arg: &Bytes| glob::fits(&arg.to_ascii_lowercase(), name.as_bytes());
+                let fits = |arg: &Bytes| glob::is_match(&arg.to_ascii_lowercase(), name.as_bytes());
                 args.iter().any(fits)
             };
             let asked = fields.into_iter().filter(|(name, _)| is_asked(name));

@@ -24,8 +24,8 @@ const TRIES_MAX: u32 = 60;
 /// If a group that was added less than this ago is missing, another node is probably replacing it.
 const ADDED_LATELY: Duration = Duration::from_secs(10);
 /// Maximum time to wait for such a group, and the pause between two checks.
-const BACK_WITHIN: Duration = Duration::from_secs(2);
-const BACK_POLL: Duration = Duration::from_millis(20);
+const REAPPEAR_TIMEOUT: Duration = Duration::from_secs(2);
+const REAPPEAR_POLL: Duration = Duration::from_millis(20);
 
 /// Groups that were removed or added through this node.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ struct Hidden {
     /// The number of the request that hid it.
     number: u64,
     /// The leader was asked to remove it. That cannot be taken back.
-    is_leaving: bool,
+    is_final: bool,
 }
 
 impl Removals {
@@ -54,7 +54,7 @@ impl Removals {
         self.changes.load(Ordering::Acquire)
     }
 
-    pub(super) fn hides(&self, name: &GroupName) -> bool {
+    pub(super) fn is_hidden(&self, name: &GroupName) -> bool {
         self.recent().hidden.contains_key(name)
     }
 
@@ -74,31 +74,31 @@ impl Removals {
             return None;
         }
         let number = self.changes.fetch_add(1, Ordering::AcqRel);
-        recent.hidden.insert(name.clone(), Hidden { number, is_leaving: false });
+        recent.hidden.insert(name.clone(), Hidden { number, is_final: false });
         Some(number)
     }
 
     /// Shows a group again that was added again in time; `false` if it is too late.
-    pub(super) fn keep(&self, name: &GroupName) -> bool {
-        let is_in_time = self.recent().hidden.get(name).is_some_and(|hidden| !hidden.is_leaving);
+    pub(super) fn cancel(&self, name: &GroupName) -> bool {
+        let is_in_time = self.recent().hidden.get(name).is_some_and(|hidden| !hidden.is_final);
         if is_in_time {
-            self.forget(name);
+            self.unhide(name);
         }
         is_in_time
     }
 
     /// Stops hiding a group, because it was added again or has left the record.
-    pub(super) fn forget(&self, name: &GroupName) {
+    pub(super) fn unhide(&self, name: &GroupName) {
         if self.recent().hidden.remove(name).is_some() {
             self.changes.fetch_add(1, Ordering::AcqRel);
         }
     }
 
     /// Marks the removal as final before it is sent to the leader; `false` if the group was added again.
-    fn leave(&self, name: &GroupName, number: u64) -> bool {
+    fn mark_final(&self, name: &GroupName, number: u64) -> bool {
         match self.recent().hidden.get_mut(name) {
             Some(hidden) if hidden.number == number => {
-                hidden.is_leaving = true;
+                hidden.is_final = true;
                 true
             }
             Some(_) | None => false,
@@ -106,7 +106,7 @@ impl Removals {
     }
 
     /// Remembers that a group was added through this node.
-    pub(super) fn added(&self, name: &GroupName) {
+    pub(super) fn mark_added(&self, name: &GroupName) {
         let mut recent = self.recent();
         let now = Instant::now();
         recent.added.retain(|_, at| now.duration_since(*at) < ADDED_LATELY);
@@ -131,31 +131,31 @@ pub(super) fn begin(context: &Arc<SentinelState>, name: &GroupName) {
     tokio::spawn(async move {
         sleep(GRACE).await;
         for _ in 0..TRIES_MAX {
-            if !context.removals.leave(&name, number) {
+            if !context.removals.mark_final(&name, number) {
                 return;
             }
             let request = Request::Remove(vec![name.to_string()]);
             match context.requests.ask_within(request, ANSWER_TIMEOUT).await {
                 Some(Answer::Done | Answer::Replaced(_)) => {
-                    return context.removals.forget(&name);
+                    return context.removals.unhide(&name);
                 }
                 Some(Answer::Refused { .. }) | None => sleep(RETRY).await,
             }
         }
         tracing::error!(group = %name, "SENTINEL REMOVE failed, because no leader accepted it for 60 s; the group is still monitored");
-        context.removals.forget(&name);
+        context.removals.unhide(&name);
     });
 }
 
 /// A group by its name. Waits for one that another node is replacing.
-pub(super) async fn settled(context: &SentinelState, name: &str) -> Option<Arc<GroupView>> {
-    let until = Instant::now() + BACK_WITHIN;
+pub(super) async fn wait_for_group(context: &SentinelState, name: &str) -> Option<Arc<GroupView>> {
+    let until = Instant::now() + REAPPEAR_TIMEOUT;
     loop {
         let group = context.group(name);
         let may_come = context.removals.was_added_lately(name) && Instant::now() < until;
         if group.is_some() || !may_come {
             return group;
         }
-        sleep(BACK_POLL).await;
+        sleep(REAPPEAR_POLL).await;
     }
 }

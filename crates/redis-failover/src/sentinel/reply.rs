@@ -37,7 +37,7 @@ pub(super) enum ClientReply {
     /// Several replies to one request, such as `SUBSCRIBE a b`.
     Several(Vec<Self>),
     /// Already encoded for the protocol of the connection.
-    Written(Bytes),
+    Encoded(Bytes),
 }
 
 impl ClientReply {
@@ -92,7 +92,7 @@ impl ClientReply {
             }
             Self::Verbatim(text) => put_bulk(out, text.as_bytes()),
             Self::Several(replies) => replies.iter().for_each(|reply| reply.write(proto, out)),
-            Self::Written(bytes) => out.put_slice(bytes),
+            Self::Encoded(bytes) => out.put_slice(bytes),
         }
     }
 }

@@ -16,7 +16,7 @@ use super::reply::ClientReply;
 use super::session::Session;
 use super::{SentinelState, commands, request};
 use crate::auth::Peer;
-use crate::listen::{Arrival, Stream, WITHOUT_TLS};
+use crate::listen::{IncomingConnection, Stream, WITHOUT_TLS};
 
 /// Maximum time that a write may block because the client does not read.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,12 +26,12 @@ const GATHERED_BYTES_MAX: usize = 64 * 1024;
 const REQUESTS_AT_ONCE_MAX: u32 = 8;
 
 /// Serves a client until it disconnects, breaks the protocol, is too slow, or is killed by `CLIENT KILL`.
-pub(super) async fn client(arrival: Arrival, context: Arc<SentinelState>) {
+pub(super) async fn client(arrival: IncomingConnection, context: Arc<SentinelState>) {
     let socket = &arrival.socket;
     let (Ok(addr), Ok(local_addr)) = (socket.peer_addr(), socket.local_addr()) else { return };
-    let Ok(stream) = arrival.begin(WITHOUT_TLS).await else { return };
+    let Ok(stream) = arrival.handshake(WITHOUT_TLS).await else { return };
     let peer = Peer::of(&stream);
-    let place = context.clients.enter(addr, local_addr, context.now());
+    let place = context.clients.register(addr, local_addr, context.now());
     let client = Arc::clone(&place.client);
     let session = Session::new(context, peer, place);
     let mut stream = TimeoutStream::new(stream);
@@ -54,7 +54,7 @@ async fn run(mut session: Session, mut stream: TimedStream<'_>) -> io::Result<()
         match request::take(&mut input) {
             Ok(Some(words)) => {
                 answer(&mut session, &words, &mut stream).await?;
-                if session.ends {
+                if session.should_close {
                     return flush(&mut session, &mut stream).await;
                 }
                 at_once += 1;
@@ -92,7 +92,7 @@ async fn answer(
     stream: &mut TimedStream<'_>,
 ) -> io::Result<()> {
     let reply = commands::answer(session, words).await;
-    if let ClientReply::Written(bytes) = reply {
+    if let ClientReply::Encoded(bytes) = reply {
         // Connections share long answers, so they are not copied.
         flush(session, stream).await?;
         stream.write_all(&bytes).await?;

@@ -26,8 +26,8 @@ pub(super) struct Session {
     pub(super) caller: Caller,
     pub(super) peer: Peer,
     /// Close the connection after the current reply.
-    pub(super) ends: bool,
-    place: Registration,
+    pub(super) should_close: bool,
+    registration: Registration,
     channels: BTreeSet<Bytes>,
     patterns: BTreeSet<Bytes>,
     /// `None` without a subscription.
@@ -38,17 +38,17 @@ pub(super) struct Session {
 
 impl Session {
     /// A connection that has not logged in.
-    pub(super) fn new(context: Arc<SentinelState>, peer: Peer, place: Registration) -> Self {
+    pub(super) fn new(context: Arc<SentinelState>, peer: Peer, registration: Registration) -> Self {
         Self {
             caller: Caller {
                 name: DEFAULT_USER.into(),
-                rights: context.client_logins.of_stranger(peer),
+                rights: context.client_logins.anonymous_rights(peer),
             },
             peer,
             context,
             proto: Proto::default(),
-            ends: false,
-            place,
+            should_close: false,
+            registration,
             channels: BTreeSet::new(),
             patterns: BTreeSet::new(),
             events: None,
@@ -71,7 +71,7 @@ impl Session {
 
     /// The entry of this connection in the list.
     pub(super) fn client(&self) -> &Arc<SentinelClient> {
-        &self.place.client
+        &self.registration.client
     }
 
     /// The name of the logged-in caller, if known.
@@ -100,7 +100,7 @@ impl Session {
                 text.clone(),
             ]));
         }
-        let fitting = self.patterns.iter().filter(|pattern| glob::fits(pattern, channel));
+        let fitting = self.patterns.iter().filter(|pattern| glob::is_match(pattern, channel));
         for pattern in fitting.cloned().collect::<Vec<_>>() {
             let kind = ClientReply::text("pmessage");
             let pattern = ClientReply::Bulk(pattern);
@@ -128,10 +128,10 @@ impl Session {
         for word in words {
             // A copy, because a slice would keep the memory of the whole request.
             let word = Bytes::copy_from_slice(word);
-            self.listed(to_patterns).insert(word.clone());
-            replies.push(self.subscribed(kind, ClientReply::Bulk(word)));
+            self.subscriptions_mut(to_patterns).insert(word.clone());
+            replies.push(self.subscription_reply(kind, ClientReply::Bulk(word)));
         }
-        self.note();
+        self.update_client_details();
         ClientReply::Several(replies)
     }
 
@@ -139,34 +139,34 @@ impl Session {
     pub(super) fn unsubscribe(&mut self, words: &[Bytes], from_patterns: bool) -> ClientReply {
         let kind = if from_patterns { "punsubscribe" } else { "unsubscribe" };
         let words = match words {
-            [] => self.listed(from_patterns).iter().cloned().collect(),
+            [] => self.subscriptions_mut(from_patterns).iter().cloned().collect(),
             words => words.to_vec(),
         };
         let mut replies = Vec::with_capacity(words.len().max(1));
         for word in words {
-            self.listed(from_patterns).remove(&word);
-            replies.push(self.subscribed(kind, ClientReply::Bulk(word)));
+            self.subscriptions_mut(from_patterns).remove(&word);
+            replies.push(self.subscription_reply(kind, ClientReply::Bulk(word)));
         }
         if replies.is_empty() {
-            replies.push(self.subscribed(kind, ClientReply::Null));
+            replies.push(self.subscription_reply(kind, ClientReply::Null));
         }
         if self.subscriptions() == 0 {
             self.events = None;
         }
-        self.note();
+        self.update_client_details();
         ClientReply::Several(replies)
     }
 
-    fn listed(&mut self, patterns: bool) -> &mut BTreeSet<Bytes> {
+    fn subscriptions_mut(&mut self, patterns: bool) -> &mut BTreeSet<Bytes> {
         if patterns { &mut self.patterns } else { &mut self.channels }
     }
 
-    fn subscribed(&self, kind: &str, what: ClientReply) -> ClientReply {
+    fn subscription_reply(&self, kind: &str, what: ClientReply) -> ClientReply {
         let count = i64::try_from(self.subscriptions()).unwrap_or(i64::MAX);
         ClientReply::Push(vec![ClientReply::text(kind), what, ClientReply::Integer(count)])
     }
 
-    fn note(&self) {
+    fn update_client_details(&self) {
         let mut details = self.client().details();
         (details.channels, details.patterns) = (self.channels.len(), self.patterns.len());
     }

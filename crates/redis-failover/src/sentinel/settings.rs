@@ -8,7 +8,7 @@ use failover_core::event::{Answer, RefusalCode, Request, Tunable};
 use failover_core::node::GroupName;
 use tokio::time::{Instant, sleep};
 
-use super::groups::unknown;
+use super::groups::no_such_master;
 use super::reply::{ClientReply, refused};
 use super::request::text;
 use super::{ANSWER_TIMEOUT, SentinelState, events, removals};
@@ -21,8 +21,10 @@ const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
 /// `SET name option value …`. An error changes nothing.
 pub(super) async fn set(context: &SentinelState, args: &[Bytes]) -> ClientReply {
-    let Some(group) = removals::settled(context, &text(&args[0])).await else { return unknown() };
-    let login = context.logins.of(&group.name).newest().await;
+    let Some(group) = removals::wait_for_group(context, &text(&args[0])).await else {
+        return no_such_master();
+    };
+    let login = context.logins.of(&group.name).with_newest_password().await;
     let mut changes = Vec::new();
     for pair in args[1..].chunks(2) {
         let option = text(&pair[0]);
@@ -93,8 +95,8 @@ pub(super) async fn tune(
 ) -> Result<(), ClientReply> {
     let until = Instant::now() + BUSY_MAX;
     loop {
-        let Some(group) = removals::settled(context, name.as_str()).await else {
-            return Err(unknown());
+        let Some(group) = removals::wait_for_group(context, name.as_str()).await else {
+            return Err(no_such_master());
         };
         let changes: Vec<_> = {
             let policies = context.policies.load();
@@ -106,7 +108,7 @@ pub(super) async fn tune(
             return Ok(());
         }
         let request = Request::Tune { group: name.clone(), changes };
-        let refusal = match context.cluster.refuses(&request) {
+        let refusal = match context.cluster.refusal_reason(&request) {
             Some(why) => why,
             None => match context.requests.ask_within(request, ANSWER_TIMEOUT).await {
                 Some(Answer::Done | Answer::Replaced(_)) => return Ok(()),

@@ -106,7 +106,7 @@ async fn the_list_of_masters_is_written_once_and_again_only_where_it_changed() {
     context.published.publish(groups.map(|group| (group.name.clone(), Some(group))));
     let masters = async |proto| {
         let reply = lists::masters(&context, proto).await;
-        let ClientReply::Written(bytes) = reply else { panic!("{reply:?}") };
+        let ClientReply::Encoded(bytes) = reply else { panic!("{reply:?}") };
         bytes
     };
     let all = masters(Proto::Resp2).await;
@@ -140,7 +140,7 @@ async fn sdown_of_a_master_is_published_with_the_new_master_or_after_a_delay() {
     }
     let mut told = context.events.subscribe();
     let feed = Feed::open(Arc::clone(&published), &notices);
-    let teller = tokio::spawn(events::tell(feed, published, context.events.clone()));
+    let teller = tokio::spawn(events::broadcast_events(feed, published, context.events.clone()));
     let tell = |name: &str, what: What| {
         let group = GroupName::new(name).expect("a name");
         let notice = Notice { at: Time::ZERO, group, what, sentence: String::new() };

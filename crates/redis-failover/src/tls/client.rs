@@ -15,7 +15,7 @@ use super::config::TlsConfig;
 use super::trust::{ANY_NAME, SettingNames, Trust};
 use crate::watched_files::{FileFault, WatchedFiles};
 
-static WORDS: SettingNames = SettingNames {
+static SERVERS: SettingNames = SettingNames {
     name: "certificates for connections to servers",
     tls: "redis_tls",
     ca_file: "redis_ca_file",
@@ -35,7 +35,7 @@ pub(crate) struct Tls {
 impl Tls {
     /// Reads the files.
     pub(crate) fn new(config: &TlsConfig) -> Result<Self, FileFault> {
-        let trust = WatchedFiles::new(Trust::of(config, &WORDS))?;
+        let trust = WatchedFiles::new(Trust::of(config, &SERVERS))?;
         Ok(Self { config: Arc::new(config.clone()), trust })
     }
 
@@ -63,7 +63,7 @@ impl Tls {
                 ClientConnection::new(self.trust.recent(), name).map_err(|error| error.to_string())
             })?;
         let (name, trust) = (name.to_owned(), self.trust.clone());
-        Ok(TlsSession { tls: Box::new(session), name, trust, has_heard: false })
+        Ok(TlsSession { tls: Box::new(session), name, trust, has_received: false })
     }
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct TlsSession {
     name: String,
     trust: WatchedFiles<Trust>,
     /// Whether the server has sent anything.
-    has_heard: bool,
+    has_received: bool,
 }
 
 impl TlsSession {
@@ -102,7 +102,7 @@ impl TlsSession {
                 .process_new_packets()
                 .map_err(|error| self.trust.source().explain(&error, &self.name))?;
             let (old, new) = (input.len(), state.plaintext_bytes_to_read());
-            self.has_heard |= new > 0;
+            self.has_received |= new > 0;
             input.resize(old + new, 0);
             self.tls.reader().read_exact(&mut input[old..]).map_err(|error| error.to_string())?;
         }
@@ -111,7 +111,7 @@ impl TlsSession {
 
     /// The probable reason for a closed connection.
     pub(crate) fn why_ended(&self) -> Option<String> {
-        let was_refused = !self.has_heard && !self.tls.is_handshaking();
+        let was_refused = !self.has_received && !self.tls.is_handshaking();
         self.trust.source().why_ended().filter(|_| was_refused)
     }
 

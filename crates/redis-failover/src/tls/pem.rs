@@ -39,7 +39,7 @@ fn text(file: &Content) -> Vec<u8> {
 }
 
 /// One of two settings that need each other is missing.
-pub(super) fn half(given: &'static str, missing: &'static str) -> FileFault {
+pub(super) fn incomplete_pair(given: &'static str, missing: &'static str) -> FileFault {
     FileFault::new(given, format!("{given} needs {missing}, too"))
 }
 

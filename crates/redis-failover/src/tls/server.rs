@@ -25,7 +25,7 @@ pub(crate) type Accepted = Box<TlsStream<TcpStream>>;
 /// The certificate of the listeners, and which client certificates they accept. Clones share the files.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificates {
-    kept: WatchedFiles<Files>,
+    configs: WatchedFiles<Files>,
     /// Clients need no certificate, because they can log in.
     is_optional: bool,
     /// Started for the first client.
@@ -37,7 +37,7 @@ pub(crate) struct Certificates {
 #[derive(Debug)]
 struct Worker {
     handle: Handle,
-    _until: oneshot::Sender<()>,
+    _shutdown: oneshot::Sender<()>,
 }
 
 struct Files(ListenTlsConfig);
@@ -57,8 +57,8 @@ pub(crate) fn has_certificate(stream: &Accepted) -> bool {
 impl Certificates {
     /// Reads the files. Certificates of clients are optional if there are tokens to log in with.
     pub(crate) fn new(config: &ListenTlsConfig, has_tokens: bool) -> Result<Self, FileFault> {
-        let kept = WatchedFiles::new(Files(config.clone()))?;
-        Ok(Self { kept, is_optional: has_tokens, worker: Arc::default() })
+        let configs = WatchedFiles::new(Files(config.clone()))?;
+        Ok(Self { configs, is_optional: has_tokens, worker: Arc::default() })
     }
 
     /// The same for clients that cannot log in.
@@ -68,7 +68,7 @@ impl Certificates {
 
     /// Does the TLS handshake, with a client certificate if it is required.
     pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<Accepted> {
-        let configs = self.kept.current().await;
+        let configs = self.configs.current().await;
         let config = if self.is_optional { &configs.lenient } else { &configs.strict };
         let agreed = TlsAcceptor::from(Arc::clone(config)).accept(stream);
         // The handshake is stopped when this future is dropped.
@@ -98,7 +98,7 @@ impl Worker {
             thread_priority::lower();
             let _ = runtime.block_on(ended);
         })?;
-        Ok(Self { handle, _until: until })
+        Ok(Self { handle, _shutdown: until })
     }
 }
 
@@ -123,8 +123,8 @@ impl Source for Files {
         let file = |key| files.iter().find(|file| file.key == key);
         let (cert, key) = match (file("tls_cert_file"), file("tls_key_file")) {
             (Some(cert), Some(key)) => (cert, key),
-            (None, _) => return Err(pem::half("tls_key_file", "tls_cert_file")),
-            (Some(_), None) => return Err(pem::half("tls_cert_file", "tls_key_file")),
+            (None, _) => return Err(pem::incomplete_pair("tls_key_file", "tls_cert_file")),
+            (Some(_), None) => return Err(pem::incomplete_pair("tls_cert_file", "tls_key_file")),
         };
         let (chain, private) = (pem::certificates(cert)?, pem::key(key)?);
         let clients = file("tls_client_ca_file");

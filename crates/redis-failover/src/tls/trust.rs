@@ -26,7 +26,7 @@ pub(super) struct Trust {
     key_file: Option<PathBuf>,
     /// Trust every certificate of the authorities, whatever its name is.
     any_name: bool,
-    pub(super) words: &'static SettingNames,
+    pub(super) setting_names: &'static SettingNames,
 }
 
 /// The names of the settings, and what people can do about mistakes.
@@ -46,26 +46,26 @@ pub(super) struct SettingNames {
 }
 
 impl Trust {
-    pub(super) fn of(config: &TlsConfig, words: &'static SettingNames) -> Self {
+    pub(super) fn of(config: &TlsConfig, setting_names: &'static SettingNames) -> Self {
         Self {
             ca_file: config.ca_file.clone(),
             cert_file: config.cert_file.clone(),
             key_file: config.key_file.clone(),
             any_name: config.server_name.as_deref() == Some(ANY_NAME),
-            words,
+            setting_names,
         }
     }
 
     /// Why the connection to the server at `name` cannot be encrypted.
     pub(super) fn explain(&self, error: &Error, name: &str) -> String {
-        self.words.explain(error, name, self.cert_file.is_none())
+        self.setting_names.explain(error, name, self.cert_file.is_none())
     }
 
     /// Why the other side may end a connection as soon as it is encrypted. A server that requires a client certificate sends
     /// an alert just before it closes, and the alert is often lost.
     pub(super) fn why_ended(&self) -> Option<String> {
         self.cert_file.is_none().then(|| {
-            let why = self.words.if_anonymous();
+            let why = self.setting_names.if_anonymous();
             format!("it closes the connection right after the TLS handshake; perhaps {why}")
         })
     }
@@ -75,18 +75,18 @@ impl Source for Trust {
     type Made = ClientConfig;
 
     fn name(&self) -> &'static str {
-        self.words.name
+        self.setting_names.name
     }
 
     fn files(&self) -> Vec<(&'static str, &Path)> {
-        let SettingNames { ca_file, cert_file, key_file, .. } = self.words;
+        let SettingNames { ca_file, cert_file, key_file, .. } = self.setting_names;
         let all =
             [(*ca_file, &self.ca_file), (*cert_file, &self.cert_file), (*key_file, &self.key_file)];
         all.into_iter().filter_map(|(key, path)| Some((key, path.as_deref()?))).collect()
     }
 
     fn make(&self, files: &[Content]) -> Result<ClientConfig, FileFault> {
-        let words = self.words;
+        let words = self.setting_names;
         let file = |key| files.iter().find(|file| file.key == key);
         let roots = match file(words.ca_file) {
             Some(file) => pem::authorities(file)?,
@@ -115,8 +115,8 @@ impl Source for Trust {
             (Some(cert), Some(key)) => builder
                 .with_client_auth_cert(pem::certificates(cert)?, pem::key(key)?)
                 .map_err(|error| pem::mismatch(cert, key, &error)),
-            (Some(cert), None) => Err(pem::half(cert.key, words.key_file)),
-            (None, Some(key)) => Err(pem::half(key.key, words.cert_file)),
+            (Some(cert), None) => Err(pem::incomplete_pair(cert.key, words.key_file)),
+            (None, Some(key)) => Err(pem::incomplete_pair(key.key, words.cert_file)),
         }
     }
 }

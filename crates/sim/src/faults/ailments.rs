@@ -5,7 +5,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 
-use super::{Fault, Planned, Scene};
+use super::{Fault, FaultTargets, Planned};
 use crate::network::Place;
 
 /// The start or the end of a fault of one server.
@@ -67,9 +67,9 @@ pub enum Ailment {
 
 /// For a while, a server answers the program only with errors. Drawn separately, so that it does not affect the other draws
 /// of a seed.
-pub(crate) fn draw_wordless(rng: &mut Rng, servers: usize) -> Vec<Planned> {
+pub(crate) fn draw_error_replies(rng: &mut Rng, servers: usize) -> Vec<Planned> {
     let whom = rng.usize(..servers);
-    let long = for_a_while(rng);
+    let long = draw_duration(rng);
     let (begins, ends) = match rng.bool() {
         true => (Fault::Ail(whom, Ailment::Script), Fault::Wake(whom)),
         false => (Fault::Ail(whom, Ailment::ShutOut), Fault::Ail(whom, Ailment::LetIn)),
@@ -78,18 +78,18 @@ pub(crate) fn draw_wordless(rng: &mut Rng, servers: usize) -> Vec<Planned> {
 }
 
 /// For a while, the program reaches another service instead of a server, or nothing at all. Also drawn separately.
-pub(crate) fn draw_unfound(rng: &mut Rng, servers: usize) -> Vec<Planned> {
+pub(crate) fn draw_unreachable(rng: &mut Rng, servers: usize) -> Vec<Planned> {
     let whom = rng.usize(..servers);
-    let long = for_a_while(rng);
+    let long = draw_duration(rng);
     let begins = [Ailment::Foreign, Ailment::Nameless, Ailment::Unasked][rng.usize(..3)];
     vec![(Duration::ZERO, Fault::Ail(whom, begins)), (long, Fault::Ail(whom, Ailment::LetIn))]
 }
 
 /// Draws a temporary ailment of a server.
-pub(super) fn draw(rng: &mut Rng, scene: &Scene, whom: usize) -> Vec<Planned> {
+pub(super) fn draw(rng: &mut Rng, scene: &FaultTargets, whom: usize) -> Vec<Planned> {
     let ail = |at, what| (at, Fault::Ail(whom, what));
     let at_once = Duration::ZERO;
-    let long = for_a_while(rng);
+    let long = draw_duration(rng);
     match rng.u8(..100) {
         0..=24 => {
             let ms = match rng.u8(..3) {
@@ -128,19 +128,20 @@ pub(super) fn draw(rng: &mut Rng, scene: &Scene, whom: usize) -> Vec<Planned> {
             ]
         }
         83..=91 => {
-            let to = another(rng, scene, whom);
+            let to = draw_other_server(rng, scene, whom);
             let ms = if rng.bool() { rng.u64(1..100) } else { rng.u64(100..3_000) };
             vec![ail(at_once, Ailment::Lag { to, ms }), ail(long, Ailment::Lag { to, ms: 0 })]
         }
         // A congested link: all messages arrive, but much later.
         92.. => {
-            let (from, to) = (Place::Server(whom), Place::Server(another(rng, scene, whom)));
+            let (from, to) =
+                (Place::Server(whom), Place::Server(draw_other_server(rng, scene, whom)));
             vec![(at_once, Fault::Cut(from, to)), (long, Fault::Heal(from, to))]
         }
     }
 }
 
-fn for_a_while(rng: &mut Rng) -> Duration {
+fn draw_duration(rng: &mut Rng) -> Duration {
     Duration::from_millis(match rng.u8(..4) {
         0 => rng.u64(5..500),
         1 | 2 => rng.u64(500..8_000),
@@ -148,6 +149,6 @@ fn for_a_while(rng: &mut Rng) -> Duration {
     })
 }
 
-fn another(rng: &mut Rng, scene: &Scene, whom: usize) -> usize {
+fn draw_other_server(rng: &mut Rng, scene: &FaultTargets, whom: usize) -> usize {
     (whom + rng.usize(1..scene.servers)) % scene.servers
 }

@@ -15,19 +15,19 @@ use failover_core::policy::{AcrossLocations, Policy};
 use failover_core::record::{Attempt, FullCopy, GroupEntry, Kind, Phase, Rule};
 use failover_core::time::Time;
 
-use super::{Seen, Truth, enough_memory};
-use crate::model_redis::{Part, Running, Server, Values};
+use super::{Observation, Truth, enough_memory};
+use crate::model_redis::{ModelRole, ProcessState, Server, Values};
 
 /// The core has had an answer from any replica that has been reachable for this long.
-const HEARD_AFTER: Duration = Duration::from_secs(3);
+const ANSWERED_AFTER: Duration = Duration::from_secs(3);
 /// A master that has been up for this long was read by the core.
-const READ_AFTER: Duration = Duration::from_millis(100);
+const MASTER_READ_AFTER: Duration = Duration::from_millis(100);
 /// A replica's answer from this long before the master refused connections counts, if the master was already in doubt.
 const ANSWERED_BEFORE: Duration = Duration::from_millis(250);
 /// The core need not know of writes that reached a replica this recently.
-const NEWS: Duration = Duration::from_millis(25);
+const RECENT: Duration = Duration::from_millis(25);
 /// The same allowance for the writes that an emptied master accepted since its keys were last counted.
-const EMPTIED_NEWS: Duration = Duration::from_secs(2);
+const RECENT_IF_EMPTIED: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct BestPromoted {
@@ -35,47 +35,61 @@ pub(crate) struct BestPromoted {
     /// Every replication id of a recorded master, or of a server that was promoted to succeed it.
     lineage: BTreeSet<u64>,
     /// The ids of the recorded master at the last check. They rarely change.
-    latest: Option<(u64, Option<u64>)>,
+    last_replids: Option<(u64, Option<u64>)>,
     /// The id of the recorded master when the nodes could last read it.
-    newest: u64,
+    last_read_replid: u64,
     /// The server that was elected last, and its process number.
     elected: Option<(usize, u32)>,
 }
 
 impl BestPromoted {
     pub(crate) fn new(policy: Policy) -> Self {
-        Self { policy, lineage: BTreeSet::new(), latest: None, newest: 0, elected: None }
+        Self {
+            policy,
+            lineage: BTreeSet::new(),
+            last_replids: None,
+            last_read_replid: 0,
+            elected: None,
+        }
     }
 
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    pub(crate) fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
         let recorded = truth.recorded;
         // A master that restarted as a replica and took a full copy has the history of its source, and so do its replicas.
-        let stands =
-            |master: &&Server| master.part() == Part::Master || master.synced() && master.link_up();
+        let stands = |master: &&Server| {
+            master.role() == ModelRole::Master || master.is_synced() && master.is_link_up()
+        };
         if let Some(master) = recorded.map(|index| &truth.servers[index]).filter(stands) {
             // The master continues its history as a replica, so a prefix of that history also belongs to the group.
             let ids = (master.replid(), master.second_replid());
-            if self.latest.replace(ids) != Some(ids) {
+            if self.last_replids.replace(ids) != Some(ids) {
                 self.lineage.insert(ids.0);
                 self.lineage.extend(ids.1);
             }
             // Nodes cannot read a state that lasted only a moment between two faults. A leader relies on its own readings,
             // so every node must have had the chance.
-            let read = recorded.and_then(|index| truth.sight.by_all(index, truth.now));
-            if master.part() == Part::Master && read.is_some_and(|long| long > READ_AFTER) {
-                self.newest = master.replid();
+            let read =
+                recorded.and_then(|index| truth.reachability.reached_by_all_for(index, truth.now));
+            if master.role() == ModelRole::Master
+                && read.is_some_and(|long| long > MASTER_READ_AFTER)
+            {
+                self.last_read_replid = master.replid();
             }
         }
         // The replicas of a server that a decision promoted have the group's history, even before any node has read that.
         if let Some(saga) = truth.entry.and_then(|entry| entry.saga.as_ref())
             && let Some(target) = truth.index(&saga.target)
-            && truth.servers[target].part() == Part::Master
+            && truth.servers[target].role() == ModelRole::Master
         {
             self.lineage.insert(truth.servers[target].replid());
         }
         match seen {
-            Seen::Vetted { candidate, .. } => self.elected(candidate, &[], truth),
-            Seen::Proposed { changes } => {
+            Observation::Vetted { candidate, .. } => self.check_election(candidate, &[], truth),
+            Observation::Proposed { changes } => {
                 let next =
                     changes.iter().filter_map(|change| change.entry.as_ref()).find_map(|entry| {
                         let saga = entry.saga.as_ref()?;
@@ -87,24 +101,26 @@ impl BestPromoted {
                         decides.then_some(saga)
                     });
                 match next {
-                    Some(saga) => self.elected(&saga.target, &saga.attempts, truth),
+                    Some(saga) => self.check_election(&saga.target, &saga.attempts, truth),
                     None => Ok(()),
                 }
             }
-            Seen::Promoted { server, synced: false, .. } if self.restarted(*server, truth) => {
+            Observation::Promoted { server, synced: false, .. }
+                if self.has_restarted(*server, truth) =>
+            {
                 Err(format!("{} was promoted after it had restarted", truth.addrs[*server]))
             }
-            Seen::Committed { .. }
-            | Seen::Commanded { .. }
-            | Seen::Sent { .. }
-            | Seen::Testified { .. }
-            | Seen::Took { .. }
-            | Seen::Did { .. }
-            | Seen::Promoted { .. } => Ok(()),
+            Observation::Committed { .. }
+            | Observation::Commanded { .. }
+            | Observation::Sent { .. }
+            | Observation::Testified { .. }
+            | Observation::Acknowledged { .. }
+            | Observation::Emitted { .. }
+            | Observation::Promoted { .. } => Ok(()),
         }
     }
 
-    fn elected(
+    fn check_election(
         &mut self,
         candidate: &Addr,
         tried: &[Attempt],
@@ -119,26 +135,26 @@ impl BestPromoted {
         if chosen == master {
             return Err(format!("{candidate} was elected to replace itself"));
         }
-        if self.forbidden(entry, candidate) {
+        if self.is_forbidden(entry, candidate) {
             return Err(format!("{candidate} was elected, but a rule forbids it"));
         }
-        let since = truth.now.since(truth.servers[chosen].running_since());
+        let since = truth.now.since(truth.servers[chosen].state_since());
         // If every path to the server has been cut since it returned, no node can know that it returned.
-        let unheard = truth.servers[chosen].running() == Running::Up
-            && truth.sight.lost_for(chosen, truth.now) >= since;
-        let settled = since > NEWS && !unheard;
+        let unheard = truth.servers[chosen].running() == ProcessState::Up
+            && truth.reachability.lost_for(chosen, truth.now) >= since;
+        let settled = since > RECENT && !unheard;
         // If the master restarted empty, the data that a replica loaded from its own disk is the better choice.
-        let emptied = truth.had_lost_its_data(master, truth.now - EMPTIED_NEWS);
+        let emptied = truth.had_lost_its_data(master, truth.now - RECENT_IF_EMPTIED);
         let kept = truth.servers[chosen].data().len();
         let rescues = emptied && kept > 0 && truth.servers[chosen].priority() > 0;
         if settled
             && !rescues
-            && let Err(why) = self.electable(&truth.servers[chosen], master, truth)
+            && let Err(why) = self.check_eligible(&truth.servers[chosen], master, truth)
         {
             return Err(format!("{candidate} was elected, but {why}"));
         }
         // The election chose the previous process, with its data. The current process is not promoted.
-        if !settled && truth.servers[chosen].running() == Running::Up {
+        if !settled && truth.servers[chosen].running() == ProcessState::Up {
             return Ok(());
         }
         // Only writes that the master really has can be lost.
@@ -146,32 +162,35 @@ impl BestPromoted {
         let has = Values::of(&truth.servers[chosen]);
         // An emptied master accepts and replicates writes until it is replaced. So does a master that has just finished
         // loading and has not been read since.
-        let unread = truth.sight.by_majority(master, truth.now);
-        let unread = unread.is_some_and(|long| long < EMPTIED_NEWS);
-        let news = if emptied || unread { EMPTIED_NEWS } else { NEWS };
+        let unread = truth.reachability.reached_by_majority_for(master, truth.now);
+        let unread = unread.is_some_and(|long| long < RECENT_IF_EMPTIED);
+        let news = if emptied || unread { RECENT_IF_EMPTIED } else { RECENT };
         // No node can know the writes of a master that restarted empty and has not been read since.
-        if truth.forgot() {
+        if truth.has_undetected_loss() {
             return Ok(());
         }
-        let unread = truth.servers[master]
-            .began_empty()
-            .is_some_and(|began| truth.sight.lost_for(master, truth.now) >= truth.now.since(began));
+        let unread = truth.servers[master].started_empty_at().is_some_and(|began| {
+            truth.reachability.lost_for(master, truth.now) >= truth.now.since(began)
+        });
         if unread {
             return Ok(());
         }
         // The few writes that a master accepted after it lost its data are given up to save the rest.
         for (other, server) in truth.servers.iter().enumerate() {
             let given_up = tried.iter().any(|attempt| attempt.addr == truth.addrs[other]);
-            let heard = truth.sight.by_all(other, truth.now).is_some_and(|long| long > HEARD_AFTER);
+            let heard = truth
+                .reachability
+                .reached_by_all_for(other, truth.now)
+                .is_some_and(|long| long > ANSWERED_AFTER);
             if other == chosen
                 || other == master
                 || given_up
                 || truth.is_forgotten(other)
                 || !heard
-                || self.forbidden(entry, &truth.addrs[other])
+                || self.is_forbidden(entry, &truth.addrs[other])
                 || owes_copy(entry, &truth.addrs[other])
-                || server.is_ledisdb() && server.part() != Part::Replica(master)
-                || !self.known(server, truth.now)
+                || server.is_ledisdb() && server.role() != ModelRole::Replica(master)
+                || !self.is_known_eligible(server, truth.now)
             {
                 continue;
             }
@@ -186,7 +205,7 @@ impl BestPromoted {
                 .iter()
                 .filter(|kept| kept.at + news < truth.now)
                 .filter(|kept| lost_with.contains(kept.value) && !has.contains(kept.value))
-                .filter(|kept| truth.written.contains(&kept.value))
+                .filter(|kept| truth.written.is_acknowledged(&kept.value))
                 .count();
             if more > 0 && !(emptied && server.data().len() <= kept) {
                 return Err(format!(
@@ -199,7 +218,7 @@ impl BestPromoted {
     }
 
     /// Whether the server that was elected last has restarted since.
-    fn restarted(&self, server: usize, truth: &Truth<'_>) -> bool {
+    fn has_restarted(&self, server: usize, truth: &Truth<'_>) -> bool {
         let saga = truth.entry.and_then(|entry| entry.saga.as_ref());
         let fails_over = saga.is_some_and(|saga| {
             saga.history.kind == Kind::Failover && saga.target == truth.addrs[server]
@@ -210,35 +229,40 @@ impl BestPromoted {
             })
     }
 
-    fn electable(&self, server: &Server, master: usize, truth: &Truth<'_>) -> Result<(), String> {
+    fn check_eligible(
+        &self,
+        server: &Server,
+        master: usize,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
         // Nodes are not notified when a priority changes, and a master does not report its priority.
-        let known =
-            server.part() != Part::Master && truth.now.since(server.prioritised_at()) > HEARD_AFTER;
+        let known = server.role() != ModelRole::Master
+            && truth.now.since(server.prioritised_at()) > ANSWERED_AFTER;
         if server.priority() == 0 && known {
             return Err("its priority is 0".to_owned());
         }
-        if !server.synced() {
+        if !server.is_synced() {
             return Err("it never finished a sync since its start".to_owned());
         }
         let of_group = self.lineage.contains(&server.replid())
             || server.second_replid().is_some_and(|id| self.lineage.contains(&id));
         // A server that copied another history after it answered reports that during its promotion, and is abandoned then.
-        let answered_before = server.slow_by() + NEWS;
+        let answered_before = server.slow_by() + RECENT;
         if !of_group && truth.now.since(server.linked_at()) > answered_before {
             return Err("it has another replication history".to_owned());
         }
-        let gone = server.running() != Running::Up;
+        let gone = server.running() != ProcessState::Up;
         // A replica is probed when its master is lost, and that answer stays valid while the master is lost.
-        let lost_at = truth.now - truth.sight.lost_for(master, truth.now);
-        let gone_first = server.running_since() + ANSWERED_BEFORE < lost_at;
-        if gone && gone_first && truth.servers[master].running() != Running::Up {
+        let lost_at = truth.now - truth.reachability.lost_for(master, truth.now);
+        let gone_first = server.state_since() + ANSWERED_BEFORE < lost_at;
+        if gone && gone_first && truth.servers[master].running() != ProcessState::Up {
             return Err("it failed before the master did".to_owned());
         }
         Ok(())
     }
 
     /// Whether a rule forbids promoting the instance, in general or in place of this master.
-    fn forbidden(&self, entry: &GroupEntry, addr: &Addr) -> bool {
+    fn is_forbidden(&self, entry: &GroupEntry, addr: &Addr) -> bool {
         let set = |addr: &Addr| self.policy.instances.get(addr);
         let given = entry.instances.get(addr).and_then(|known| known.rule);
         let rule = given.map(|given| given.rule).or_else(|| set(addr)?.rule);
@@ -251,32 +275,35 @@ impl BestPromoted {
     /// Whether the rules forbid every successor of the recorded master.
     pub(crate) fn forbids_all(&self, entry: &GroupEntry, addrs: &[Addr]) -> bool {
         let mut others = addrs.iter().filter(|addr| **addr != entry.master);
-        others.all(|addr| self.forbidden(entry, addr))
+        others.all(|addr| self.is_forbidden(entry, addr))
     }
 
     /// Whether a replica could be elected, and the core had every chance to know it.
-    fn known(&self, server: &Server, now: Time) -> bool {
-        let link = match server.part() {
-            Part::Master => return false,
-            Part::Replica(_) if server.syncing() || server.is_locked() => return false,
+    fn is_known_eligible(&self, server: &Server, now: Time) -> bool {
+        let link = match server.role() {
+            ModelRole::Master => return false,
+            ModelRole::Replica(_) if server.is_syncing() || server.is_locked() => return false,
             // The replica could not answer while it was locked, which lasted as long as its master hung.
-            Part::Replica(_) if server.unlocked_at().is_some_and(|at| now.since(at) < NEWS) => {
+            ModelRole::Replica(_)
+                if server.unlocked_at().is_some_and(|at| now.since(at) < RECENT) =>
+            {
                 return false;
             }
             // Until its link is up, a demoted master reports the same as a restarted server: the link was never up.
-            Part::Replica(_) if now.since(server.linked_at()) < NEWS => return false,
-            Part::Replica(_) if !server.link_up() && server.link_down_since().is_none() => {
+            ModelRole::Replica(_) if now.since(server.linked_at()) < RECENT => return false,
+            ModelRole::Replica(_) if !server.is_link_up() && server.link_down_since().is_none() => {
                 return false;
             }
-            Part::Replica(_) => server.link_down_since(),
+            ModelRole::Replica(_) => server.link_down_since(),
         };
-        let newest = server.replid() == self.newest || server.second_replid() == Some(self.newest);
+        let newest = server.replid() == self.last_read_replid
+            || server.second_replid() == Some(self.last_read_replid);
         newest
             && server.priority() > 0
-            && now.since(server.prioritised_at()) > HEARD_AFTER
-            && server.synced()
-            && server.running() == Running::Up
-            && now.since(server.running_since()) > HEARD_AFTER
+            && now.since(server.prioritised_at()) > ANSWERED_AFTER
+            && server.is_synced()
+            && server.running() == ProcessState::Up
+            && now.since(server.state_since()) > ANSWERED_AFTER
             && link.is_none_or(|since| now.since(since) < self.policy.max_link_down)
     }
 }

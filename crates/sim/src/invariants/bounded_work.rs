@@ -6,7 +6,7 @@ use std::time::Duration;
 use failover_core::record::Kind;
 use failover_core::time::Time;
 
-use super::{Seen, Truth};
+use super::{Observation, Truth};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Probes of one server in one second: enough for the frequent probes after two faults.
@@ -29,7 +29,7 @@ pub(crate) struct BoundedWork {
     probes: BTreeMap<(usize, usize), u32>,
     nodes: u32,
     /// When a switchover was last in progress.
-    switching: Option<Time>,
+    last_switchover_at: Option<Time>,
     commands: u32,
     proposals: u32,
     vets: u32,
@@ -44,7 +44,7 @@ impl BoundedWork {
             minute: 0,
             probes: BTreeMap::new(),
             nodes,
-            switching: None,
+            last_switchover_at: None,
             commands: 0,
             proposals: 0,
             vets: 0,
@@ -52,7 +52,7 @@ impl BoundedWork {
     }
 
     /// Resets the counters when a new second or minute begins.
-    fn pass(&mut self, now: Time) {
+    fn advance_to(&mut self, now: Time) {
         let second = now.since(self.started).as_secs();
         if second != self.second {
             self.second = second;
@@ -67,11 +67,16 @@ impl BoundedWork {
     }
 
     /// A node probes a server.
-    pub(crate) fn asked(&mut self, now: Time, node: usize, server: usize) -> Result<(), String> {
-        self.pass(now);
+    pub(crate) fn observe_probe(
+        &mut self,
+        now: Time,
+        node: usize,
+        server: usize,
+    ) -> Result<(), String> {
+        self.advance_to(now);
         let probes = self.probes.entry((node, server)).or_default();
         *probes += 1;
-        let switched = self.switching.is_some_and(|at| now.since(at) < SECOND);
+        let switched = self.last_switchover_at.is_some_and(|at| now.since(at) < SECOND);
         let max = if switched { PROBES_OF_A_CANDIDATE_MAX } else { PROBES_PER_SECOND_MAX };
         if *probes > max {
             return Err(format!("server {server} was probed {probes} times within a second"));
@@ -79,37 +84,41 @@ impl BoundedWork {
         Ok(())
     }
 
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
-        self.pass(truth.now);
+    pub(crate) fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
+        self.advance_to(truth.now);
         let saga = truth.entry.and_then(|entry| entry.saga.as_ref());
         if saga.is_some_and(|saga| saga.history.kind == Kind::Switchover) {
-            self.switching = Some(truth.now);
+            self.last_switchover_at = Some(truth.now);
         }
         match seen {
-            Seen::Commanded { .. } => {
+            Observation::Commanded { .. } => {
                 self.commands += 1;
                 if self.commands > COMMANDS_PER_MINUTE_MAX * self.nodes {
                     return Err(format!("{} commands were sent within a minute", self.commands));
                 }
             }
-            Seen::Proposed { .. } => {
+            Observation::Proposed { .. } => {
                 self.proposals += 1;
                 if self.proposals > PROPOSALS_PER_MINUTE_MAX * self.nodes {
                     return Err(format!("{} proposals were made within a minute", self.proposals));
                 }
             }
-            Seen::Vetted { .. } => {
+            Observation::Vetted { .. } => {
                 self.vets += 1;
                 if self.vets > VETS_PER_MINUTE_MAX {
                     return Err(format!("hooks were asked {} times within a minute", self.vets));
                 }
             }
-            Seen::Sent { .. }
-            | Seen::Took { .. }
-            | Seen::Testified { .. }
-            | Seen::Did { .. }
-            | Seen::Committed { .. }
-            | Seen::Promoted { .. } => {}
+            Observation::Sent { .. }
+            | Observation::Acknowledged { .. }
+            | Observation::Testified { .. }
+            | Observation::Emitted { .. }
+            | Observation::Committed { .. }
+            | Observation::Promoted { .. } => {}
         }
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! No command is decided or written after its leader's term has ended.
 
-use super::{Seen, Truth};
+use super::{Observation, Truth};
 
-pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
-    let (Seen::Commanded { addr, token, .. } | Seen::Sent { addr, token, .. }) = seen else {
+pub(crate) fn observe(seen: &Observation<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    let (Observation::Commanded { addr, token, .. } | Observation::Sent { addr, token, .. }) = seen
+    else {
         return Ok(());
     };
     if *token == truth.token {

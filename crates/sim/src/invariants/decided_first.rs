@@ -8,21 +8,21 @@ use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::record::{GroupEntry, Kind, Phase};
 
-use super::{Seen, Truth};
+use super::{Observation, Truth};
 
-pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
-    let Seen::Commanded { addr, command, .. } = seen else { return Ok(()) };
+pub(crate) fn observe(seen: &Observation<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    let Observation::Commanded { addr, command, .. } = seen else { return Ok(()) };
     let Some(entry) = truth.entry else {
         return Err(format!("{addr} was commanded, but no group is committed"));
     };
-    if decided(entry, addr, command) {
+    if is_decided(entry, addr, command) {
         Ok(())
     } else {
         Err(format!("{addr} was commanded ({command:?}), which no committed decision asks for"))
     }
 }
 
-fn decided(entry: &GroupEntry, addr: &Addr, command: &Command) -> bool {
+fn is_decided(entry: &GroupEntry, addr: &Addr, command: &Command) -> bool {
     if let Command::Fence { set } = command {
         let fenced = entry.instances.get(addr).and_then(|known| known.fenced.as_ref());
         return fenced.is_some_and(|fenced| fenced.set == *set);

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use failover_core::record::{GroupEntry, Kind, Saga};
 
-use super::{READ_AFTER, Seen, Truth};
-use crate::model_redis::Running;
+use super::{Observation, READ_AFTER, Truth};
+use crate::model_redis::ProcessState;
 
 /// The last write sent to a replica arrives within this time.
-const ON_ITS_WAY: Duration = Duration::from_millis(25);
+const TRANSIT_MAX: Duration = Duration::from_millis(25);
 
-pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
-    let Seen::Proposed { changes } = seen else { return Ok(()) };
+pub(crate) fn observe(seen: &Observation<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    let Observation::Proposed { changes } = seen else { return Ok(()) };
     let entries = changes.iter().filter_map(|change| change.entry.as_ref());
     let begun = |entry: &GroupEntry| truth.entry.is_none_or(|before| before.epoch != entry.epoch);
     let mut sagas = entries.filter(|entry| begun(entry)).filter_map(|entry| entry.saga.as_ref());
@@ -20,14 +20,15 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
     let (Some(target), Some(master)) = (truth.index(&saga.target), truth.recorded) else {
         return Ok(());
     };
-    let read = |server: usize| truth.sight.by_all(server, truth.now) > Some(READ_AFTER);
+    let read =
+        |server: usize| truth.reachability.reached_by_all_for(server, truth.now) > Some(READ_AFTER);
     if !read(target) || !read(master) {
         return Ok(());
     }
     // The successor is only a worse master if it has less memory than the old one.
     let [successor, old] = [target, master].map(|index| &truth.servers[index]);
     let has_less = successor.writes_max() < old.writes_max();
-    match has_less && successor.cannot_hold(surely_known(truth, master)) {
+    match has_less && successor.cannot_hold(known_writes_min(truth, master)) {
         true => Err(format!(
             "{} was chosen for a switchover, but has too little memory for the master's data",
             saga.target
@@ -44,22 +45,22 @@ pub(super) fn was_passed_over(
     other: usize,
 ) -> bool {
     let [dead, chosen, other] = [master, chosen, other].map(|index| &truth.servers[index]);
-    let gone_for = truth.now.since(dead.running_since());
+    let gone_for = truth.now.since(dead.state_since());
     // A node that started later does not know how much memory the master used.
-    let was_read = truth.sight.was_read_by_all(master)
-        && truth.sight.all_awake_for(truth.now) > gone_for + READ_AFTER;
+    let was_read = truth.reachability.was_read_by_all(master)
+        && truth.reachability.all_awake_for(truth.now) > gone_for + READ_AFTER;
     let as_good = (chosen.replid(), chosen.offset()) == (other.replid(), other.offset());
     let has_room = other.settings().writes_max == Some(0);
-    dead.running() == Running::Dead
-        && gone_for > ON_ITS_WAY
+    dead.running() == ProcessState::Dead
+        && gone_for > TRANSIT_MAX
         && was_read
         && as_good
         && has_room
-        && chosen.cannot_hold(surely_known(truth, master))
+        && chosen.cannot_hold(known_writes_min(truth, master))
 }
 
 /// A lower bound for the writes of a server that the nodes know of. They only notice memory use after substantial growth.
-fn surely_known(truth: &Truth<'_>, server: usize) -> usize {
+fn known_writes_min(truth: &Truth<'_>, server: usize) -> usize {
     let before = |at| at + READ_AFTER + Duration::from_secs(1) < truth.now;
     truth.servers[server].data().partition_point(|kept| before(kept.at)) * 3 / 4
 }

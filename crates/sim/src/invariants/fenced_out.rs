@@ -7,15 +7,15 @@ use failover_core::policy::Policy;
 use failover_core::record::Status;
 use failover_core::time::Time;
 
-use super::{Seen, Truth};
-use crate::faults::FAST_PERCENT_MAX;
-use crate::model_redis::{Part, Running, Server};
+use super::{Observation, Truth};
+use crate::faults::CLOCK_DRIFT_PERCENT_MAX;
+use crate::model_redis::{ModelRole, ProcessState, Server};
 
 /// Servers check their replicas once a second, and count whole seconds.
-const COUNTED: Duration = Duration::from_millis(2_100);
+const REPLICA_COUNT_DELAY: Duration = Duration::from_millis(2_100);
 /// How long a master may be blocked after all its replicas are gone. This covers detection, max-lag, the quorum, the
 /// decision, the command, and retries with backoff.
-const OPENED_WITHIN: Duration = Duration::from_secs(15);
+const UNBLOCKED_WITHIN: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(crate) struct FencedOut {
@@ -24,16 +24,20 @@ pub(crate) struct FencedOut {
     /// For each server: when it was replaced as master while fenced, and its process number at that time.
     replaced: Vec<Option<(Time, u32)>>,
     /// Since when the healthy recorded master has waited for replicas while none is running.
-    stopped: Option<Time>,
+    blocked_since: Option<Time>,
 }
 
 impl FencedOut {
     pub(crate) fn new(policy: &Policy, servers: usize) -> Self {
         let max_lag = policy.fence().map(|fence| Duration::from_secs(fence.max_lag_secs.into()));
-        Self { max_lag, replaced: vec![None; servers], stopped: None }
+        Self { max_lag, replaced: vec![None; servers], blocked_since: None }
     }
 
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    pub(crate) fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
         let Some(max_lag) = self.max_lag else { return Ok(()) };
         let Some(entry) = truth.entry else {
             self.replaced.fill(None);
@@ -42,7 +46,7 @@ impl FencedOut {
         let Some(recorded) = truth.recorded else { return Ok(()) };
         self.replaced[recorded] = None;
         match seen {
-            Seen::Committed { before: Some(before) } if before.master != entry.master => {
+            Observation::Committed { before: Some(before) } if before.master != entry.master => {
                 let fenced = before
                     .instances
                     .get(&before.master)
@@ -50,7 +54,9 @@ impl FencedOut {
                 // A replica that receives a full copy counts as online once the copy is sent, even
                 // if it never arrives.
                 let copied = |old| {
-                    let is = |other: &Server| other.part() == Part::Replica(old) && other.syncing();
+                    let is = |other: &Server| {
+                        other.role() == ModelRole::Replica(old) && other.is_syncing()
+                    };
                     truth.servers.iter().any(is)
                 };
                 if let (Some(old), Some(_)) = (truth.index(&before.master), fenced)
@@ -61,39 +67,46 @@ impl FencedOut {
                 }
             }
             // A promotion lifts the fence, even on a server that is still a master.
-            Seen::Sent { addr, command: Command::Promote { .. }, .. } => {
+            Observation::Sent { addr, command: Command::Promote { .. }, .. } => {
                 if let Some(server) = truth.index(addr) {
                     self.replaced[server] = None;
                 }
             }
-            Seen::Promoted { server, .. } => self.replaced[*server] = None,
-            Seen::Took { server } => return self.took(*server, max_lag, truth),
-            Seen::Did { .. } => return self.stops(recorded, max_lag, truth),
-            Seen::Committed { .. }
-            | Seen::Vetted { .. }
-            | Seen::Proposed { .. }
-            | Seen::Commanded { .. }
-            | Seen::Sent { .. }
-            | Seen::Testified { .. } => {}
+            Observation::Promoted { server, .. } => self.replaced[*server] = None,
+            Observation::Acknowledged { server } => {
+                return self.check_acknowledgement(*server, max_lag, truth);
+            }
+            Observation::Emitted { .. } => return self.check_not_blocked(recorded, max_lag, truth),
+            Observation::Committed { .. }
+            | Observation::Vetted { .. }
+            | Observation::Proposed { .. }
+            | Observation::Commanded { .. }
+            | Observation::Sent { .. }
+            | Observation::Testified { .. } => {}
         }
         Ok(())
     }
 
     /// A server acknowledged a write.
-    fn took(&mut self, server: usize, max_lag: Duration, truth: &Truth<'_>) -> Result<(), String> {
+    fn check_acknowledgement(
+        &mut self,
+        server: usize,
+        max_lag: Duration,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
         let Some((since, life)) = self.replaced[server] else { return Ok(()) };
         let is = &truth.servers[server];
-        let followed = truth.servers.iter().any(|other| other.part() == Part::Replica(server));
+        let followed = truth.servers.iter().any(|other| other.role() == ModelRole::Replica(server));
         let forgot = is.life() != life && !is.settings().rewrites;
         // If any server follows this one, its writes are replicated.
-        if followed || forgot || truth.touched[server] {
+        if followed || forgot || truth.changed_by_hand[server] {
             self.replaced[server] = Some((truth.now, life)).filter(|_| followed);
             return Ok(());
         }
         let since = truth.now.since(since);
         // A server that hung finds old acknowledgements in its sockets, and treats them as new.
-        let awake = truth.now.since(is.running_since());
-        if since.min(awake) > max_lag + COUNTED {
+        let awake = truth.now.since(is.state_since());
+        if since.min(awake) > max_lag + REPLICA_COUNT_DELAY {
             return Err(format!(
                 "{} acknowledges writes {} ms after {} was recorded in its place",
                 truth.addrs[server],
@@ -105,7 +118,7 @@ impl FencedOut {
     }
 
     /// Checks that the recorded master does not wait too long for replicas that are gone.
-    fn stops(
+    fn check_not_blocked(
         &mut self,
         recorded: usize,
         max_lag: Duration,
@@ -113,22 +126,22 @@ impl FencedOut {
     ) -> Result<(), String> {
         let master = &truth.servers[recorded];
         let gone = |(index, server): (usize, &Server)| {
-            index == recorded || server.running() == Running::Dead
+            index == recorded || server.running() == ProcessState::Dead
         };
         let waits = master.waits_for_replicas()
-            && master.serves()
+            && master.is_serving()
             && truth.servers.iter().enumerate().all(gone)
-            && truth.sight.by_all(recorded, truth.now).is_some()
-            && !truth.touched[recorded]
+            && truth.reachability.reached_by_all_for(recorded, truth.now).is_some()
+            && !truth.changed_by_hand[recorded]
             && truth.entry.is_some_and(|entry| entry.status == Status::Active);
         if !waits {
-            self.stopped = None;
+            self.blocked_since = None;
             return Ok(());
         }
-        let since = *self.stopped.get_or_insert(truth.now);
+        let since = *self.blocked_since.get_or_insert(truth.now);
         // The time starts again with each new leader.
-        let led = truth.sight.by_all(recorded, truth.now).unwrap_or_default();
-        let bound = (max_lag + OPENED_WITHIN) * (100 + FAST_PERCENT_MAX) / 100;
+        let led = truth.reachability.reached_by_all_for(recorded, truth.now).unwrap_or_default();
+        let bound = (max_lag + UNBLOCKED_WITHIN) * (100 + CLOCK_DRIFT_PERCENT_MAX) / 100;
         if truth.now.since(since).min(led) > bound {
             return Err(format!(
                 "{} has refused writes for {} s, waiting for replicas that are all dead",

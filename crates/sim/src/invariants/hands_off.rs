@@ -3,10 +3,10 @@
 use failover_core::action::Command;
 use failover_core::record::Status;
 
-use super::{Seen, Truth};
+use super::{Observation, Truth};
 
-pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
-    let Seen::Commanded { addr, command, .. } = seen else { return Ok(()) };
+pub(crate) fn observe(seen: &Observation<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    let Observation::Commanded { addr, command, .. } = seen else { return Ok(()) };
     let Some(entry) = truth.entry else { return Ok(()) };
     // Removing a group restores the settings of its servers, regardless of its status.
     if entry.leaving.is_some() && matches!(command, Command::Fence { .. }) {

@@ -5,22 +5,22 @@ use std::time::Duration;
 use failover_core::action::Command;
 use failover_core::record::Kind;
 
-use super::{Seen, Truth};
-use crate::model_redis::{Part, Running};
+use super::{Observation, Truth};
+use crate::model_redis::{ModelRole, ProcessState};
 
 /// The maximum age of the leader's view of the recorded master when a command is written. It
 /// includes the time to commit the decision.
-const PICTURE_AGE_MAX: Duration = Duration::from_secs(2);
+const VIEW_AGE_MAX: Duration = Duration::from_secs(2);
 /// If every node has reached a server for this long, they read it before any command that can still be in flight.
 const SEEN_AFTER: Duration = Duration::from_millis(350);
 /// How long an emptied master gets no replicas, to protect servers that may still have the data: `empty_wait`.
 const EMPTY_WAIT: Duration = Duration::from_secs(60);
 
 /// A master counts as empty if another server holds more than this many times its data.
-const NOTHING_SHARE: usize = 100;
+const EMPTY_RATIO: usize = 100;
 
-pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
-    let Seen::Sent { node, addr, command, .. } = seen else { return Ok(()) };
+pub(crate) fn observe(seen: &Observation<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    let Observation::Sent { node, addr, command, .. } = seen else { return Ok(()) };
     // The operator who requests a failover is responsible for its target.
     let asked = truth.entry.and_then(|entry| entry.saga.as_ref());
     if asked.is_some_and(|saga| saga.history.kind == Kind::ManualFailover) {
@@ -39,15 +39,15 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
     let (Some(server), Some(of)) = (truth.index(addr), truth.index(master)) else {
         return Err(format!("{addr} is told to follow {master}, which is not in this group"));
     };
-    let takes_it_over =
-        truth.servers[server].syncing() && truth.servers[server].part() == Part::Replica(of);
+    let takes_it_over = truth.servers[server].is_syncing()
+        && truth.servers[server].role() == ModelRole::Replica(of);
     let (server, of) = (&truth.servers[server], &truth.servers[of]);
     let gone = match of.running() {
-        Running::Dead => truth.now.since(of.running_since()),
-        Running::Up | Running::Hung => Duration::ZERO,
+        ProcessState::Dead => truth.now.since(of.state_since()),
+        ProcessState::Up | ProcessState::Hung => Duration::ZERO,
     };
     // A node that was paused continues with its old state until it has probed again.
-    if gone.min(truth.sight.awake_for(*node, truth.now)) > PICTURE_AGE_MAX {
+    if gone.min(truth.reachability.awake_for(*node, truth.now)) > VIEW_AGE_MAX {
         return Err(format!(
             "{addr} is told to follow {master}, which died {} ms ago",
             gone.as_millis()
@@ -55,16 +55,16 @@ pub(crate) fn observe(seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> 
     }
     let kept = server.data().len();
     // A master with more than this may hold the group's current data. The nodes' counts are older and less exact than these.
-    let lost = of.data().len() + 1 < kept / NOTHING_SHARE;
+    let lost = of.data().len() + 1 < kept / EMPTY_RATIO;
     let spare = truth
         .servers
         .iter()
         .any(|other| other.addr() != *addr && other.addr() != master && other.data().len() >= kept);
-    let waited = truth.now.since(of.running_since()) >= EMPTY_WAIT;
+    let waited = truth.now.since(of.state_since()) >= EMPTY_WAIT;
     // The nodes cannot act on a state that they have not been able to see.
     let seen = truth
         .index(master)
-        .and_then(|index| truth.sight.by_all(index, truth.now))
+        .and_then(|index| truth.reachability.reached_by_all_for(index, truth.now))
         .is_some_and(|long| long > SEEN_AFTER);
     if lost && seen && !spare && !waited && !takes_it_over && of.life() > 0 {
         return Err(format!(

@@ -10,21 +10,21 @@ use std::time::Duration;
 use failover_core::record::{GroupEntry, Status};
 use failover_core::view::GroupView;
 
-use crate::model_redis::{Part, Server};
+use crate::model_redis::{ModelRole, Server};
 
 /// Covers the work left when all servers are back: the retry of a failed failover after `failover_timeout` (60 s), a link
 /// that is dropped after `repl-timeout` (60 s), and the repairs that follow.
 pub(crate) const BOUND: Duration = Duration::from_secs(180);
 
 /// Describes the remaining fault, with the leader's reason for not acting.
-pub(crate) fn in_words(why: &str, leader: Option<GroupView>) -> String {
+pub(crate) fn describe(why: &str, leader: Option<GroupView>) -> String {
     let says = leader.and_then(|view| view.diagnosis.not_acting_because);
     let says = says.map(|why| format!("; the leader says: {why}")).unwrap_or_default();
     format!("{} s after the last fault {why}{says}", BOUND.as_secs())
 }
 
 /// Checks that the group has settled. The error text continues "after the last fault".
-pub(crate) fn settled(
+pub(crate) fn check_settled(
     servers: &[Server],
     entry: &GroupEntry,
     views: impl FnOnce() -> Result<Vec<GroupView>, String>,
@@ -32,7 +32,7 @@ pub(crate) fn settled(
     forgot: bool,
     alone: bool,
 ) -> Result<(), String> {
-    if let Some(server) = servers.iter().find(|server| !server.serves()) {
+    if let Some(server) = servers.iter().find(|server| !server.is_serving()) {
         return Err(format!("{} is not back", server.addr()));
     }
     if let Status::Halted { .. } = entry.status {
@@ -56,40 +56,40 @@ pub(crate) fn settled(
         return Err(format!("the recorded master {} does not exist", entry.master));
     };
     // There is no failover for a master that was already a replica when it was registered.
-    if !entry.confirmed && servers[master].part() != Part::Master {
+    if !entry.confirmed && servers[master].role() != ModelRole::Master {
         return Ok(());
     }
     let is_chained = |server: &Server, of: usize| {
         let attached = entry.instances.get(server.addr()).is_some_and(|known| known.attached);
         let middle = &servers[of];
-        let below = middle.part() == Part::Replica(master) && middle.link_up();
-        !attached && below && server.link_up() && says("ReplicaOfWrongMaster")
+        let below = middle.role() == ModelRole::Replica(master) && middle.is_link_up();
+        !attached && below && server.is_link_up() && says("ReplicaOfWrongMaster")
     };
     let mut chained = false;
     for (index, server) in servers.iter().enumerate() {
         let addr = server.addr();
-        match (server.part(), index == master) {
-            (Part::Master, true) if server.waits_for_replicas() => {
+        match (server.role(), index == master) {
+            (ModelRole::Master, true) if server.waits_for_replicas() => {
                 return Err(format!("{addr} refuses writes: too few replicas"));
             }
-            (Part::Master, true) if !server.takes_writes() => {
+            (ModelRole::Master, true) if !server.takes_writes() => {
                 return Err(format!("{addr} refuses every write"));
             }
-            (Part::Master, true) => {}
-            (Part::Master, false) => {
+            (ModelRole::Master, true) => {}
+            (ModelRole::Master, false) => {
                 return Err(format!("{addr} is a second master; {} is recorded", entry.master));
             }
-            (Part::Replica(_), true) => {
+            (ModelRole::Replica(_), true) => {
                 return Err(format!("the recorded master {addr} is a replica"));
             }
-            (Part::Replica(of), false) if is_chained(server, of) => chained = true,
-            (Part::Replica(of), false) if of != master => {
+            (ModelRole::Replica(of), false) if is_chained(server, of) => chained = true,
+            (ModelRole::Replica(of), false) if of != master => {
                 return Err(format!("{addr} does not follow {}", entry.master));
             }
-            (Part::Replica(_), false) if !server.link_up() => {
+            (ModelRole::Replica(_), false) if !server.is_link_up() => {
                 return Err(format!("the link of {addr} is down"));
             }
-            (Part::Replica(_), false) => {}
+            (ModelRole::Replica(_), false) => {}
         }
     }
     if let Some((addr, _)) = entry.instances.iter().find(|(_, known)| known.copy.is_some()) {

@@ -9,7 +9,7 @@ use failover_core::policy::Policy;
 use failover_core::record::{Change, GroupEntry};
 use failover_core::time::Time;
 
-use crate::clients::Written;
+use crate::clients::ClientWrites;
 use crate::model_redis::Server;
 use crate::stranger::Stranger;
 
@@ -35,19 +35,10 @@ pub(crate) mod true_master;
 /// The names and descriptions of all invariants.
 pub const ALL: [(&str, &str); 19] = [
     ("one-promotion", "each epoch is used once, and at most one replica is promoted in it"),
-    (
-        "quorum",
-        "an automatic promotion requires that a majority recently reported the master down",
-    ),
+    ("quorum", "an automatic promotion requires that a majority recently reported the master down"),
     ("current-term", "no command is decided or written after its leader's term has ended"),
-    (
-        "decided-first",
-        "every command belongs to a decision that was committed before it was sent",
-    ),
-    (
-        "others-untouched",
-        "a server outside the group is never changed, regardless of its address",
-    ),
+    ("decided-first", "every command belongs to a decision that was committed before it was sent"),
+    ("others-untouched", "a server outside the group is never changed, regardless of its address"),
     ("hands-off", "a group that is halted or paused is not touched"),
     (
         "best-promoted",
@@ -95,7 +86,7 @@ pub struct Violation {
 
 /// Something that happened.
 #[derive(Debug)]
-pub(crate) enum Seen<'a> {
+pub(crate) enum Observation<'a> {
     /// The core held an election and asked the hooks about its winner.
     Vetted { node: usize, candidate: &'a Addr },
     /// A core proposed something.
@@ -109,9 +100,9 @@ pub(crate) enum Seen<'a> {
     /// A node was asked for its view. `dead` is the recorded master, if the node sees it down.
     Testified { node: usize, dead: Option<&'a Addr> },
     /// A server acknowledged a write.
-    Took { server: usize },
+    Acknowledged { server: usize },
     /// The number of actions that the core emitted after one event.
-    Did { actions: usize },
+    Emitted { actions: usize },
     /// A server became a master by a command.
     Promoted { server: usize, epoch: u64, synced: bool },
 }
@@ -128,14 +119,14 @@ pub(crate) struct Truth<'a> {
     /// The recorded master.
     pub(crate) recorded: Option<usize>,
     /// The recorded master has so much less data than another server that it must have restarted without its data.
-    pub(crate) lost_its_data: bool,
-    pub(crate) written: &'a Written,
+    pub(crate) has_master_lost_data: bool,
+    pub(crate) written: &'a ClientWrites,
     pub(crate) token: Token,
     /// How many entries the group's history has.
     pub(crate) history: usize,
-    pub(crate) sight: &'a Reachability,
+    pub(crate) reachability: &'a Reachability,
     /// For each server: whether its last role change was manual.
-    pub(crate) touched: &'a [bool],
+    pub(crate) changed_by_hand: &'a [bool],
     /// For each server: whether an operator asked to forget it.
     pub(crate) forgotten: &'a [bool],
 }
@@ -143,7 +134,7 @@ pub(crate) struct Truth<'a> {
 /// A server that is reachable for this long has been read, because this exceeds every `check_interval`.
 const READ_AFTER: Duration = Duration::from_millis(1_200);
 /// `max_down_time`, by the fastest clock.
-const GIVEN_UP_AFTER: Duration = Duration::from_millis(2_500);
+const DEAD_AFTER: Duration = Duration::from_millis(2_500);
 
 /// The true reachability: which running nodes reach which running servers, and since when.
 #[derive(Debug)]
@@ -195,7 +186,7 @@ impl Reachability {
     }
 
     /// Which nodes reach a server now.
-    pub(crate) fn note(&mut self, server: usize, now: Time, by: &[bool]) {
+    pub(crate) fn note_server(&mut self, server: usize, now: Time, by: &[bool]) {
         let reached = &mut self.servers[server];
         let count = by.iter().filter(|seen| **seen).count();
         if reached.by_majority_since.is_some_and(|since| now.since(since) > READ_AFTER) {
@@ -268,7 +259,7 @@ impl Reachability {
     }
 
     /// How long a node was stopped since `since`. Each stop is reduced by `untold`, which a node cannot detect.
-    pub(crate) fn stood_still(
+    pub(crate) fn paused_for(
         &self,
         node: usize,
         (since, now): (Time, Time),
@@ -284,7 +275,7 @@ impl Reachability {
     }
 
     /// How long a majority of the nodes has reached a server.
-    pub(crate) fn by_majority(&self, server: usize, now: Time) -> Option<Duration> {
+    pub(crate) fn reached_by_majority_for(&self, server: usize, now: Time) -> Option<Duration> {
         self.servers[server].by_majority_since.map(|since| now.since(since))
     }
 
@@ -298,7 +289,7 @@ impl Reachability {
     }
 
     /// How long every node has reached a server, under one leader.
-    pub(crate) fn by_all(&self, server: usize, now: Time) -> Option<Duration> {
+    pub(crate) fn reached_by_all_for(&self, server: usize, now: Time) -> Option<Duration> {
         self.servers[server].by_all_since.map(|since| now.since(since.max(self.led_since)))
     }
 }
@@ -306,8 +297,8 @@ impl Reachability {
 impl Truth<'_> {
     /// Whether a server has been silent for long enough to count as dead, by the fastest possible
     /// clock.
-    pub(crate) fn is_given_up(&self, server: usize) -> bool {
-        self.sight.lost_for(server, self.now) > GIVEN_UP_AFTER
+    pub(crate) fn counts_as_dead(&self, server: usize) -> bool {
+        self.reachability.lost_for(server, self.now) > DEAD_AFTER
     }
 
     pub(crate) fn index(&self, addr: &Addr) -> Option<usize> {
@@ -322,15 +313,15 @@ impl Truth<'_> {
 
     /// Whether a LedisDB master once lost its data unseen by some node. The program is not at fault for the consequences,
     /// because nothing distinguishes the new process from the previous one.
-    pub(crate) fn forgot(&self) -> bool {
-        self.servers[0].is_ledisdb() && self.sight.missed_loss()
+    pub(crate) fn has_undetected_loss(&self) -> bool {
+        self.servers[0].is_ledisdb() && self.reachability.missed_loss()
     }
 
     /// Whether a master has lost data. Either it has so much less than another server that it must have restarted empty, or
     /// it loaded its last save while another server is further in the same history or has more data of another history. Only
     /// writes up to `before` count, because the nodes learn of newer writes later.
     pub(crate) fn had_lost_its_data(&self, master: usize, before: Time) -> bool {
-        let went_back = self.servers[master].went_back_to().is_some_and(|(replid, offset)| {
+        let went_back = self.servers[master].restored_position().is_some_and(|(replid, offset)| {
             self.servers.iter().any(|other| other.replid() == replid && other.offset() > offset)
         });
         if went_back {
@@ -350,13 +341,13 @@ impl Truth<'_> {
             Some(last) if last.at > before => data.partition_point(|kept| kept.at <= before),
             Some(_) | None => data.len(),
         };
-        let went_back = master.went_back_to().is_some();
+        let went_back = master.restored_position().is_some();
         held < if went_back { most } else { most.div_ceil(2) }
     }
 }
 
 /// `Ok`, or the name of the violated invariant and the reason.
-pub(crate) type Judgement = Result<(), (&'static str, String)>;
+pub(crate) type CheckResult = Result<(), (&'static str, String)>;
 
 /// The invariants that are checked at every step.
 #[derive(Debug)]
@@ -388,7 +379,7 @@ impl Invariants {
     }
 
     /// Checks all invariants, and returns the first violation.
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Judgement {
+    pub(crate) fn observe(&mut self, seen: &Observation<'_>, truth: &Truth<'_>) -> CheckResult {
         let named = |name: &'static str| move |sentence| (name, sentence);
         self.one_promotion.observe(seen, truth).map_err(named("one-promotion"))?;
         current_term::observe(seen, truth).map_err(named("current-term"))?;
@@ -409,18 +400,20 @@ impl Invariants {
     }
 
     /// A node probes a server. That changes no state, so the other invariants are checked after the node's last action.
-    pub(crate) fn asked(&mut self, now: Time, node: usize, server: usize) -> Judgement {
-        self.bounded_work.asked(now, node, server).map_err(|sentence| ("bounded-work", sentence))
+    pub(crate) fn observe_probe(&mut self, now: Time, node: usize, server: usize) -> CheckResult {
+        self.bounded_work
+            .observe_probe(now, node, server)
+            .map_err(|sentence| ("bounded-work", sentence))
     }
 
     /// Whether the operator's rules forbid every successor of the recorded master.
-    pub(crate) fn forbid_all(&self, entry: &GroupEntry, addrs: &[Addr]) -> bool {
+    pub(crate) fn forbids_all(&self, entry: &GroupEntry, addrs: &[Addr]) -> bool {
         self.best_promoted.forbids_all(entry, addrs)
     }
 
     /// Runs the checks that are due at the end of a run.
-    pub(crate) fn finish(&mut self, truth: &Truth<'_>) -> Judgement {
-        self.kept_writes.look(truth).map_err(|sentence| ("kept-writes", sentence))?;
-        true_copies::look(truth).map_err(|sentence| ("true-copies", sentence))
+    pub(crate) fn finish(&mut self, truth: &Truth<'_>) -> CheckResult {
+        self.kept_writes.check(truth).map_err(|sentence| ("kept-writes", sentence))?;
+        true_copies::check(truth).map_err(|sentence| ("true-copies", sentence))
     }
 }

@@ -5,18 +5,18 @@ use std::time::Duration;
 use failover_core::policy::Policy;
 use failover_core::time::Time;
 
-use super::{Seen, Truth};
-use crate::faults::FAST_PERCENT_MAX;
-use crate::model_redis::{Part, Running, Server};
+use super::{Observation, Truth};
+use crate::faults::CLOCK_DRIFT_PERCENT_MAX;
+use crate::model_redis::{ModelRole, ProcessState, Server};
 
 /// The nodes know that a master is healthy once it has served for this long.
-const WELL_AFTER: Duration = Duration::from_secs(1);
+const HEALTHY_AFTER: Duration = Duration::from_secs(1);
 /// The maximum age of the core's view of a replica that receives a full copy.
-const EMPTIED_NEWS: Duration = Duration::from_millis(300);
+const OWN_VIEW_AGE_MAX: Duration = Duration::from_millis(300);
 /// The same for a node that relies on other nodes: their probe interval plus the age of their reports.
-const EMPTIED_HEARSAY: Duration = Duration::from_secs(2);
+const PEER_VIEW_AGE_MAX: Duration = Duration::from_secs(2);
 /// The transit time of probes and answers.
-const ON_THE_WAY: Duration = Duration::from_millis(25);
+const TRANSIT_MAX: Duration = Duration::from_millis(25);
 
 #[derive(Debug)]
 pub(crate) struct NoFalseAlarm {
@@ -24,33 +24,37 @@ pub(crate) struct NoFalseAlarm {
     /// The last time at which the recorded master was seen to have lost its data.
     emptied_at: Option<Time>,
     /// The process number of each server when it was last healthy. A server may become the recorded master after it died.
-    well: Vec<u32>,
+    last_healthy_life: Vec<u32>,
 }
 
 impl NoFalseAlarm {
     pub(crate) fn new(policy: Policy) -> Self {
-        Self { policy, emptied_at: None, well: Vec::new() }
+        Self { policy, emptied_at: None, last_healthy_life: Vec::new() }
     }
 
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    pub(crate) fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
         let Some(entry) = truth.entry else { return Ok(()) };
         let Some(recorded) = truth.recorded else { return Ok(()) };
-        if truth.lost_its_data {
+        if truth.has_master_lost_data {
             self.emptied_at = Some(truth.now);
         }
-        self.well.resize(truth.servers.len(), 0);
+        self.last_healthy_life.resize(truth.servers.len(), 0);
         for (index, server) in truth.servers.iter().enumerate() {
-            if truth.sight.lost_for(index, truth.now).is_zero() {
-                self.well[index] = server.life();
+            if truth.reachability.lost_for(index, truth.now).is_zero() {
+                self.last_healthy_life[index] = server.life();
             }
         }
-        let silent = truth.sight.lost_for(recorded, truth.now);
-        let Seen::Vetted { node, candidate } = seen else { return Ok(()) };
+        let silent = truth.reachability.lost_for(recorded, truth.now);
+        let Observation::Vetted { node, candidate } = seen else { return Ok(()) };
         // The server with more data may be wiped between its last probe and the election.
         let sees = truth
             .index(candidate)
-            .is_some_and(|index| truth.sight.by_all(index, truth.now).is_some());
-        let news = if sees { EMPTIED_NEWS } else { EMPTIED_HEARSAY };
+            .is_some_and(|index| truth.reachability.reached_by_all_for(index, truth.now).is_some());
+        let news = if sees { OWN_VIEW_AGE_MAX } else { PEER_VIEW_AGE_MAX };
         if self.emptied_at.is_some_and(|at| truth.now.since(at) < news) {
             return Ok(());
         }
@@ -58,29 +62,32 @@ impl NoFalseAlarm {
         // A master that restarted empty has only the data that it copied since. Promoting a server with more saves writes.
         let has_more = |candidate: &Server| candidate.data().len() > master.data().len();
         let saves = truth.index(candidate).is_some_and(|index| has_more(&truth.servers[index]));
-        if master.began_empty().is_some() && saves {
+        if master.started_empty_at().is_some() && saves {
             return Ok(());
         }
-        let serves = master.part() == Part::Master && master.serves();
-        let seen_for = truth.sight.by_majority(recorded, truth.now);
-        if serves && seen_for.is_some_and(|long| long > WELL_AFTER) {
+        let serves = master.role() == ModelRole::Master && master.is_serving();
+        let seen_for = truth.reachability.reached_by_majority_for(recorded, truth.now);
+        if serves && seen_for.is_some_and(|long| long > HEALTHY_AFTER) {
             return Err(format!("{candidate} was elected, but {} serves", entry.master));
         }
         // A node that has just started cannot distinguish a dead master from a master that refuses new connections and has
         // no linked replica.
         let linked = |server: &Server| {
-            server.part() == Part::Replica(recorded) && server.link_up() && server.serves()
+            server.role() == ModelRole::Replica(recorded)
+                && server.is_link_up()
+                && server.is_serving()
         };
-        let seems_gone = master.refusing() && !truth.servers.iter().any(linked);
+        let seems_gone = master.is_refusing() && !truth.servers.iter().any(linked);
         // If the process is dead or has restarted, no minimum silence is required.
-        let ended =
-            master.running() == Running::Dead || master.life() != self.well[recorded] || seems_gone;
-        if ended || master.part() != Part::Master {
+        let ended = master.running() == ProcessState::Dead
+            || master.life() != self.last_healthy_life[recorded]
+            || seems_gone;
+        if ended || master.role() != ModelRole::Master {
             return Ok(());
         }
         // Measured by the fastest possible clock.
-        let silence = self.policy.max_down_time * 100 / (100 + FAST_PERCENT_MAX);
-        if silent + ON_THE_WAY < silence {
+        let silence = self.policy.max_down_time * 100 / (100 + CLOCK_DRIFT_PERCENT_MAX);
+        if silent + TRANSIT_MAX < silence {
             return Err(format!(
                 "{candidate} was elected, but {} was healthy {} ms ago",
                 entry.master,
@@ -89,8 +96,8 @@ impl NoFalseAlarm {
         }
         // A node detects its own pause by the timers that it missed.
         let untold = self.policy.check_interval + self.policy.stall_limit;
-        let still = truth.sight.stood_still(*node, (truth.now - silent, truth.now), untold);
-        if silent.saturating_sub(still) + ON_THE_WAY < silence {
+        let still = truth.reachability.paused_for(*node, (truth.now - silent, truth.now), untold);
+        if silent.saturating_sub(still) + TRANSIT_MAX < silence {
             return Err(format!(
                 "{candidate} was elected, but during the {} ms of silence from {}, node {node} was paused for {} ms",
                 silent.as_millis(),

@@ -11,14 +11,14 @@ use failover_core::action::Command;
 use failover_core::record::{Kind, Status};
 use failover_core::time::Time;
 
-use super::{Seen, Truth};
-use crate::model_redis::{Part, Server};
+use super::{Observation, Truth};
+use crate::model_redis::{ModelRole, Server};
 
 /// Covers a probe, a check of the recorded master, a decision, a command, and a broker that is
 /// sometimes slow.
 const DEMOTED_WITHIN: Duration = Duration::from_secs(8);
 /// A master counts as empty if another server holds more than this many times its data.
-const NOTHING_SHARE: usize = 100;
+const EMPTY_RATIO: usize = 100;
 /// How long a manual role change is left in place: `drift_wait`.
 const DRIFT_WAIT: Duration = Duration::from_secs(10);
 /// How long the core waits for servers that may have the data of an emptied master: `empty_wait`.
@@ -34,7 +34,7 @@ const ATTACHED_AFTER: Duration = Duration::from_millis(2_500);
 #[derive(Debug, Default)]
 pub(crate) struct OneMaster {
     /// Since when each server has been a second master while the recorded master serves.
-    beside: Vec<Option<Time>>,
+    second_master_since: Vec<Option<Time>>,
     /// The last time at which the recorded master was seen to have lost its data.
     emptied_at: Option<Time>,
     /// The last recorded master that restarted empty, and the time of the restart.
@@ -45,18 +45,22 @@ pub(crate) struct OneMaster {
     /// operator, because it may be unrelated, even if it belonged to a group that was removed.
     attached: Vec<bool>,
     /// Which servers were promoted manually, and were masters while the recorded master was away.
-    stood_in: Vec<bool>,
+    was_substitute: Vec<bool>,
 }
 
 impl OneMaster {
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
-        self.beside.resize(truth.servers.len(), None);
+    pub(crate) fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
+        self.second_master_since.resize(truth.servers.len(), None);
         let Some(entry) = truth.entry else {
             self.attached.clear();
             return Ok(());
         };
         let Some(recorded) = truth.recorded else { return Ok(()) };
-        if let Seen::Sent { addr, command: Command::Promote { .. }, .. } = seen
+        if let Observation::Sent { addr, command: Command::Promote { .. }, .. } = seen
             && **addr != entry.master
             && entry
                 .saga
@@ -65,10 +69,15 @@ impl OneMaster {
         {
             let old = &truth.servers[recorded];
             // A demoted server that restarts is a master again before any node can know it.
-            let long = truth.now.since(old.running_since()) > RESTARTED_BEFORE;
+            let long = truth.now.since(old.state_since()) > RESTARTED_BEFORE;
             // A master that was cut off before its demotion is replaced like any dead master.
-            let lost = truth.is_given_up(recorded);
-            if old.takes_writes() && old.serves() && long && !lost && !truth.touched[recorded] {
+            let lost = truth.counts_as_dead(recorded);
+            if old.takes_writes()
+                && old.is_serving()
+                && long
+                && !lost
+                && !truth.changed_by_hand[recorded]
+            {
                 return Err(format!(
                     "{addr} is promoted in a switchover while {} is still a master",
                     entry.master
@@ -77,21 +86,21 @@ impl OneMaster {
         }
         let serves = |index: usize| {
             let server = &truth.servers[index];
-            server.takes_writes() && server.serves()
+            server.takes_writes() && server.is_serving()
         };
         self.attached.resize(truth.servers.len(), false);
-        self.stood_in.resize(truth.servers.len(), false);
+        self.was_substitute.resize(truth.servers.len(), false);
         for (index, server) in truth.servers.iter().enumerate() {
             if self.attached[index] {
                 continue;
             }
-            let since = match server.part() {
-                Part::Master => Some(server.running_since()).filter(|_| index == recorded),
-                Part::Replica(of) => {
-                    Some(server.linked_at()).filter(|_| of == recorded && server.link_up())
+            let since = match server.role() {
+                ModelRole::Master => Some(server.state_since()).filter(|_| index == recorded),
+                ModelRole::Replica(of) => {
+                    Some(server.linked_at()).filter(|_| of == recorded && server.is_link_up())
                 }
             };
-            let read = truth.sight.by_all(index, truth.now).unwrap_or_default();
+            let read = truth.reachability.reached_by_all_for(index, truth.now).unwrap_or_default();
             self.attached[index] = read > ATTACHED_AFTER
                 && since.is_some_and(|since| truth.now.since(since) > ATTACHED_AFTER)
                 && entry.status == Status::Active
@@ -99,13 +108,13 @@ impl OneMaster {
                 && entry.confirmed;
         }
         // A master that restarted without its data counts as dead, and no server is made to follow it.
-        if truth.lost_its_data {
+        if truth.has_master_lost_data {
             self.emptied_at = Some(truth.now);
         }
         let doubted = self.emptied_at.is_some_and(|at| truth.now.since(at) < COUNTED_WITHIN);
         // An absent server may still have the data, so no server is pointed at a master that restarted empty, even if that
         // master restarts again meanwhile.
-        let began = truth.servers[recorded].began_empty().map(|at| (recorded, at));
+        let began = truth.servers[recorded].started_empty_at().map(|at| (recorded, at));
         self.began_empty = began.or(self.began_empty.filter(|(of, _)| *of == recorded));
         let waited_for = self
             .began_empty
@@ -117,7 +126,7 @@ impl OneMaster {
             first(&truth.servers[recorded]).filter(|value| Some(*value) > self.first_write);
         let took_over_nothing = begins_with.is_some()
             && truth.servers.iter().filter(|server| first(server) == begins_with).any(|server| {
-                let began = server.began_empty();
+                let began = server.started_empty_at();
                 began.is_some_and(|at| truth.now.since(at) < EMPTY_WAIT + DEMOTED_WITHIN)
             });
         // An unrelated server at the address of an old master could be that master, with the data that a restart lost.
@@ -128,26 +137,29 @@ impl OneMaster {
         // The master of a server outside the group may belong to another group.
         let leads_forgotten = |index: usize| {
             (0..truth.servers.len()).any(|other| {
-                truth.is_forgotten(other) && truth.servers[other].part() == Part::Replica(index)
+                truth.is_forgotten(other)
+                    && truth.servers[other].role() == ModelRole::Replica(index)
             })
         };
-        for (index, since) in self.beside.iter_mut().enumerate() {
-            let reached = |server| truth.sight.by_all(server, truth.now).is_some();
+        for (index, since) in self.second_master_since.iter_mut().enumerate() {
+            let reached =
+                |server| truth.reachability.reached_by_all_for(server, truth.now).is_some();
             // If the second master has this much more data, an operator decides.
             let held = |server: usize| truth.servers[server].data().len();
-            let is_missed = || held(recorded) < held(index) / NOTHING_SHARE;
+            let is_missed = || held(recorded) < held(index) / EMPTY_RATIO;
             let known = || entry.instances.get(&truth.addrs[index]);
             let is_stranger = || {
                 truth.servers[index].is_ledisdb() && !known().is_some_and(|known| known.attached)
             };
             // A manually promoted server that was a master while the recorded master was away may hold the only copy of some
             // writes, so an operator decides.
-            let by_hand = truth.touched[index] && truth.servers[index].part() == Part::Master;
-            self.stood_in[index] =
-                by_hand && (self.stood_in[index] || !serves(recorded) || !reached(recorded));
+            let by_hand =
+                truth.changed_by_hand[index] && truth.servers[index].role() == ModelRole::Master;
+            self.was_substitute[index] =
+                by_hand && (self.was_substitute[index] || !serves(recorded) || !reached(recorded));
             if !acted_on
                 || index == recorded
-                || self.stood_in[index]
+                || self.was_substitute[index]
                 || !serves(index)
                 || !self.attached[index]
                 || is_missed()
@@ -161,10 +173,10 @@ impl OneMaster {
                 continue;
             }
             // The time starts again with each new leader.
-            let led = truth.sight.by_all(index, truth.now).unwrap_or_default();
+            let led = truth.reachability.reached_by_all_for(index, truth.now).unwrap_or_default();
             let since = (*since.get_or_insert(truth.now)).max(truth.now - led);
             // A manual change is left in place for a while.
-            let patience = if truth.touched[index] { DRIFT_WAIT } else { Duration::ZERO };
+            let patience = if truth.changed_by_hand[index] { DRIFT_WAIT } else { Duration::ZERO };
             if truth.now.since(since) > DEMOTED_WITHIN + patience {
                 return Err(format!(
                     "{} has been a master beside {} for {} s",

@@ -4,20 +4,24 @@ use std::collections::BTreeMap;
 
 use failover_core::record::{GroupEntry, Kind, Phase};
 
-use super::{Seen, Truth};
+use super::{Observation, Truth};
 
 #[derive(Debug, Default)]
 pub(crate) struct OnePromotion {
     /// The server that was promoted in each epoch.
     promoted: BTreeMap<u64, usize>,
     /// The largest epoch that a decision has used.
-    taken: u64,
+    highest_epoch: u64,
 }
 
 impl OnePromotion {
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    pub(crate) fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
         match seen {
-            Seen::Promoted { server, epoch, .. } => {
+            Observation::Promoted { server, epoch, .. } => {
                 let first = *self.promoted.entry(*epoch).or_insert(*server);
                 if first == *server {
                     return Ok(());
@@ -27,7 +31,7 @@ impl OnePromotion {
                     truth.addrs[first], truth.addrs[*server]
                 ))
             }
-            Seen::Committed { before } => {
+            Observation::Committed { before } => {
                 let Some(entry) = truth.entry else {
                     // The epochs start over when the group is added again.
                     *self = Self::default();
@@ -39,19 +43,19 @@ impl OnePromotion {
                 if was == Some(decided) {
                     return Ok(());
                 }
-                if entry.epoch <= self.taken {
+                if entry.epoch <= self.highest_epoch {
                     return Err(format!("epoch {} was used a second time", entry.epoch));
                 }
-                self.taken = entry.epoch;
+                self.highest_epoch = entry.epoch;
                 Ok(())
             }
-            Seen::Vetted { .. }
-            | Seen::Proposed { .. }
-            | Seen::Commanded { .. }
-            | Seen::Sent { .. }
-            | Seen::Took { .. }
-            | Seen::Testified { .. }
-            | Seen::Did { .. } => Ok(()),
+            Observation::Vetted { .. }
+            | Observation::Proposed { .. }
+            | Observation::Commanded { .. }
+            | Observation::Sent { .. }
+            | Observation::Acknowledged { .. }
+            | Observation::Testified { .. }
+            | Observation::Emitted { .. } => Ok(()),
         }
     }
 }

@@ -10,59 +10,63 @@ use failover_core::addr::Addr;
 use failover_core::record::{Kind, Phase};
 use failover_core::time::Time;
 
-use super::{Seen, Truth};
-use crate::faults::FAST_PERCENT_MAX;
+use super::{Observation, Truth};
+use crate::faults::CLOCK_DRIFT_PERCENT_MAX;
 
 /// `vote_age_max`.
-const FRESH: Duration = Duration::from_millis(200);
+const VOTE_AGE_MAX: Duration = Duration::from_millis(200);
 
 /// `testimony_age_max`: if the master also refuses the leader's connections, a vote may take longer to reach a slow leader.
-const FRESH_OF_CRASH: Duration = Duration::from_secs(1);
+const CRASH_VOTE_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The delay until the leader learns that a vote was withdrawn. A slow loop handles all earlier events first.
-const ON_THE_WAY: Duration = Duration::from_millis(25);
+const TRANSIT_MAX: Duration = Duration::from_millis(25);
 
 #[derive(Debug)]
 pub(crate) struct Quorum {
     nodes: usize,
     /// The last vote of each node: its time, the master, and when it was withdrawn.
-    said_dead: BTreeMap<usize, (Time, Addr, Option<Time>)>,
+    votes: BTreeMap<usize, (Time, Addr, Option<Time>)>,
     /// The last decision for which a promotion was sent, and the token of that promotion.
     sent: Option<(u64, u64)>,
 }
 
 impl Quorum {
     pub(crate) fn new(nodes: usize) -> Self {
-        Self { nodes, said_dead: BTreeMap::new(), sent: None }
+        Self { nodes, votes: BTreeMap::new(), sent: None }
     }
 
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
+    pub(crate) fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
         match seen {
-            Seen::Testified { node, dead: Some(master) } => {
-                self.said_dead.insert(*node, (truth.now, (*master).clone(), None));
+            Observation::Testified { node, dead: Some(master) } => {
+                self.votes.insert(*node, (truth.now, (*master).clone(), None));
                 Ok(())
             }
-            Seen::Testified { node, dead: None } => {
-                if let Some((.., taken_back)) = self.said_dead.get_mut(node) {
+            Observation::Testified { node, dead: None } => {
+                if let Some((.., taken_back)) = self.votes.get_mut(node) {
                     taken_back.get_or_insert(truth.now);
                 }
                 Ok(())
             }
-            Seen::Commanded { node, addr, command: Command::Promote { .. }, token } => {
-                self.promoted(*node, addr, token.0, truth)
+            Observation::Commanded { node, addr, command: Command::Promote { .. }, token } => {
+                self.check_promotion(*node, addr, token.0, truth)
             }
-            Seen::Vetted { .. }
-            | Seen::Proposed { .. }
-            | Seen::Committed { .. }
-            | Seen::Commanded { .. }
-            | Seen::Sent { .. }
-            | Seen::Promoted { .. }
-            | Seen::Took { .. }
-            | Seen::Did { .. } => Ok(()),
+            Observation::Vetted { .. }
+            | Observation::Proposed { .. }
+            | Observation::Committed { .. }
+            | Observation::Commanded { .. }
+            | Observation::Sent { .. }
+            | Observation::Promoted { .. }
+            | Observation::Acknowledged { .. }
+            | Observation::Emitted { .. } => Ok(()),
         }
     }
 
-    fn promoted(
+    fn check_promotion(
         &mut self,
         leader: usize,
         addr: &Addr,
@@ -78,13 +82,13 @@ impl Quorum {
         let first = self.sent.replace((entry.epoch, token)) != Some((entry.epoch, token));
         // Measured by the slowest possible clock.
         let crashed = saga.history.cause == "MasterCrashed";
-        let fresh = if crashed { FRESH_OF_CRASH } else { FRESH };
-        let fresh = fresh * (100 + FAST_PERCENT_MAX) / 100;
+        let fresh = if crashed { CRASH_VOTE_AGE_MAX } else { VOTE_AGE_MAX };
+        let fresh = fresh * (100 + CLOCK_DRIFT_PERCENT_MAX) / 100;
         let votes = self
-            .said_dead
+            .votes
             .iter()
             .filter(|(node, (at, of, taken_back))| {
-                let stands = taken_back.is_none_or(|at| truth.now.since(at) <= ON_THE_WAY);
+                let stands = taken_back.is_none_or(|at| truth.now.since(at) <= TRANSIT_MAX);
                 let says = **node != leader && *of == entry.master;
                 says && stands && truth.now.since(*at) <= fresh
             })

@@ -5,11 +5,11 @@
 //! id, so the loss is undetectable once it has more writes than before.
 
 use super::Truth;
-use crate::model_redis::{Part, Value};
+use crate::model_redis::{ModelRole, Value};
 
 /// Checks the data of the recorded master's replicas after the group has recovered.
-pub(crate) fn look(truth: &Truth<'_>) -> Result<(), String> {
-    let Some(entry) = truth.entry.filter(|_| !truth.forgot()) else { return Ok(()) };
+pub(crate) fn check(truth: &Truth<'_>) -> Result<(), String> {
+    let Some(entry) = truth.entry.filter(|_| !truth.has_undetected_loss()) else { return Ok(()) };
     let Some(index) = truth.index(&entry.master) else { return Ok(()) };
     let held = |server: usize| -> Vec<Value> {
         truth.servers[server].data().iter().map(|kept| kept.value).collect()
@@ -18,7 +18,7 @@ pub(crate) fn look(truth: &Truth<'_>) -> Result<(), String> {
     for (other, server) in truth.servers.iter().enumerate() {
         let addr = server.addr();
         let owes = entry.instances.get(addr).is_some_and(|known| known.copy.is_some());
-        if server.part() != Part::Replica(index) || !server.link_up() || owes {
+        if server.role() != ModelRole::Replica(index) || !server.is_link_up() || owes {
             continue;
         }
         let held = held(other);

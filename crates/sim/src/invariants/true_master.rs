@@ -7,8 +7,8 @@ use failover_core::action::Command;
 use failover_core::policy::{OnFailedFailover, Policy};
 use failover_core::record::{Kind, Phase, Status};
 
-use super::{Seen, Truth};
-use crate::model_redis::{Part, Running};
+use super::{Observation, Truth};
+use crate::model_redis::{ModelRole, ProcessState};
 
 /// A server that restarted while its promotion was being recorded was read before the restart.
 const RESTARTED_BEFORE: Duration = Duration::from_millis(500);
@@ -27,29 +27,33 @@ impl TrueMaster {
         Self { answered_before: policy.check_interval * 3, policy, sent: Vec::new() }
     }
 
-    pub(crate) fn observe(&mut self, seen: &Seen<'_>, truth: &Truth<'_>) -> Result<(), String> {
-        if let Seen::Sent { addr, command: Command::Promote { at_least, .. }, .. } = seen
+    pub(crate) fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
+        if let Observation::Sent { addr, command: Command::Promote { at_least, .. }, .. } = seen
             && let Some(server) = truth.index(addr)
             // A server that rejects the program executes none of its commands.
-            && truth.servers[server].wordless().is_none()
+            && truth.servers[server].probe_fault().is_none()
             // A server that is loading a full copy is checked first, and gets no command.
-            && !truth.servers[server].is_reading()
+            && !truth.servers[server].is_loading_copy()
             // A promotion does not change a server that is already a master.
-            && truth.servers[server].part() != Part::Master
+            && truth.servers[server].role() != ModelRole::Master
             // A server that has lost writes fails the offset check, and is not promoted.
             && at_least.is_none_or(|at_least| truth.servers[server].offset() >= at_least)
         {
             self.sent.push((server, truth.servers[server].life()));
         }
-        let Seen::Committed { before: Some(before) } = seen else { return Ok(()) };
+        let Observation::Committed { before: Some(before) } = seen else { return Ok(()) };
         let Some(entry) = truth.entry else { return Ok(()) };
         if entry.master != before.master
             && let Some(new) = truth.index(&entry.master)
-            && truth.servers[new].part() != Part::Master
+            && truth.servers[new].role() != ModelRole::Master
             // Changes since the server was read do not count.
-            && truth.servers[new].running() == Running::Up
-            && truth.now.since(truth.servers[new].running_since()) > RESTARTED_BEFORE
-            && !truth.touched[new]
+            && truth.servers[new].running() == ProcessState::Up
+            && truth.now.since(truth.servers[new].state_since()) > RESTARTED_BEFORE
+            && !truth.changed_by_hand[new]
         {
             return Err(format!("{} is recorded as the master, but is a replica", entry.master));
         }
@@ -66,23 +70,23 @@ impl TrueMaster {
         let sent = failed
             && std::mem::take(&mut self.sent).into_iter().any(|(server, life)| {
                 let server = &truth.servers[server];
-                let deaf = server.wordless().is_some();
-                server.life() == life && !deaf || server.part() == Part::Master
+                let deaf = server.probe_fault().is_some();
+                server.life() == life && !deaf || server.role() == ModelRole::Master
             });
         let retries = self.policy.on_failed_failover == OnFailedFailover::Retry;
         // A master that answered recently does not count as dead.
         let serves = truth.index(&before.master).is_some_and(|index| {
             let server = &truth.servers[index];
             let answered = match server.running() {
-                Running::Up => true,
-                Running::Hung | Running::Dead => {
+                ProcessState::Up => true,
+                ProcessState::Hung | ProcessState::Dead => {
                     // The time for which a node was paused does not count as silence.
-                    let silent = truth.now.since(server.running_since());
-                    silent.min(truth.sight.all_awake_for(truth.now)) <= self.answered_before
-                        || truth.sight.lost_for(index, truth.now).is_zero()
+                    let silent = truth.now.since(server.state_since());
+                    silent.min(truth.reachability.all_awake_for(truth.now)) <= self.answered_before
+                        || truth.reachability.lost_for(index, truth.now).is_zero()
                 }
             };
-            (server.part() == Part::Master || server.is_ledisdb()) && answered
+            (server.role() == ModelRole::Master || server.is_ledisdb()) && answered
         });
         if sent && !retries && !serves && entry.status == Status::Active {
             return Err(format!(

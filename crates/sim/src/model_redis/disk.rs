@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use failover_core::time::Time;
 
-use super::ledisdb::Own;
-use super::{Effect, Kept, MasterLink, Message, Part, Running, Server, Settings};
+use super::ledisdb::LedisdbState;
+use super::{Effect, MasterLink, Message, ModelRole, ProcessState, Server, Settings, StoredWrite};
 
 /// What a new process finds on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum Disk {
 /// What the configuration file of a server says.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SavedConfig {
-    pub(super) part: Part,
+    pub(super) role: ModelRole,
     /// The file names the master by its host name.
     pub(super) by_name: bool,
     pub(super) settings: Settings,
@@ -30,7 +30,7 @@ pub(super) struct SavedConfig {
 /// What a server wrote to its disk at one moment.
 #[derive(Debug)]
 pub(super) struct Saved {
-    data: Vec<Kept>,
+    data: Vec<StoredWrite>,
     /// `None` if the server had no history that a partial resync could continue.
     history: Option<(u64, u64)>,
 }
@@ -38,9 +38,9 @@ pub(super) struct Saved {
 impl Server {
     /// Writes all data to the disk.
     pub(crate) fn save(&mut self) {
-        let followed = match self.part {
-            Part::Master => self.backlog.is_some(),
-            Part::Replica(_) => self.cached,
+        let followed = match self.role {
+            ModelRole::Master => self.backlog.is_some(),
+            ModelRole::Replica(_) => self.can_resume,
         };
         let history = followed.then_some((self.replid, self.offset));
         self.saved = Some(Saved { data: self.data.clone(), history });
@@ -50,13 +50,13 @@ impl Server {
     pub(super) fn rewrite(&mut self) {
         self.rewrite_at = None;
         if self.settings.rewrites && !self.is_ledisdb() {
-            let (part, by_name) = (self.part, self.by_name);
-            self.file = SavedConfig { part, by_name, settings: self.settings };
+            let (role, by_name) = (self.role, self.by_name);
+            self.file = SavedConfig { role, by_name, settings: self.settings };
         }
     }
 
     /// Makes the startup settings read-only, as in a container, where a replica is given its master's host name.
-    pub(crate) fn cannot_rewrite(&mut self) {
+    pub(crate) fn disable_rewrite(&mut self) {
         self.settings.rewrites = false;
         self.file.settings.rewrites = false;
         self.by_name = true;
@@ -77,16 +77,16 @@ impl Server {
         id: u64,
         out: &mut Vec<Effect>,
     ) {
-        self.running = Running::Up;
+        self.running = ProcessState::Up;
         self.since = now;
-        self.part = self.file.part;
+        self.role = self.file.role;
         self.by_name = self.file.by_name;
         self.settings = self.file.settings;
         self.rewrite_at = None;
         self.refusing = false;
         self.misconfigured = false;
         self.slow_by = Duration::ZERO;
-        self.says_at = now;
+        self.next_reply_at = now;
         self.slow = false;
         self.life += 1;
         self.run_id = id;
@@ -96,31 +96,31 @@ impl Server {
         self.backlog = None;
         self.backlog_from = 0;
         self.synced = false;
-        self.cached = false;
+        self.can_resume = false;
         self.link = MasterLink::Down;
         self.down_since = None;
         self.good_replicas = 0;
-        self.turns = 0;
-        self.read(disk);
+        self.cron_ticks = 0;
+        self.load_data(disk);
         let found = if self.data.is_empty() { Disk::Nothing } else { disk };
         self.began = (found, now);
         // LedisDB opens its data before it listens.
         self.loading = !loads_for.is_zero() && !self.is_ledisdb();
         if self.loading {
             let message = Message::Loaded { life: self.life, disk };
-            out.push(Effect::Remind { after: loads_for, message });
+            out.push(Effect::Timer { after: loads_for, message });
         } else {
-            self.loaded(now, disk, out);
+            self.finish_loading(now, disk, out);
         }
     }
 
-    fn read(&mut self, disk: Disk) {
+    fn load_data(&mut self, disk: Disk) {
         match disk {
             Disk::Log => {}
             Disk::Nothing => {
                 self.data.clear();
                 self.saved = None;
-                self.own = Own::new();
+                self.ledisdb = LedisdbState::new();
             }
             Disk::Saved => {
                 let saved = self.saved.as_ref().map(|saved| saved.data.as_slice());
@@ -130,23 +130,23 @@ impl Server {
     }
 
     /// Finishes loading. If the data has a replication history, the server continues from its end.
-    pub(super) fn loaded(&mut self, now: Time, disk: Disk, out: &mut Vec<Effect>) {
+    pub(super) fn finish_loading(&mut self, now: Time, disk: Disk, out: &mut Vec<Effect>) {
         if std::mem::take(&mut self.loading) {
-            out.push(Effect::Serves);
+            out.push(Effect::Ready);
         }
         if self.is_ledisdb() {
-            self.begin_with_log(now, out);
+            self.start_ledisdb(now, out);
             return;
         }
         let history = self.saved.as_ref().and_then(|saved| saved.history);
         if let (Disk::Saved, Some((replid, offset))) = (disk, history) {
             self.offset = offset;
             self.begin_backlog();
-            match self.part {
-                Part::Master => self.replid2 = Some((replid, offset)),
-                Part::Replica(_) => {
+            match self.role {
+                ModelRole::Master => self.replid2 = Some((replid, offset)),
+                ModelRole::Replica(_) => {
                     self.replid = replid;
-                    self.cached = true;
+                    self.can_resume = true;
                 }
             }
         }

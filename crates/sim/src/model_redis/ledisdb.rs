@@ -14,29 +14,32 @@ use failover_core::instance::{Facts, Flavor, Link, Role};
 use failover_core::time::Time;
 
 use super::replication::{MasterLink, ReplicaFeed};
-use super::{Conn, Effect, Kept, Message, Part, Running, Server, ServerMessage, StreamPiece};
+use super::{
+    Conn, Effect, Message, ModelRole, ProcessState, Server, ServerMessage, StoredWrite, StreamPiece,
+};
 
 mod copies;
 
-use copies::Reading;
+use copies::LoadingCopy;
 
 /// How long a replica waits before it retries an unreachable master.
 const RETRY: Duration = Duration::from_secs(3);
 /// A real replica retries at once when it is refused. The model waits, so that a run terminates.
-const ASTRAY_RETRY: Duration = Duration::from_millis(20);
+const AHEAD_RETRY: Duration = Duration::from_millis(20);
 /// Such a replica reports its link as down one time in this many.
-const FLICKER: u64 = 4;
+const FLICKER_ONE_IN: u64 = 4;
 /// One in this many reconnecting replicas loses its registration when the master notices that the old connection ended.
-const UNLISTED: u64 = 4;
+const UNLISTED_ONE_IN: u64 = 4;
 const NO_RELINK: &str = "LedisDB 0.5 cannot reconnect to its master";
 const NO_FENCE: &str = "ledisdb 0.5 has no setting for how many replicas must acknowledge a write";
-const LESS: &str = "it has less than when it was elected";
-const READS: &str = "it reads a full copy, and would end its process if it was told anything now";
-const BEYOND: &str = "it is beyond the place at which its new master began";
+const BEHIND_ELECTED_OFFSET: &str = "it has less than when it was elected";
+const LOADING_COPY: &str =
+    "it reads a full copy, and would end its process if it was told anything now";
+const AHEAD_OF_NEW_MASTER: &str = "it is beyond the place at which its new master began";
 
 /// The state specific to a LedisDB server.
 #[derive(Debug)]
-pub(super) struct Own {
+pub(super) struct LedisdbState {
     /// As a master it refuses every write.
     pub(super) read_only: bool,
     /// The server takes a full copy whenever it connects to its master.
@@ -44,26 +47,26 @@ pub(super) struct Own {
     /// The log begins after this write. Earlier writes came with a full copy.
     log_from: u64,
     /// The snapshot that is sent for every full copy.
-    snapshot: Option<Vec<Kept>>,
-    reading: Option<Reading>,
+    snapshot: Option<Vec<StoredWrite>>,
+    loading_copy: Option<LoadingCopy>,
     retry_at: Time,
     /// The servers that have connected as replicas before.
-    known: BTreeSet<usize>,
+    known_replicas: BTreeSet<usize>,
     /// The requests that are blocked until the server has connected to its master.
     waiting: VecDeque<HeldMessage>,
     unlocked_at: Option<Time>,
 }
 
-impl Own {
+impl LedisdbState {
     pub(super) fn new() -> Self {
         Self {
             read_only: false,
             restart: false,
             log_from: 0,
             snapshot: None,
-            reading: None,
+            loading_copy: None,
             retry_at: Time::ZERO,
-            known: BTreeSet::new(),
+            known_replicas: BTreeSet::new(),
             waiting: VecDeque::new(),
             unlocked_at: None,
         }
@@ -73,7 +76,7 @@ impl Own {
 #[derive(Debug)]
 enum HeldMessage {
     /// A probe or a command.
-    For(Message),
+    Request(Message),
     /// The report of the state after a command, with the offset before it.
     Report { conn: Conn, id: CommandId, was: Option<u64> },
 }
@@ -86,46 +89,48 @@ impl Server {
 
     /// Whether it is a master that does not refuse every write.
     pub fn takes_writes(&self) -> bool {
-        self.part == Part::Master && !self.own.read_only
+        self.role == ModelRole::Master && !self.ledisdb.read_only
     }
 
     /// Whether the server is connecting to its master, which blocks role queries until the master answers.
     pub(crate) fn is_locked(&self) -> bool {
-        let connects =
-            matches!((self.part, self.link), (Part::Replica(_), MasterLink::Asking { .. }));
+        let connects = matches!(
+            (self.role, self.link),
+            (ModelRole::Replica(_), MasterLink::Connecting { .. })
+        );
         self.is_ledisdb() && connects
     }
 
     /// When the server last handled a blocked request.
     pub(crate) fn unlocked_at(&self) -> Option<Time> {
-        self.own.unlocked_at
+        self.ledisdb.unlocked_at
     }
 
     /// Queues a message that must wait until the server has connected. Returns any other message.
-    pub(super) fn unless_locked(&mut self, message: Message) -> Option<Message> {
-        let waits = matches!(message, Message::Ask { .. } | Message::Order { .. });
+    pub(super) fn queue_if_locked(&mut self, message: Message) -> Option<Message> {
+        let waits = matches!(message, Message::Probe { .. } | Message::Command { .. });
         if !waits || !self.is_locked() {
             return Some(message);
         }
-        self.own.waiting.push_back(HeldMessage::For(message));
+        self.ledisdb.waiting.push_back(HeldMessage::Request(message));
         None
     }
 
     /// Handles the blocked requests.
     pub(super) fn unlock(&mut self, now: Time, fresh_id: u64, out: &mut Vec<Effect>) {
         while !self.is_locked()
-            && let Some(waiting) = self.own.waiting.pop_front()
+            && let Some(waiting) = self.ledisdb.waiting.pop_front()
         {
-            self.own.unlocked_at = Some(now);
+            self.ledisdb.unlocked_at = Some(now);
             match waiting {
-                HeldMessage::For(message) => self.act(now, message, fresh_id, out),
+                HeldMessage::Request(message) => self.dispatch(now, message, fresh_id, out),
                 HeldMessage::Report { conn, id, was } => self.report(now, (conn, id), was, out),
             }
         }
     }
 
     /// Executes a command, and reports the resulting state.
-    pub(super) fn obey_and_report(
+    pub(super) fn run_command_and_report(
         &mut self,
         now: Time,
         command: &Command,
@@ -133,19 +138,19 @@ impl Server {
         epoch: u64,
         out: &mut Vec<Effect>,
     ) {
-        let done = self.slaveof_as_told(now, command, epoch, out);
+        let done = self.run_ledisdb_command(now, command, epoch, out);
         match done {
             // A dead server sends no reply.
-            _ if self.running == Running::Dead => {}
+            _ if self.running == ProcessState::Dead => {}
             Err(why) => {
-                self.say(
+                self.send_reply(
                     now,
                     ServerMessage::Done { conn, id, done: Err(why), unwritten: false },
                     out,
                 );
             }
             Ok(was) if self.is_locked() => {
-                self.own.waiting.push_front(HeldMessage::Report { conn, id, was });
+                self.ledisdb.waiting.push_front(HeldMessage::Report { conn, id, was });
             }
             Ok(was) => self.report(now, (conn, id), was, out),
         }
@@ -160,11 +165,11 @@ impl Server {
     ) {
         let facts = Facts { second_offset: was, ..self.facts(now, now) };
         let done = Ok(Box::new(facts));
-        self.say(now, ServerMessage::Done { conn, id, done, unwritten: false }, out);
+        self.send_reply(now, ServerMessage::Done { conn, id, done, unwritten: false }, out);
     }
 
     /// Returns the offset before the command, if the command reads it.
-    fn slaveof_as_told(
+    fn run_ledisdb_command(
         &mut self,
         now: Time,
         command: &Command,
@@ -172,18 +177,20 @@ impl Server {
         out: &mut Vec<Effect>,
     ) -> Result<Option<u64>, &'static str> {
         let was = self.offset;
-        if self.is_reading() {
-            return Err(READS);
+        if self.is_loading_copy() {
+            return Err(LOADING_COPY);
         }
         match command {
             Command::Snapshot => {
                 self.make_snapshot();
                 Ok(None)
             }
-            Command::Promote { at_least: Some(least), .. } if was < *least => Err(LESS),
+            Command::Promote { at_least: Some(least), .. } if was < *least => {
+                Err(BEHIND_ELECTED_OFFSET)
+            }
             Command::Promote { .. } => {
-                let was = (self.part != Part::Master).then_some(was);
-                let (is_new, synced) = (!self.takes_writes(), self.synced());
+                let was = (self.role != ModelRole::Master).then_some(was);
+                let (is_new, synced) = (!self.takes_writes(), self.is_synced());
                 self.slaveof_no_one(now, false, out);
                 if is_new {
                     out.push(Effect::Promoted { epoch, synced });
@@ -205,8 +212,8 @@ impl Server {
                     return Ok(None);
                 };
                 match keep {
-                    Keep::UpTo(at) if was > *at => return Err(BEYOND),
-                    Keep::UpTo(_) if self.part == Part::Replica(of) => return Ok(None),
+                    Keep::UpTo(at) if was > *at => return Err(AHEAD_OF_NEW_MASTER),
+                    Keep::UpTo(_) if self.role == ModelRole::Replica(of) => return Ok(None),
                     Keep::UpTo(_) | Keep::Nothing | Keep::Common => {}
                 }
                 self.slaveof(now, of, *keep == Keep::Nothing, out);
@@ -236,52 +243,52 @@ impl Server {
 
     /// Starts following a server. The server keeps its own replicas.
     fn slaveof(&mut self, now: Time, of: usize, restart: bool, out: &mut Vec<Effect>) {
-        if self.dies_of_an_order(now, out) {
+        if self.crash_if_loading_copy(now, out) {
             return;
         }
         self.leave_master(out);
-        self.part = Part::Replica(of);
-        self.own.read_only = false;
-        self.own.restart = restart;
+        self.role = ModelRole::Replica(of);
+        self.ledisdb.read_only = false;
+        self.ledisdb.restart = restart;
         self.down_since.get_or_insert(now);
-        self.ask_for(!restart, now, out);
+        self.request_sync(!restart, now, out);
     }
 
     /// Stops following a master. The server keeps its own replicas.
     fn slaveof_no_one(&mut self, now: Time, read_only: bool, out: &mut Vec<Effect>) {
-        if self.dies_of_an_order(now, out) {
+        if self.crash_if_loading_copy(now, out) {
             return;
         }
         self.leave_master(out);
-        self.part = Part::Master;
+        self.role = ModelRole::Master;
         self.link = MasterLink::Down;
         self.down_since = None;
-        self.own.read_only = read_only;
-        self.own.restart = false;
+        self.ledisdb.read_only = read_only;
+        self.ledisdb.restart = false;
     }
 
     /// Runs once a second, and reconnects to the master if that is due.
-    pub(super) fn look_for_master(&mut self, now: Time, out: &mut Vec<Effect>) {
-        if matches!(self.link, MasterLink::Down) && now >= self.own.retry_at {
-            self.ask_for(!self.own.restart, now, out);
+    pub(super) fn reconnect_if_due(&mut self, now: Time, out: &mut Vec<Effect>) {
+        if matches!(self.link, MasterLink::Down) && now >= self.ledisdb.retry_at {
+            self.request_sync(!self.ledisdb.restart, now, out);
         }
     }
 
     /// Starts a new process with the data on disk and the role from its flags.
-    pub(super) fn begin_with_log(&mut self, now: Time, out: &mut Vec<Effect>) {
+    pub(super) fn start_ledisdb(&mut self, now: Time, out: &mut Vec<Effect>) {
         self.offset = u64::try_from(self.data.len()).unwrap_or(u64::MAX);
-        let log_from = self.own.log_from.min(self.offset);
-        let snapshot = self.own.snapshot.take();
-        self.own = Own { log_from, snapshot, ..Own::new() };
+        let log_from = self.ledisdb.log_from.min(self.offset);
+        let snapshot = self.ledisdb.snapshot.take();
+        self.ledisdb = LedisdbState { log_from, snapshot, ..LedisdbState::new() };
         self.replid = 0;
         self.synced = self.offset > 0;
         self.down_since = Some(now);
-        self.ask_for(true, now, out);
+        self.request_sync(true, now, out);
     }
 
     /// Closes the connections that the host had accepted for a process that has ended.
-    pub(super) fn turn_away(&mut self, out: &mut Vec<Effect>) {
-        self.own.waiting.clear();
+    pub(super) fn reject_pending(&mut self, out: &mut Vec<Effect>) {
+        self.ledisdb.waiting.clear();
         for message in self.inbox.drain(..) {
             if let Message::Psync { .. } = message {
                 super::refuse(&message, out);
@@ -292,7 +299,7 @@ impl Server {
     /// The number of the last write in the log. It is 0 if the log is empty, even if the server has
     /// data.
     fn last_logged(&self) -> u64 {
-        if self.offset > self.own.log_from { self.offset } else { 0 }
+        if self.offset > self.ledisdb.log_from { self.offset } else { 0 }
     }
 
     fn is_log_empty(&self) -> bool {
@@ -309,12 +316,12 @@ impl Server {
         out: &mut Vec<Effect>,
     ) {
         let before = self.attached.get(&from).filter(|feed| feed.link == link);
-        let is_first = self.own.known.insert(from);
+        let is_first = self.ledisdb.known_replicas.insert(from);
         let listed = before.map(|feed| feed.listed);
-        let listed = listed.unwrap_or(is_first || !fresh_id.is_multiple_of(UNLISTED));
+        let listed = listed.unwrap_or(is_first || !fresh_id.is_multiple_of(UNLISTED_ONE_IN));
         let last = self.last_logged();
         // A replica at the end of the log waits there, even if the log is empty.
-        let logged = |at: u64| at >= self.own.log_from || at == last;
+        let logged = |at: u64| at >= self.ledisdb.log_from || at == last;
         let online = place.is_some_and(logged);
         let feed = ReplicaFeed { link, online, acked_at: now, listed };
         let send = |message| Effect::Send { to: from, message };
@@ -341,8 +348,8 @@ impl Server {
     }
 
     /// Appends a write to the log, and forwards it to the replicas.
-    pub(super) fn log(&mut self, now: Time, piece: StreamPiece, out: &mut Vec<Effect>) {
-        self.data.extend(piece.value.map(|value| Kept { value, at: now }));
+    pub(super) fn append_to_log(&mut self, now: Time, piece: StreamPiece, out: &mut Vec<Effect>) {
+        self.data.extend(piece.value.map(|value| StoredWrite { value, at: now }));
         self.offset = piece.end;
         for (to, feed) in self.attached.iter().filter(|(_, feed)| feed.online) {
             let message = Message::Stream { link: feed.link, piece };
@@ -351,46 +358,51 @@ impl Server {
     }
 
     /// Something arrives on the link to the master.
-    pub(super) fn hear_log(&mut self, now: Time, message: Message, out: &mut Vec<Effect>) {
+    pub(super) fn handle_ledisdb_link_message(
+        &mut self,
+        now: Time,
+        message: Message,
+        out: &mut Vec<Effect>,
+    ) {
         match message {
-            Message::Continue { .. } => self.linked(now),
+            Message::Continue { .. } => self.set_ledisdb_link_up(now),
             Message::FullSync { .. } => self.link = MasterLink::Syncing { since: now },
-            Message::Snapshot { link, data, .. } => self.begin_reading(link, data, out),
-            Message::Taken { link } => self.end_reading(now, link, out),
+            Message::Snapshot { link, data, .. } => self.begin_loading_copy(link, data, out),
+            Message::CopyLoaded { link } => self.finish_loading_copy(now, link, out),
             Message::Rejected { .. } => {
                 self.link = MasterLink::Down;
-                self.own.retry_at = now + RETRY;
+                self.ledisdb.retry_at = now + RETRY;
             }
             // A replica that loads a copy does not read its connection. It asks again afterwards.
-            Message::Ahead { .. } if self.is_reading() => {}
+            Message::Ahead { .. } if self.is_loading_copy() => {}
             Message::Ahead { link } => {
-                self.link = MasterLink::Astray;
+                self.link = MasterLink::AheadOfMaster;
                 self.down_since.get_or_insert(now);
-                let message = Message::Again { link };
-                out.push(Effect::Remind { after: ASTRAY_RETRY, message });
+                let message = Message::Retry { link };
+                out.push(Effect::Timer { after: AHEAD_RETRY, message });
             }
-            Message::Again { .. } => {
-                if self.link == MasterLink::Astray {
-                    self.ask_for(!self.own.restart, now, out);
+            Message::Retry { .. } => {
+                if self.link == MasterLink::AheadOfMaster {
+                    self.request_sync(!self.ledisdb.restart, now, out);
                 }
             }
-            Message::Stream { piece, .. } if self.link_up() => {
+            Message::Stream { piece, .. } if self.is_link_up() => {
                 if piece.end == self.offset + 1 {
-                    self.log(now, piece, out);
+                    self.append_to_log(now, piece, out);
                 } else {
                     // The missing writes are no longer in the log.
                     self.leave_master(out);
-                    self.ask_for(false, now, out);
+                    self.request_sync(false, now, out);
                 }
             }
-            Message::LinkLost { .. } if self.is_cut_while_reading() => {}
+            Message::LinkLost { .. } if self.defer_link_loss() => {}
             Message::LinkLost { .. } => {
                 self.down_since.get_or_insert(now);
-                self.ask_for(!self.own.restart, now, out);
+                self.request_sync(!self.ledisdb.restart, now, out);
             }
             Message::Stream { .. }
-            | Message::Ask { .. }
-            | Message::Order { .. }
+            | Message::Probe { .. }
+            | Message::Command { .. }
             | Message::Write { .. }
             | Message::Psync { .. }
             | Message::Ack { .. }
@@ -398,12 +410,12 @@ impl Server {
             | Message::Copied { .. }
             | Message::Loaded { .. }
             | Message::Quick { .. }
-            | Message::Say { .. }
+            | Message::DelayedReply { .. }
             | Message::PauseOver => {}
         }
     }
 
-    fn linked(&mut self, now: Time) {
+    fn set_ledisdb_link_up(&mut self, now: Time) {
         self.link = MasterLink::Up { last_io: now };
         self.linked_at = now;
         self.down_since = None;
@@ -411,32 +423,34 @@ impl Server {
     }
 
     /// Replaces the data, without a log of it. The next writes that the server's own replicas request do not exist.
-    fn hold(&mut self, data: Vec<Kept>, out: &mut Vec<Effect>) {
+    fn replace_data(&mut self, data: Vec<StoredWrite>, out: &mut Vec<Effect>) {
         self.offset = u64::try_from(data.len()).unwrap_or(u64::MAX);
         self.data = data;
-        self.own.log_from = 0;
+        self.ledisdb.log_from = 0;
         for (to, feed) in std::mem::take(&mut self.attached) {
             out.push(Effect::Send { to, message: Message::Ahead { link: feed.link } });
         }
     }
 
     /// The facts that the program reads from the server.
-    pub(super) fn facts_of_log(&self, now: Time, asked_at: Time) -> Facts {
-        let role = match self.part {
-            Part::Master => {
+    pub(super) fn ledisdb_facts(&self, now: Time, asked_at: Time) -> Facts {
+        let role = match self.role {
+            ModelRole::Master => {
                 let listed = self.attached.iter().filter(|(_, feed)| feed.listed);
                 Role::Master {
                     replicas: listed.map(|(from, _)| self.addrs[*from].clone()).collect(),
                 }
             }
-            Part::Replica(of) => {
+            ModelRole::Replica(of) => {
                 let down = Link::Down { since_secs: (self.offset > 0).then_some(0) };
-                let flickers = (now.as_micros() / 1_000).is_multiple_of(FLICKER);
+                let flickers = (now.as_micros() / 1_000).is_multiple_of(FLICKER_ONE_IN);
                 let link = match self.link {
                     MasterLink::Up { .. } => Link::Up { last_io_secs: 0 },
-                    MasterLink::Astray if !flickers => Link::Up { last_io_secs: 0 },
+                    MasterLink::AheadOfMaster if !flickers => Link::Up { last_io_secs: 0 },
                     MasterLink::Syncing { .. } => Link::Syncing,
-                    MasterLink::Astray | MasterLink::Down | MasterLink::Asking { .. } => down,
+                    MasterLink::AheadOfMaster
+                    | MasterLink::Down
+                    | MasterLink::Connecting { .. } => down,
                 };
                 Role::Replica { master: self.addrs[of].clone(), link }
             }
@@ -454,11 +468,11 @@ impl Server {
             priority: self.settings.priority,
             ping_period_secs: None,
             can_pause_writes: true,
-            read_only: self.part == Part::Master && self.own.read_only,
+            read_only: self.role == ModelRole::Master && self.ledisdb.read_only,
             log_is_empty: self.is_log_empty(),
             memory: None,
             is_clustered: false,
-            backlog_from: (self.last_logged() > 0).then_some(self.own.log_from),
+            backlog_from: (self.last_logged() > 0).then_some(self.ledisdb.log_from),
             keys: None,
             fence: None,
         }

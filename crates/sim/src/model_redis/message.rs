@@ -7,7 +7,7 @@ use failover_core::event::{CommandId, Health, ProbeSeq};
 use failover_core::instance::Facts;
 use failover_core::time::Time;
 
-use super::{Conn, Disk, Kept, Value};
+use super::{Conn, Disk, StoredWrite, Value};
 
 /// One piece of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,9 +47,9 @@ impl StreamPiece {
 #[derive(Clone, Debug)]
 pub(crate) enum Message {
     /// A probe from a node.
-    Ask { conn: Conn, connect: bool, seq: ProbeSeq, asked_at: Time },
+    Probe { conn: Conn, connect: bool, seq: ProbeSeq, asked_at: Time },
     /// A command from a node.
-    Order { conn: Conn, id: CommandId, command: Box<Command>, epoch: u64 },
+    Command { conn: Conn, id: CommandId, command: Box<Command>, epoch: u64 },
     /// A client writes.
     Write { value: Value },
     /// A replica requests the replication stream.
@@ -65,7 +65,7 @@ pub(crate) enum Message {
     /// The process `life` has sent all its delayed replies.
     Quick { life: u32 },
     /// A delayed reply of the process `life`.
-    Say { life: u32, reply: ServerMessage },
+    DelayedReply { life: u32, reply: ServerMessage },
     /// A write pause expires, unless a later pause extended it.
     PauseOver,
     /// The master accepts a partial resync.
@@ -73,13 +73,13 @@ pub(crate) enum Message {
     /// The master begins a full copy.
     FullSync { link: u64 },
     /// The data of a full copy.
-    Snapshot { link: u64, replid: u64, offset: u64, data: Vec<Kept> },
+    Snapshot { link: u64, replid: u64, offset: u64, data: Vec<StoredWrite> },
     /// The replica has loaded its copy (LedisDB).
-    Taken { link: u64 },
+    CopyLoaded { link: u64 },
     /// The replica requested an offset that its master (LedisDB) does not have.
     Ahead { link: u64 },
     /// It is time to repeat the request.
-    Again { link: u64 },
+    Retry { link: u64 },
     /// The master does not serve replicas now, or is dead.
     Rejected { link: u64 },
     /// The stream.
@@ -96,7 +96,7 @@ pub(crate) enum Effect {
     /// A copy of all data is made for a replica; it is complete some time later.
     Copy { to: usize, link: u64 },
     /// A delayed message from the server to itself.
-    Remind { after: Duration, message: Message },
+    Timer { after: Duration, message: Message },
     /// A reply for the node.
     Reply(ServerMessage),
     /// The client's write is acknowledged.
@@ -106,7 +106,7 @@ pub(crate) enum Effect {
     /// Its process ended by itself.
     Died,
     /// The server has loaded its data, or is no longer slow.
-    Serves,
+    Ready,
     /// The server became a master by a command that was decided under `epoch`. `synced` says
     /// whether it had its master's data.
     Promoted { epoch: u64, synced: bool },

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use failover_core::time::Time;
 
-use super::{Disk, Effect, Kept, Message, Part, Server, StreamPiece};
+use super::{Disk, Effect, Message, ModelRole, Server, StoredWrite, StreamPiece};
 
 /// Either end closes a link that has been silent for this long (`repl-timeout`).
 const LINK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A process that takes an empty full copy within this time of its start counts as having started empty.
-const JUST_BEGUN: Duration = Duration::from_millis(500);
+const JUST_STARTED: Duration = Duration::from_millis(500);
 
 /// A replica's link to its master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,13 +19,13 @@ pub(super) enum MasterLink {
     /// There is no link. The next run of the periodic tasks tries to connect.
     Down,
     /// It asked for the stream and has no answer yet.
-    Asking { since: Time },
+    Connecting { since: Time },
     /// A full copy is on its way.
     Syncing { since: Time },
     /// It gets the stream.
     Up { last_io: Time },
     /// The replica keeps requesting an offset that its master does not have (LedisDB).
-    Astray,
+    AheadOfMaster,
 }
 
 /// What a server knows of one of its replicas.
@@ -41,7 +41,7 @@ pub(super) struct ReplicaFeed {
 
 impl Server {
     /// A replica requests a full resync, or a partial resync from a position in a history.
-    pub(super) fn serve(
+    pub(super) fn psync(
         &mut self,
         now: Time,
         (from, link): (usize, u64),
@@ -49,7 +49,7 @@ impl Server {
         fresh_id: u64,
         out: &mut Vec<Effect>,
     ) {
-        if self.loading || (self.part != Part::Master && !self.link_up()) {
+        if self.loading || (self.role != ModelRole::Master && !self.is_link_up()) {
             // -LOADING, -NOMASTERLINK
             out.push(Effect::Send { to: from, message: Message::Rejected { link } });
             return;
@@ -89,7 +89,7 @@ impl Server {
     }
 
     /// A copy for a replica is complete. The server sends its current data, followed by the stream.
-    pub(super) fn copied(&mut self, now: Time, to: usize, link: u64, out: &mut Vec<Effect>) {
+    pub(super) fn send_copy(&mut self, now: Time, to: usize, link: u64, out: &mut Vec<Effect>) {
         let waits = |feed: &&mut ReplicaFeed| feed.link == link && !feed.online;
         let Some(feed) = self.attached.get_mut(&to).filter(waits) else { return };
         feed.online = true;
@@ -105,7 +105,12 @@ impl Server {
     }
 
     /// Something arrives on the link to the master.
-    pub(super) fn hear_master(&mut self, now: Time, message: Message, out: &mut Vec<Effect>) {
+    pub(super) fn handle_link_message(
+        &mut self,
+        now: Time,
+        message: Message,
+        out: &mut Vec<Effect>,
+    ) {
         match message {
             Message::Continue { replid, .. } => {
                 if replid != self.replid {
@@ -116,20 +121,20 @@ impl Server {
                 if self.backlog.is_none() {
                     self.begin_backlog();
                 }
-                self.established(now);
+                self.set_link_up(now);
             }
             Message::FullSync { .. } => self.link = MasterLink::Syncing { since: now },
             Message::Snapshot { replid, offset, data, .. } => {
                 self.replid = replid;
                 self.replid2 = None;
                 self.offset = offset;
-                self.data = data.into_iter().map(|kept| Kept { at: now, ..kept }).collect();
-                if self.data.is_empty() && now.since(self.began.1) < JUST_BEGUN {
+                self.data = data.into_iter().map(|kept| StoredWrite { at: now, ..kept }).collect();
+                if self.data.is_empty() && now.since(self.began.1) < JUST_STARTED {
                     self.began.0 = Disk::Nothing;
                 }
                 self.begin_backlog();
                 self.drop_replicas(now, out);
-                self.established(now);
+                self.set_link_up(now);
                 // The copy arrives as a file, which replaces the last save.
                 self.save();
             }
@@ -152,10 +157,10 @@ impl Server {
                 self.connect(now, out);
             }
             Message::Ahead { .. }
-            | Message::Again { .. }
-            | Message::Taken { .. }
-            | Message::Ask { .. }
-            | Message::Order { .. }
+            | Message::Retry { .. }
+            | Message::CopyLoaded { .. }
+            | Message::Probe { .. }
+            | Message::Command { .. }
             | Message::Write { .. }
             | Message::Psync { .. }
             | Message::Ack { .. }
@@ -163,7 +168,7 @@ impl Server {
             | Message::Copied { .. }
             | Message::Loaded { .. }
             | Message::Quick { .. }
-            | Message::Say { .. }
+            | Message::DelayedReply { .. }
             | Message::PauseOver => {}
         }
     }
@@ -172,7 +177,7 @@ impl Server {
     pub(super) fn promote(&mut self, now: Time, fresh_id: u64, out: &mut Vec<Effect>) {
         self.leave_master(out);
         self.drop_replicas(now, out);
-        self.part = Part::Master;
+        self.role = ModelRole::Master;
         self.link = MasterLink::Down;
         self.down_since = None;
         self.synced = false;
@@ -189,11 +194,11 @@ impl Server {
         renamed: bool,
         out: &mut Vec<Effect>,
     ) {
-        if self.part == Part::Replica(of) && !renamed {
+        if self.role == ModelRole::Replica(of) && !renamed {
             return;
         }
-        if self.part == Part::Master {
-            self.cached = true;
+        if self.role == ModelRole::Master {
+            self.can_resume = true;
             if self.backlog.is_none() {
                 self.begin_backlog();
             }
@@ -201,14 +206,14 @@ impl Server {
             self.leave_master(out);
             self.lose_link(now);
         }
-        self.part = Part::Replica(of);
+        self.role = ModelRole::Replica(of);
         self.connect(now, out);
     }
 
     /// Appends a piece of the stream, and forwards it to the replicas.
     pub(super) fn append(&mut self, now: Time, piece: StreamPiece, out: &mut Vec<Effect>) {
         if let Some(value) = piece.value {
-            self.data.push(Kept { value, at: now });
+            self.data.push(StoredWrite { value, at: now });
         }
         let Some(backlog) = &mut self.backlog else { return };
         assert_eq!(piece.begin(), self.offset, "the stream of server {} has a gap", self.index);
@@ -232,17 +237,19 @@ impl Server {
 
     /// Sends a keepalive to the replicas when one is due.
     pub(super) fn ping_replicas(&mut self, now: Time, out: &mut Vec<Effect>) {
-        if self.turns.is_multiple_of(self.settings.ping_period_secs) && !self.attached.is_empty() {
+        if self.cron_ticks.is_multiple_of(self.settings.ping_period_secs)
+            && !self.attached.is_empty()
+        {
             self.append(now, StreamPiece::after(self.offset, None), out);
         }
     }
 
     /// The periodic tasks of a replica: it acknowledges the stream, closes a silent link, and
     /// reconnects.
-    pub(super) fn look_after_link(&mut self, now: Time, of: usize, out: &mut Vec<Effect>) {
+    pub(super) fn maintain_link(&mut self, now: Time, of: usize, out: &mut Vec<Effect>) {
         match self.link {
             MasterLink::Down => self.connect(now, out),
-            MasterLink::Asking { since } if now.since(since) > LINK_TIMEOUT => {
+            MasterLink::Connecting { since } if now.since(since) > LINK_TIMEOUT => {
                 self.link = MasterLink::Down;
             }
             MasterLink::Syncing { since: last_io } | MasterLink::Up { last_io }
@@ -256,20 +263,22 @@ impl Server {
                 let message = Message::Ack { from: self.index, link: self.link_id };
                 out.push(Effect::Send { to: of, message });
             }
-            MasterLink::Asking { .. } | MasterLink::Syncing { .. } | MasterLink::Astray => {}
+            MasterLink::Connecting { .. }
+            | MasterLink::Syncing { .. }
+            | MasterLink::AheadOfMaster => {}
         }
     }
 
     /// Asks its master for the stream.
     pub(super) fn connect(&mut self, now: Time, out: &mut Vec<Effect>) {
-        self.ask_for(self.cached, now, out);
+        self.request_sync(self.can_resume, now, out);
     }
 
     /// Requests a partial resync from the master if `rest` is true, otherwise a full resync.
-    pub(super) fn ask_for(&mut self, rest: bool, now: Time, out: &mut Vec<Effect>) {
-        let Part::Replica(of) = self.part else { return };
+    pub(super) fn request_sync(&mut self, rest: bool, now: Time, out: &mut Vec<Effect>) {
+        let ModelRole::Replica(of) = self.role else { return };
         self.link_id += 1;
-        self.link = MasterLink::Asking { since: now };
+        self.link = MasterLink::Connecting { since: now };
         let message = Message::Psync {
             from: self.index,
             link: self.link_id,
@@ -280,12 +289,12 @@ impl Server {
         out.push(Effect::Send { to: of, message });
     }
 
-    fn established(&mut self, now: Time) {
+    fn set_link_up(&mut self, now: Time) {
         self.link = MasterLink::Up { last_io: now };
         self.linked_at = now;
         self.down_since = None;
         self.synced = true;
-        self.cached = true;
+        self.can_resume = true;
     }
 
     pub(super) fn lose_link(&mut self, now: Time) {
@@ -297,7 +306,7 @@ impl Server {
 
     /// Ends its own connection to its master.
     pub(super) fn leave_master(&mut self, out: &mut Vec<Effect>) {
-        if let Part::Replica(of) = self.part {
+        if let ModelRole::Replica(of) = self.role {
             let message = Message::Detach { from: self.index, link: self.link_id };
             out.push(Effect::Send { to: of, message });
         }

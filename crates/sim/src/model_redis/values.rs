@@ -18,13 +18,13 @@ impl Values {
 
     /// Whether the set contains the value.
     pub(crate) fn contains(&self, value: Value) -> bool {
-        let (word, bit) = place(value);
+        let (word, bit) = bit_position(value);
         self.0.get(word).is_some_and(|bits| bits & bit != 0)
     }
 
     /// Adds a value. Returns whether it is new.
     pub(crate) fn insert(&mut self, value: Value) -> bool {
-        let (word, bit) = place(value);
+        let (word, bit) = bit_position(value);
         if self.0.len() <= word {
             self.0.resize(word + 1, 0);
         }
@@ -41,6 +41,6 @@ impl Values {
     }
 }
 
-fn place(value: Value) -> (usize, u64) {
+fn bit_position(value: Value) -> (usize, u64) {
     (usize::try_from(value / 64).unwrap_or(usize::MAX), 1 << (value % 64))
 }

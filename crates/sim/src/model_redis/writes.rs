@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use failover_core::time::Time;
 
-use super::{Denial, Effect, Message, Part, Server, StreamPiece, Value};
+use super::{Denial, Effect, Message, ModelRole, Server, StreamPiece, Value};
 
 impl Server {
     /// A client writes.
@@ -12,10 +12,10 @@ impl Server {
         if let Some(why) = self.denial() {
             out.push(Effect::Deny { value, why });
         } else if self.paused_until.is_some_and(|until| now < until) {
-            self.held.push(value);
+            self.paused_writes.push(value);
         } else {
             match self.is_ledisdb() {
-                true => self.log(now, StreamPiece::logged(self.offset, value), out),
+                true => self.append_to_log(now, StreamPiece::logged(self.offset, value), out),
                 false => self.append(now, StreamPiece::after(self.offset, Some(value)), out),
             }
             out.push(Effect::Acknowledge { value });
@@ -25,11 +25,13 @@ impl Server {
     /// Why the server refuses writes. The checks have the same order as in real servers.
     pub(super) fn denial(&self) -> Option<Denial> {
         let fence = self.settings.min_replicas;
-        if self.part == Part::Master && self.cannot_hold(self.data.len()) {
+        if self.role == ModelRole::Master && self.cannot_hold(self.data.len()) {
             Some(Denial::OutOfMemory)
         } else if self.misconfigured {
             Some(Denial::Misconfigured)
-        } else if self.part == Part::Master && fence.is_on() && self.good_replicas < fence.to_write
+        } else if self.role == ModelRole::Master
+            && fence.is_on()
+            && self.good_replicas < fence.to_write
         {
             Some(Denial::TooFewReplicas)
         } else if !self.takes_writes() {
@@ -46,7 +48,7 @@ impl Server {
         let until = now + Duration::from_millis(ms);
         self.paused_until = Some(self.paused_until.map_or(until, |before| before.max(until)));
         let after = Duration::from_millis(ms);
-        out.push(Effect::Remind { after, message: Message::PauseOver });
+        out.push(Effect::Timer { after, message: Message::PauseOver });
     }
 
     /// Ends the write pause at once.
@@ -61,7 +63,7 @@ impl Server {
             return;
         }
         self.paused_until = None;
-        for value in std::mem::take(&mut self.held) {
+        for value in std::mem::take(&mut self.paused_writes) {
             self.write(now, value, out);
         }
     }

@@ -9,21 +9,21 @@ use failover_core::time::Time;
 pub(super) struct Agenda<T> {
     /// Sorted with the next event last. There are a few dozen, and most new events are due soon, so an insertion takes a few
     /// steps from the end. That is cheaper than a heap.
-    turns: Vec<Turn>,
-    things: Vec<Option<T>>,
+    keys: Vec<AgendaKey>,
+    events: Vec<Option<T>>,
     free: Vec<u32>,
     planned: u64,
 }
 
 /// The time, the order among events of the same time, and the index of the event.
-type Turn = (Time, u64, u32);
+type AgendaKey = (Time, u64, u32);
 
 /// Sorts an event after the events of the same time that were added with `plan_first`.
 const LATER: u64 = 1 << 63;
 
 impl<T> Agenda<T> {
     pub(super) fn new() -> Self {
-        Self { turns: Vec::new(), things: Vec::new(), free: Vec::new(), planned: 0 }
+        Self { keys: Vec::new(), events: Vec::new(), free: Vec::new(), planned: 0 }
     }
 
     pub(super) fn plan(&mut self, at: Time, thing: T) {
@@ -37,25 +37,25 @@ impl<T> Agenda<T> {
 
     fn put(&mut self, at: Time, order: u64, thing: T) {
         let place = self.free.pop().unwrap_or_else(|| {
-            self.things.push(None);
-            u32::try_from(self.things.len() - 1).unwrap_or_else(|_| panic!("too much is planned"))
+            self.events.push(None);
+            u32::try_from(self.events.len() - 1).unwrap_or_else(|_| panic!("too much is planned"))
         });
-        self.things[place as usize] = Some(thing);
+        self.events[place as usize] = Some(thing);
         self.planned += 1;
         let turn = (at, order | self.planned, place);
-        let sooner = self.turns.iter().rev().take_while(|other| **other < turn).count();
-        self.turns.insert(self.turns.len() - sooner, turn);
+        let sooner = self.keys.iter().rev().take_while(|other| **other < turn).count();
+        self.keys.insert(self.keys.len() - sooner, turn);
     }
 
     /// The time of the next event.
     pub(super) fn next_at(&self) -> Option<Time> {
-        self.turns.last().map(|(at, ..)| *at)
+        self.keys.last().map(|(at, ..)| *at)
     }
 
     /// Removes and returns the next event.
-    pub(super) fn take(&mut self) -> Option<T> {
-        let (.., place) = self.turns.pop()?;
+    pub(super) fn pop(&mut self) -> Option<T> {
+        let (.., place) = self.keys.pop()?;
         self.free.push(place);
-        self.things[place as usize].take()
+        self.events[place as usize].take()
     }
 }

@@ -2,39 +2,39 @@
 
 use std::time::Duration;
 
-use super::{Happening, World};
+use super::{World, WorldEvent};
 use crate::SERVERS;
 use crate::deed::Deed;
 use crate::faults::{Ailment, Fault};
-use crate::model_redis::{Disk, Running, Wordless};
+use crate::model_redis::{Disk, ProbeFault, ProcessState};
 
 /// How long a supervisor takes to restart a server.
-const SUPERVISOR: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 impl World {
     /// Whether the ailment applies to the server in its current state.
-    pub(super) fn can_ail(&self, whom: usize, ailment: Ailment) -> bool {
+    pub(super) fn can_apply_ailment(&self, whom: usize, ailment: Ailment) -> bool {
         let server = &self.servers[whom];
-        let runs = server.running() != Running::Dead;
+        let runs = server.running() != ProcessState::Dead;
         match ailment {
             Ailment::Load { .. } | Ailment::ReturnSaved => !runs,
-            Ailment::Save => server.running() == Running::Up && !server.loading(),
-            Ailment::Refuse => runs && !server.refusing(),
-            Ailment::Listen => runs && server.refusing(),
+            Ailment::Save => server.running() == ProcessState::Up && !server.is_loading(),
+            Ailment::Refuse => runs && !server.is_refusing(),
+            Ailment::Listen => runs && server.is_refusing(),
             // A server that is loading has not tried to save yet.
             Ailment::BreakDisk => {
-                runs && !server.misconfigured() && !server.loading() && !server.is_ledisdb()
+                runs && !server.is_misconfigured() && !server.is_loading() && !server.is_ledisdb()
             }
-            Ailment::MendDisk => runs && server.misconfigured(),
+            Ailment::MendDisk => runs && server.is_misconfigured(),
             Ailment::Slow { ms } => runs && server.slow_by() != Duration::from_millis(ms),
             Ailment::Script => {
-                let serves = server.running() == Running::Up && !server.loading();
-                serves && server.wordless().is_none() && !server.is_ledisdb()
+                let serves = server.running() == ProcessState::Up && !server.is_loading();
+                serves && server.probe_fault().is_none() && !server.is_ledisdb()
             }
             Ailment::ShutOut | Ailment::Foreign | Ailment::Nameless | Ailment::Unasked => {
-                runs && server.wordless().is_none()
+                runs && server.probe_fault().is_none()
             }
-            Ailment::LetIn => server.wordless().is_some_and(Wordless::is_for_us),
+            Ailment::LetIn => server.probe_fault().is_some_and(ProbeFault::affects_only_nodes),
             Ailment::Prioritise { priority } => {
                 server.priority() != priority && !server.is_ledisdb()
             }
@@ -47,7 +47,7 @@ impl World {
         }
     }
 
-    pub(super) fn ail(&mut self, whom: usize, ailment: Ailment) {
+    pub(super) fn apply_ailment(&mut self, whom: usize, ailment: Ailment) {
         let server = &mut self.servers[whom];
         match ailment {
             Ailment::Load { ms } => {
@@ -62,13 +62,13 @@ impl World {
             Ailment::Slow { ms } => {
                 let mut out = Vec::new();
                 server.set_slow_by(Duration::from_millis(ms), &mut out);
-                self.effects(whom, out);
+                self.apply_effects(whom, out);
             }
             Ailment::Script => server.run_script(self.now),
-            Ailment::ShutOut => self.shut_out(whom, Wordless::Stranger),
-            Ailment::Foreign => self.shut_out(whom, Wordless::Foreign),
-            Ailment::Nameless => self.shut_out(whom, Wordless::Nameless),
-            Ailment::Unasked => self.shut_out(whom, Wordless::Unasked),
+            Ailment::ShutOut => self.shut_out(whom, ProbeFault::AuthFailed),
+            Ailment::Foreign => self.shut_out(whom, ProbeFault::OtherProtocol),
+            Ailment::Nameless => self.shut_out(whom, ProbeFault::Unresolved),
+            Ailment::Unasked => self.shut_out(whom, ProbeFault::TooManyFiles),
             Ailment::LetIn => server.let_in(),
             Ailment::Prioritise { priority } => server.set_priority(self.now, priority),
             Ailment::Remember { writes } => server.set_writes_max(writes),
@@ -78,20 +78,23 @@ impl World {
         }
     }
 
-    fn shut_out(&mut self, whom: usize, why: Wordless) {
+    fn shut_out(&mut self, whom: usize, why: ProbeFault) {
         let mut out = Vec::new();
         self.servers[whom].shut_out(why, &mut out);
-        self.effects(whom, out);
+        self.apply_effects(whom, out);
     }
 
     /// A server exited by itself, and its supervisor restarts it.
-    pub(super) fn supervise(&mut self, whom: usize) {
+    pub(super) fn schedule_restart(&mut self, whom: usize) {
         let deed = Deed::Fault(Fault::Return(whom));
-        self.after(SUPERVISOR, Happening::Due { deed, round: self.round, drawn: false });
+        self.schedule_after(
+            RESTART_DELAY,
+            WorldEvent::Due { deed, round: self.round, drawn: false },
+        );
     }
 
     /// The faults that end all ailments. Priority 0 is reset too, because several such servers could leave no candidate.
-    pub(super) fn cures(&self) -> Vec<Fault> {
+    pub(super) fn ailment_recoveries(&self) -> Vec<Fault> {
         let mut cures = Vec::new();
         for (whom, server) in self.servers.iter().enumerate() {
             let lags = (0..SERVERS).map(|to| Ailment::Lag { to, ms: 0 });
@@ -104,7 +107,7 @@ impl World {
                 Ailment::Remember { writes: 0 },
             ];
             let all = all.into_iter().chain(usual).chain(lags);
-            let needed = all.filter(|ailment| self.can_ail(whom, *ailment));
+            let needed = all.filter(|ailment| self.can_apply_ailment(whom, *ailment));
             cures.extend(needed.map(|ailment| Fault::Ail(whom, ailment)));
         }
         cures

@@ -8,33 +8,33 @@ use failover_core::node::{Leadership, NodeId, Token};
 use failover_core::record::{GroupEntry, Kind, Status};
 
 use super::node::ModelNode;
-use super::{ForNode, Happening, World};
-use crate::invariants::Seen;
-use crate::model_broker::{ModelProposal, ProposalFate};
-use crate::model_redis::Running;
+use super::{NodeInput, World, WorldEvent};
+use crate::invariants::Observation;
+use crate::model_broker::{ModelProposal, ProposalOutcome};
+use crate::model_redis::ProcessState;
 use crate::network::Place;
-use crate::shell::{SentCommand, Wrong};
+use crate::shell::{DriverMistake, SentCommand};
 
 /// A node that misses more changes than this receives the whole record instead.
 const CHANGES_MAX: usize = 5;
 
 /// How often the leader hears from its followers.
-const BEAT: Duration = Duration::from_millis(50);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
 impl World {
     /// Gives the committed record to a node that starts or restarts.
-    pub(super) fn introduce(&mut self, node: usize) {
+    pub(super) fn restore_record(&mut self, node: usize) {
         self.nodes[node].applied = self.broker.log_len();
         let voters = self.nodes.iter().map(|node| node.id.clone()).collect();
         let record = self.broker.record().clone();
-        self.tell(node, Event::Restored(record));
-        self.tell(node, Event::Voters(voters));
+        self.pass_to_core(node, Event::Restored(record));
+        self.pass_to_core(node, Event::Voters(voters));
         self.nodes[node].token = Token(0);
     }
 
     /// Whether two nodes can reach each other.
-    fn are_joined(&self, one: usize, other: usize) -> bool {
-        let runs = |node: usize| self.nodes[node].running == Running::Up;
+    fn are_connected(&self, one: usize, other: usize) -> bool {
+        let runs = |node: usize| self.nodes[node].running == ProcessState::Up;
         runs(one)
             && runs(other)
             && (one == other
@@ -43,14 +43,14 @@ impl World {
     }
 
     fn has_majority(&self, node: usize) -> bool {
-        let heard = (0..self.nodes.len()).filter(|other| self.are_joined(node, *other)).count();
+        let heard = (0..self.nodes.len()).filter(|other| self.are_connected(node, *other)).count();
         heard > self.nodes.len() / 2
     }
 
     /// The leader renews its lease, or a new leader is elected. All reachable nodes learn the result.
-    pub(super) fn beat(&mut self) {
+    pub(super) fn heartbeat(&mut self) {
         if self.nodes.len() > 1 {
-            self.after(BEAT, Happening::Beat);
+            self.schedule_after(HEARTBEAT_INTERVAL, WorldEvent::Heartbeat);
         }
         let leader = self.broker.leader();
         let leads_on = leader.is_some_and(|leader| self.has_majority(leader));
@@ -63,56 +63,56 @@ impl World {
             if possible.is_empty() {
                 self.broker.depose();
                 // Without a leader, the leader's work does not count as overdue.
-                self.sight.leader_changed(self.now);
+                self.reachability.leader_changed(self.now);
             } else if leader.is_none() || self.rng.u8(..3) == 0 {
                 let next = possible[self.rng.usize(..possible.len())];
                 let token = self.broker.elect(next, self.now);
-                self.sight.leader_changed(self.now);
+                self.reachability.leader_changed(self.now);
                 self.apply(next);
                 self.nodes[next].token = token;
                 self.journal.note(self.now, || format!("!! node {next} leads, term {}", token.0));
-                self.tell(next, Event::Leadership(Leadership::Leader(token)));
+                self.pass_to_core(next, Event::Leadership(Leadership::Leader(token)));
             }
         }
         for node in 0..self.nodes.len() {
-            self.hear_of_leader(node);
+            self.learn_leader(node);
         }
     }
 
     /// A node learns who leads after a short delay. A deposed leader learns it later still.
-    fn hear_of_leader(&mut self, node: usize) {
+    fn learn_leader(&mut self, node: usize) {
         let Some(leader) = self.broker.leader() else {
             if self.rng.u8(..10) == 0 {
-                self.believe(node, Leadership::None);
+                self.set_leadership(node, Leadership::None);
             }
             return;
         };
-        if node == leader || self.nodes[node].running != Running::Up {
+        if node == leader || self.nodes[node].running != ProcessState::Up {
             return;
         }
-        if self.are_joined(node, leader) {
+        if self.are_connected(node, leader) {
             self.nodes[node].token = self.broker.token();
             let leader_id = self.nodes[leader].id.clone();
-            self.believe(node, Leadership::Follower { leader: leader_id });
+            self.set_leadership(node, Leadership::Follower { leader: leader_id });
             if self.nodes[node].applied < self.broker.log_len() {
                 self.apply(node);
             }
         } else if self.rng.u8(..10) == 0 {
-            self.believe(node, Leadership::None);
+            self.set_leadership(node, Leadership::None);
         }
     }
 
-    fn believe(&mut self, node: usize, leadership: Leadership) {
-        if self.nodes[node].running == Running::Up
+    fn set_leadership(&mut self, node: usize, leadership: Leadership) {
+        if self.nodes[node].running == ProcessState::Up
             && *self.nodes[node].shell.fleet.leadership() != leadership
         {
-            self.tell(node, Event::Leadership(leadership));
+            self.pass_to_core(node, Event::Leadership(leadership));
         }
     }
 
     /// Gives a node all commits that it has not applied yet.
     pub(super) fn apply(&mut self, node: usize) {
-        if self.nodes[node].running != Running::Up {
+        if self.nodes[node].running != ProcessState::Up {
             return;
         }
         let missing = self.broker.log_from(self.nodes[node].applied);
@@ -122,25 +122,25 @@ impl World {
         };
         self.nodes[node].applied = self.broker.log_len();
         if let Some(record) = record {
-            self.tell(node, Event::Restored(record));
+            self.pass_to_core(node, Event::Restored(record));
         }
         for ModelProposal { node: by, life, id, changes, is_late, .. } in missing {
             let own = by == node && life == self.nodes[node].life && !is_late;
-            self.tell(node, Event::Committed { id: own.then_some(id), changes });
+            self.pass_to_core(node, Event::Committed { id: own.then_some(id), changes });
         }
     }
 
     /// Commits or rejects a proposal that is due.
-    pub(super) fn settle(&mut self, proposal: ModelProposal, fate: ProposalFate) {
+    pub(super) fn settle(&mut self, proposal: ModelProposal, fate: ProposalOutcome) {
         let ModelProposal { node, life, ref id, ref changes, .. } = proposal;
         let is_failover = |entry: &GroupEntry| {
             entry.saga.as_ref().is_some_and(|saga| saga.history.kind == Kind::Failover)
         };
-        if self.wrong == Some(Wrong::SkipCommit)
+        if self.wrong == Some(DriverMistake::SkipCommit)
             && changes.iter().any(|change| change.entry.as_deref().is_some_and(is_failover))
         {
             let event = Event::Committed { id: Some(id.clone()), changes: changes.clone() };
-            self.at_node(node, life, ForNode::Tell(event));
+            self.at_node(node, life, NodeInput::Event(event));
             return;
         }
         let before = self.broker.entry(&self.group).cloned();
@@ -149,36 +149,38 @@ impl World {
         let reached =
             leads && self.has_majority(node) || !self.broker.is_vacant(self.now) && self.rng.bool();
         let fate = match fate {
-            ProposalFate::Committed if self.nodes.len() == 1 || reached => {
+            ProposalOutcome::Committed if self.nodes.len() == 1 || reached => {
                 self.broker.commit(&proposal)
             }
-            ProposalFate::Committed => ProposalFate::NotCommitted("the majority cannot be reached"),
-            ProposalFate::NotCommitted(_) => fate,
+            ProposalOutcome::Committed => {
+                ProposalOutcome::NotCommitted("the majority cannot be reached")
+            }
+            ProposalOutcome::NotCommitted(_) => fate,
         };
         match fate {
-            ProposalFate::NotCommitted(why) => {
+            ProposalOutcome::NotCommitted(why) => {
                 let (id, why) = (id.clone(), why.to_owned());
                 // Raft often cannot tell whether the proposal was committed.
                 let event = match self.nodes.len() > 1 && self.rng.bool() {
                     true => Event::Unsettled { id, why },
                     false => Event::NotCommitted { id, why },
                 };
-                self.at_node(node, life, ForNode::Tell(event));
+                self.at_node(node, life, NodeInput::Event(event));
             }
-            ProposalFate::Committed => {
-                self.recorded = self.agreed().and_then(|entry| self.index(&entry.master));
+            ProposalOutcome::Committed => {
+                self.recorded = self.committed_entry().and_then(|entry| self.index(&entry.master));
                 self.trace.extend(changes.iter().map(|change| change.what.clone()));
-                self.observe(&Seen::Committed { before: before.as_ref() });
-                self.operator_looks(before.as_ref());
-                self.ambush(before.as_ref());
+                self.observe(&Observation::Committed { before: before.as_ref() });
+                self.note_halt(before.as_ref());
+                self.draw_fault_after_decision(before.as_ref());
                 if self.broker.leader() == Some(node) {
                     self.apply(node);
                 }
                 for other in 0..self.nodes.len() {
                     let leader = self.broker.leader().unwrap_or(node);
-                    if self.are_joined(other, leader) {
+                    if self.are_connected(other, leader) {
                         let wait = Duration::from_micros(self.rng.u64(100..60_000));
-                        self.after(wait, Happening::Apply { node: other });
+                        self.schedule_after(wait, WorldEvent::Apply { node: other });
                     }
                 }
             }
@@ -186,32 +188,32 @@ impl World {
     }
 
     /// If the group was just halted, counts the halt and schedules an operator for later.
-    fn operator_looks(&mut self, before: Option<&GroupEntry>) {
+    fn note_halt(&mut self, before: Option<&GroupEntry>) {
         let halted = |entry: &GroupEntry| matches!(entry.status, Status::Halted { .. });
-        if self.agreed().is_some_and(halted) && !before.is_some_and(halted) {
+        if self.committed_entry().is_some_and(halted) && !before.is_some_and(halted) {
             self.counts.halts += 1;
             self.command_a_halted_group();
-            if self.troubles {
+            if self.in_fault_phase {
                 let wait = Duration::from_millis(self.rng.u64(100..60_000));
-                self.after(wait, Happening::Operator);
+                self.schedule_after(wait, WorldEvent::Operator);
             }
         }
     }
 
     /// For the test that a halted group is not commanded.
     fn command_a_halted_group(&mut self) {
-        if self.wrong == Some(Wrong::CommandHalted) {
+        if self.wrong == Some(DriverMistake::CommandHalted) {
             let addr = self.addrs[0].clone();
             let leader = self.broker.leader().unwrap_or(0);
             let deadline = self.local(leader) + Duration::from_secs(1);
             let command = Command::Promote { run_id: None, at_least: None, fence: None };
             let token = self.broker.token();
-            let epoch = self.agreed().map_or(0, |entry| entry.epoch);
+            let epoch = self.committed_entry().map_or(0, |entry| entry.epoch);
             let command = Box::new(command);
             let run_id = None;
             let order =
                 SentCommand { id: u64::MAX, run_id, command, token, epoch, by: None, deadline };
-            self.command(leader, None, &addr, order);
+            self.route_command(leader, None, &addr, order);
         }
     }
 
@@ -223,8 +225,8 @@ impl World {
         token: Token,
         changes: Vec<failover_core::record::Change>,
     ) {
-        self.observe(&Seen::Proposed { changes: &changes });
-        let is_late = self.broker.is_next_late(&mut self.rng);
+        self.observe(&Observation::Proposed { changes: &changes });
+        let is_late = self.broker.draw_is_late(&mut self.rng);
         let (at, fate) = self.broker.propose(&mut self.rng, self.now, is_late);
         let life = self.nodes[node].life;
         if is_late {
@@ -232,34 +234,34 @@ impl World {
                 id: id.clone(),
                 why: "there was no agreement in time".to_owned(),
             };
-            self.after(
+            self.schedule_after(
                 Duration::from_millis(1),
-                Happening::At { node, life, what: ForNode::Tell(event) },
+                WorldEvent::AtNode { node, life, what: NodeInput::Event(event) },
             );
         }
         let proposal = ModelProposal { node, life, id, token, changes, is_late };
-        self.at(at, Happening::Settle { proposal, fate });
+        self.schedule_at(at, WorldEvent::Settle { proposal, fate });
     }
 
-    pub(super) fn number_of(&self, id: &NodeId) -> Option<usize> {
+    pub(super) fn node_index(&self, id: &NodeId) -> Option<usize> {
         self.nodes.iter().position(|node| node.id == *id)
     }
 
     /// Sends a message from one node to another, unless their path is cut.
-    pub(super) fn between(&mut self, from: usize, to: usize, what: ForNode) {
+    pub(super) fn send_between_nodes(&mut self, from: usize, to: usize, what: NodeInput) {
         if self.network.is_cut(Place::Node(from), Place::Node(to)) {
             return;
         }
         let ModelNode { life, .. } = self.nodes[to];
         let wait = Duration::from_micros(self.rng.u64(40..1_500));
-        self.after(wait, Happening::At { node: to, life, what });
+        self.schedule_after(wait, WorldEvent::AtNode { node: to, life, what });
     }
 
     /// Passes an event to the leader, if there is one.
     pub(super) fn tell_leader(&mut self, event: Event) {
         if let Some(leader) = self.broker.leader() {
             let life = self.nodes[leader].life;
-            self.at_node(leader, life, ForNode::Tell(event));
+            self.at_node(leader, life, NodeInput::Event(event));
         }
     }
 }

@@ -20,13 +20,13 @@ const FILES_SALT: u64 = 0x10_04df;
 /// In one run out of this many, about half of the servers have no file.
 const FILELESS_RUNS: u8 = 4;
 /// Draws whether servers have different locations.
-const PLACES_SALT: u64 = 0x91a5b;
+const LOCATIONS_SALT: u64 = 0x91a5b;
 /// One run in this many has locations.
-const PLACED_RUNS: u8 = 12;
+const LOCATION_RUNS: u8 = 12;
 /// Draws whether servers have little memory. No saved scenario has such servers.
 const MEMORY_SALT: u64 = 0x5441;
 /// One run in this many has servers with little memory.
-const SMALL_RUNS: u8 = 8;
+const LOW_MEMORY_RUNS: u8 = 8;
 /// Draws whether there are hooks.
 const HOOKS_SALT: u64 = 0x7059;
 /// Draws whether a hook objects to failovers.
@@ -38,7 +38,7 @@ const OBJECTING_RUNS: u8 = 12;
 pub(super) const INSTANCES_MAX: usize = 2 * SERVERS;
 
 /// The capacity of a node.
-pub(super) fn room() -> Room {
+pub(super) fn capacity() -> Room {
     Room { instances_max: INSTANCES_MAX, why: "the limit of open files is low".to_owned() }
 }
 
@@ -63,7 +63,7 @@ pub(super) fn draw_policy(rng: &mut Rng) -> Policy {
 /// Draws the settings of the group and its servers, other than times and limits.
 pub(super) fn draw_rules(seed: u64, policy: &mut Policy, addrs: &[Addr]) {
     draw_fencing(seed, policy);
-    draw_places(seed, policy, addrs);
+    draw_locations(seed, policy, addrs);
 }
 
 /// Whether masters are fenced.
@@ -76,7 +76,7 @@ fn draw_fencing(seed: u64, policy: &mut Policy) {
 /// Draws the properties of individual servers.
 pub(super) fn draw_servers(seed: u64, servers: &mut [Server]) {
     draw_files(seed, servers);
-    draw_memories(seed, servers);
+    draw_memory_limits(seed, servers);
 }
 
 /// Draws which servers cannot save their settings and their role, as in a container.
@@ -85,15 +85,15 @@ fn draw_files(seed: u64, servers: &mut [Server]) {
     let fileless = rng.u8(..FILELESS_RUNS) == 0;
     for server in servers {
         if fileless && rng.bool() {
-            server.cannot_rewrite();
+            server.disable_rewrite();
         }
     }
 }
 
 /// Draws which servers have too little memory for all, or most, of the writes of a run.
-fn draw_memories(seed: u64, servers: &mut [Server]) {
+fn draw_memory_limits(seed: u64, servers: &mut [Server]) {
     let mut rng = Rng::with_seed(seed ^ MEMORY_SALT);
-    if rng.u8(..SMALL_RUNS) != 0 || servers[0].is_ledisdb() {
+    if rng.u8(..LOW_MEMORY_RUNS) != 0 || servers[0].is_ledisdb() {
         return;
     }
     for (index, server) in servers.iter_mut().enumerate() {
@@ -104,9 +104,9 @@ fn draw_memories(seed: u64, servers: &mut [Server]) {
 }
 
 /// Draws the location and the rule of each server, the policy across locations, and the maximum lag of a replica.
-fn draw_places(seed: u64, policy: &mut Policy, addrs: &[Addr]) {
-    let mut rng = Rng::with_seed(seed ^ PLACES_SALT);
-    if rng.u8(..PLACED_RUNS) != 0 {
+fn draw_locations(seed: u64, policy: &mut Policy, addrs: &[Addr]) {
+    let mut rng = Rng::with_seed(seed ^ LOCATIONS_SALT);
+    if rng.u8(..LOCATION_RUNS) != 0 {
         return;
     }
     policy.across_locations =
@@ -125,7 +125,7 @@ fn draw_places(seed: u64, policy: &mut Policy, addrs: &[Addr]) {
 }
 
 /// Draws the events that hooks are notified of.
-pub(super) fn draw_told(seed: u64) -> BTreeSet<HookEvent> {
+pub(super) fn draw_hook_events(seed: u64) -> BTreeSet<HookEvent> {
     let has_hooks = Rng::with_seed(seed ^ HOOKS_SALT).u8(..3) == 0;
     if has_hooks { HookEvent::ALL.into() } else { BTreeSet::new() }
 }
@@ -145,8 +145,8 @@ pub(super) enum Objection {
 
 impl World {
     /// While faults are active, an objecting hook sometimes vetoes a failover or does not answer.
-    pub(super) fn objection(&mut self) -> Objection {
-        match self.objections.as_mut().filter(|_| self.troubles) {
+    pub(super) fn draw_objection(&mut self) -> Objection {
+        match self.objections.as_mut().filter(|_| self.in_fault_phase) {
             Some(rng) => match rng.u8(..6) {
                 0 => Objection::Veto,
                 1 => Objection::Silence,

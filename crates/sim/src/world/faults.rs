@@ -6,30 +6,30 @@ use super::World;
 use crate::SERVERS;
 use crate::deed::Deed;
 use crate::faults::{Clock, Fault};
-use crate::model_redis::{Disk, Part, Running};
+use crate::model_redis::{Disk, ModelRole, ProcessState};
 use crate::network::Place;
 
 impl World {
     /// Begins or ends a fault.
-    pub fn inflict(&mut self, fault: Fault) {
+    pub fn inject(&mut self, fault: Fault) {
         let possible = match fault {
-            Fault::Kill(index) => self.servers[index].running() != Running::Dead,
-            Fault::Hang(index) => self.servers[index].running() == Running::Up,
-            Fault::Wake(index) => self.servers[index].running() == Running::Hung,
+            Fault::Kill(index) => self.servers[index].running() != ProcessState::Dead,
+            Fault::Hang(index) => self.servers[index].running() == ProcessState::Up,
+            Fault::Wake(index) => self.servers[index].running() == ProcessState::Hung,
             Fault::Return(index) | Fault::ReturnEmpty(index) => {
-                self.servers[index].running() == Running::Dead
+                self.servers[index].running() == ProcessState::Dead
             }
-            Fault::KillNode(node) => self.nodes[node].running != Running::Dead,
-            Fault::StopNode(node) => self.nodes[node].running == Running::Up,
-            Fault::ResumeNode(node) => self.nodes[node].running == Running::Hung,
+            Fault::KillNode(node) => self.nodes[node].running != ProcessState::Dead,
+            Fault::StopNode(node) => self.nodes[node].running == ProcessState::Up,
+            Fault::ResumeNode(node) => self.nodes[node].running == ProcessState::Hung,
             Fault::StartNode(node) | Fault::StartNodeAt(node, _) => {
-                self.nodes[node].running == Running::Dead
+                self.nodes[node].running == ProcessState::Dead
             }
             Fault::GiveAway(index, _) => {
-                self.servers[index].running() == Running::Dead && self.can_give_away(index)
+                self.servers[index].running() == ProcessState::Dead && self.can_give_away(index)
             }
             Fault::SlowNode(..) => true,
-            Fault::Ail(whom, ailment) => self.can_ail(whom, ailment),
+            Fault::Ail(whom, ailment) => self.can_apply_ailment(whom, ailment),
             Fault::MoveName(server) => self.can_move_name(server),
             Fault::Cut(from, to) => !self.network.is_cut(from, to),
             Fault::Heal(from, to) => self.network.is_cut(from, to),
@@ -44,94 +44,95 @@ impl World {
             Fault::Kill(server) => {
                 let mut out = Vec::new();
                 self.servers[server].kill(self.now, &mut out);
-                self.effects(server, out);
+                self.apply_effects(server, out);
             }
             Fault::Hang(server) => self.servers[server].hang(self.now),
             Fault::Wake(server) => {
                 let mut out = Vec::new();
                 let rng = &mut self.rng;
                 self.servers[server].wake(self.now, || rng.u64(..), &mut out);
-                self.effects(server, out);
+                self.apply_effects(server, out);
             }
             Fault::Return(server) => self.start_server(server, Disk::Log, Duration::ZERO),
             Fault::ReturnEmpty(server) => self.start_server(server, Disk::Nothing, Duration::ZERO),
             Fault::GiveAway(server, guise) => self.give_away(server, guise),
             Fault::KillNode(node) => self.kill_node(node),
-            Fault::StopNode(node) => self.nodes[node].running = Running::Hung,
+            Fault::StopNode(node) => self.nodes[node].running = ProcessState::Hung,
             Fault::ResumeNode(node) => self.resume_node(node),
             Fault::StartNode(node) => self.start_node(node, Clock::default()),
             Fault::StartNodeAt(node, clock) => self.start_node(node, clock),
             Fault::SlowNode(node, micros) => {
-                self.nodes[node].pace.slow_down(Duration::from_micros(micros.into()));
+                self.nodes[node].pace.set_step(Duration::from_micros(micros.into()));
             }
-            Fault::Ail(whom, ailment) => self.ail(whom, ailment),
+            Fault::Ail(whom, ailment) => self.apply_ailment(whom, ailment),
             Fault::MoveName(server) => self.move_name(server),
             Fault::Cut(from, to) => self.network.cut(from, to),
             Fault::Heal(from, to) => {
                 self.network.heal(from, to);
-                self.release();
+                self.deliver_stuck();
             }
         }
-        self.look_around();
+        self.update_reachability();
     }
 
     pub(super) fn start_server(&mut self, index: usize, disk: Disk, loads_for: Duration) {
         self.take_back(index);
-        self.touched[index] = false;
-        let read = self.servers[index].read_by_now();
+        self.changed_by_hand[index] = false;
+        let read = self.servers[index].probed_writes_min();
         let mut out = Vec::new();
         let id = self.rng.u64(..);
         self.servers[index].start(self.now, disk, loads_for, id, &mut out);
         if disk != Disk::Log && index == self.recorded() {
             // The loss is detectable only if the server has less than at its last reading. It is not detectable if the
             // server's flags make it follow a server that refills it before the next probe.
-            let fills_up = match self.servers[index].part() {
-                Part::Replica(of) => self.servers[of].offset() >= read,
-                Part::Master => false,
+            let fills_up = match self.servers[index].role() {
+                ModelRole::Replica(of) => self.servers[of].offset() >= read,
+                ModelRole::Master => false,
             };
             let shows = self.servers[index].offset() < read && !fills_up;
-            self.sight.note_loss(index, shows);
+            self.reachability.note_loss(index, shows);
         }
-        self.cron_later(index);
-        self.effects(index, out);
+        self.schedule_cron(index);
+        self.apply_effects(index, out);
     }
 
     /// Delivers the messages that were stuck on restored paths, in order and before any later message.
-    fn release(&mut self) {
+    fn deliver_stuck(&mut self) {
         for happening in std::mem::take(&mut self.stuck) {
             // Messages on paths that are still cut get stuck again.
-            self.happen(happening);
+            self.handle(happening);
         }
     }
 
     /// Updates which nodes reach which servers.
-    pub(super) fn look_around(&mut self) {
-        let up = |node: usize| self.nodes[node].running == Running::Up;
-        self.sight.note_nodes(self.now, self.nodes.iter().map(|node| node.running == Running::Up));
+    pub(super) fn update_reachability(&mut self) {
+        let up = |node: usize| self.nodes[node].running == ProcessState::Up;
+        self.reachability
+            .note_nodes(self.now, self.nodes.iter().map(|node| node.running == ProcessState::Up));
         let joined = |node: usize, server: usize| {
             let (node, server) = (Place::Node(node), Place::Server(server));
             !self.network.is_cut(node, server) && !self.network.is_cut(server, node)
         };
         for server in 0..SERVERS {
-            let runs = self.servers[server].serves();
+            let runs = self.servers[server].is_serving();
             let seen: Vec<bool> = (0..self.nodes.len())
                 .map(|node| runs && up(node) && joined(node, server))
                 .collect();
-            self.sight.note(server, self.now, &seen);
+            self.reachability.note_server(server, self.now, &seen);
         }
     }
 
     /// The faults that end all current failures.
-    pub(super) fn remedies(&self) -> Vec<Fault> {
+    pub(super) fn recoveries(&self) -> Vec<Fault> {
         let mut remedies: Vec<Fault> =
             self.network.cuts().map(|(from, to)| Fault::Heal(from, to)).collect();
-        remedies.extend(self.cures());
-        remedies.extend(self.right_name());
+        remedies.extend(self.ailment_recoveries());
+        remedies.extend(self.name_recovery());
         for index in 0..SERVERS {
             match self.servers[index].running() {
-                Running::Up => {}
-                Running::Hung => remedies.push(Fault::Wake(index)),
-                Running::Dead => remedies.push(Fault::Return(index)),
+                ProcessState::Up => {}
+                ProcessState::Hung => remedies.push(Fault::Wake(index)),
+                ProcessState::Dead => remedies.push(Fault::Return(index)),
             }
         }
         for (index, node) in self.nodes.iter().enumerate() {
@@ -139,9 +140,9 @@ impl World {
                 remedies.push(Fault::SlowNode(index, 0));
             }
             match node.running {
-                Running::Up => {}
-                Running::Hung => remedies.push(Fault::ResumeNode(index)),
-                Running::Dead => remedies.push(Fault::StartNode(index)),
+                ProcessState::Up => {}
+                ProcessState::Hung => remedies.push(Fault::ResumeNode(index)),
+                ProcessState::Dead => remedies.push(Fault::StartNode(index)),
             }
         }
         remedies

@@ -12,14 +12,14 @@ use failover_core::time::Time;
 
 use super::drawn::Objection;
 use super::pace::Pace;
-use super::{ForNode, Happening, WAKES_AT_ONCE_MAX, World};
+use super::{NodeInput, WAKES_AT_ONCE_MAX, World, WorldEvent};
 use crate::faults::Clock;
-use crate::invariants::Seen;
+use crate::invariants::Observation;
 use crate::journal;
-use crate::model_redis::{Message, Running, ServerMessage};
-use crate::network::{Place, Way};
-use crate::shell::{SentCommand, Shell, Wish, Wrong, conn_base};
-use crate::twin::{departed, twinned};
+use crate::model_redis::{Message, ProcessState, ServerMessage};
+use crate::network::{NetworkChannel, Place};
+use crate::shell::{DriverMistake, SentCommand, Shell, ShellOutput, conn_base};
+use crate::twin::{divergence, twinned};
 
 mod commands;
 
@@ -27,7 +27,7 @@ mod commands;
 #[derive(Debug)]
 pub(super) struct ModelNode {
     pub(super) id: NodeId,
-    pub(super) running: Running,
+    pub(super) running: ProcessState,
     /// The process number, which grows with each restart.
     pub(super) life: u32,
     pub(super) shell: Shell,
@@ -40,7 +40,7 @@ pub(super) struct ModelNode {
     /// How many committed proposals the node has applied.
     pub(super) applied: usize,
     /// What happened while it was stopped.
-    waiting: Vec<ForNode>,
+    waiting: Vec<NodeInput>,
     /// Commands that another node is to send for it, and when they were sent to that node.
     relayed: BTreeMap<CommandId, Time>,
     /// Until when the lane for routine events has a backlog.
@@ -65,7 +65,7 @@ impl ModelNode {
     ) -> Self {
         let id = NodeId::new(&format!("node {index}"));
         Self {
-            running: Running::Up,
+            running: ProcessState::Up,
             life: 0,
             shell: shell(&id, policies, has_twin, group, addrs, conn_base(index, 0)),
             pace: Pace::new(now, Clock::default()),
@@ -91,8 +91,8 @@ impl ModelNode {
     }
 
     /// Reads the core's next timeout again after an event.
-    pub(super) fn note_due(&mut self) {
-        self.due_at = self.shell.fleet.poll_timeout().map(|local| self.pace.when(local));
+    pub(super) fn update_due_at(&mut self) {
+        self.due_at = self.shell.fleet.poll_timeout().map(|local| self.pace.world_time(local));
     }
 }
 
@@ -110,79 +110,81 @@ fn shell(
 
 impl World {
     /// Delivers an event to a node, unless the node has restarted since.
-    pub(super) fn at_node(&mut self, node: usize, life: u32, what: ForNode) {
+    pub(super) fn at_node(&mut self, node: usize, life: u32, what: NodeInput) {
         if self.nodes[node].life != life {
             return;
         }
         match self.nodes[node].running {
-            Running::Dead => return,
-            Running::Hung => {
+            ProcessState::Dead => return,
+            ProcessState::Hung => {
                 self.nodes[node].waiting.push(what);
                 return;
             }
-            Running::Up => {}
+            ProcessState::Up => {}
         }
         let busy_until = self.nodes[node].pace.busy_until();
         if self.now < busy_until {
-            self.at(busy_until, Happening::At { node, life, what });
+            self.schedule_at(busy_until, WorldEvent::AtNode { node, life, what });
             return;
         }
-        self.nodes[node].pace.take(self.now);
+        self.nodes[node].pace.mark_busy(self.now);
         match what {
-            ForNode::Tell(event) => self.tell(node, event),
-            ForNode::Hear { server, reply } => {
+            NodeInput::Event(event) => self.pass_to_core(node, event),
+            NodeInput::Reply { server, reply } => {
                 if self.network.is_cut(Place::Server(server), Place::Node(node)) {
-                    let what = ForNode::Hear { server, reply };
-                    self.stuck.push(Happening::At { node, life, what });
+                    let what = NodeInput::Reply { server, reply };
+                    self.stuck.push(WorldEvent::AtNode { node, life, what });
                 } else {
-                    self.hear(node, server, reply);
+                    self.handle_reply(node, server, reply);
                 }
             }
-            ForNode::Overdue { server, id } => {
+            NodeInput::Overdue { server, id } => {
                 let local = self.local(node);
-                let wishes = self.nodes[node].shell.overdue(local, server, id);
-                self.grant(node, server, wishes);
+                let wishes = self.nodes[node].shell.handle_deadline(local, server, id);
+                self.handle_shell_outputs(node, server, wishes);
             }
-            ForNode::Unanswered { id } => {
+            NodeInput::Unanswered { id } => {
                 let why = "the other node did not answer".to_owned();
-                self.answered(node, id, CommandResult::Unknown(why));
+                self.finish_relayed_command(node, id, CommandResult::Unknown(why));
             }
-            ForNode::Answered { id, result } => self.answered(node, id, result),
-            ForNode::Asked { by, token, asked_at } => self.asked(node, by, token, asked_at),
-            ForNode::Relay { order, server } => self.order(node, server, order),
+            NodeInput::Answered { id, result } => self.finish_relayed_command(node, id, result),
+            NodeInput::PeerQuery { by, token, asked_at } => {
+                self.answer_peer(node, by, token, asked_at);
+            }
+            NodeInput::Relay { order, server } => self.send_command(node, server, order),
         }
     }
 
-    fn answered(&mut self, node: usize, id: CommandId, mut result: CommandResult) {
+    fn finish_relayed_command(&mut self, node: usize, id: CommandId, mut result: CommandResult) {
         if let Some(sent_at) = self.nodes[node].relayed.remove(&id) {
             if let CommandResult::Done { facts, .. } = &mut result {
                 // A timestamp from the other node's clock is meaningless here.
                 facts.asked_at = sent_at;
             }
             let group = self.group.clone();
-            self.tell(node, Event::Commanded { group, id, result });
+            self.pass_to_core(node, Event::Commanded { group, id, result });
         }
     }
 
     /// Another node asks what this one sees.
-    fn asked(&mut self, node: usize, by: usize, token: Token, asked_at: Time) {
+    fn answer_peer(&mut self, node: usize, by: usize, token: Token, asked_at: Time) {
         let group = self.group.clone();
         let local = self.local(node);
         let testimony = self.nodes[node].shell.fleet.testify(local, &group);
         self.drain(node);
         if let Some(testimony) = testimony {
             let dead = testimony.dead.map(|_| &testimony.master);
-            self.observe(&Seen::Testified { node, dead });
+            self.observe(&Observation::Testified { node, dead });
             let id = self.nodes[node].id.clone();
             let testimony = Box::new(testimony);
             let event = Event::Testified { node: id, token, group, asked_at, testimony };
-            self.between(node, by, ForNode::Tell(event));
+            self.send_between_nodes(node, by, NodeInput::Event(event));
         }
     }
 
     pub(super) fn kill_node(&mut self, node: usize) {
         let ModelNode { running, life, waiting, .. } = &mut self.nodes[node];
-        *running = Running::Dead;
+        *running = ProcessState::Dead;
         *life += 1;
         waiting.clear();
         if self.broker.leader() == Some(node) {
@@ -191,7 +193,7 @@ impl World {
     }
 
     pub(super) fn resume_node(&mut self, node: usize) {
-        self.nodes[node].running = Running::Up;
+        self.nodes[node].running = ProcessState::Up;
         let life = self.nodes[node].life;
         // A resumed node may handle either its timers or its queued events first.
         if self.rng.bool() {
@@ -214,15 +216,15 @@ impl World {
         let shell = shell(&old.id, &old.policies, old.has_twin, &old.group, &old.addrs, base);
         let new = &mut self.nodes[node];
         new.shell = shell;
-        new.running = Running::Up;
+        new.running = ProcessState::Up;
         new.pace = Pace::new(now, clock);
         new.due_at = None;
         new.relayed.clear();
         new.routine_until = now;
-        self.introduce(node);
+        self.restore_record(node);
         if self.nodes.len() == 1 {
             // A single node needs no election.
-            self.beat();
+            self.heartbeat();
         }
     }
 
@@ -234,21 +236,21 @@ impl World {
         *woken_at = now;
         if *wakes_at_once > WAKES_AT_ONCE_MAX {
             let late = self.now.since(timer).as_micros();
-            self.violate(
+            self.record_violation(
                 "bounded-work",
                 format!("the core keeps setting a timer that was due {late} µs ago"),
             );
         }
         self.now = now;
-        self.nodes[node].pace.take(now);
+        self.nodes[node].pace.mark_busy(now);
         let local = self.local(node);
         self.nodes[node].shell.fleet.handle_timeout(local);
         self.drain(node);
     }
 
     /// Passes an event to the core, and carries out the resulting actions.
-    pub(super) fn tell(&mut self, node: usize, event: Event) {
-        if self.wrong == Some(Wrong::TurnDeaf) && self.round > 0 {
+    pub(super) fn pass_to_core(&mut self, node: usize, event: Event) {
+        if self.wrong == Some(DriverMistake::TurnDeaf) && self.round > 0 {
             return;
         }
         self.journal.note(self.now, || format!("{node} {}", journal::event(&event)));
@@ -265,41 +267,41 @@ impl World {
             self.act(node, action);
         }
         if actions > 0 {
-            self.observe(&Seen::Did { actions });
+            self.observe(&Observation::Emitted { actions });
         }
-        self.nodes[node].note_due();
+        self.nodes[node].update_due_at();
         let changed = self.nodes[node].shell.fleet.take_changed();
         if !changed.is_empty() {
             let ModelNode { shell, pace, .. } = &self.nodes[node];
-            self.journal.sum(|| shell.fleet.view(pace.local(self.now), &self.group));
+            self.journal.add_to_digest(|| shell.fleet.view(pace.local(self.now), &self.group));
         }
-        if let Some(why) = departed(&self.nodes[node].shell.fleet) {
+        if let Some(why) = divergence(&self.nodes[node].shell.fleet) {
             let why = format!("the journal of node {node} replays to different actions: {why}");
-            self.violate("replayed", why);
+            self.record_violation("replayed", why);
         }
     }
 
     fn act(&mut self, node: usize, action: Action) {
         self.journal.note(self.now, || format!("{node} {}", journal::action(&action)));
-        self.journal.sum(|| (node, self.now, &action));
+        self.journal.add_to_digest(|| (node, self.now, &action));
         match action {
             Action::Probe { addr, seq, fresh, .. } => {
                 let Some(server) = self.index(&addr) else {
-                    self.ask_by_name(node, &addr, seq);
+                    self.probe_by_name(node, &addr, seq);
                     return;
                 };
-                let times = if self.wrong == Some(Wrong::RepeatProbes) { 500 } else { 1 };
+                let times = if self.wrong == Some(DriverMistake::RepeatProbes) { 500 } else { 1 };
                 for _ in 0..times {
                     if let Err((invariant, sentence)) =
-                        self.invariants.asked(self.now, node, server)
+                        self.invariants.observe_probe(self.now, node, server)
                     {
-                        self.violate(invariant, sentence);
+                        self.record_violation(invariant, sentence);
                     }
                 }
                 let local = self.local(node);
-                let mut wishes = std::mem::take(&mut self.spare_wishes);
+                let mut wishes = std::mem::take(&mut self.spare_outputs);
                 self.nodes[node].shell.probe(local, server, seq, fresh, &mut wishes);
-                self.grant(node, server, wishes);
+                self.handle_shell_outputs(node, server, wishes);
             }
             Action::Forget { addr } => {
                 if let Some(server) = self.index(&addr) {
@@ -308,39 +310,39 @@ impl World {
             }
             Action::Propose { id, token, changes } => self.propose(node, id, token, changes),
             Action::Command { id, addr, run_id, command, token, via, deadline, .. } => {
-                let via = via.and_then(|via| self.number_of(&via));
-                let epoch = self.agreed().map_or(0, |entry| entry.epoch);
+                let via = via.and_then(|via| self.node_index(&via));
+                let epoch = self.committed_entry().map_or(0, |entry| entry.epoch);
                 let order = SentCommand { id, run_id, command, token, epoch, by: None, deadline };
-                self.command(node, via, &addr, order);
+                self.route_command(node, via, &addr, order);
             }
             Action::AskPeer { node: whom, token, .. } => {
-                if let Some(to) = self.number_of(&whom) {
-                    self.between(
+                if let Some(to) = self.node_index(&whom) {
+                    self.send_between_nodes(
                         node,
                         to,
-                        ForNode::Asked { by: node, token, asked_at: self.local(node) },
+                        NodeInput::PeerQuery { by: node, token, asked_at: self.local(node) },
                     );
                 }
             }
             Action::Hint { leader, group } => {
-                if let Some(to) = self.number_of(&leader) {
-                    self.between(node, to, ForNode::Tell(Event::Hinted { group }));
+                if let Some(to) = self.node_index(&leader) {
+                    self.send_between_nodes(node, to, NodeInput::Event(Event::Hinted { group }));
                 }
             }
             Action::Vet { group, id, candidate, .. } => {
                 // A deposed leader may hold an election, but the lease check blocks all its effects.
                 if self.broker.allows(node, self.nodes[node].token, self.now) {
-                    self.observe(&Seen::Vetted { node, candidate: &candidate });
+                    self.observe(&Observation::Vetted { node, candidate: &candidate });
                 }
-                let slow = self.troubles && self.rng.u8(..20) == 0;
+                let slow = self.in_fault_phase && self.rng.u8(..20) == 0;
                 let micros = self.rng.u64(5..if slow { 400_000 } else { 200 });
-                let veto = match self.objection() {
+                let veto = match self.draw_objection() {
                     Objection::Silence => return,
                     Objection::Veto => Some("not on a Sunday".to_owned()),
                     Objection::None => None,
                 };
-                let vetted = ForNode::Tell(Event::Vetted { group, id, veto });
-                self.later(node, Duration::from_micros(micros), vetted);
+                let vetted = NodeInput::Event(Event::Vetted { group, id, veto });
+                self.schedule_for_node(node, Duration::from_micros(micros), vetted);
             }
             Action::Tell { group, occurrence, .. } => {
                 // Each hook takes time to notify, and each delivery is reported separately.
@@ -349,59 +351,71 @@ impl World {
                     [(Some("slow".to_owned()), 40 + number % 97), (None, 60 + number % 97)]
                 {
                     let told = Event::Told { group: group.clone(), number, hook };
-                    self.later(node, Duration::from_millis(ms), ForNode::Tell(told));
+                    self.schedule_for_node(node, Duration::from_millis(ms), NodeInput::Event(told));
                 }
             }
             Action::Publish(_) | Action::Answer { .. } => {}
         }
     }
 
-    pub(super) fn later(&mut self, node: usize, wait: Duration, what: ForNode) {
+    pub(super) fn schedule_for_node(&mut self, node: usize, wait: Duration, what: NodeInput) {
         let life = self.nodes[node].life;
-        self.after(wait, Happening::At { node, life, what });
+        self.schedule_after(wait, WorldEvent::AtNode { node, life, what });
     }
 
     /// Carries out the shell's requests.
-    fn grant(&mut self, node: usize, server: usize, mut wishes: Vec<Wish>) {
+    fn handle_shell_outputs(&mut self, node: usize, server: usize, mut wishes: Vec<ShellOutput>) {
         let local = self.local(node);
         for wish in wishes.drain(..) {
             match wish {
-                Wish::Send { conn, message } => {
-                    if let Message::Order { id, .. } = &message {
-                        let Some((token, command)) = self.may_send(node, server, *id) else {
+                ShellOutput::Send { conn, message } => {
+                    if let Message::Command { id, .. } = &message {
+                        let Some((token, command)) = self.command_if_allowed(node, server, *id)
+                        else {
                             let more = self.nodes[node].shell.not_sent(local, server, *id);
-                            self.grant(node, server, more);
+                            self.handle_shell_outputs(node, server, more);
                             continue;
                         };
                         let addr = self.addrs[server].clone();
-                        self.observe(&Seen::Sent { node, addr: &addr, command: &command, token });
+                        self.observe(&Observation::Sent {
+                            node,
+                            addr: &addr,
+                            command: &command,
+                            token,
+                        });
                     }
-                    let way = Way::Out(conn);
+                    let way = NetworkChannel::ToServer(conn);
                     let at = self.network.arrival(&mut self.rng, self.now, way, Duration::ZERO);
-                    self.at(at, Happening::Reach { from: Place::Node(node), server, message });
+                    self.schedule_at(
+                        at,
+                        WorldEvent::AtServer { from: Place::Node(node), server, message },
+                    );
                 }
-                Wish::Abort(conn) => self.stuck.retain(|stuck| {
-                    let Happening::Reach { message, .. } = stuck else { return true };
-                    !matches!(message, Message::Order { conn: on, .. } if *on == conn)
+                ShellOutput::Abort(conn) => self.stuck.retain(|stuck| {
+                    let WorldEvent::AtServer { message, .. } = stuck else { return true };
+                    !matches!(message, Message::Command { conn: on, .. } if *on == conn)
                 }),
-                Wish::Tell(mut event) => {
-                    let at = self.heard(node, server, &mut event);
+                ShellOutput::Event(mut event) => {
+                    let at = self.prepare_delivery(node, server, &mut event);
                     let life = self.nodes[node].life;
-                    self.at(at, Happening::At { node, life, what: ForNode::Tell(event) });
+                    self.schedule_at(
+                        at,
+                        WorldEvent::AtNode { node, life, what: NodeInput::Event(event) },
+                    );
                 }
-                Wish::Answer { to, life, id, result } => {
+                ShellOutput::Answer { to, life, id, result } => {
                     if self.nodes[to].life == life {
-                        self.between(node, to, ForNode::Answered { id, result });
+                        self.send_between_nodes(node, to, NodeInput::Answered { id, result });
                     }
                 }
             }
         }
-        self.spare_wishes = wishes;
+        self.spare_outputs = wishes;
     }
 
     /// Returns when a node receives an event about a server. Urgent events have their own lane, and overtake routine ones.
-    fn heard(&mut self, node: usize, server: usize, event: &mut Event) -> Time {
-        self.distort(server, event);
+    fn prepare_delivery(&mut self, node: usize, server: usize, event: &mut Event) -> Time {
+        self.apply_probe_fault(server, event);
         let routine = matches!(
             event,
             Event::Accepted { .. } | Event::Probed { outcome: Probed::Replied { .. }, .. }
@@ -417,28 +431,31 @@ impl World {
         at
     }
 
-    fn hear(&mut self, node: usize, server: usize, mut reply: ServerMessage) {
-        if self.wrong == Some(Wrong::TurnOffsets)
+    fn handle_reply(&mut self, node: usize, server: usize, mut reply: ServerMessage) {
+        if self.wrong == Some(DriverMistake::TurnOffsets)
             && let ServerMessage::Answer { facts, .. } = &mut reply
             && !facts.is_master()
         {
             facts.offset = 1_000_000_000 - facts.offset;
         }
         let local = self.local(node);
-        let mut wishes = std::mem::take(&mut self.spare_wishes);
-        self.nodes[node].shell.hear(local, server, reply, &mut wishes);
-        let last = wishes.pop_if(|wish| matches!(wish, Wish::Tell(_)));
-        self.grant(node, server, wishes);
-        if let Some(Wish::Tell(mut event)) = last {
-            let at = self.heard(node, server, &mut event);
+        let mut wishes = std::mem::take(&mut self.spare_outputs);
+        self.nodes[node].shell.receive(local, server, reply, &mut wishes);
+        let last = wishes.pop_if(|wish| matches!(wish, ShellOutput::Event(_)));
+        self.handle_shell_outputs(node, server, wishes);
+        if let Some(ShellOutput::Event(mut event)) = last {
+            let at = self.prepare_delivery(node, server, &mut event);
             let life = self.nodes[node].life;
             // Usually no other event comes first, so this one need not be queued.
             if at > self.now || self.agenda.next_at().is_some_and(|next| next <= at) {
-                self.at(at, Happening::At { node, life, what: ForNode::Tell(event) });
+                self.schedule_at(
+                    at,
+                    WorldEvent::AtNode { node, life, what: NodeInput::Event(event) },
+                );
             } else if self.nodes[node].pace.is_slow() {
-                self.at_node(node, life, ForNode::Tell(event));
+                self.at_node(node, life, NodeInput::Event(event));
             } else {
-                self.tell(node, event);
+                self.pass_to_core(node, event);
             }
         }
     }

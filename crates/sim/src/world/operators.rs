@@ -9,16 +9,16 @@ use failover_core::node::GroupName;
 use failover_core::record::{GivenRule, GroupEntry, Rule, Status};
 
 use super::drawn::INSTANCES_MAX;
-use super::{Happening, World};
+use super::{World, WorldEvent};
 use crate::deed::Deed;
-use crate::model_redis::{Effect, Part, Running, Server};
+use crate::model_redis::{Effect, ModelRole, ProcessState, Server};
 use crate::names::{name_of, role_name};
 use crate::operations::{BY_HAND_MAX, IdleRequest, Operation};
 
 /// The timeout of a switchover request.
 const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a group is not guarded when it is removed and added again.
-const UNGUARDED: Duration = Duration::from_millis(700);
+const UNGUARDED_FOR: Duration = Duration::from_millis(700);
 
 impl World {
     /// Carries out an operator action.
@@ -64,7 +64,9 @@ impl World {
             | Operation::ReplaceByNone
             | Operation::ReplaceByAddress
             | Operation::ReplaceByNames
-                if !self.is_whole() || self.owes_copies() || self.may_lead_to_names() =>
+                if !self.is_healthy()
+                    || self.owes_copies()
+                    || self.has_server_started_by_name() =>
             {
                 return;
             }
@@ -96,7 +98,7 @@ impl World {
                 Request::Forget { group, addr: self.addrs[server].clone() }
             }
             Operation::AddByName(server) => {
-                if !self.is_whole() {
+                if !self.is_healthy() {
                     return;
                 }
                 let master = name_of(server);
@@ -104,7 +106,7 @@ impl World {
             }
             Operation::AddByRole => {
                 // If the name resolved to another server, it would belong to another group.
-                if !self.is_whole() || self.can_move_name(self.recorded()) {
+                if !self.is_healthy() || self.can_move_name(self.recorded()) {
                     return;
                 }
                 let master = role_name();
@@ -125,15 +127,15 @@ impl World {
                 return;
             }
             // While the group is removed, such a request would add it under another name.
-            Operation::Idle(_) if self.agreed().is_none() => return,
-            Operation::Idle(idle) => self.idle(idle),
+            Operation::Idle(_) if self.committed_entry().is_none() => return,
+            Operation::Idle(idle) => self.idle_request(idle),
         };
-        self.done(&operation);
-        self.ask(request);
+        self.note_operation(&operation);
+        self.send_request(request);
     }
 
     /// A request that changes nothing.
-    fn idle(&self, idle: IdleRequest) -> Request {
+    fn idle_request(&self, idle: IdleRequest) -> Request {
         let group = self.group.clone();
         let named = |name: &str| GroupName::new(name).unwrap_or_else(|_| group.clone());
         let stranger = Addr::new("10.9.9.9", 6379).unwrap_or_else(|_| self.addrs[0].clone());
@@ -202,8 +204,9 @@ impl World {
     /// which would return as a second master.
     fn may_be_forgotten(&self, server: usize) -> bool {
         let is = &self.servers[server];
-        let follows = is.part() == Part::Replica(self.recorded());
-        let known = self.agreed().and_then(|entry| entry.instances.get(&self.addrs[server]));
+        let follows = is.role() == ModelRole::Replica(self.recorded());
+        let known =
+            self.committed_entry().and_then(|entry| entry.instances.get(&self.addrs[server]));
         let owes = known.is_some_and(|known| known.copy.is_some() || known.abandoned.is_some());
         follows && !owes && !is.is_ledisdb() && !self.fenced
     }
@@ -212,50 +215,52 @@ impl World {
         let leader = self.broker.leader().unwrap_or(0);
         let follower = (leader + 1) % self.nodes.len();
         if follower != leader {
-            self.done(operation);
+            self.note_operation(operation);
             self.requests += 1;
             let request = Request::ResumeAll;
-            self.tell(follower, Event::Request { id: self.requests, request });
+            self.pass_to_core(follower, Event::Request { id: self.requests, request });
         }
     }
 
-    fn done(&mut self, operation: &Operation) {
+    fn note_operation(&mut self, operation: &Operation) {
         self.counts.operations += 1;
         self.note_deed(Deed::Operation(operation.clone()));
         self.journal.note(self.now, || format!("!! {operation:?}"));
     }
 
-    fn ask(&mut self, request: Request) {
+    fn send_request(&mut self, request: Request) {
         self.requests += 1;
         self.tell_leader(Event::Request { id: self.requests, request });
     }
 
     /// Changes a role directly on the server, without telling the nodes.
     fn change_by_hand(&mut self, operation: &Operation, server: usize, command: &Command) {
-        if self.by_hand >= BY_HAND_MAX || (self.troubles && !self.is_whole()) {
+        if self.manual_changes >= BY_HAND_MAX || (self.in_fault_phase && !self.is_healthy()) {
             return;
         }
-        self.by_hand += 1;
-        self.done(operation);
-        self.touched[server] = true;
+        self.manual_changes += 1;
+        self.note_operation(operation);
+        self.changed_by_hand[server] = true;
         let mut out = Vec::new();
         let fresh_id = self.rng.u64(..);
-        self.servers[server].by_hand(self.now, command, fresh_id, &mut out);
+        self.servers[server].run_manual_command(self.now, command, fresh_id, &mut out);
         out.retain(|effect| !matches!(effect, Effect::Promoted { .. }));
-        self.effects(server, out);
+        self.apply_effects(server, out);
     }
 
     /// Whether all servers run in their recorded roles, and no change is in progress.
-    fn is_whole(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         let recorded = self.recorded();
         let stands = |(index, server): (usize, &Server)| {
-            let right = match server.part() {
-                Part::Master => index == recorded && server.takes_writes(),
-                Part::Replica(of) => index != recorded && of == recorded && server.link_up(),
+            let right = match server.role() {
+                ModelRole::Master => index == recorded && server.takes_writes(),
+                ModelRole::Replica(of) => {
+                    index != recorded && of == recorded && server.is_link_up()
+                }
             };
-            right && server.running() == Running::Up
+            right && server.running() == ProcessState::Up
         };
-        let open = self.agreed().is_none_or(|entry| {
+        let open = self.committed_entry().is_none_or(|entry| {
             entry.saga.is_some()
                 || entry.status != Status::Active
                 || entry.instances.values().any(|known| known.abandoned.is_some())
@@ -266,30 +271,30 @@ impl World {
 
     /// If a group is added while its master restarts as a replica of a host name, the group is guarded by that name. The
     /// simulator does not look up servers by host name here.
-    fn may_lead_to_names(&self) -> bool {
+    fn has_server_started_by_name(&self) -> bool {
         self.servers.iter().any(Server::is_started_by_name)
     }
 
     fn owes_copies(&self) -> bool {
         let known = |entry: &GroupEntry| entry.instances.values().any(|known| known.copy.is_some());
-        self.agreed().is_some_and(known)
+        self.committed_entry().is_some_and(known)
     }
 
     /// Schedules adding the group again after its removal.
     fn add_later(&mut self, by_names: bool) {
         let master = self.recorded();
-        self.after(UNGUARDED, Happening::Add { master, by_names, gone: false });
+        self.schedule_after(UNGUARDED_FOR, WorldEvent::Add { master, by_names, gone: false });
     }
 
     /// Adds the group again: waits until it is removed, then repeats the request until it exists.
-    pub(super) fn add(&mut self, master: usize, by_names: bool, gone: bool) {
-        let gone = gone || self.agreed().is_none();
-        if self.agreed().is_none() {
+    pub(super) fn add_again(&mut self, master: usize, by_names: bool, gone: bool) {
+        let gone = gone || self.committed_entry().is_none();
+        if self.committed_entry().is_none() {
             // A group that was registered by host name may have taken over the servers of this group.
             let others: Vec<String> =
                 self.broker.record().entries().map(|(name, _)| name.to_string()).collect();
             if !others.is_empty() {
-                self.ask(Request::Remove(others));
+                self.send_request(Request::Remove(others));
             }
             let named = by_names.then(|| name_of(master));
             // The master does not list replicas that are currently away.
@@ -299,43 +304,44 @@ impl World {
                 master: self.addrs[master].clone(),
                 replicas: replicas.chain(named).collect(),
             };
-            self.ask(Request::Add(vec![spec]));
+            self.send_request(Request::Add(vec![spec]));
         } else if gone {
             return;
         }
-        self.after(Duration::from_secs(1), Happening::Add { master, by_names, gone });
+        self.schedule_after(Duration::from_secs(1), WorldEvent::Add { master, by_names, gone });
     }
 
     /// Repairs the cases that the program only reports: manually created chains, rings in which a server restarted, masters
     /// never seen attached since the group was added again, and servers that were forgotten on request.
-    fn undo_by_hand(&mut self) {
+    fn repair_by_hand(&mut self) {
         let recorded = self.recorded();
         let view = self.view();
         let says = view.and_then(|view| view.diagnosis.not_acting_because).unwrap_or_default();
         for server in 0..self.servers.len() {
-            let known = self.agreed().and_then(|entry| entry.instances.get(&self.addrs[server]));
+            let known =
+                self.committed_entry().and_then(|entry| entry.instances.get(&self.addrs[server]));
             let is = &self.servers[server];
-            let stands_alone = is.part() == Part::Master && is.takes_writes();
+            let stands_alone = is.role() == ModelRole::Master && is.takes_writes();
             let is_forgotten = self.forgotten[server] && known.is_none();
-            let is_left = match is.part() {
-                Part::Master if is_forgotten => stands_alone && server != recorded,
-                Part::Replica(of) if is_forgotten => of != recorded,
-                Part::Master => {
+            let is_left = match is.role() {
+                ModelRole::Master if is_forgotten => stands_alone && server != recorded,
+                ModelRole::Replica(of) if is_forgotten => of != recorded,
+                ModelRole::Master => {
                     let is_stranger = known.is_some_and(|known| !known.attached);
                     let is_doubted = says.contains(&format!("{} was a replica and is", is.addr()));
                     stands_alone && server != recorded && (is_stranger || is_doubted)
                 }
-                Part::Replica(of) => {
+                ModelRole::Replica(of) => {
                     // The name of a forgotten server belongs to no group.
-                    of != recorded && (self.touched[server] || self.forgotten[of])
+                    of != recorded && (self.changed_by_hand[server] || self.forgotten[of])
                 }
             };
-            if !is_left || is.running() != Running::Up {
+            if !is_left || is.running() != ProcessState::Up {
                 continue;
             }
             // LedisDB cannot find the common history of two servers, so the operator forces a full copy.
             let keep = if is.is_ledisdb() && stands_alone { Keep::Nothing } else { Keep::Common };
-            self.by_hand = 0;
+            self.manual_changes = 0;
             if server == recorded {
                 let command = Command::Promote { run_id: None, at_least: None, fence: None };
                 self.change_by_hand(&Operation::PromoteByHand(server), server, &command);
@@ -358,7 +364,7 @@ impl World {
         let recorded = self.recorded();
         let held = |server: &usize| {
             let is = &self.servers[*server];
-            (is.part() == Part::Master, is.data().len())
+            (is.role() == ModelRole::Master, is.data().len())
         };
         let guarded = |server: &usize| {
             let addr = &self.addrs[*server];
@@ -366,29 +372,36 @@ impl World {
         };
         let others = (0..self.servers.len()).filter(|server| *server != recorded);
         let best = others.filter(guarded).max_by_key(held);
-        if let Some(to) = best.filter(|to| self.servers[*to].serves()) {
+        if let Some(to) = best.filter(|to| self.servers[*to].is_serving()) {
             let (group, to) = (self.group.clone(), Some(self.addrs[to].clone()));
-            self.ask(Request::Failover { group, to, force: true, dry_run: false, by: None });
+            self.send_request(Request::Failover {
+                group,
+                to,
+                force: true,
+                dry_run: false,
+                by: None,
+            });
         }
     }
 
     fn has_rule(&self, server: usize) -> bool {
-        let known = self.agreed().and_then(|entry| entry.instances.get(&self.addrs[server]));
+        let known =
+            self.committed_entry().and_then(|entry| entry.instances.get(&self.addrs[server]));
         known.is_some_and(|known| known.rule.is_some())
     }
 
     /// The operator resumes a halted group, and resumes a paused group after the faults have ended.
-    pub(super) fn look_as_operator(&mut self) {
-        let resumes = self.agreed().is_some_and(|entry| match entry.status {
+    pub(super) fn run_operator(&mut self) {
+        let resumes = self.committed_entry().is_some_and(|entry| match entry.status {
             Status::Halted { .. } => true,
-            Status::Paused { .. } => !self.troubles,
+            Status::Paused { .. } => !self.in_fault_phase,
             Status::Active | Status::Resuming => false,
         });
         if resumes {
-            self.ask(Request::Resume(self.group.clone()));
+            self.send_request(Request::Resume(self.group.clone()));
         }
-        if !self.troubles {
-            self.undo_by_hand();
+        if !self.in_fault_phase {
+            self.repair_by_hand();
             self.follow_advice();
             let ruled: Vec<usize> =
                 (0..self.addrs.len()).filter(|server| self.has_rule(*server)).collect();
@@ -396,9 +409,9 @@ impl World {
                 self.operate(Operation::Rule { server, never: false });
             }
         }
-        if resumes || !self.troubles {
+        if resumes || !self.in_fault_phase {
             // The request may have come while there was no leader, or before it was needed.
-            self.after(Duration::from_secs(1), Happening::Operator);
+            self.schedule_after(Duration::from_secs(1), WorldEvent::Operator);
         }
     }
 }

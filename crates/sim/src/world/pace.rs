@@ -28,7 +28,7 @@ impl Pace {
     }
 
     /// Sets the time per event.
-    pub(super) fn slow_down(&mut self, step: Duration) {
+    pub(super) fn set_step(&mut self, step: Duration) {
         self.step = step;
     }
 
@@ -43,7 +43,7 @@ impl Pace {
     }
 
     /// Marks the loop as busy with one event.
-    pub(super) fn take(&mut self, now: Time) {
+    pub(super) fn mark_busy(&mut self, now: Time) {
         self.busy_until = now + self.step;
     }
 
@@ -53,15 +53,17 @@ impl Pace {
             return now;
         }
         let ran = self.since_set(now);
-        self.after_set(self.ahead().saturating_add(ran.saturating_mul(self.rate()) / MILLION))
+        self.after_set(
+            self.ahead_micros().saturating_add(ran.saturating_mul(self.rate()) / MILLION),
+        )
     }
 
     /// The first moment at which the clock says this, or more.
-    pub(super) fn when(&self, local: Time) -> Time {
+    pub(super) fn world_time(&self, local: Time) -> Time {
         if self.clock == Clock::default() {
             return local;
         }
-        let ran = self.since_set(local).saturating_sub(self.ahead());
+        let ran = self.since_set(local).saturating_sub(self.ahead_micros());
         // Round up, because a timer that fires too early would fire again and again.
         let rounded = ran.saturating_mul(MILLION).saturating_add(self.rate() - 1);
         self.after_set(rounded.div_euclid(self.rate()))
@@ -78,7 +80,7 @@ impl Pace {
         )
     }
 
-    fn ahead(&self) -> i64 {
+    fn ahead_micros(&self) -> i64 {
         self.clock.ahead_ms.saturating_mul(1000)
     }
 
@@ -111,7 +113,7 @@ mod tests {
             for micros in [0, 1, 7, 999_999, 1_000_000, 123_456_789] {
                 let now = start + Duration::from_micros(micros);
                 let local = pace.local(now);
-                let when = pace.when(local);
+                let when = pace.world_time(local);
                 assert!(when <= now && pace.local(when) >= local, "{ahead_ms} {fast_ppm} {micros}");
             }
         }

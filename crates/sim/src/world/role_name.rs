@@ -9,7 +9,7 @@ use fastrand::Rng;
 use super::World;
 use crate::deed::{Deed, Timed};
 use crate::faults::Fault;
-use crate::names::{named, role_name};
+use crate::names::{role_name, server_by_name};
 use crate::operations::Operation;
 
 /// Draws whether the run has such a name.
@@ -19,7 +19,7 @@ const RUNS: u8 = 8;
 
 #[derive(Debug)]
 pub(super) struct RoleName {
-    leads_to: usize,
+    target: usize,
     /// The generator for the moves of the name, if the run has one.
     rng: Option<Rng>,
 }
@@ -28,14 +28,14 @@ impl RoleName {
     pub(super) fn draw(seed: u64, draw: bool) -> Self {
         let mut rng = Rng::with_seed(seed ^ SALT);
         let is_there = draw && rng.u8(..RUNS) == 0;
-        Self { leads_to: 0, rng: is_there.then_some(rng) }
+        Self { target: 0, rng: is_there.then_some(rng) }
     }
 }
 
 impl World {
     /// The server that a host name currently resolves to.
-    pub(super) fn led_to(&self, addr: &Addr) -> Option<usize> {
-        if *addr == role_name() { Some(self.role_name.leads_to) } else { named(addr) }
+    pub(super) fn resolve(&self, addr: &Addr) -> Option<usize> {
+        if *addr == role_name() { Some(self.role_name.target) } else { server_by_name(addr) }
     }
 
     /// Draws deeds that register the group by the name and move the name to the presumed master: soon after its promotion,
@@ -55,17 +55,17 @@ impl World {
     }
 
     pub(super) fn can_move_name(&self, server: usize) -> bool {
-        self.role_name.leads_to != server
+        self.role_name.target != server
     }
 
     /// The fault that points the name at the master again.
-    pub(super) fn right_name(&self) -> Option<Fault> {
+    pub(super) fn name_recovery(&self) -> Option<Fault> {
         let recorded = self.recorded();
         let is_wrong = self.role_name.rng.is_some() && self.can_move_name(recorded);
         is_wrong.then_some(Fault::MoveName(recorded))
     }
 
     pub(super) fn move_name(&mut self, server: usize) {
-        self.role_name.leads_to = server;
+        self.role_name.target = server;
     }
 }

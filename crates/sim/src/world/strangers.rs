@@ -8,7 +8,7 @@ use fastrand::Rng;
 use super::World;
 use crate::SERVERS;
 use crate::deed::{Deed, Timed};
-use crate::faults::{Fault, Scene};
+use crate::faults::{Fault, FaultTargets};
 use crate::stranger::{Guise, Stranger};
 
 /// Draws whether addresses are given away.
@@ -38,7 +38,7 @@ impl Strangers {
 
 impl World {
     /// A replica dies, another server gets its address, and gives it back when the replica returns.
-    pub(super) fn draw_stranger(&mut self, scene: &Scene) -> Vec<Timed> {
+    pub(super) fn draw_stranger(&mut self, scene: &FaultTargets) -> Vec<Timed> {
         let Some(rng) = &mut self.strangers.rng else { return Vec::new() };
         if rng.u8(..RARITY) != 0 {
             return Vec::new();
@@ -76,7 +76,7 @@ impl World {
         if let Some(stranger) = self.strangers.at[server].take() {
             let mut out = Vec::new();
             stranger.leave(&mut out);
-            self.effects(server, out);
+            self.apply_effects(server, out);
         }
     }
 }

@@ -32,7 +32,7 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     contest.judge_rules(addr, facts)?;
     judge_copy(contest, addr, facts)?;
     if contest.emptied {
-        judge_rescuer(contest, addr, facts)?;
+        judge_after_data_loss(contest, addr, facts)?;
         return Ok(facts);
     }
     if facts.has_no_data() && policy.has(Mutation::UnfinishedSync) {
@@ -118,7 +118,7 @@ fn judge_copy(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), S
     if let Some(why) = facts.flavor.unfit_port(addr.port()) {
         return Err(why);
     }
-    let why = match contest.copy_of(addr) {
+    let why = match contest.copy_state(addr) {
         Some(FullCopy::Owed) => {
             "may have data that the group's master never had, and needs a full copy first"
         }
@@ -143,7 +143,7 @@ pub(crate) fn judge_heir(contest: &Contest<'_>, facts: &Facts) -> Result<(), Str
     }
     // Nothing else can be compared. The recorded master may have restarted with less than it had.
     let recorded = contest.master_facts();
-    let extents = whole_replicas(contest).chain(recorded);
+    let extents = complete_replicas(contest).chain(recorded);
     match recorded.is_some() && extents.map(|facts| facts.offset).max() <= Some(facts.offset) {
         true => Ok(()),
         false => Err("may lack data of the recorded master".to_owned()),
@@ -151,7 +151,7 @@ pub(crate) fn judge_heir(contest: &Contest<'_>, facts: &Facts) -> Result<(), Str
 }
 
 /// The facts of the recorded master's replicas that need no full copy.
-fn whole_replicas<'a>(contest: &'a Contest<'_>) -> impl Iterator<Item = &'a Facts> {
+fn complete_replicas<'a>(contest: &'a Contest<'_>) -> impl Iterator<Item = &'a Facts> {
     let (entry, watches) = (&contest.record, &contest.watches);
     watches.iter().filter_map(|(addr, watch)| {
         let facts = watch.current()?;
@@ -163,7 +163,7 @@ fn whole_replicas<'a>(contest: &'a Contest<'_>) -> impl Iterator<Item = &'a Fact
 
 /// Whether it can take over from a master that lost its data. Its link state is irrelevant here: until a full copy has
 /// arrived a replica keeps its data, and with it its replication id.
-fn judge_rescuer(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
+fn judge_after_data_loss(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
     if !facts.flavor.manners().finds_common {
         return judge_history(contest, facts);
     }

@@ -85,7 +85,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
     for (addr, watch) in see.others() {
         let mut ask = |at, since| ask.push(WantedProbe { addr: addr.clone(), at, since });
         // The other nodes may reach a replica that this one does not, and that replica's report counts too.
-        let (node, facts) = match see.borrowed(addr) {
+        let (node, facts) = match see.facts_from_other_node(addr) {
             Some((node, facts)) => (Some(node), Some(facts)),
             None => (
                 None,
@@ -118,8 +118,11 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
             }
         } else if let Some(node) = node {
             let replica = format!("{addr}, which {node} reaches,");
-            dissent = dissent.or(news(evidence, facts, &replica, facts.news_of_master(None)));
-        } else if let Some(news) = news(evidence, facts, &addr.to_string(), watch.heard_master()) {
+            dissent =
+                dissent.or(sign_of_life(evidence, facts, &replica, facts.news_of_master(None)));
+        } else if let Some(news) =
+            sign_of_life(evidence, facts, &addr.to_string(), watch.heard_master())
+        {
             dissent.get_or_insert(news);
             if watch.heard_master() <= Some(sign) {
                 silent.push(addr.clone());
@@ -144,7 +147,7 @@ fn may_answer(watch: &Watch, asked_at: Time) -> bool {
 }
 
 /// The evidence that the master is alive, from a replica whose link is up, and when to check again.
-fn news(
+fn sign_of_life(
     evidence: &Evidence<'_>,
     facts: &Facts,
     replica: &str,

@@ -149,7 +149,7 @@ impl Failover {
         match result {
             CommandResult::Done { facts, warnings } => {
                 self.note_maybe_promoted(see.now);
-                plan.pass_on(target, &warnings);
+                plan.publish_warnings(target, &warnings);
                 // Facts from before this node was paused are outdated, so the candidate is read again.
                 if facts.takes_writes()
                     && see.now.since(facts.asked_at) <= see.policy.testimony_age_max

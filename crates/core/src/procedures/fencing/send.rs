@@ -35,7 +35,7 @@ pub(super) struct Retries {
 impl Retries {
     /// The instances whose last command failed, and until when each gets no other.
     pub(super) fn waiting(&self, now: Time) -> impl Iterator<Item = (&Addr, Time)> {
-        self.failed.iter().filter_map(move |(addr, backoff)| Some((addr, backoff.waits(now)?)))
+        self.failed.iter().filter_map(move |(addr, backoff)| Some((addr, backoff.pause_end(now)?)))
     }
 
     /// Sends the decided setting to the next instance that lacks it, the master last.
@@ -63,7 +63,7 @@ impl Retries {
             let backoffs = if is_undone { &self.undone } else { &self.failed };
             let backoffs = [backoffs.get(addr), self.unwritten.get(addr).filter(|_| is_set)];
             if let Some(until) =
-                backoffs.iter().flatten().filter_map(|backoff| backoff.waits(see.now)).max()
+                backoffs.iter().flatten().filter_map(|backoff| backoff.pause_end(see.now)).max()
             {
                 waits.push(until);
                 continue;
@@ -94,7 +94,7 @@ impl Retries {
     fn note_undone(&mut self, plan: &mut Plan<'_>, addr: &Addr, found: u32, set: MinReplicas) {
         let (now, policy) = (plan.see.now, &plan.see.policy);
         let backoff = self.undone.entry(addr.clone()).or_default();
-        if backoff.waits(now - FORGIVEN_AFTER).is_none() {
+        if backoff.pause_end(now - FORGIVEN_AFTER).is_none() {
             // Skip the first, short pause: the other program may answer at once.
             *backoff = Backoff::default();
             backoff.fail(now, policy, Duration::MAX);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::addr::Addr;
-use crate::knowledge::copies::is_to_copy;
+use crate::knowledge::copies::awaits_full_copy;
 use crate::knowledge::reign::Restarted;
 use crate::plan::Plan;
 use crate::record::{FullCopy, GroupEntry};
@@ -19,7 +19,7 @@ pub(super) fn learn_of_own_data(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
         let watch = see.watches.serving(addr);
         // An instance that completed its copy would appear to be still detached when it refuses writes.
         let shows = known.copy.is_some() || watch.is_some_and(|watch| !watch.is_master());
-        if shows && see.members.has_diverged(addr) && !is_to_copy(known.copy) {
+        if shows && see.members.has_diverged(addr) && !awaits_full_copy(known.copy) {
             known.copy = Some(FullCopy::Owed);
         }
         plan.copies.follow(see.now, addr, known.copy);

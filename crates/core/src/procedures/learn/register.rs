@@ -27,7 +27,7 @@ pub(crate) fn register(plan: &mut Plan<'_>) {
         entry.attach(master);
         return plan.propose(format!("{master} is a master"), entry, None);
     };
-    entry.master = match see.record.called(of) {
+    entry.master = match see.record.instance_called(of) {
         _ if see.is_foreign(of) => return,
         // A ring of replicas must not be followed for ever: a known one has to be a master.
         Some(known) if see.watches.current_master(known).is_none() => return,

@@ -96,7 +96,7 @@ impl Repair {
         let see = plan.see;
         match result {
             CommandResult::Done { facts, warnings } => {
-                plan.pass_on(target, &warnings);
+                plan.publish_warnings(target, &warnings);
                 if note_parted(plan, target, &facts) {
                     return self.stop(plan);
                 }
@@ -168,7 +168,7 @@ impl Repair {
             history.bytes_possibly_lost = bytes;
         }
         // An instance that follows without having confirmed the command may have restarted with its old data.
-        if confirmation.is_some() || see.copy_of(target) != Some(FullCopy::Owed) {
+        if confirmation.is_some() || see.copy_state(target) != Some(FullCopy::Owed) {
             plan.copies.note_followed(see.now, &mut entry, target);
         }
         self.failures.forget(target);

@@ -39,7 +39,7 @@ impl Repair {
                  everything again whenever its link is lost"
             )
         };
-        let why = match see.copy_of(addr) {
+        let why = match see.copy_state(addr) {
             Some(FullCopy::Parted) if follows || see.is_parted(addr, facts) => parting(),
             _ if !follows => return None,
             // This also applies during a copy that the replica started itself, because that copy is old.
@@ -48,13 +48,13 @@ impl Repair {
             // It restarted, unseen, before it had the copy, and still has data that its master never had.
             Some(FullCopy::Told)
                 if is_linked_since(plan, facts, watch.standing_since())
-                    && see.is_beyond(watch, facts) =>
+                    && see.was_ahead_of_master(watch, facts) =>
             {
                 owing()
             }
             // Once its master is ahead, the replica continues from its own offset, and their data differs.
             None if !see.manners().finds_common
-                && (see.is_beyond(watch, facts) || self.drifts.stands(addr)) =>
+                && (see.was_ahead_of_master(watch, facts) || self.drifts.contains(addr)) =>
             {
                 return Some(Defect::repoint_by_hand(format!(
                     "{addr} had more data than its master {master}, or followed another master (it is at {} {}): its data \
@@ -83,7 +83,7 @@ impl Repair {
                 Some(*at).filter(|_| !watch.facts().is_some_and(Facts::link_up))
             }
             Some(_) | None => {
-                (see.copy_of(other) == Some(FullCopy::Told)).then(|| told_at(plan, other))
+                (see.copy_state(other) == Some(FullCopy::Told)).then(|| told_at(plan, other))
             }
         };
         let mut others = see.others().filter(|(other, watch)| *other != addr && watch.serves());
@@ -103,7 +103,7 @@ impl Repair {
         addr: &Addr,
     ) -> Result<Next, String> {
         let see = plan.see;
-        if see.copy_of(addr) != Some(FullCopy::Parted) {
+        if see.copy_state(addr) != Some(FullCopy::Parted) {
             // Where another leader decided it, the copy is not there yet.
             if let Some(why) = self.wait_for_copy(plan, addr) {
                 return if self.snapshot.is_begun() { Ok(Next::Wait) } else { Err(why) };
@@ -140,12 +140,12 @@ pub(super) fn copy_decided(plan: &Plan<'_>, addr: &Addr) -> Option<FullCopy> {
         .watches
         .get(addr)
         .filter(|_| !see.manners().finds_common && *addr != see.record.master)?;
-    let parts = watch.facts().is_some_and(|facts| match see.copy_of(addr) {
+    let parts = watch.facts().is_some_and(|facts| match see.copy_state(addr) {
         Some(FullCopy::Told) => {
             see.follows_recorded(addr, facts) && is_copied(plan, addr, watch, facts)
         }
         // While it was detached, another instance became the master, which may have less data.
-        Some(FullCopy::Parted) if see.is_parted(addr, facts) => !see.has_more(facts),
+        Some(FullCopy::Parted) if see.is_parted(addr, facts) => !see.is_ahead_of_master(facts),
         Some(FullCopy::Parted) => see.follows_recorded(addr, facts),
         None | Some(FullCopy::Owed) => false,
     });
@@ -165,7 +165,7 @@ pub(super) fn note_parted(plan: &mut Plan<'_>, addr: &Addr, facts: &Facts) -> bo
 pub(super) fn is_to_be_parted(plan: &Plan<'_>, addr: &Addr) -> bool {
     let parted =
         plan.saga().is_some_and(|saga| saga.history.steps.iter().any(|step| step.name == PARTED));
-    plan.see.copy_of(addr) == Some(FullCopy::Parted) && !parted
+    plan.see.copy_state(addr) == Some(FullCopy::Parted) && !parted
 }
 
 /// Whether a replica that was told to load a full copy has it.

@@ -73,7 +73,7 @@ fn of_second_master(see: &See<'_>, addr: &Addr, known: &Known, watch: &Watch) ->
     } else if !known.attached {
         let why = format!("{addr} is a master that was never seen as a member of this group");
         return Some(Defect::LeaveAlone(why));
-    } else if see.stood_in(addr) {
+    } else if see.was_interim_master(addr) {
         return Some(Defect::LeaveAlone(format!(
             "{addr} was made a master by hand while {master} was down, and may have writes that no other instance has: keep \
              them with a forced failover, or point it at {master} to drop them"
@@ -99,7 +99,7 @@ fn of_replica(
     facts: &Facts,
 ) -> Option<Defect> {
     let master = &see.record.master;
-    let followed = see.record.called(of);
+    let followed = see.record.instance_called(of);
     let has_moved = see.members.followed(addr).is_some_and(|before| before != of);
     // The address may be another name of the master, unless the replica used a different name before and has no link with
     // this one.

@@ -89,7 +89,7 @@ impl Repair {
         if let Some(why) = objection(see, facts, restarted, &what) {
             return Err(why);
         }
-        if restarted && see.record.called(of).is_some() {
+        if restarted && see.record.instance_called(of).is_some() {
             // A ring of replicas without a master is never wanted.
             return Ok(Need {
                 kind: Kind::Repair,

@@ -69,7 +69,7 @@ impl Drifts {
     }
 
     /// Whether an instance has a manual change that is still in effect.
-    pub(super) fn stands(&self, addr: &Addr) -> bool {
+    pub(super) fn contains(&self, addr: &Addr) -> bool {
         self.0.contains_key(addr)
     }
 

@@ -21,7 +21,7 @@ impl Failures {
     /// A sentence, if the same kind of repair failed recently on the instance.
     pub(super) fn check(&self, now: Time, addr: &Addr, need: &Need) -> Result<(), String> {
         match self.0.get(addr) {
-            Some((backoff, kind)) if *kind == need.kind && backoff.waits(now).is_some() => {
+            Some((backoff, kind)) if *kind == need.kind && backoff.pause_end(now).is_some() => {
                 Err(format!("the last repair of {addr} failed and is retried later: {}", need.why))
             }
             Some(_) | None => Ok(()),

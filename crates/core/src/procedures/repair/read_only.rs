@@ -34,7 +34,7 @@ impl ReadOnlyOrders {
         if see.watches.current_master(master).is_none() || plan.read(master, since).is_none() {
             return;
         }
-        if let Some(until) = self.0.get(addr).and_then(|last| last.waits(see.now)) {
+        if let Some(until) = self.0.get(addr).and_then(|last| last.pause_end(see.now)) {
             plan.wake_at(until);
         } else if !is_told {
             plan.command(addr, Command::Part, Owner::ReadOnly);

@@ -9,7 +9,7 @@ use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::knowledge::See;
-use crate::knowledge::copies::is_to_copy;
+use crate::knowledge::copies::awaits_full_copy;
 use crate::plan::Plan;
 use crate::plan::backoff::Backoff;
 use crate::plan::commands::{Owner, SNAPSHOT_WITHIN};
@@ -20,12 +20,12 @@ use crate::time::Time;
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     asked_at: Time,
-    state: Making,
+    state: SnapshotState,
     backoff: Backoff,
 }
 
 #[derive(Debug, Default)]
-enum Making {
+enum SnapshotState {
     #[default]
     NotAsked,
     /// The master writes it.
@@ -57,14 +57,18 @@ impl Snapshot {
             self.forget();
         }
         let why = match &self.state {
-            Making::Made => return None,
-            Making::NotAsked | Making::Begun => format!("{master} makes a new copy of its data"),
-            Making::Failed(why) => format!("{master} could not make a new copy of its data: {why}"),
+            SnapshotState::Made => return None,
+            SnapshotState::NotAsked | SnapshotState::Begun => {
+                format!("{master} makes a new copy of its data")
+            }
+            SnapshotState::Failed(why) => {
+                format!("{master} could not make a new copy of its data: {why}")
+            }
         };
-        if let Some(until) = self.backoff.waits(see.now) {
+        if let Some(until) = self.backoff.pause_end(see.now) {
             plan.wake_at(until);
         } else {
-            (self.asked_at, self.state) = (see.now, Making::Begun);
+            (self.asked_at, self.state) = (see.now, SnapshotState::Begun);
             self.backoff.hold(see.now + SNAPSHOT_WITHIN);
             // Another master may still be making one.
             plan.commands.forget(|owner| owner == Owner::Snapshot);
@@ -75,7 +79,7 @@ impl Snapshot {
 
     /// Whether the recorded master is making the copy.
     pub(super) fn is_begun(&self) -> bool {
-        matches!(self.state, Making::Begun)
+        matches!(self.state, SnapshotState::Begun)
     }
 
     /// Forgets the copy, so that the next replica gets a new one.
@@ -90,12 +94,12 @@ impl Repair {
         let snapshot = &mut self.snapshot;
         match result {
             _ if !snapshot.is_begun() => {}
-            CommandResult::Done { .. } => snapshot.state = Making::Made,
+            CommandResult::Done { .. } => snapshot.state = SnapshotState::Made,
             CommandResult::Refused(why)
             | CommandResult::NotSent(why)
             | CommandResult::Unknown(why) => {
                 snapshot.backoff.fail(see.now, &see.policy, Duration::MAX);
-                snapshot.state = Making::Failed(why);
+                snapshot.state = SnapshotState::Failed(why);
             }
         }
     }
@@ -117,11 +121,12 @@ impl Renewals {
             let since = watch.follows_since();
             // The master made a new one for a replica that was told to copy. Each copy reads all data of the master.
             let patience = match *of == see.record.master {
-                true if see.copy_of(addr) == Some(FullCopy::Told) => continue,
+                true if see.copy_state(addr) == Some(FullCopy::Told) => continue,
                 true => see.policy.link_timeout,
                 false => Duration::ZERO,
             };
-            let has_data = see.watches.serving(of).is_some() && !is_to_copy(see.copy_of(of));
+            let has_data =
+                see.watches.serving(of).is_some() && !awaits_full_copy(see.copy_state(of));
             if has_data
                 && see.now >= since + patience
                 && self.0.insert(addr.clone(), since) != Some(since)

@@ -1,6 +1,6 @@
 //! Pauses the writes on the old master until the candidate has caught up. Any doubt aborts the switchover.
 
-use super::{SwitchoverState, ask_soon, is_gone, order};
+use super::{SwitchoverState, ask_soon, command_old_master, is_down};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
@@ -43,7 +43,7 @@ impl SwitchoverState {
         let (master, candidate) = self.check_both(see, target)?;
         if master.can_pause_writes && !self.pause.is_sent {
             self.pause.is_sent = true;
-            order(
+            command_old_master(
                 plan,
                 SwitchStep::Pause,
                 Command::Pause { ms: whole_millis(self.deadline.since(see.now)) },
@@ -110,7 +110,7 @@ impl SwitchoverState {
             }
             CommandResult::Refused(why) => {
                 // An earlier leader may still have paused the writes.
-                self.pause.is_released = self.mine;
+                self.pause.is_released = self.is_decided_here;
                 self.abort(format!("the writes on {addr} could not be paused: {why}"));
             }
             CommandResult::Unknown(why) => {
@@ -138,12 +138,12 @@ impl SwitchoverState {
             facts.can_pause_writes
                 && !(facts.flavor.manners().pause_ends && see.now >= self.deadline)
         };
-        let is_paused = (self.pause.is_sent || !self.mine)
+        let is_paused = (self.pause.is_sent || !self.is_decided_here)
             && !self.pause.is_released
-            && !is_gone(see, &see.record.master)
+            && !is_down(see, &see.record.master)
             && see.master_facts().is_some_and(may_be_paused);
         if is_paused && see.now >= self.retry_at {
-            order(plan, SwitchStep::Unpause, Command::Unpause);
+            command_old_master(plan, SwitchStep::Unpause, Command::Unpause);
         }
         !is_paused
     }

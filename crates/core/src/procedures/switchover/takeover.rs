@@ -1,6 +1,6 @@
 //! After the demotion: promotes the candidate, or establishes that it was not promoted.
 
-use super::{SwitchoverState, ask_soon, is_gone, send_demotion};
+use super::{SwitchoverState, ask_soon, is_down, send_demotion};
 use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::mutation::Mutation;
@@ -18,7 +18,7 @@ impl SwitchoverState {
             Some(facts) if facts.run_id.as_ref() != elected => {
                 format!("{target} restarted, and may have lost its data")
             }
-            Some(_) if is_gone(see, target) => format!("{target} became unreachable"),
+            Some(_) if is_down(see, target) => format!("{target} became unreachable"),
             Some(facts) if see.now >= since + timeout => format!(
                 "{target} could not be promoted within {} ms (it is at offset {} of {offset})",
                 timeout.as_millis(),

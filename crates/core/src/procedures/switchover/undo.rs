@@ -1,6 +1,6 @@
 //! Undoing a switchover: the old master is the master again, and accepts writes.
 
-use super::{SwitchoverState, is_gone, order};
+use super::{SwitchoverState, command_old_master, is_down};
 use crate::addr::Addr;
 use crate::plan::Plan;
 use crate::plan::commands::SwitchStep;
@@ -34,7 +34,7 @@ impl SwitchoverState {
         let old = &see.record.master;
         // A loading server accepts no commands. Its next answer shows whether it is still loading.
         let loads = see.master().is_some_and(|watch| watch.how() == How::Loading);
-        if is_gone(see, old) {
+        if is_down(see, old) {
             self.abort(format!("{old} died as well"));
             self.close(plan, Outcome::Failed);
         } else if self.restored {
@@ -45,7 +45,7 @@ impl SwitchoverState {
             self.abort(format!("{old} could not be made a master again"));
             self.close(plan, Outcome::Failed);
         } else if see.now >= self.retry_at && !loads {
-            order(plan, SwitchStep::Restore, see.promote_command(old, None, None));
+            command_old_master(plan, SwitchStep::Restore, see.promote_command(old, None, None));
         }
     }
 
@@ -62,7 +62,7 @@ impl SwitchoverState {
         history.new_master = None;
         history.bytes_possibly_lost = is_undone.then_some(0);
         // A dead master is replaced in the ordinary way. If it is alive but not a master, an operator has to act.
-        if !is_undone && !is_gone(see, old) {
+        if !is_undone && !is_down(see, old) {
             let reason = format!(
                 "a switchover failed half-way ({}); check which instance is master, then resume the group",
                 history.reason

@@ -13,26 +13,26 @@ const GRACE: Duration = Duration::from_secs(2);
 pub(super) struct MissingMembers {
     reported: Vec<NodeId>,
     /// Members that are missing now, if they are not the reported ones, and since when.
-    now: Option<(Vec<NodeId>, Time)>,
+    pending: Option<(Vec<NodeId>, Time)>,
 }
 
 impl MissingMembers {
     /// Whether to report these members now. A member that came back is reported at once.
     pub(super) fn should_report(&mut self, absent: &[NodeId], now: Time) -> bool {
         if absent == self.reported {
-            self.now = None;
+            self.pending = None;
             return false;
         }
-        let since = match &self.now {
+        let since = match &self.pending {
             Some((same, since)) if same == absent => *since,
             Some(_) | None => now,
         };
         let is_new = absent.iter().any(|id| !self.reported.contains(id));
         if is_new && now.since(since) < GRACE {
-            self.now = Some((absent.to_vec(), since));
+            self.pending = Some((absent.to_vec(), since));
             return false;
         }
-        (self.reported, self.now) = (absent.to_vec(), None);
+        (self.reported, self.pending) = (absent.to_vec(), None);
         true
     }
 }

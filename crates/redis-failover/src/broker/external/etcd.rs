@@ -29,7 +29,7 @@ use crate::tls::Outgoing;
 use crate::watched_files::FileFault;
 
 /// The lease is shortened by one eighth, because the clocks of two hosts differ.
-const DRIFT_PART: u32 = 8;
+const DRIFT_DIVISOR: u32 = 8;
 /// Time that each server has to answer before the next one is asked as well, when a session begins.
 const HEAD_START: Duration = Duration::from_millis(300);
 /// Candidates have the names of etcd's own election, so that its tools show them.
@@ -80,7 +80,7 @@ struct Keys {
 }
 
 impl Keys {
-    fn of(&self, path: &str) -> String {
+    fn key(&self, path: &str) -> String {
         match path.strip_prefix(CANDIDATES) {
             Some(candidate) => format!("{}/{ELECTION}{candidate}", self.prefix),
             None => format!("{}/{path}", self.prefix),
@@ -232,7 +232,7 @@ impl EtcdSession {
         self.granted_s.store(granted.ttl, Ordering::Relaxed);
         let node = NodeInfo::of(who);
         let info = CandidateInfo {
-            addr: who.shown(),
+            addr: who.public_addr(),
             desc: "RunTask".to_owned(),
             pid: std::process::id(),
             node: Some(who.node.clone()),
@@ -240,7 +240,7 @@ impl EtcdSession {
         };
         let path = format!("{CANDIDATES}{:x}", granted.id);
         let put = |path: &str, value: &Value| {
-            let (key, value) = (encode(self.keys.of(path)), encode(value.to_string()));
+            let (key, value) = (encode(self.keys.key(path)), encode(value.to_string()));
             json!({ "request_put": { "key": key, "value": value, "lease": granted.id.to_string() } })
         };
         let text = |error: serde_json::Error| error.to_string();
@@ -253,7 +253,7 @@ impl EtcdSession {
 
     pub(super) fn lease(&self) -> Duration {
         let granted = Duration::from_secs(self.granted_s.load(Ordering::Relaxed));
-        granted - granted / DRIFT_PART
+        granted - granted / DRIFT_DIVISOR
     }
 
     pub(super) fn renewal_interval(&self) -> Duration {
@@ -280,12 +280,12 @@ impl EtcdSession {
         let mut success = Vec::new();
         let mut failure = Vec::new();
         let equal = |path: &str, target: &str, name: &str, number: u64| {
-            let key = encode(self.keys.of(path));
+            let key = encode(self.keys.key(path));
             json!({ "key": key, "target": target, "result": "EQUAL", name: number.to_string() })
         };
         if let Some(fence) = fence {
             compare.push(equal(&fence.path, "CREATE", "create_revision", fence.created));
-            let key = encode(self.keys.of(&fence.path));
+            let key = encode(self.keys.key(&fence.path));
             failure.push(json!({ "request_range": { "key": key, "keys_only": true } }));
         }
         for op in ops {
@@ -294,7 +294,7 @@ impl EtcdSession {
                 Op::Put { path, .. } if path == layout::LEADER => {}
                 Op::Put { path, value, expect } => {
                     match expect {
-                        Expect::Nothing => {
+                        Expect::Absent => {
                             compare.push(equal(path, "CREATE", "create_revision", 0));
                         }
                         Expect::Version(version) => {
@@ -302,15 +302,15 @@ impl EtcdSession {
                         }
                         Expect::Anything => {}
                     }
-                    let (key, value) = (encode(self.keys.of(path)), encode(value));
+                    let (key, value) = (encode(self.keys.key(path)), encode(value));
                     success.push(json!({ "request_put": { "key": key, "value": value } }));
                 }
                 Op::Delete { path } => {
-                    let key = encode(self.keys.of(path));
+                    let key = encode(self.keys.key(path));
                     success.push(json!({ "request_delete_range": { "key": key } }));
                 }
                 Op::DeleteTree { path, .. } => {
-                    let key = encode(self.keys.of(path));
+                    let key = encode(self.keys.key(path));
                     let (first, behind) = self.keys.below(path);
                     let (first, behind) = (encode(first), encode(behind));
                     success.push(json!({ "request_delete_range": { "key": key } }));
@@ -369,9 +369,9 @@ mod tests {
     #[test]
     fn paths_round_trip_through_keys() {
         let keys = Keys { prefix: "/redis/failover".to_owned() };
-        assert_eq!(keys.of("candidates/ab"), "/redis/failover/leader/ab");
+        assert_eq!(keys.key("candidates/ab"), "/redis/failover/leader/ab");
         for path in ["candidates/ab", "groups", "groups/a", "nodes/127.0.0.1:1", "masters"] {
-            assert_eq!(keys.path(keys.of(path).as_bytes()).as_deref(), Some(path));
+            assert_eq!(keys.path(keys.key(path).as_bytes()).as_deref(), Some(path));
         }
         assert_eq!(keys.path(b"/redis/failover2/groups"), None);
         let (first, behind) = keys.below("groups/a");

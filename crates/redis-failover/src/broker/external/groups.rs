@@ -72,7 +72,7 @@ pub(super) struct StoredGroups {
     touched: BTreeSet<GroupName>,
     /// The changes that this node wrote itself, by group. Older updates are ignored.
     own: BTreeMap<GroupName, u64>,
-    own_mark: u64,
+    own_marker_index: u64,
 }
 
 /// A value that cannot be read: a sentence.
@@ -84,7 +84,7 @@ impl StoredGroups {
     ///
     /// # Errors
     /// If the value cannot be read, for example because a newer release wrote it.
-    pub(super) fn take(
+    pub(super) fn apply_value(
         &mut self,
         path: &str,
         value: Option<(&[u8], u64)>,
@@ -96,7 +96,7 @@ impl StoredGroups {
             )
         };
         match ParsedPath::of(path) {
-            ParsedPath::Marker if as_of < self.own_mark => {}
+            ParsedPath::Marker if as_of < self.own_marker_index => {}
             ParsedPath::Marker => {
                 // It is empty until the first change.
                 if let Some((value, _)) = value.filter(|(value, _)| !value.is_empty()) {
@@ -144,28 +144,28 @@ impl StoredGroups {
     }
 
     /// Forgets everything that was stored, before all of it is read again.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn clear_stored(&mut self) {
         self.touched.extend(self.seen.keys().cloned());
         self.seen.clear();
         self.seen_removed = 0;
         self.is_marked = false;
         self.own.clear();
-        self.own_mark = 0;
+        self.own_marker_index = 0;
     }
 
     /// Records that all changes up to this one were read.
-    pub(super) fn is_complete_up_to(&mut self, index: u64) {
+    pub(super) fn mark_read_up_to(&mut self, index: u64) {
         self.own.retain(|_, own| *own > index);
     }
 
     /// The number of groups on this node, if the store shows no sign that it ever had a record: it lost its data.
-    pub(super) fn lost(&self) -> Option<usize> {
+    pub(super) fn lost_group_count(&self) -> Option<usize> {
         let sent = self.sent.as_ref().map_or(0, Record::len);
         (sent > 0 && !self.is_marked).then_some(sent)
     }
 
     /// The changes to send to the core for what was read.
-    pub(super) fn news(&mut self) -> Vec<Event> {
+    pub(super) fn take_events(&mut self) -> Vec<Event> {
         let touched = std::mem::take(&mut self.touched);
         for name in &touched {
             if self
@@ -184,7 +184,9 @@ impl StoredGroups {
                 self.touched.insert(name);
                 continue;
             }
-            let Some(changes) = missed(&sent, &name, seen) else { return vec![self.restore()] };
+            let Some(changes) = missed_changes(&sent, &name, seen) else {
+                return vec![self.restore()];
+            };
             for change in changes {
                 if sent.apply(std::slice::from_ref(&change)).is_err() {
                     return vec![self.restore()];
@@ -246,7 +248,8 @@ impl StoredGroups {
                 )
             })?;
             removed = small.removed();
-            groups.insert(name.clone(), after(&before, small.group(name), &change.what));
+            groups
+                .insert(name.clone(), group_after_change(&before, small.group(name), &change.what));
         }
         let mut ops = Vec::new();
         for (name, after) in &groups {
@@ -257,7 +260,7 @@ impl StoredGroups {
     }
 
     /// Adds the last operations to a plan: the list of masters if it changed, and the marker.
-    pub(super) fn complete(&self, plan: &mut WritePlan) -> Result<(), String> {
+    pub(super) fn finish_plan(&self, plan: &mut WritePlan) -> Result<(), String> {
         let is_changed = |(name, after): (&GroupName, &GroupInStore)| {
             self.seen.get(name).and_then(GroupInStore::master) != after.master()
         };
@@ -270,17 +273,17 @@ impl StoredGroups {
     }
 
     /// Takes over the written values with their new versions. The core already knows these changes.
-    pub(super) fn written(
+    pub(super) fn apply_written(
         &mut self,
         plan: WritePlan,
         index: u64,
         version_after: impl Fn(Expect) -> u64,
         changes: &[Change],
     ) {
-        self.own_mark = index;
+        self.own_marker_index = index;
         for (name, mut after) in plan.groups {
             let before = self.seen.get(&name).and_then(|seen| seen.entry.as_ref());
-            let expect = before.map_or(Expect::Nothing, |seen| Expect::Version(seen.version));
+            let expect = before.map_or(Expect::Absent, |seen| Expect::Version(seen.version));
             if let Some(entry) = &mut after.entry {
                 entry.version = version_after(expect);
                 self.seen.insert(name.clone(), after);
@@ -322,7 +325,7 @@ pub(super) struct WritePlan {
 
 impl WritePlan {
     /// Whether the plan has this group already. A write can set a value only once.
-    pub(super) fn has(&self, changes: &[Change]) -> bool {
+    pub(super) fn overlaps(&self, changes: &[Change]) -> bool {
         changes.iter().any(|change| self.groups.contains_key(&change.group))
     }
 
@@ -337,15 +340,19 @@ impl WritePlan {
         self.ops.iter().map(Op::bytes).sum()
     }
 
-    pub(super) fn weight(&self) -> usize {
-        self.ops.iter().map(Op::weight).sum()
+    pub(super) fn op_count(&self) -> usize {
+        self.ops.iter().map(Op::op_count).sum()
     }
 }
 
 /// The changes that lead from the sent state of a group to the stored one; `None` if changes cannot express that.
 ///
 /// States in between are lost, except for the history: its entry is sent in its present form, once for each revision.
-fn missed(sent: &Record, name: &GroupName, seen: Option<&GroupInStore>) -> Option<Vec<Change>> {
+fn missed_changes(
+    sent: &Record,
+    name: &GroupName,
+    seen: Option<&GroupInStore>,
+) -> Option<Vec<Change>> {
     let known = sent.revision(name);
     let Some(entry) = seen.and_then(|seen| seen.entry.as_ref()) else {
         let gone = Change {
@@ -373,7 +380,11 @@ fn missed(sent: &Record, name: &GroupName, seen: Option<&GroupInStore>) -> Optio
 }
 
 /// The stored group after a change.
-fn after(before: &GroupInStore, record: Option<&GroupRecord>, what: &str) -> GroupInStore {
+fn group_after_change(
+    before: &GroupInStore,
+    record: Option<&GroupRecord>,
+    what: &str,
+) -> GroupInStore {
     let Some(record) = record else { return GroupInStore::default() };
     // The history has a maximum length, and drops the oldest entries.
     let mut known = before.history.iter();
@@ -411,8 +422,7 @@ fn write_group(
         }
         return Ok(());
     };
-    let expect =
-        before.entry.as_ref().map_or(Expect::Nothing, |seen| Expect::Version(seen.version));
+    let expect = before.entry.as_ref().map_or(Expect::Absent, |seen| Expect::Version(seen.version));
     let stored = StoredGroup::V1 {
         revision: entry.revision,
         history_at: entry.history_at,
@@ -424,7 +434,7 @@ fn write_group(
     }
     for (at, entry) in after.history.iter().filter(|(at, _)| !before.history.contains_key(at)) {
         let stored = StoredHistory::V1 { entry: entry.clone() };
-        ops.push(put(&layout::history(name, *at), &stored, Expect::Nothing)?);
+        ops.push(put(&layout::history(name, *at), &stored, Expect::Absent)?);
     }
     ops.extend(gone);
     Ok(())

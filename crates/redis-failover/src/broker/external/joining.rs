@@ -14,13 +14,14 @@ impl ExternalBroker {
     /// Logs which cluster this node joins, unless it is the first member.
     pub(super) fn log_joined_cluster(&self, record: &Record) {
         let settings = &self.0.settings;
-        let others: Vec<String> = self.standing().voters().iter().map(NodeId::to_string).collect();
+        let others: Vec<String> =
+            self.cluster_state().voters().iter().map(NodeId::to_string).collect();
         if others.is_empty() {
             return;
         }
         let others = others.join(", ");
         let (setting, root) = settings.place.root();
-        match strangers(record, &settings.masters) {
+        match unrelated_groups(record, &settings.masters) {
             None => tracing::info!(
                 "this node joins the cluster of {others}, because {setting} is {root} there too"
             ),
@@ -29,14 +30,14 @@ impl ExternalBroker {
                  and none of the masters that are configured here. From now on it needs this node for its majority. If this \
                  is another installation, stop this node, call DELETE /v1/cluster/members/{} on {others}, and choose another \
                  {setting} here",
-                settings.who.node
+                settings.own_node.node
             ),
         }
     }
 }
 
 /// The monitored groups as text, if there are any and none of them has one of these masters.
-fn strangers(record: &Record, masters: &[Addr]) -> Option<String> {
+fn unrelated_groups(record: &Record, masters: &[Addr]) -> Option<String> {
     let is_known = |addr: &Addr| {
         record
             .entries()

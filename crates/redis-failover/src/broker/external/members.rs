@@ -25,9 +25,9 @@ const AGREE_TIMEOUT: Duration = Duration::from_secs(5);
 impl ExternalBroker {
     /// All members by name.
     pub(crate) fn members(&self) -> Vec<MemberView> {
-        let (own, now) = (&self.0.settings.who.node, self.0.clock.now());
+        let (own, now) = (&self.0.settings.own_node.node, self.0.clock.now());
         let leader = self.leader();
-        let standing = self.standing();
+        let standing = self.cluster_state();
         let view = |(id, member): (&NodeId, &MemberInfo)| {
             let present = standing.node(id);
             let is_own = id == own;
@@ -41,7 +41,7 @@ impl ExternalBroker {
                     MemberRole::Follower
                 },
                 last_contact_ms: is_own
-                    .then(|| standing.contact().map(|contact| now.since(contact)))
+                    .then(|| standing.last_contact().map(|contact| now.since(contact)))
                     .flatten()
                     .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
                 log_index: is_own.then(|| self.log_index()),
@@ -53,8 +53,8 @@ impl ExternalBroker {
 
     /// The leader, which may be this node.
     pub(crate) fn leader(&self) -> Option<NodeId> {
-        match self.standing().leadership(self.0.clock.now()) {
-            Leadership::Leader(_) => Some(self.0.settings.who.node.clone()),
+        match self.cluster_state().leadership(self.0.clock.now()) {
+            Leadership::Leader(_) => Some(self.0.settings.own_node.node.clone()),
             Leadership::Follower { leader } => Some(leader),
             Leadership::None => None,
         }
@@ -62,7 +62,7 @@ impl ExternalBroker {
 
     /// The address of another node for calls, while it is running.
     pub(crate) fn address_of(&self, node: &NodeId) -> Option<Addr> {
-        self.standing().node(node).map(|node| node.addr.clone())
+        self.cluster_state().node(node).map(|node| node.addr.clone())
     }
 
     /// Adds a running node, in the place of another member if that is named.
@@ -72,18 +72,18 @@ impl ExternalBroker {
     pub(crate) async fn add(&self, addr: &Addr, replaces: Option<&Addr>) -> Result<(), NotChanged> {
         let _alone = self.0.changing.try_lock().map_err(|_| busy())?;
         let (id, ops) = {
-            let standing = self.standing();
-            if standing.leading().is_none() {
+            let standing = self.cluster_state();
+            if standing.leading_candidacy().is_none() {
                 return Err(no_leader());
             }
             let mut out = BTreeSet::new();
             if let Some(replaced) = replaces {
-                out = standing.at(replaced);
+                out = standing.members_at(replaced);
                 if out.is_empty() {
                     return Err(refused(format!("{replaced} is not a member")));
                 }
             }
-            let Some((id, node)) = standing.present(addr) else {
+            let Some((id, node)) = standing.running_node_at(addr) else {
                 return Err(refused(format!(
                     "the node {addr} is not running: start it first, with the same {}",
                     self.name()
@@ -96,7 +96,7 @@ impl ExternalBroker {
                 return Err(refused(format!("a cluster has at most {MEMBERS_MAX} nodes")));
             }
             let info = MemberInfo { addr: node.addr.clone() };
-            let put = put(&layout::member(id), &info, Expect::Nothing).map_err(refused)?;
+            let put = put(&layout::member(id), &info, Expect::Absent).map_err(refused)?;
             let mut ops: Vec<Op> =
                 out.iter().map(|id| Op::Delete { path: layout::member(id) }).collect();
             ops.push(put);
@@ -114,11 +114,11 @@ impl ExternalBroker {
     pub(crate) async fn remove(&self, addr: &Addr) -> Result<(), NotChanged> {
         let _alone = self.0.changing.try_lock().map_err(|_| busy())?;
         let out = {
-            let standing = self.standing();
-            if standing.leading().is_none() {
+            let standing = self.cluster_state();
+            if standing.leading_candidacy().is_none() {
                 return Err(no_leader());
             }
-            let out = standing.at(addr);
+            let out = standing.members_at(addr);
             if out.is_empty() {
                 return Err(refused(format!("{addr} is not a member")));
             }
@@ -140,8 +140,8 @@ impl ExternalBroker {
         is_done: impl Fn(&[NodeId]) -> bool,
     ) -> Result<(), NotChanged> {
         let session = self.session().ok_or_else(no_leader)?;
-        let own = self.standing().leading().cloned().ok_or_else(no_leader)?;
-        let mut joined = self.0.joined.subscribe();
+        let own = self.cluster_state().leading_candidacy().cloned().ok_or_else(no_leader)?;
+        let mut joined = self.0.members_changed.subscribe();
         let written = timeout(AGREE_TIMEOUT, session.write(Some(&own), &ops)).await;
         match written {
             Ok(Ok(_)) => {}
@@ -151,7 +151,7 @@ impl ExternalBroker {
             Ok(Err(NotWritten::Unknown(why))) => return Err(unknown(&why)),
             Err(_) => return Err(unknown("there was no agreement in time")),
         }
-        let seen = joined.wait_for(|_| is_done(&self.standing().voters()));
+        let seen = joined.wait_for(|_| is_done(&self.cluster_state().voters()));
         match timeout(AGREE_TIMEOUT, seen).await {
             Ok(_) => Ok(()),
             Err(_) => Err(unknown("it was agreed, but has not reached this node yet")),
@@ -159,23 +159,23 @@ impl ExternalBroker {
     }
 
     /// The value that makes this node a member, if it has to be written.
-    pub(super) fn place_to_take(&self) -> Option<Op> {
-        let who = &self.0.settings.who;
+    pub(super) fn own_member_op(&self) -> Option<Op> {
+        let who = &self.0.settings.own_node;
         let info = MemberInfo { addr: who.addr.clone() };
-        let standing = self.standing();
+        let standing = self.cluster_state();
         let expect = match standing.members().get(&who.node) {
             Some(known) if *known == info => return None,
             Some(_) => Expect::Anything,
             None if standing.members().len() >= MEMBERS_MAX => return None,
-            None => Expect::Nothing,
+            None => Expect::Absent,
         };
         put(&layout::member(&who.node), &info, expect).ok()
     }
 
     /// The problem that another process uses the name of this node: a sentence.
     pub(super) fn duplicate_name_problem(&self) -> Option<String> {
-        let who = &self.0.settings.who;
-        let standing = self.standing();
+        let who = &self.0.settings.own_node;
+        let standing = self.cluster_state();
         let other = standing.node(&who.node).filter(|node| node.run != who.run)?;
         Some(format!(
             "another process (pid {}, reached at {}) has the name {} too: give each node its own node_addr",
@@ -185,8 +185,8 @@ impl ExternalBroker {
 
     /// Why this node cannot vote, if that is known: a sentence.
     pub(super) fn not_member_problem(&self) -> Option<String> {
-        let who = &self.0.settings.who;
-        let standing = self.standing();
+        let who = &self.0.settings.own_node;
+        let standing = self.cluster_state();
         let knows_others = !standing.members().is_empty();
         (knows_others && !standing.members().contains_key(&who.node)).then(|| {
             format!(

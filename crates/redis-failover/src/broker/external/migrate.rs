@@ -47,12 +47,12 @@ impl RecordStore {
         let loaded = timeout(COPY_TIMEOUT, self.watch.load()).await;
         let loaded = loaded.map_err(|_| "it was not read in time".to_owned())??;
         let items = match loaded {
-            StoreNews::Whole { items, .. } => items,
+            StoreNews::AllValues { items, .. } => items,
             StoreNews::Changed { .. } | StoreNews::Reconnected | StoreNews::Lost(_) => Vec::new(),
         };
         let (mut groups, mut nodes) = (StoredGroups::default(), Vec::new());
         for (path, item) in items {
-            groups.take(&path, Some((&item.value, item.version)), item.changed)?;
+            groups.apply_value(&path, Some((&item.value, item.version)), item.changed)?;
             match ParsedPath::of(&path) {
                 ParsedPath::Node(id) => nodes.push(id),
                 ParsedPath::Masters
@@ -109,10 +109,10 @@ fn writes(record: &Record) -> Result<Vec<Vec<Op>>, String> {
             what: format!("{name} was copied from another broker"),
             entry: entry.clone(),
         };
-        all.push(put(&layout::group(name), &stored, Expect::Nothing)?);
+        all.push(put(&layout::group(name), &stored, Expect::Absent)?);
         for (at, entry) in (first..).zip(&group.history) {
             let stored = StoredHistory::V1 { entry: entry.clone() };
-            all.push(put(&layout::history(name, at), &stored, Expect::Nothing)?);
+            all.push(put(&layout::history(name, at), &stored, Expect::Absent)?);
         }
     }
     let mut writes = Vec::new();
@@ -167,7 +167,7 @@ mod tests {
         let mut groups = StoredGroups::default();
         for op in writes.iter().flatten() {
             let Op::Put { path, value, .. } = op else { panic!("{op:?}") };
-            groups.take(path, Some((value, 1)), 1).expect("it is understood");
+            groups.apply_value(path, Some((value, 1)), 1).expect("it is understood");
         }
         assert_eq!(groups.record(), record);
     }

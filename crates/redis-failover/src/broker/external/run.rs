@@ -22,7 +22,7 @@ use super::{ExternalBroker, lock};
 use crate::broker::Ended;
 
 /// How often the node checks whether it may still act.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum time to open a session.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time to read everything.
@@ -33,9 +33,9 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of parts of proposals that wait. Other proposals stay in their queue.
 const WAITING_MAX: usize = 1024;
 /// Maximum time to write a single value.
-const NOTE_TIMEOUT: Duration = Duration::from_secs(2);
+const SINGLE_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A problem that continues is logged again after this time.
-const SAY_INTERVAL: Duration = Duration::from_secs(30);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// Length in bytes of a secret that the nodes create.
 const SECRET_BYTES: usize = 32;
 
@@ -46,20 +46,20 @@ struct LastingState {
     voters: Vec<NodeId>,
     absent: MissingMembers,
     /// The last problem that was logged, and when.
-    said: Option<(String, Time)>,
+    last_logged: Option<(String, Time)>,
     /// Whether this node has been a member in this run. A member that was removed must not add itself again.
     joined: bool,
 }
 
 impl LastingState {
     /// The initial state, which the driver knows.
-    fn nothing() -> Self {
+    fn new() -> Self {
         Self {
             groups: StoredGroups::default(),
             leadership: Leadership::None,
             voters: Vec::new(),
             absent: MissingMembers::default(),
-            said: None,
+            last_logged: None,
             joined: false,
         }
     }
@@ -80,7 +80,7 @@ struct ServedSession {
 impl ExternalBroker {
     /// Opens one session after the other until the broker is stopped.
     pub(super) async fn run(self, mut proposals: mpsc::Receiver<PendingProposal>) {
-        let mut lasting = LastingState::nothing();
+        let mut lasting = LastingState::new();
         let mut pause = RETRY_MIN;
         let mut stopping = self.0.stopping.subscribe();
         loop {
@@ -120,7 +120,7 @@ impl ExternalBroker {
         };
         let open = StoreSession::open(&settings.place);
         let (session, watch) = timeout(OPEN_TIMEOUT, open).await.map_err(late)??;
-        let announce = session.announce(&settings.who);
+        let announce = session.announce(&settings.own_node);
         let own = timeout(OPEN_TIMEOUT, announce).await.map_err(late)??;
         let session = Arc::new(session);
         Ok(ServedSession {
@@ -141,30 +141,30 @@ impl ExternalBroker {
         proposals: &mut mpsc::Receiver<PendingProposal>,
     ) -> Option<String> {
         let session = Arc::clone(&served.session);
-        self.standing().begin(served.own.clone(), session.lease());
+        self.cluster_state().begin(served.own.clone(), session.lease());
         *lock(&self.0.session) = Some(Arc::clone(&session));
         let (lost, mut lose) = mpsc::channel(1);
         let renewing = self.clone().renew(Arc::clone(&session), lost);
         let _renewing = AbortOnDrop(tokio::spawn(renewing).abort_handle());
         let mut tasks = JoinSet::new();
         let mut stopping = self.0.stopping.subscribe();
-        let mut look = interval(LOOK_INTERVAL);
+        let mut look = interval(CHECK_INTERVAL);
         look.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut news = Some(StoreNews::Reconnected);
         loop {
             if let Some(mut next) = news.take() {
                 if matches!(next, StoreNews::Reconnected) {
-                    self.standing().is_unread();
+                    self.cluster_state().mark_unread();
                     self.advance(served, lasting, &mut tasks).await;
                     next = tokio::select! {
                         loaded = self.load(&mut served.watch) => loaded,
                         () = stopped(&mut stopping) => return None,
                     };
                 }
-                if let Err(why) = self.take(next, lasting, &mut tasks).await {
+                if let Err(why) = self.handle_news(next, lasting, &mut tasks).await {
                     return Some(why);
                 }
-                if !self.standing().is_candidate() {
+                if !self.cluster_state().is_candidate() {
                     return Some("this node was removed from the candidates".to_owned());
                 }
             }
@@ -173,14 +173,14 @@ impl ExternalBroker {
                 biased;
                 () = stopped(&mut stopping) => return None,
                 Some(why) = lose.recv() => return Some(why),
-                end = served.writer.ended() => {
+                end = served.writer.wait_for_write() => {
                     if let Err(NotWritten::Refused(why)) = &end {
                         self.warn(lasting, format!("did not store a decision: {why}"));
                     }
-                    let (events, index) = served.writer.end(end, &mut lasting.groups);
-                    self.tell(events).await;
+                    let (events, index) = served.writer.handle_write_result(end, &mut lasting.groups);
+                    self.send_events(events).await;
                     if let Some(index) = index {
-                        self.reached(index);
+                        self.mark_applied(index);
                     }
                 }
                 // The writer reports the current write itself, so nothing is read until it has ended.
@@ -209,16 +209,16 @@ impl ExternalBroker {
     }
 
     /// Handles news, and sends the events for them.
-    async fn take(
+    async fn handle_news(
         &self,
         news: StoreNews,
         lasting: &mut LastingState,
         tasks: &mut JoinSet<()>,
     ) -> Result<(), String> {
         let (updates, index, is_whole): (Vec<Update>, u64, bool) = match news {
-            StoreNews::Whole { items, index } => {
-                lasting.groups.forget();
-                self.standing().forget();
+            StoreNews::AllValues { items, index } => {
+                lasting.groups.clear_stored();
+                self.cluster_state().clear_stored();
                 let updates = items.into_iter().map(|(path, item)| (path, Some(item)));
                 (updates.collect(), index, true)
             }
@@ -230,8 +230,8 @@ impl ExternalBroker {
         for (path, item) in &updates {
             let value = item.as_ref().map(|item| (item.value.as_slice(), item.version));
             let as_of = item.as_ref().map_or(index, |item| item.changed);
-            lasting.groups.take(path, value, as_of)?;
-            self.standing().take(path, item.as_ref());
+            lasting.groups.apply_value(path, value, as_of)?;
+            self.cluster_state().apply_value(path, item.as_ref());
             match ParsedPath::of(path) {
                 ParsedPath::Secret => self.learn_secret(item.as_ref()),
                 ParsedPath::Masters => masters = item.as_ref().map(|item| item.value.clone()),
@@ -244,38 +244,38 @@ impl ExternalBroker {
                 | ParsedPath::Other => {}
             }
         }
-        if let Some(count) = lasting.groups.lost().filter(|_| is_whole) {
+        if let Some(count) = lasting.groups.lost_group_count().filter(|_| is_whole) {
             // A group is removed only on request, never because of a failure.
             return Err(format!(
                 "it had {count} groups and is now empty: restore a backup, or restart the nodes to \
                  start again"
             ));
         }
-        lasting.groups.is_complete_up_to(index);
-        let events = lasting.groups.news();
-        self.tell(events).await;
-        let voters = self.standing().voters();
-        lasting.joined |= voters.contains(&self.0.settings.who.node);
+        lasting.groups.mark_read_up_to(index);
+        let events = lasting.groups.take_events();
+        self.send_events(events).await;
+        let voters = self.cluster_state().voters();
+        lasting.joined |= voters.contains(&self.0.settings.own_node.node);
         if is_whole {
-            self.standing().is_read();
-            self.inherit(&lasting.groups, masters);
-            self.settle(lasting, tasks);
+            self.cluster_state().mark_read();
+            self.publish_inherited_masters(&lasting.groups, masters);
+            self.write_own_entries(lasting, tasks);
         }
         if voters != lasting.voters {
             lasting.voters.clone_from(&voters);
-            self.tell(vec![Event::Voters(voters)]).await;
-            self.0.joined.send_modify(|count| *count += 1);
+            self.send_events(vec![Event::Voters(voters)]).await;
+            self.0.members_changed.send_modify(|count| *count += 1);
         }
-        self.reached(index);
+        self.mark_applied(index);
         Ok(())
     }
 
     /// Once everything is read: makes this node a member, and creates the secret if there is none.
-    fn settle(&self, lasting: &LastingState, tasks: &mut JoinSet<()>) {
+    fn write_own_entries(&self, lasting: &LastingState, tasks: &mut JoinSet<()>) {
         let Some(session) = self.session() else { return };
         let mut ops = Vec::new();
         if !lasting.joined || self.not_member_problem().is_none() {
-            let place = self.place_to_take();
+            let place = self.own_member_op();
             if place.is_some() && self.not_member_problem().is_some() {
                 self.log_joined_cluster(&lasting.groups.record());
             }
@@ -286,7 +286,7 @@ impl ExternalBroker {
                 Ok(value) => ops.push(super::store::Op::Put {
                     path: layout::SECRET.to_owned(),
                     value,
-                    expect: Expect::Nothing,
+                    expect: Expect::Absent,
                 }),
                 Err(why) => tracing::error!("{why}"),
             }
@@ -294,7 +294,7 @@ impl ExternalBroker {
         for op in ops {
             let session = Arc::clone(&session);
             tasks.spawn(async move {
-                let written = timeout(NOTE_TIMEOUT, session.write(None, &[op])).await;
+                let written = timeout(SINGLE_WRITE_TIMEOUT, session.write(None, &[op])).await;
                 // It is fine if another node was faster.
                 if let Ok(Err(NotWritten::Refused(why))) = written {
                     tracing::warn!("this node cannot write its own entries: {why}");
@@ -304,7 +304,7 @@ impl ExternalBroker {
     }
 
     /// Publishes the masters that the original stored; an empty list if this program has groups there.
-    fn inherit(&self, groups: &StoredGroups, masters: Option<Vec<u8>>) {
+    fn publish_inherited_masters(&self, groups: &StoredGroups, masters: Option<Vec<u8>>) {
         if self.0.inherited.borrow().is_some() {
             return;
         }
@@ -336,8 +336,8 @@ impl ExternalBroker {
         while tasks.try_join_next().is_some() {}
         let now = self.0.clock.now();
         let (leadership, is_first) = {
-            let standing = self.standing();
-            (standing.leadership(now), standing.leading().is_some())
+            let standing = self.cluster_state();
+            (standing.leadership(now), standing.leading_candidacy().is_some())
         };
         self.announce(&leadership, served, tasks);
         if is_first && !std::mem::replace(&mut served.is_proving, is_first) {
@@ -345,17 +345,17 @@ impl ExternalBroker {
         }
         if lasting.leadership != leadership {
             lasting.leadership = leadership.clone();
-            self.tell(vec![Event::Leadership(leadership.clone())]).await;
+            self.send_events(vec![Event::Leadership(leadership.clone())]).await;
         }
-        let absent = self.standing().absent();
+        let absent = self.cluster_state().absent();
         if let Some(absent) = absent
             && lasting.absent.should_report(&absent, now)
         {
-            self.tell(vec![Event::Absent(absent)]).await;
+            self.send_events(vec![Event::Absent(absent)]).await;
         }
         let place = (&served.session, &served.own);
         let events = served.writer.begin(leadership.token(), &lasting.groups, place);
-        self.tell(events).await;
+        self.send_events(events).await;
     }
 
     /// Writes who leads, for people and for tools of the original.
@@ -371,13 +371,13 @@ impl ExternalBroker {
         if std::mem::replace(&mut served.is_announced, true) {
             return;
         }
-        let who = &self.0.settings.who;
+        let who = &self.0.settings.own_node;
         let info =
-            LeaderInfo { addr: who.shown(), pid: std::process::id(), node: who.node.clone() };
+            LeaderInfo { addr: who.public_addr(), pid: std::process::id(), node: who.node.clone() };
         let Ok(op) = put(layout::LEADER, &info, Expect::Anything) else { return };
         let (session, own) = (Arc::clone(&served.session), served.own.clone());
         tasks.spawn(async move {
-            let _ = timeout(NOTE_TIMEOUT, session.write(Some(&own), &[op])).await;
+            let _ = timeout(SINGLE_WRITE_TIMEOUT, session.write(Some(&own), &[op])).await;
         });
     }
 
@@ -385,11 +385,11 @@ impl ExternalBroker {
     async fn renew(self, session: Arc<StoreSession>, lost: mpsc::Sender<String>) {
         let pause = session.renewal_interval();
         loop {
-            let leading = self.standing().leading().cloned();
+            let leading = self.cluster_state().leading_candidacy().cloned();
             let sent = self.0.clock.now();
             match timeout(session.lease() / 2, session.renew(leading.as_ref())).await {
                 Ok(Ok(())) => {
-                    self.standing().answered(sent, leading.as_ref());
+                    self.cluster_state().record_answer(sent, leading.as_ref());
                     *lock(&self.0.problem) = None;
                 }
                 Ok(Err(NotWritten::Fenced)) => {
@@ -417,30 +417,30 @@ impl ExternalBroker {
         end: &Option<String>,
     ) {
         // This node must know that it does not lead before another one can.
-        self.standing().end();
+        self.cluster_state().end();
         *lock(&self.0.session) = None;
         while let Ok(proposal) = proposals.try_recv() {
             served.writer.add(proposal);
         }
         let why = end.as_deref().unwrap_or("the program is stopping");
         let events = served.writer.give_up(why);
-        self.tell(events).await;
+        self.send_events(events).await;
         if lasting.leadership != Leadership::None {
             lasting.leadership = Leadership::None;
-            self.tell(vec![Event::Leadership(Leadership::None)]).await;
+            self.send_events(vec![Event::Leadership(Leadership::None)]).await;
         }
         // The session may still exist for the other nodes, even if it is over for this one.
-        let _ = timeout(NOTE_TIMEOUT, served.session.close()).await;
+        let _ = timeout(SINGLE_WRITE_TIMEOUT, served.session.close()).await;
     }
 
     /// Sends events to the driver. They are dropped if the driver has ended.
-    async fn tell(&self, events: Vec<Event>) {
+    async fn send_events(&self, events: Vec<Event>) {
         for event in events {
             let _ = self.0.to_driver.send(event).await;
         }
     }
 
-    fn reached(&self, index: u64) {
+    fn mark_applied(&self, index: u64) {
         self.0.applied.send_if_modified(|applied| {
             let is_later = index > *applied;
             *applied = (*applied).max(index);
@@ -460,13 +460,13 @@ impl ExternalBroker {
     /// Logs a problem of the store when it is new, and again after a while.
     fn warn(&self, lasting: &mut LastingState, why: String) {
         let now = self.0.clock.now();
-        let again = match &lasting.said {
-            Some((said, at)) => *said != why || now.since(*at) >= SAY_INTERVAL,
+        let again = match &lasting.last_logged {
+            Some((said, at)) => *said != why || now.since(*at) >= LOG_INTERVAL,
             None => true,
         };
         if again {
             tracing::warn!("{} {why}", self.name());
-            lasting.said = Some((why, now));
+            lasting.last_logged = Some((why, now));
         }
     }
 }

@@ -126,7 +126,7 @@ impl StoreSession {
             #[cfg(not(redis_failover_no_zookeeper))]
             Self::Zk(_) => match expect {
                 Expect::Version(version) => version + 1,
-                Expect::Nothing | Expect::Anything => 0,
+                Expect::Absent | Expect::Anything => 0,
             },
             Self::Etcd(_) => index,
         }
@@ -164,7 +164,7 @@ impl StoreWatch {
         }
     }
 
-    /// Reads all values, as [`StoreNews::Whole`]. Later changes follow as news.
+    /// Reads all values, as [`StoreNews::AllValues`]. Later changes follow as news.
     ///
     /// # Errors
     /// The reason as a sentence.

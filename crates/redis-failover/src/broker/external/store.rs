@@ -25,7 +25,7 @@ pub(super) type Update = (String, Option<Item>);
 #[derive(Debug)]
 pub(super) enum StoreNews {
     /// All values. They replace everything that was known.
-    Whole { items: Vec<(String, Item)>, index: u64 },
+    AllValues { items: Vec<(String, Item)>, index: u64 },
     /// All changes up to this one.
     Changed { updates: Vec<Update>, index: u64 },
     /// The connection was restored, and all values have to be read again.
@@ -54,7 +54,7 @@ pub(super) enum Op {
 
 impl Op {
     /// The maximum number of operations that it counts as.
-    pub(super) fn weight(&self) -> usize {
+    pub(super) fn op_count(&self) -> usize {
         match self {
             Self::Put { .. } | Self::Delete { .. } => 1,
             Self::DeleteTree { .. } => 2,
@@ -78,7 +78,7 @@ impl Op {
 /// The condition for a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Expect {
-    Nothing,
+    Absent,
     Version(u64),
     /// No condition. Only for values that exist since the first session.
     Anything,

@@ -61,8 +61,8 @@ pub(super) struct ProposalWriter {
     open: BTreeMap<u64, (ProposalId, bool)>,
     waiting: VecDeque<ProposalPart>,
     /// The number of parts that are written one by one, because together they are too large.
-    alone: usize,
-    written: Option<CurrentWrite>,
+    unbatched_parts: usize,
+    current_write: Option<CurrentWrite>,
 }
 
 /// Whether a decision that was made under this token may be written.
@@ -76,7 +76,7 @@ pub(super) fn may_act(acting: Option<Token>, token: Token) -> Result<(), String>
 
 impl ProposalWriter {
     pub(super) fn is_writing(&self) -> bool {
-        self.written.is_some()
+        self.current_write.is_some()
     }
 
     /// The number of waiting parts.
@@ -119,14 +119,15 @@ impl ProposalWriter {
                 events.extend(self.refuse(part.number, &why));
                 continue;
             }
-            let is_full = !parts.is_empty() && (self.alone > 0 || plan.has(&part.changes));
+            let is_full =
+                !parts.is_empty() && (self.unbatched_parts > 0 || plan.overlaps(&part.changes));
             if is_full {
                 self.waiting.push_front(part);
                 break;
             }
             match groups.plan(&part.changes, &plan) {
                 Ok(more) => {
-                    let fits = plan.weight() + more.weight() + 2 <= OPS_MAX
+                    let fits = plan.op_count() + more.op_count() + 2 <= OPS_MAX
                         && plan.bytes() + more.bytes() <= PROPOSALS_BYTES_MAX;
                     if !parts.is_empty() && !fits {
                         self.waiting.push_front(part);
@@ -141,13 +142,13 @@ impl ProposalWriter {
         if parts.is_empty() {
             return events;
         }
-        self.alone = self.alone.saturating_sub(1);
-        let too_large = match groups.complete(&mut plan) {
+        self.unbatched_parts = self.unbatched_parts.saturating_sub(1);
+        let too_large = match groups.finish_plan(&mut plan) {
             Err(why) => Some(why),
-            Ok(()) if plan.bytes() > WRITE_BYTES_MAX || plan.weight() > OPS_MAX => Some(format!(
+            Ok(()) if plan.bytes() > WRITE_BYTES_MAX || plan.op_count() > OPS_MAX => Some(format!(
                 "it has {} bytes in {} parts, and one write may have {WRITE_BYTES_MAX} in {OPS_MAX}",
                 plan.bytes(),
-                plan.weight()
+                plan.op_count()
             )),
             Ok(()) => None,
         };
@@ -165,13 +166,13 @@ impl ProposalWriter {
                 Err(NotWritten::Unknown(why))
             })
         });
-        self.written = Some(CurrentWrite { parts, plan, session: Arc::clone(session), end });
+        self.current_write = Some(CurrentWrite { parts, plan, session: Arc::clone(session), end });
         events
     }
 
     /// Waits until the current write ends. Without one it waits for ever.
-    pub(super) async fn ended(&mut self) -> Result<u64, NotWritten> {
-        let Some(written) = &mut self.written else { return std::future::pending().await };
+    pub(super) async fn wait_for_write(&mut self) -> Result<u64, NotWritten> {
+        let Some(written) = &mut self.current_write else { return std::future::pending().await };
         match (&mut written.end).await {
             Ok(end) => end,
             Err(error) => Err(NotWritten::Unknown(format!("the write was interrupted: {error}"))),
@@ -179,12 +180,12 @@ impl ProposalWriter {
     }
 
     /// Handles the result of a write. Returns the events for it, and the last change of the store that they include.
-    pub(super) fn end(
+    pub(super) fn handle_write_result(
         &mut self,
         end: Result<u64, NotWritten>,
         groups: &mut StoredGroups,
     ) -> (Vec<Event>, Option<u64>) {
-        let Some(CurrentWrite { parts, plan, session, .. }) = self.written.take() else {
+        let Some(CurrentWrite { parts, plan, session, .. }) = self.current_write.take() else {
             return (Vec::new(), None);
         };
         match end {
@@ -192,11 +193,11 @@ impl ProposalWriter {
                 let all: Vec<Change> =
                     parts.iter().flat_map(|part| part.changes.iter().cloned()).collect();
                 let version_after = |expect| session.version_after(expect, index);
-                groups.written(plan, index, version_after, &all);
+                groups.apply_written(plan, index, version_after, &all);
                 (parts.into_iter().map(|part| self.commit(part)).collect(), Some(index))
             }
             Err(NotWritten::Conflict) if parts.len() > 1 => {
-                self.alone = parts.len();
+                self.unbatched_parts = parts.len();
                 for part in parts.into_iter().rev() {
                     self.waiting.push_front(part);
                 }
@@ -226,7 +227,7 @@ impl ProposalWriter {
     /// store.
     pub(super) fn give_up(&mut self, why: &str) -> Vec<Event> {
         let mut events = Vec::new();
-        if let Some(CurrentWrite { parts, .. }) = self.written.take() {
+        if let Some(CurrentWrite { parts, .. }) = self.current_write.take() {
             for part in parts {
                 if let Some((id, _)) = self.open.remove(&part.number) {
                     events.push(Event::Unsettled { id, why: why.to_owned() });
@@ -236,7 +237,7 @@ impl ProposalWriter {
         while let Some(part) = self.waiting.pop_front() {
             events.extend(self.refuse(part.number, why));
         }
-        self.alone = 0;
+        self.unbatched_parts = 0;
         events
     }
 

@@ -23,7 +23,7 @@ use super::store::{Candidacy, Expect, NotWritten, Op};
 use super::{OwnNode, ZkPlace};
 
 /// How often this node tries to replace an entry with its own name.
-const PLACE_ATTEMPTS_MAX: usize = 5;
+const REGISTER_ATTEMPTS_MAX: usize = 5;
 /// The description that the original gives its candidates.
 const DESC: &str = "RunTask";
 /// The beginning of the names of candidates, as in the original.
@@ -87,10 +87,10 @@ impl ZkSession {
     pub(super) async fn announce(&self, who: &OwnNode) -> Result<Candidacy, String> {
         self.prepare().await?;
         self.warn_if_open().await;
-        let node = text(&NodeInfo::of(who));
-        self.take_place(&layout::node(&who.node), &node).await?;
+        let node = to_json(&NodeInfo::of(who));
+        self.register_node(&layout::node(&who.node), &node).await?;
         let info = CandidateInfo {
-            addr: who.shown(),
+            addr: who.public_addr(),
             desc: DESC.to_owned(),
             pid: std::process::id(),
             node: Some(who.node.clone()),
@@ -98,9 +98,9 @@ impl ZkSession {
         };
         let options = CreateMode::EphemeralSequential.with_acls(Acls::new(&self.acls));
         let (stat, sequence) =
-            self.client.create(&self.at(LOCK), &text(&info), &options).await.map_err(|error| {
-                self.broken("did not register this node as a candidate", &error)
-            })?;
+            self.client.create(&self.full_path(LOCK), &to_json(&info), &options).await.map_err(
+                |error| self.error_message("did not register this node as a candidate", &error),
+            )?;
         let path = format!("{LOCK}{sequence}");
         self.own().push(path.clone());
         Ok(Candidacy { path, created: number(stat.czxid) })
@@ -108,7 +108,9 @@ impl ZkSession {
 
     /// Creates the nodes that must exist before any write.
     pub(super) async fn prepare(&self) -> Result<(), String> {
-        self.lay_out().await.map_err(|error| self.broken("cannot be initialized", &error))
+        self.create_layout()
+            .await
+            .map_err(|error| self.error_message("cannot be initialized", &error))
     }
 
     /// What was created without a login stays open. It is not closed here, which would lock out nodes that have no login yet.
@@ -116,7 +118,7 @@ impl ZkSession {
         let is_open =
             |acl: &Acl| acl.scheme() == "world" && acl.permission().has(Permission::WRITE);
         if self.has_login
-            && let Ok((acls, _)) = self.client.get_acl(&self.at(layout::MASTERS)).await
+            && let Ok((acls, _)) = self.client.get_acl(&self.full_path(layout::MASTERS)).await
             && acls.iter().any(is_open)
         {
             tracing::warn!(
@@ -127,7 +129,7 @@ impl ZkSession {
         }
     }
 
-    async fn lay_out(&self) -> Result<(), Error> {
+    async fn create_layout(&self) -> Result<(), Error> {
         let options = CreateMode::Persistent.with_acls(Acls::new(&self.acls));
         self.client.mkdir(&self.base, &options).await?;
         let values = [
@@ -140,7 +142,7 @@ impl ZkSession {
             (layout::CANDIDATES, b""),
         ];
         for (path, value) in values {
-            match self.client.create(&self.at(path), value, &options).await {
+            match self.client.create(&self.full_path(path), value, &options).await {
                 Ok(_) | Err(Error::NodeExists) => {}
                 Err(error) => return Err(error),
             }
@@ -149,10 +151,10 @@ impl ZkSession {
     }
 
     /// Writes the entry of this node. Replaces one that is left from an earlier run whose session has not expired yet.
-    async fn take_place(&self, path: &str, value: &[u8]) -> Result<(), String> {
+    async fn register_node(&self, path: &str, value: &[u8]) -> Result<(), String> {
         let options = CreateMode::Ephemeral.with_acls(Acls::new(&self.acls));
-        let at = self.at(path);
-        for _ in 0..PLACE_ATTEMPTS_MAX {
+        let at = self.full_path(path);
+        for _ in 0..REGISTER_ATTEMPTS_MAX {
             match self.client.create(&at, value, &options).await {
                 Ok(_) => {
                     self.own().push(path.to_owned());
@@ -160,10 +162,13 @@ impl ZkSession {
                 }
                 Err(Error::NodeExists) => match self.client.delete(&at, None).await {
                     Ok(()) | Err(Error::NoNode) => {}
-                    Err(error) => return Err(self.broken("did not delete an older entry of this node", &error)),
+                    Err(error) => {
+                        return Err(self
+                            .error_message("did not delete an older entry of this node", &error));
+                    }
                 },
                 Err(error) => {
-                    return Err(self.broken("did not store the entry of this node", &error));
+                    return Err(self.error_message("did not store the entry of this node", &error));
                 }
             }
         }
@@ -199,14 +204,14 @@ impl ZkSession {
         let built = (|| {
             if let Some(fence) = fence {
                 // The value is never changed, so this only checks that the node exists.
-                writer.add_check_version(&self.at(&fence.path), 0)?;
+                writer.add_check_version(&self.full_path(&fence.path), 0)?;
             }
             for op in ops {
                 match op {
                     Op::Put { path, value, expect } => {
-                        let at = self.at(path);
+                        let at = self.full_path(path);
                         match expect {
-                            Expect::Nothing => {
+                            Expect::Absent => {
                                 let acls = self.acls_of(path);
                                 let options = CreateMode::Persistent.with_acls(acls);
                                 writer.add_create(&at, value, &options)?;
@@ -218,10 +223,10 @@ impl ZkSession {
                             Expect::Anything => writer.add_set_data(&at, value, None)?,
                         }
                     }
-                    Op::Delete { path } => writer.add_delete(&self.at(path), None)?,
+                    Op::Delete { path } => writer.add_delete(&self.full_path(path), None)?,
                     Op::DeleteTree { path, below } => {
                         for path in below.iter().chain([path]) {
-                            writer.add_delete(&self.at(path), None)?;
+                            writer.add_delete(&self.full_path(path), None)?;
                         }
                     }
                 }
@@ -247,10 +252,10 @@ impl ZkSession {
     }
 
     pub(super) async fn leader_now(&self) -> Result<Option<u64>, String> {
-        let broken = |error: Error| self.broken("cannot be read to find the leader", &error);
+        let broken = |error: Error| self.error_message("cannot be read to find the leader", &error);
         // The server may be behind the others until it has synchronised.
         self.client.sync(&self.base).await.map_err(broken)?;
-        let candidates = self.at(layout::CANDIDATES);
+        let candidates = self.full_path(layout::CANDIDATES);
         let mut names = self.client.list_children(&candidates).await.map_err(broken)?;
         names.sort_by_key(|name| sequence(name));
         let Some(first) = names.first() else { return Ok(None) };
@@ -262,7 +267,8 @@ impl ZkSession {
     pub(super) async fn close(&self) {
         let own: Vec<String> = self.own().drain(..).rev().collect();
         for path in own {
-            if self.client.delete(&self.at(&path), None).await == Err(Error::SessionExpired) {
+            if self.client.delete(&self.full_path(&path), None).await == Err(Error::SessionExpired)
+            {
                 return;
             }
         }
@@ -276,7 +282,7 @@ impl ZkSession {
         Acls::new(&self.acls)
     }
 
-    fn at(&self, path: &str) -> String {
+    fn full_path(&self, path: &str) -> String {
         format!("{}/{path}", self.base)
     }
 
@@ -284,7 +290,7 @@ impl ZkSession {
         self.own.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn broken(&self, what: &str, error: &Error) -> String {
+    fn error_message(&self, what: &str, error: &Error) -> String {
         format!("{} in ZooKeeper {what}: {error}", self.base)
     }
 }
@@ -324,7 +330,7 @@ fn number(zxid: i64) -> u64 {
     u64::try_from(zxid).unwrap_or_default()
 }
 
-fn text(value: &impl serde::Serialize) -> Vec<u8> {
+fn to_json(value: &impl serde::Serialize) -> Vec<u8> {
     serde_json::to_vec(value).unwrap_or_default()
 }
 

@@ -15,9 +15,9 @@ use futures_util::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::message::{About, Fresh, MemberAnswer, MemberCall};
+use super::message::{FreshNode, MemberAnswer, MemberCall, MemberStatus};
 use super::store::{Founder, StoredCluster};
-use super::types::{MemberId, random, show};
+use super::types::{MemberId, format_addrs, random};
 use super::{RaftBroker, lock};
 
 /// How often the other nodes are asked for their state.
@@ -29,11 +29,11 @@ const HELLO_AGE_MAX: Duration = Duration::from_secs(1);
 /// Time to wait for missing nodes if a majority has answered.
 const MAJORITY_WAIT: Duration = Duration::from_secs(1);
 /// Time after which a node without a record logs what it waits for.
-const SAY_WAIT: Duration = Duration::from_secs(3);
+const LOG_DELAY: Duration = Duration::from_secs(3);
 /// How often a node that is not a member yet asks to become one.
 const JOIN_INTERVAL: Duration = Duration::from_millis(500);
 /// How often it logs why it is not a member.
-const SAY_INTERVAL: Duration = Duration::from_secs(30);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// An invitation, and the channel for the number under which this node follows it.
 pub(super) type Invited = (StoredCluster, oneshot::Sender<MemberId>);
@@ -41,8 +41,8 @@ pub(super) type Invited = (StoredCluster, oneshot::Sender<MemberId>);
 /// The last answer of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LastAnswer {
-    Fresh(Fresh),
-    Member(About),
+    Fresh(FreshNode),
+    Member(MemberStatus),
 }
 
 /// What to do next.
@@ -51,11 +51,11 @@ enum BootstrapStep {
     /// Ask again.
     Wait,
     /// Found the cluster with these new nodes.
-    Found(Vec<Founder>),
+    CreateCluster(Vec<Founder>),
     /// The cluster was founded with this node: start with an empty record, and receive the rest from the leader.
-    Start(About),
+    Start(MemberStatus),
     /// Take the place of the old member at this address.
-    Rejoin(About),
+    Rejoin(MemberStatus),
     /// There is a cluster, and this node is not a member.
     Outside,
 }
@@ -106,16 +106,20 @@ impl Newcomer<'_> {
         fresh.sort_by(|one, other| one.addr.cmp(&other.addr));
         // The others wait for this node. If it ends now, its answer becomes outdated and the next one founds the
         // cluster.
-        if fresh.first() == Some(&own) { BootstrapStep::Found(fresh) } else { BootstrapStep::Wait }
+        if fresh.first() == Some(&own) {
+            BootstrapStep::CreateCluster(fresh)
+        } else {
+            BootstrapStep::Wait
+        }
     }
 
     /// What this node waits for, if that takes long enough to be logged: a sentence.
-    fn waits_for(
+    fn waiting_reason(
         &self,
         last_answers: &BTreeMap<Addr, (Time, LastAnswer)>,
         now: Time,
     ) -> Option<String> {
-        if now.since(self.began) < SAY_WAIT {
+        if now.since(self.began) < LOG_DELAY {
             return None;
         }
         let (mut reasons, mut lowest) = (Vec::new(), self.addr);
@@ -124,12 +128,12 @@ impl Newcomer<'_> {
             match recent.map(|(_, last_answers)| last_answers) {
                 None => reasons.push(format!("{addr} does not answer")),
                 Some(LastAnswer::Fresh(other)) if other.list != self.list => {
-                    reasons.push(format!("{addr} has {} for its raft_cluster", show(&other.list)));
+                    reasons.push(format!("{addr} has {} for its raft_cluster", format_addrs(&other.list)));
                 }
                 Some(LastAnswer::Fresh(_)) => lowest = lowest.min(addr),
                 Some(LastAnswer::Member(about)) => reasons.push(format!(
                     "{addr} is a member of a cluster that was founded but has not started: start {}",
-                    show(about.cluster.founders.iter().map(|founder| &founder.addr))
+                    format_addrs(about.cluster.founders.iter().map(|founder| &founder.addr))
                 )),
             }
         }
@@ -139,7 +143,7 @@ impl Newcomer<'_> {
         Some(format!(
             "this node has no stored data, and the cluster of {} has not been founded yet; that needs a majority of its \
              nodes: {}",
-            show(self.list),
+            format_addrs(self.list),
             reasons.join("; ")
         ))
     }
@@ -152,7 +156,7 @@ impl RaftBroker {
         mut invites: mpsc::Receiver<Invited>,
     ) -> Result<(), String> {
         let settings = &self.0.settings;
-        let list = settings.list();
+        let list = settings.initial_members();
         let newcomer = Newcomer {
             addr: &settings.addr,
             nonce: self.meta().nonce,
@@ -166,8 +170,8 @@ impl RaftBroker {
         loop {
             tokio::select! {
                 Some((cluster, joined)) = invites.recv() => {
-                    let id = MemberId::another()?;
-                    self.begin_in(id, cluster).await?;
+                    let id = MemberId::random()?;
+                    self.join_cluster(id, cluster).await?;
                     let _ = joined.send(id);
                     return Ok(());
                 }
@@ -181,27 +185,27 @@ impl RaftBroker {
             }
             match newcomer.decide(&last_answers, now) {
                 BootstrapStep::Wait => {
-                    if let Some(why) = newcomer.waits_for(&last_answers, now) {
-                        said.say(why, now);
+                    if let Some(why) = newcomer.waiting_reason(&last_answers, now) {
+                        said.log(why, now);
                     }
                 }
-                BootstrapStep::Found(founders) => {
+                BootstrapStep::CreateCluster(founders) => {
                     let id = random()?;
                     let cluster = StoredCluster { id, list: list.clone(), founders };
-                    return self.begin_in(MemberId::first(&settings.addr), cluster).await;
+                    return self.join_cluster(MemberId::first(&settings.addr), cluster).await;
                 }
                 BootstrapStep::Start(about) => {
                     return self
-                        .begin_in(MemberId::first(&settings.addr), about.cluster)
+                        .join_cluster(MemberId::first(&settings.addr), about.cluster)
                         .await;
                 }
                 BootstrapStep::Rejoin(about) => {
                     tracing::warn!(
                         "the cluster knows this node, but the node has lost its stored data: it joins again as a new member"
                     );
-                    return self.begin_in(MemberId::another()?, about.cluster).await;
+                    return self.join_cluster(MemberId::random()?, about.cluster).await;
                 }
-                BootstrapStep::Outside => said.say(
+                BootstrapStep::Outside => said.log(
                     format!(
                         "there is a cluster, and this node is not in it: POST /v1/cluster/members {{\"addr\":\"{}\"}} on \
                          one of its members adds it",
@@ -214,14 +218,14 @@ impl RaftBroker {
     }
 
     /// Joins a cluster for the first time.
-    async fn begin_in(&self, id: MemberId, cluster: StoredCluster) -> Result<(), String> {
+    async fn join_cluster(&self, id: MemberId, cluster: StoredCluster) -> Result<(), String> {
         let mut meta = self.meta();
         meta.id = id;
         meta.cluster = Some(cluster);
         let store = self.store().ok_or("the node is stopping")?;
         store.save_meta(&meta).await?;
         *lock(&self.0.meta) = meta;
-        self.begin().await
+        self.start_raft().await
     }
 
     pub(super) async fn hello(&self, addr: &Addr, limit: Duration) -> Option<(Addr, LastAnswer)> {
@@ -250,10 +254,10 @@ impl RaftBroker {
         let join =
             MemberCall::Join { cluster: cluster.id, id: meta.id, addr: settings.addr.clone() };
         let mut said = RepeatedMessage::default();
-        while self.running().is_some_and(|running| !running.votes(meta.id)) {
+        while self.running().is_some_and(|running| !running.is_voter(meta.id)) {
             if let Err(why) = self.ask_each(&targets, &join).await {
                 let sentence = format!("this node is not a member of its cluster yet: {why}");
-                said.say(sentence, self.0.clock.now());
+                said.log(sentence, self.0.clock.now());
             }
             sleep(JOIN_INTERVAL).await;
         }
@@ -292,9 +296,9 @@ impl RaftBroker {
 pub(super) struct RepeatedMessage(Option<(String, Time)>);
 
 impl RepeatedMessage {
-    pub(super) fn say(&mut self, sentence: String, now: Time) {
+    pub(super) fn log(&mut self, sentence: String, now: Time) {
         let again = match &self.0 {
-            Some((said, at)) => *said != sentence || now.since(*at) >= SAY_INTERVAL,
+            Some((said, at)) => *said != sentence || now.since(*at) >= LOG_INTERVAL,
             None => true,
         };
         if again {
@@ -329,13 +333,13 @@ mod tests {
     }
 
     fn fresh(number: u16) -> LastAnswer {
-        LastAnswer::Fresh(Fresh { nonce: number.into(), list: [1, 2, 3].map(addr).into() })
+        LastAnswer::Fresh(FreshNode { nonce: number.into(), list: [1, 2, 3].map(addr).into() })
     }
 
     fn member(founders: &[(u16, u64)], members: &[u16]) -> LastAnswer {
         let founders =
             founders.iter().map(|(from, nonce)| Founder { addr: addr(*from), nonce: *nonce });
-        LastAnswer::Member(About {
+        LastAnswer::Member(MemberStatus {
             id: 7.into(),
             cluster: StoredCluster { id: 9, list: Vec::new(), founders: founders.collect() },
             members: members
@@ -349,7 +353,9 @@ mod tests {
     fn the_lowest_address_founds_the_cluster_when_all_nodes_answer() {
         assert_eq!(decide(1, &[(2, 0, fresh(2))], 5), BootstrapStep::Wait);
         let all = [(2, 0, fresh(2)), (3, 0, fresh(3))];
-        let BootstrapStep::Found(founders) = decide(1, &all, 5) else { panic!("all are there") };
+        let BootstrapStep::CreateCluster(founders) = decide(1, &all, 5) else {
+            panic!("all are there")
+        };
         assert_eq!(founders.len(), 3);
         assert_eq!(decide(2, &[(1, 0, fresh(1)), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
     }
@@ -357,7 +363,7 @@ mod tests {
     #[test]
     fn a_majority_founds_the_cluster_after_a_second_without_the_silent_nodes() {
         assert_eq!(decide(2, &[(3, 900, fresh(3))], 999), BootstrapStep::Wait);
-        let BootstrapStep::Found(founders) = decide(2, &[(3, 900, fresh(3))], 1000) else {
+        let BootstrapStep::CreateCluster(founders) = decide(2, &[(3, 900, fresh(3))], 1000) else {
             panic!("two of three are there")
         };
         assert_eq!(founders.len(), 2);
@@ -373,7 +379,7 @@ mod tests {
 
     #[test]
     fn no_cluster_is_founded_while_a_node_has_another_list() {
-        let other = LastAnswer::Fresh(Fresh { nonce: 2, list: vec![addr(1), addr(2)] });
+        let other = LastAnswer::Fresh(FreshNode { nonce: 2, list: vec![addr(1), addr(2)] });
         assert_eq!(decide(1, &[(2, 0, other), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
     }
 
@@ -410,10 +416,10 @@ mod tests {
             let last_answers = last_answers
                 .iter()
                 .map(|(from, last_answers)| (addr(*from), (at(2900), last_answers.clone())));
-            newcomer.waits_for(&last_answers.collect(), at(now)).unwrap_or_default()
+            newcomer.waiting_reason(&last_answers.collect(), at(now)).unwrap_or_default()
         };
         assert_eq!(waits_for(&[], 2999), "");
-        let other = LastAnswer::Fresh(Fresh { nonce: 1, list: vec![addr(1), addr(2)] });
+        let other = LastAnswer::Fresh(FreshNode { nonce: 1, list: vec![addr(1), addr(2)] });
         let why = waits_for(&[(1, other)], 3000);
         assert!(
             why.contains("10.0.0.1:1 has 10.0.0.1:1, 10.0.0.1:2 for its raft_cluster"),

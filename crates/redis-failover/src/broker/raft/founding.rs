@@ -12,9 +12,9 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::bootstrap::{HELLO_TIMEOUT, LastAnswer, RepeatedMessage};
-use super::message::About;
+use super::message::MemberStatus;
 use super::store::StoredCluster;
-use super::types::{MemberId, Raft, RaftMember, random, show};
+use super::types::{MemberId, Raft, RaftMember, format_addrs, random};
 use super::{RaftBroker, RunningRaft};
 
 /// Time that a founder waits for the first entry before it acts. The one with the lowest address writes it at once.
@@ -35,11 +35,11 @@ pub(super) async fn write_first(raft: &Raft, list: &[Addr]) -> Result<(), String
 }
 
 /// Why a cluster does not begin.
-fn not_begun(list: &[Addr]) -> String {
+fn not_started_message(list: &[Addr]) -> String {
     format!(
         "the cluster of {} was founded but has not started: most of its nodes must run at the same time. If one no longer \
          exists, stop the others, remove their raft_data_dir, and start them with a raft_cluster without it",
-        show(list)
+        format_addrs(list)
     )
 }
 
@@ -58,31 +58,31 @@ impl RaftBroker {
             if let Err(why) = write_first(&running.raft, &cluster.list).await {
                 tracing::debug!("{why}");
             }
-            if self.is_left_alone(&cluster).await {
+            if self.is_majority_impossible(&cluster).await {
                 self.give_up().await;
                 return;
             }
-            said.say(not_begun(&cluster.list), self.0.clock.now());
+            said.log(not_started_message(&cluster.list), self.0.clock.now());
         }
     }
 
     /// The problem to report, if this node is a founder of a cluster that has not started.
-    pub(super) fn waits_for_founders(&self, running: &RunningRaft) -> Option<String> {
+    pub(super) fn not_started_problem(&self, running: &RunningRaft) -> Option<String> {
         let meta = self.meta();
         let cluster = meta.cluster?;
         let founder = cluster.founders.iter().any(|founder| founder.nonce == meta.nonce);
         let began = running.applied.last().borrow().is_some()
             || running.raft.metrics().borrow().last_log_index > Some(0);
-        (founder && !began).then(|| not_begun(&cluster.list))
+        (founder && !began).then(|| not_started_message(&cluster.list))
     }
 
     /// Whether so many of the first members are in another cluster that this one can never have a majority. The other
     /// cluster must include this node.
-    async fn is_left_alone(&self, cluster: &StoredCluster) -> bool {
+    async fn is_majority_impossible(&self, cluster: &StoredCluster) -> bool {
         let own = &self.0.settings.addr;
         let others = cluster.list.iter().filter(|addr| *addr != own);
         let answers = join_all(others.map(|addr| self.hello(addr, HELLO_TIMEOUT))).await;
-        let elsewhere: Vec<About> = answers
+        let elsewhere: Vec<MemberStatus> = answers
             .into_iter()
             .flatten()
             .filter_map(|(_, heard)| match heard {
@@ -91,7 +91,7 @@ impl RaftBroker {
             })
             .filter(|about| about.cluster.id != cluster.id)
             .collect();
-        let counts = |about: &About| about.members.iter().any(|(_, addr)| addr == own);
+        let counts = |about: &MemberStatus| about.members.iter().any(|(_, addr)| addr == own);
         elsewhere.iter().any(counts) && elsewhere.len() * 2 >= cluster.list.len()
     }
 
@@ -104,7 +104,7 @@ impl RaftBroker {
         let why = "the cluster that this node founded never started, and the other nodes belong to another one, which \
                    expects this node: its stored data (it was empty) was deleted. Start this node again, and it joins \
                    them";
-        if let Err(why) = store.forget(&meta, why).await {
+        if let Err(why) = store.clear_and_close(&meta, why).await {
             tracing::error!("{why}");
         }
     }

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::machine::Applied;
 use super::network::Network;
-use super::runtime::LOOK_INTERVAL;
+use super::runtime::CHECK_INTERVAL;
 use super::silence::{ElectionDelay, Silence};
 use super::store::DiskFailure;
 use super::types::{LogId, MemberId, Raft, RaftMember, StoredMembership, name};
@@ -23,11 +23,11 @@ use crate::broker::Ended;
 /// Longest pause between two checks while there is a leader that was heard a moment ago. With few groups, these checks
 /// are most of the node's work. The pause is shorter if the election time-out is short.
 const CALM_INTERVAL_MAX: Duration = Duration::from_millis(50);
-const CALM_LOOKS_MIN: u32 = 3;
+const CALM_CHECKS_MIN: u32 = 3;
 /// After this number of election time-outs without a sign of life, a leader no longer counts, and neither does one
 /// without a majority. If this node was paused meanwhile, the time may be longer by the same factor.
 const SILENT_ELECTIONS: u32 = 2;
-const SILENT_STILL_TIMES: u32 = 5;
+const PAUSED_SILENCE_FACTOR: u32 = 5;
 
 type MemberMetrics = RaftMetrics<MemberId, RaftMember>;
 
@@ -56,11 +56,11 @@ impl Watcher {
     /// Reports every change until Raft ends.
     pub(crate) async fn run(self) {
         let (mut metrics, mut last) = (self.raft.metrics(), self.applied.last());
-        let calm = (self.election_min / CALM_LOOKS_MIN).clamp(LOOK_INTERVAL, CALM_INTERVAL_MAX);
-        let mut pause = LOOK_INTERVAL;
+        let calm = (self.election_min / CALM_CHECKS_MIN).clamp(CHECK_INTERVAL, CALM_INTERVAL_MAX);
+        let mut pause = CHECK_INTERVAL;
         let (mut leadership, mut voters) = (Leadership::None, Vec::new());
         let (mut reign, mut agreed_at) = (None, None);
-        let news = |seen: &MemberMetrics| (seen.vote, self.network.contacts.last_led());
+        let news = |seen: &MemberMetrics| (seen.vote, self.network.contacts.last_leader_contact());
         let began = self.network.clock.now();
         let mut silence = Silence::new(pause, began, news(&metrics.borrow()));
         let Network { own, election_max, .. } = self.network;
@@ -82,37 +82,38 @@ impl Watcher {
                 // The time of a vote is not known, but the vote has woken this task.
                 let came_at = led_at.filter(|_| vote == voted).unwrap_or(now);
                 voted = vote;
-                let silent = silence.look(now, (vote, led_at), came_at);
+                let silent = silence.update(now, (vote, led_at), came_at);
                 // The timers of Raft do not notice that the node was paused.
                 self.raft.runtime_config().elect(silent >= patience.after(&seen.vote));
                 // Raft does not wait for all writes, so errors are also checked here.
                 if seen.running_state.is_err() || self.failure.get().is_some() {
                     break;
                 }
-                let found = self.judge(&seen, &mut reign, applied.as_ref(), (now, silent));
+                let found =
+                    self.evaluate_leadership(&seen, &mut reign, applied.as_ref(), (now, silent));
                 pause =
-                    if found == Leadership::None || silent > calm { LOOK_INTERVAL } else { calm };
-                silence.look_after(pause);
+                    if found == Leadership::None || silent > calm { CHECK_INTERVAL } else { calm };
+                silence.set_pause(pause);
                 found
             };
             if let Some(membership) = self.applied.membership_since(&mut agreed_at) {
                 let agreed = names(&membership);
                 if agreed != voters {
                     voters = agreed;
-                    self.tell(Event::Voters(voters.clone())).await;
+                    self.send_event(Event::Voters(voters.clone())).await;
                 }
             }
             if found != leadership {
                 leadership = found;
                 self.acting.send_replace(leadership.token());
-                self.tell(Event::Leadership(leadership.clone())).await;
+                self.send_event(Event::Leadership(leadership.clone())).await;
             }
         }
         let last = metrics.borrow().clone();
         self.end(&last).await;
     }
 
-    fn judge(
+    fn evaluate_leadership(
         &self,
         seen: &MemberMetrics,
         reign: &mut Option<LedTerm>,
@@ -125,10 +126,10 @@ impl Watcher {
         let term = seen.current_term;
         let limit = self.network.election_max * SILENT_ELECTIONS;
         let is_over = |heard_ago: Duration| {
-            heard_ago >= limit && (silent >= limit || heard_ago >= limit * SILENT_STILL_TIMES)
+            heard_ago >= limit && (silent >= limit || heard_ago >= limit * PAUSED_SILENCE_FACTOR)
         };
         if seen.state == ServerState::Leader {
-            lease.leads(*own, term);
+            lease.start_leading(*own, term);
             let from = match reign {
                 Some(reign) if reign.term == term => reign.log_index,
                 Some(_) | None => {
@@ -148,7 +149,7 @@ impl Watcher {
             let followed = lease.quorum_age(now).filter(|age| !is_over(*age));
             return match followed.filter(|_| complete) {
                 Some(age) => {
-                    contacts.led(*own, now - age);
+                    contacts.record_leader_contact(*own, now - age);
                     Leadership::Leader(Token(term))
                 }
                 None => Leadership::None,
@@ -157,13 +158,13 @@ impl Watcher {
         // While this node is a candidate, it may win the term at any time, and notices that only after its first
         // messages as the leader.
         let own_vote = seen.vote.leader_id().voted_for() == Some(*own);
-        lease.ends(if own_vote { term } else { term + 1 });
+        lease.stop_leading(if own_vote { term } else { term + 1 });
         *reign = None;
         if membership.get_node(own).is_none() {
             return Leadership::None;
         }
         let leader = seen.current_leader.filter(|leader| {
-            contacts.leader(*leader).is_some_and(|heard| !is_over(now.since(heard)))
+            contacts.last_as_leader(*leader).is_some_and(|heard| !is_over(now.since(heard)))
         });
         match leader.and_then(|leader| membership.get_node(&leader)) {
             Some(node) => Leadership::Follower { leader: name(node) },
@@ -172,9 +173,9 @@ impl Watcher {
     }
 
     async fn end(&self, seen: &MemberMetrics) {
-        self.network.lease.ends(u64::MAX);
+        self.network.lease.stop_leading(u64::MAX);
         self.acting.send_replace(None);
-        self.tell(Event::Leadership(Leadership::None)).await;
+        self.send_event(Event::Leadership(Leadership::None)).await;
         let why = match (self.failure.get(), &seen.running_state) {
             (Some(why), _) => Ended::Failed(why.clone()),
             (None, Err(openraft::error::Fatal::Stopped)) => Ended::Stopped,
@@ -190,7 +191,7 @@ impl Watcher {
     }
 
     /// Sends an event to the driver. It is dropped if the driver has ended.
-    async fn tell(&self, event: Event) {
+    async fn send_event(&self, event: Event) {
         let _ = self.to_driver.send(event).await;
     }
 }

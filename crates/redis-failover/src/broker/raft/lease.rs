@@ -16,7 +16,7 @@ use openraft::Membership;
 use super::types::{MemberId, RaftMember};
 
 /// The lease is one eighth shorter than the election time-out, because the clocks of two hosts differ.
-const DRIFT_PART: u32 = 8;
+const DRIFT_DIVISOR: u32 = 8;
 
 /// The lease of this node. Clones share their state.
 #[derive(Clone, Debug)]
@@ -32,26 +32,26 @@ struct LeaseState {
     /// The term that this node leads, if it does.
     term: Option<u64>,
     /// This node leads no term before this one: it has voted for another node, or has heard of a later term.
-    from: u64,
+    min_term: u64,
     /// The voters: one set, or two during a change of the members. Each needs a majority.
     configs: Vec<Vec<MemberId>>,
     /// When the last request was sent that each member acknowledged in this term.
     acked: BTreeMap<MemberId, Time>,
     /// Acknowledgements of requests that were sent before this time are ignored, including those that arrive later.
-    forgotten: Option<Time>,
+    ignore_acks_until: Option<Time>,
 }
 
 impl Lease {
     /// For a cluster whose members wait for at least `election_max` after they heard from their leader.
     pub(crate) fn new(election_max: Duration) -> Self {
-        let length = election_max - election_max / DRIFT_PART;
+        let length = election_max - election_max / DRIFT_DIVISOR;
         Self { length, state: Arc::default() }
     }
 
     /// A member has accepted a request that was sent at this time, as a follower in this term.
-    pub(crate) fn acked(&self, member: MemberId, term: u64, sent: Time) {
+    pub(crate) fn record_ack(&self, member: MemberId, term: u64, sent: Time) {
         let mut state = self.state();
-        if state.forgotten.is_some_and(|until| sent <= until) {
+        if state.ignore_acks_until.is_some_and(|until| sent <= until) {
             return;
         }
         state.enter(term);
@@ -62,26 +62,26 @@ impl Lease {
     }
 
     /// This node leads this term.
-    pub(crate) fn leads(&self, own: MemberId, term: u64) {
+    pub(crate) fn start_leading(&self, own: MemberId, term: u64) {
         let mut state = self.state();
         state.own = Some(own);
         state.enter(term);
     }
 
     /// This node does not lead, and never will in an earlier term. A late acknowledgement must not restore its lease.
-    pub(crate) fn ends(&self, from: u64) {
+    pub(crate) fn stop_leading(&self, from: u64) {
         let mut state = self.state();
         state.acked.clear();
         state.term = None;
-        state.from = state.from.max(from);
+        state.min_term = state.min_term.max(from);
     }
 
     /// Ignores all acknowledgements up to now, because this node may be about to follow another one. If it keeps
     /// leading, it asks again.
-    pub(crate) fn forget(&self, now: Time) {
+    pub(crate) fn discard_acks(&self, now: Time) {
         let mut state = self.state();
         state.acked.clear();
-        state.forgotten = Some(now);
+        state.ignore_acks_until = Some(now);
     }
 
     /// Sets the voters.
@@ -103,7 +103,7 @@ impl Lease {
 
     /// Whether this node leads a term and may act now. Until the lease ends, it must not vote for another candidate.
     /// Its vote could complete a majority whose other members have not acknowledged the lease.
-    pub(crate) fn holds(&self, now: Time) -> bool {
+    pub(crate) fn is_valid(&self, now: Time) -> bool {
         self.quorum_age(now).is_some_and(|age| age < self.length)
     }
 
@@ -122,7 +122,7 @@ impl Lease {
 impl LeaseState {
     /// Starts with a new term. Acknowledgements for older terms are ignored.
     fn enter(&mut self, term: u64) {
-        if term >= self.from && self.term.is_none_or(|own| own < term) {
+        if term >= self.min_term && self.term.is_none_or(|own| own < term) {
             self.acked.clear();
             self.term = Some(term);
         }
@@ -174,64 +174,64 @@ mod tests {
     fn a_single_voter_needs_no_acknowledgement() {
         let lease = lease(&[&[1]]);
         assert!(!lease.allows(Token(4), at(0)), "it does not lead");
-        lease.leads(id(1), 4);
+        lease.start_leading(id(1), 4);
         assert!(lease.allows(Token(4), at(0)));
         assert!(!lease.allows(Token(3), at(0)), "an older term's token");
         assert!(!lease.allows(Token(5), at(0)));
-        lease.ends(5);
+        lease.stop_leading(5);
         assert!(!lease.allows(Token(4), at(0)));
     }
 
     #[test]
     fn the_lease_starts_when_the_acknowledged_requests_were_sent() {
         let lease = lease(&[&[1, 2, 3]]);
-        lease.leads(id(1), 1);
+        lease.start_leading(id(1), 1);
         assert!(!lease.allows(Token(1), at(0)), "nobody acknowledged anything");
         assert_eq!(lease.quorum_age(at(0)), None);
-        lease.acked(id(2), 1, at(100));
+        lease.record_ack(id(2), 1, at(100));
         assert!(lease.allows(Token(1), at(799)));
         assert!(!lease.allows(Token(1), at(800)), "100 + 7/8 of 800");
-        lease.acked(id(3), 1, at(300));
+        lease.record_ack(id(3), 1, at(300));
         assert!(lease.allows(Token(1), at(999)));
         assert_eq!(lease.quorum_age(at(999)), Some(Duration::from_millis(699)));
-        lease.acked(id(3), 1, at(200));
+        lease.record_ack(id(3), 1, at(200));
         assert!(lease.allows(Token(1), at(999)), "a late answer takes nothing back");
     }
 
     #[test]
     fn four_voters_need_three() {
         let lease = lease(&[&[1, 2, 3, 4]]);
-        lease.leads(id(1), 1);
-        lease.acked(id(2), 1, at(0));
+        lease.start_leading(id(1), 1);
+        lease.record_ack(id(2), 1, at(0));
         assert!(!lease.allows(Token(1), at(1)), "two of four");
-        lease.acked(id(3), 1, at(0));
+        lease.record_ack(id(3), 1, at(0));
         assert!(lease.allows(Token(1), at(1)));
-        lease.acked(id(4), 1, at(500));
+        lease.record_ack(id(4), 1, at(500));
         assert!(!lease.allows(Token(1), at(700)), "the third youngest decides");
     }
 
     #[test]
     fn a_change_of_membership_needs_both_majorities() {
         let lease = lease(&[&[1, 2, 3], &[3, 4, 5]]);
-        lease.leads(id(1), 1);
-        lease.acked(id(2), 1, at(0));
+        lease.start_leading(id(1), 1);
+        lease.record_ack(id(2), 1, at(0));
         assert!(!lease.allows(Token(1), at(1)));
-        lease.acked(id(4), 1, at(0));
+        lease.record_ack(id(4), 1, at(0));
         assert!(!lease.allows(Token(1), at(1)), "one of three in the second set");
-        lease.acked(id(5), 1, at(0));
+        lease.record_ack(id(5), 1, at(0));
         assert!(lease.allows(Token(1), at(1)), "and this node is not even in it");
     }
 
     #[test]
     fn another_term_starts_from_nothing() {
         let lease = lease(&[&[1, 2, 3]]);
-        lease.leads(id(1), 1);
-        lease.acked(id(2), 1, at(0));
-        lease.leads(id(1), 2);
+        lease.start_leading(id(1), 1);
+        lease.record_ack(id(2), 1, at(0));
+        lease.start_leading(id(1), 2);
         assert!(!lease.allows(Token(2), at(1)), "nothing was acknowledged in this one");
-        lease.acked(id(2), 1, at(2));
+        lease.record_ack(id(2), 1, at(2));
         assert!(!lease.allows(Token(2), at(3)), "a late answer of the old term");
-        lease.acked(id(2), 2, at(4));
+        lease.record_ack(id(2), 2, at(4));
         assert!(lease.allows(Token(2), at(5)));
         assert!(!lease.allows(Token(1), at(5)));
     }
@@ -239,49 +239,49 @@ mod tests {
     #[test]
     fn a_request_sent_before_a_vote_does_not_renew_the_lease() {
         let lease = lease(&[&[1, 2, 3]]);
-        lease.leads(id(1), 1);
-        lease.acked(id(2), 1, at(100));
-        assert!(lease.holds(at(200)));
-        assert!(!lease.holds(at(800)), "it is as long as what it allows");
-        lease.forget(at(200));
-        assert!(!lease.holds(at(201)));
-        lease.acked(id(3), 1, at(200));
+        lease.start_leading(id(1), 1);
+        lease.record_ack(id(2), 1, at(100));
+        assert!(lease.is_valid(at(200)));
+        assert!(!lease.is_valid(at(800)), "it is as long as what it allows");
+        lease.discard_acks(at(200));
+        assert!(!lease.is_valid(at(201)));
+        lease.record_ack(id(3), 1, at(200));
         assert!(!lease.allows(Token(1), at(202)), "its answer was on its way");
-        lease.ends(1);
-        lease.acked(id(3), 1, at(199));
+        lease.stop_leading(1);
+        lease.record_ack(id(3), 1, at(199));
         assert!(!lease.allows(Token(1), at(202)), "nor does it bring the term back");
-        lease.acked(id(3), 1, at(201));
+        lease.record_ack(id(3), 1, at(201));
         assert!(lease.allows(Token(1), at(202)), "it went on leading");
     }
 
     #[test]
     fn a_late_answer_does_not_restore_an_ended_lease() {
         let lease = lease(&[&[1, 2, 3]]);
-        lease.leads(id(1), 4);
-        lease.acked(id(2), 4, at(0));
+        lease.start_leading(id(1), 4);
+        lease.record_ack(id(2), 4, at(0));
         assert!(lease.allows(Token(4), at(1)));
         // It voted for another member.
-        lease.ends(5);
-        lease.acked(id(3), 4, at(1));
+        lease.stop_leading(5);
+        lease.record_ack(id(3), 4, at(1));
         assert!(!lease.allows(Token(4), at(2)));
-        lease.leads(id(1), 5);
-        lease.acked(id(3), 5, at(3));
+        lease.start_leading(id(1), 5);
+        lease.record_ack(id(3), 5, at(3));
         assert!(lease.allows(Token(5), at(4)));
     }
 
     #[test]
     fn an_answer_that_comes_before_the_lead_is_noticed_counts() {
         let lease = lease(&[&[1, 2, 3]]);
-        lease.ends(4);
-        lease.acked(id(2), 4, at(0));
-        lease.leads(id(1), 4);
+        lease.stop_leading(4);
+        lease.record_ack(id(2), 4, at(0));
+        lease.start_leading(id(1), 4);
         assert!(lease.allows(Token(4), at(1)));
     }
 
     #[test]
     fn an_unknown_membership_allows_nothing() {
         let lease = lease(&[]);
-        lease.leads(id(1), 1);
+        lease.start_leading(id(1), 1);
         assert!(!lease.allows(Token(1), at(0)));
     }
 }

@@ -66,7 +66,7 @@ impl Machine {
     }
 
     /// Sends an event to the driver. It is dropped if the driver has ended.
-    async fn tell(&self, event: Event) {
+    async fn send_event(&self, event: Event) {
         let _ = self.to_driver.send(event).await;
     }
 }
@@ -161,7 +161,7 @@ impl MachineState {
             }
             EntryPayload::Normal(batch) => {
                 for proposal in batch.proposals.iter() {
-                    let event = self.decide(proposal, term, ours);
+                    let event = self.apply_proposal(proposal, term, ours);
                     events.extend(event.filter(|_| self.live));
                 }
             }
@@ -170,7 +170,12 @@ impl MachineState {
 
     /// Applies a proposal, unless it was decided under another term or conflicts with an earlier change. The result
     /// depends only on the log, so it is the same on every member.
-    fn decide(&mut self, proposal: &Proposal, term: u64, ours: &OpenProposals) -> Option<Event> {
+    fn apply_proposal(
+        &mut self,
+        proposal: &Proposal,
+        term: u64,
+        ours: &OpenProposals,
+    ) -> Option<Event> {
         let id = ours.end(proposal.origin, proposal.number);
         let why = if proposal.token.0 == term {
             match self.record.apply(&proposal.changes) {
@@ -192,12 +197,12 @@ impl MachineState {
     }
 }
 
-fn unreadable(error: impl std::fmt::Display) -> StorageError {
+fn snapshot_read_error(error: impl std::fmt::Display) -> StorageError {
     let why = format!("the snapshot of another member cannot be read: {error}");
     StorageIOError::read_snapshot(None, AnyError::error(why)).into()
 }
 
-fn unwritten(why: String) -> StorageError {
+fn snapshot_write_error(why: String) -> StorageError {
     StorageIOError::write_snapshot(None, AnyError::error(why)).into()
 }
 
@@ -227,7 +232,7 @@ impl RaftStateMachine<Types> for Machine {
             state.last
         };
         for event in events {
-            self.tell(event).await;
+            self.send_event(event).await;
         }
         self.shared.last.send_replace(last);
         Ok(results)
@@ -237,7 +242,7 @@ impl RaftStateMachine<Types> for Machine {
         let state = self.shared.state();
         SnapshotMaker {
             store: self.store.clone(),
-            covers: covers(&state),
+            covers: snapshot_meta(&state),
             record: Some(state.record.clone()),
         }
     }
@@ -252,8 +257,8 @@ impl RaftStateMachine<Types> for Machine {
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError> {
         let bytes = snapshot.into_inner();
-        let record: Record = serde_json::from_slice(&bytes).map_err(unreadable)?;
-        self.store.save_snapshot(meta, bytes.into()).await.map_err(unwritten)?;
+        let record: Record = serde_json::from_slice(&bytes).map_err(snapshot_read_error)?;
+        self.store.save_snapshot(meta, bytes.into()).await.map_err(snapshot_write_error)?;
         let live = {
             let mut state = self.shared.state();
             state.record = record.clone();
@@ -262,7 +267,7 @@ impl RaftStateMachine<Types> for Machine {
             state.live
         };
         if live {
-            self.tell(Event::Restored(record)).await;
+            self.send_event(Event::Restored(record)).await;
         }
         self.shared.last.send_replace(meta.last_log_id);
         Ok(())
@@ -276,7 +281,7 @@ impl RaftStateMachine<Types> for Machine {
     }
 }
 
-fn covers(state: &MachineState) -> SnapshotMeta {
+fn snapshot_meta(state: &MachineState) -> SnapshotMeta {
     let at = state.last.as_ref();
     SnapshotMeta {
         last_log_id: state.last,
@@ -299,9 +304,12 @@ impl RaftSnapshotBuilder<Types> for SnapshotMaker {
         // The record of thousands of groups takes too long for a thread of the runtime.
         let bytes = tokio::task::spawn_blocking(move || serde_json::to_vec(&record))
             .await
-            .map_err(|error| unwritten(error.to_string()))?
-            .map_err(|error| unwritten(error.to_string()))?;
-        self.store.save_snapshot(&self.covers, bytes.clone().into()).await.map_err(unwritten)?;
+            .map_err(|error| snapshot_write_error(error.to_string()))?
+            .map_err(|error| snapshot_write_error(error.to_string()))?;
+        self.store
+            .save_snapshot(&self.covers, bytes.clone().into())
+            .await
+            .map_err(snapshot_write_error)?;
         Ok(Snapshot { meta: self.covers.clone(), snapshot: Box::new(Cursor::new(bytes)) })
     }
 }

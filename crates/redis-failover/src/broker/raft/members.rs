@@ -30,7 +30,7 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum time until a change is agreed.
 const AGREE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often the leader looks for incomplete changes and for nodes to invite.
-const TIDY_INTERVAL: Duration = Duration::from_secs(1);
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
 type Changing<'a> = MutexGuard<'a, ()>;
 type MembershipWrite<T> = Result<T, RaftError<MemberId, ClientWriteError<MemberId, RaftMember>>>;
@@ -80,16 +80,16 @@ impl RaftBroker {
     /// If the node was not added, or the outcome is unknown.
     pub(crate) async fn add(&self, addr: &Addr, replaces: Option<&Addr>) -> Result<(), NotChanged> {
         let running = self.leading()?;
-        let _alone = self.alone()?;
+        let _alone = self.lock_member_changes()?;
         let mut out = BTreeSet::new();
         if let Some(replaced) = replaces {
-            let ids = running.at(replaced);
+            let ids = running.members_at(replaced);
             if ids.is_empty() {
                 return Err(refused(format!("{replaced} is not a member")));
             }
             out.extend(ids);
         }
-        if running.at(addr).iter().any(|id| running.votes(*id)) {
+        if running.members_at(addr).iter().any(|id| running.is_voter(*id)) {
             return Err(refused(format!("{addr} is a member already")));
         }
         self.invite(&running, addr, out).await
@@ -101,8 +101,8 @@ impl RaftBroker {
     /// If the member was not removed, or the outcome is unknown.
     pub(crate) async fn remove(&self, addr: &Addr) -> Result<(), NotChanged> {
         let running = self.leading()?;
-        let _alone = self.alone()?;
-        let ids = running.at(addr);
+        let _alone = self.lock_member_changes()?;
+        let ids = running.members_at(addr);
         if ids.is_empty() {
             return Err(refused(format!("{addr} is not a member")));
         }
@@ -119,7 +119,7 @@ impl RaftBroker {
     }
 
     /// Answers a node that has the address of a member and wants to vote.
-    pub(super) fn joins(&self, cluster: u64, id: MemberId, addr: Addr) -> MemberAnswer {
+    pub(super) fn answer_join(&self, cluster: u64, id: MemberId, addr: Addr) -> MemberAnswer {
         let Some(running) = self.running() else {
             return MemberAnswer::Refused("this node is not a member yet".to_owned());
         };
@@ -132,15 +132,15 @@ impl RaftBroker {
                 None => MemberAnswer::Refused("there is no leader now".to_owned()),
             };
         }
-        if running.at(&addr).is_empty() {
+        if running.members_at(&addr).is_empty() {
             return MemberAnswer::Refused(format!(
                 "no member has the address {addr}: add it with POST /v1/cluster/members {{\"addr\":\"{addr}\"}}"
             ));
         }
         let this = self.clone();
         tokio::spawn(async move {
-            let Ok(_alone) = this.alone() else { return };
-            if running.votes(id) {
+            let Ok(_alone) = this.lock_member_changes() else { return };
+            if running.is_voter(id) {
                 return;
             }
             if let Err(error) = running.add_as_voter(id, &addr, BTreeSet::new()).await {
@@ -151,15 +151,15 @@ impl RaftBroker {
     }
 
     /// Completes and starts changes of the members while this node leads.
-    pub(super) async fn tidy(&self) {
-        let mut look = interval(TIDY_INTERVAL);
+    pub(super) async fn reconcile_members(&self) {
+        let mut look = interval(RECONCILE_INTERVAL);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             look.tick().await;
             let Ok(running) = self.leading() else { continue };
             let newcomers = self.newcomers(&running).await;
-            let Ok(_alone) = self.alone() else { continue };
-            if let Err(error) = self.tidy_once(&running, newcomers).await {
+            let Ok(_alone) = self.lock_member_changes() else { continue };
+            if let Err(error) = self.reconcile_once(&running, newcomers).await {
                 tracing::warn!("a change of the members could not be completed: {error}");
             }
         }
@@ -169,7 +169,7 @@ impl RaftBroker {
     async fn newcomers(&self, running: &RunningRaft) -> Vec<Addr> {
         let mut newcomers = Vec::new();
         for addr in &self.0.settings.cluster {
-            if running.at(addr).is_empty()
+            if running.members_at(addr).is_empty()
                 && let Ok(MemberAnswer::Fresh(_)) =
                     self.call(addr, &MemberCall::Hello, INVITE_TIMEOUT).await
             {
@@ -179,12 +179,12 @@ impl RaftBroker {
         newcomers
     }
 
-    async fn tidy_once(
+    async fn reconcile_once(
         &self,
         running: &RunningRaft,
         newcomers: Vec<Addr>,
     ) -> Result<(), NotChanged> {
-        let (joint, learner) = running.half_done();
+        let (joint, learner) = running.unfinished_change();
         if joint {
             return running.change(ChangeMembers::ReplaceAllVoters(running.voters())).await;
         }
@@ -192,7 +192,7 @@ impl RaftBroker {
             return running.promote(id, &addr, BTreeSet::new()).await;
         }
         for addr in newcomers {
-            if running.at(&addr).is_empty() {
+            if running.members_at(&addr).is_empty() {
                 tracing::info!("{addr} is in raft_cluster and not a member: adding it");
                 self.invite(running, &addr, BTreeSet::new()).await?;
             }
@@ -237,7 +237,7 @@ impl RaftBroker {
         if running.token().is_some() { Ok(running) } else { Err(no_leader()) }
     }
 
-    fn alone(&self) -> Result<Changing<'_>, NotChanged> {
+    fn lock_member_changes(&self) -> Result<Changing<'_>, NotChanged> {
         self.0.changing.try_lock().map_err(|_| busy())
     }
 }
@@ -255,7 +255,7 @@ impl RunningRaft {
     }
 
     /// Whether a member votes, as far as this node knows.
-    pub(super) fn votes(&self, id: MemberId) -> bool {
+    pub(super) fn is_voter(&self, id: MemberId) -> bool {
         self.raft.metrics().borrow().membership_config.voter_ids().any(|voter| voter == id)
     }
 
@@ -275,7 +275,7 @@ impl RunningRaft {
     }
 
     /// The members at this address.
-    fn at(&self, addr: &Addr) -> BTreeSet<MemberId> {
+    fn members_at(&self, addr: &Addr) -> BTreeSet<MemberId> {
         let metrics = self.raft.metrics();
         let seen = metrics.borrow();
         let at = seen.membership_config.nodes().filter(|(_, member)| member.addr == *addr);
@@ -290,7 +290,7 @@ impl RunningRaft {
     }
 
     /// Whether a change is incomplete, and a member without a vote if there is one.
-    fn half_done(&self) -> (bool, Option<(MemberId, Addr)>) {
+    fn unfinished_change(&self) -> (bool, Option<(MemberId, Addr)>) {
         let metrics = self.raft.metrics();
         let seen = metrics.borrow();
         let membership = seen.membership_config.membership();
@@ -307,7 +307,7 @@ impl RunningRaft {
         out: BTreeSet<MemberId>,
     ) -> Result<(), NotChanged> {
         let learner = ChangeMembers::AddNodes([(id, RaftMember { addr: addr.clone() })].into());
-        self.change_keeping(learner).await?;
+        self.change_keeping_learners(learner).await?;
         self.promote(id, addr, out).await
     }
 
@@ -318,14 +318,14 @@ impl RunningRaft {
         addr: &Addr,
         mut out: BTreeSet<MemberId>,
     ) -> Result<(), NotChanged> {
-        if timeout(CATCH_UP_TIMEOUT, self.caught_up(id)).await.is_err() {
+        if timeout(CATCH_UP_TIMEOUT, self.wait_caught_up(id)).await.is_err() {
             self.change(ChangeMembers::RemoveNodes([id].into())).await?;
             return Err(refused(format!(
                 "{addr} did not get the record within {} s, and is not a member: see its log",
                 CATCH_UP_TIMEOUT.as_secs()
             )));
         }
-        out.extend(self.at(addr));
+        out.extend(self.members_at(addr));
         let mut voters = &self.voters() - &out;
         voters.insert(id);
         self.change(ChangeMembers::ReplaceAllVoters(voters)).await?;
@@ -333,7 +333,7 @@ impl RunningRaft {
         Ok(())
     }
 
-    async fn caught_up(&self, id: MemberId) {
+    async fn wait_caught_up(&self, id: MemberId) {
         loop {
             let (own, theirs) = {
                 let metrics = self.raft.metrics();
@@ -351,20 +351,20 @@ impl RunningRaft {
     /// Changes the members. Those that lose their vote are removed.
     async fn change(&self, change: ChangeMembers<MemberId, RaftMember>) -> Result<(), NotChanged> {
         let written = timeout(AGREE_TIMEOUT, self.raft.change_membership(change, false)).await;
-        ended(written)
+        change_result(written)
     }
 
     /// Changes the members, and keeps those without a vote.
-    async fn change_keeping(
+    async fn change_keeping_learners(
         &self,
         change: ChangeMembers<MemberId, RaftMember>,
     ) -> Result<(), NotChanged> {
         let written = timeout(AGREE_TIMEOUT, self.raft.change_membership(change, true)).await;
-        ended(written)
+        change_result(written)
     }
 }
 
-fn ended<T>(
+fn change_result<T>(
     written: Result<MembershipWrite<T>, tokio::time::error::Elapsed>,
 ) -> Result<(), NotChanged> {
     let error = match written {

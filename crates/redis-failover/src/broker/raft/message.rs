@@ -30,9 +30,9 @@ pub(crate) enum MemberAnswer {
     /// An answer of openraft.
     Raft(RaftReply),
     /// The node is not a member of a cluster.
-    Fresh(Fresh),
+    Fresh(FreshNode),
     /// The node is a member, or is about to become one.
-    Member(About),
+    Member(MemberStatus),
     /// The node joins, under this number.
     Joined(MemberId),
     /// The request is being handled.
@@ -45,7 +45,7 @@ pub(crate) enum MemberAnswer {
 
 /// A node that is not a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Fresh {
+pub(crate) struct FreshNode {
     /// The number of its store.
     pub(crate) nonce: u64,
     /// The configured first members of the cluster, including itself.
@@ -54,7 +54,7 @@ pub(crate) struct Fresh {
 
 /// A member, and what it knows about its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct About {
+pub(crate) struct MemberStatus {
     pub(crate) id: MemberId,
     pub(crate) cluster: StoredCluster,
     /// The members that it knows. A founder may not know any yet.
@@ -120,7 +120,7 @@ pub(super) struct SnapshotChunk {
 impl From<InstallSnapshotRequest<Types>> for SnapshotChunk {
     fn from(request: InstallSnapshotRequest<Types>) -> Self {
         let InstallSnapshotRequest { vote, meta, offset, data, done } = request;
-        Self { vote, meta, offset, data: to_digits(&data), done }
+        Self { vote, meta, offset, data: to_hex(&data), done }
     }
 }
 
@@ -129,19 +129,19 @@ impl TryFrom<SnapshotChunk> for InstallSnapshotRequest<Types> {
 
     fn try_from(chunk: SnapshotChunk) -> Result<Self, String> {
         let SnapshotChunk { vote, meta, offset, data, done } = chunk;
-        let data = from_digits(&data).ok_or("a part of a snapshot is not valid hexadecimal")?;
+        let data = from_hex(&data).ok_or("a part of a snapshot is not valid hexadecimal")?;
         Ok(Self { vote, meta, offset, data, done })
     }
 }
 
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
-fn to_digits(bytes: &[u8]) -> String {
+fn to_hex(bytes: &[u8]) -> String {
     let digit = |nibble: u8| char::from(DIGITS[usize::from(nibble & 15)]);
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(*byte)]).collect()
 }
 
-fn from_digits(text: &str) -> Option<Vec<u8>> {
+fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
     let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
     pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect()
@@ -154,9 +154,9 @@ mod tests {
     #[test]
     fn bytes_round_trip_through_hex_digits() {
         let bytes: Vec<u8> = (0..=255).collect();
-        assert_eq!(from_digits(&to_digits(&bytes)), Some(bytes));
+        assert_eq!(from_hex(&to_hex(&bytes)), Some(bytes));
         for wrong in ["0", "0g", "é"] {
-            assert_eq!(from_digits(wrong), None, "{wrong}");
+            assert_eq!(from_hex(wrong), None, "{wrong}");
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::clock::Clock;
 use crate::peers::Peers;
 
 /// How often refused messages are logged. Each member may refuse many in a second.
-const REFUSED_SAY_INTERVAL: Duration = Duration::from_secs(30);
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The time of the last contact with each member.
 #[derive(Clone, Default)]
@@ -35,7 +35,7 @@ struct LastContacts {
     /// Why another member last refused a message, and when.
     refused: Option<(String, Time)>,
     /// When that was last logged.
-    refused_said: Option<Time>,
+    refusal_logged_at: Option<Time>,
 }
 
 /// Bounds memory use. It is larger than the number of members that a cluster has over its lifetime.
@@ -44,47 +44,47 @@ const CONTACTS_MAX: usize = 256;
 impl Contacts {
     /// The time of the last contact with a member.
     pub(crate) fn last(&self, member: MemberId) -> Option<Time> {
-        self.heard().members.get(&member).copied()
+        self.lock().members.get(&member).copied()
     }
 
     /// The time of the last contact with this member in its role as leader.
-    pub(crate) fn leader(&self, leader: MemberId) -> Option<Time> {
-        self.heard().leader.filter(|(heard, _)| *heard == leader).map(|(_, at)| at)
+    pub(crate) fn last_as_leader(&self, leader: MemberId) -> Option<Time> {
+        self.lock().leader.filter(|(heard, _)| *heard == leader).map(|(_, at)| at)
     }
 
     /// When this node last knew that it was up to date: a leader confirmed it, or a majority acknowledged this node as
     /// leader.
-    pub(crate) fn last_led(&self) -> Option<Time> {
-        self.heard().leader.map(|(_, at)| at)
+    pub(crate) fn last_leader_contact(&self) -> Option<Time> {
+        self.lock().leader.map(|(_, at)| at)
     }
 
     /// Why another member last refused a message of this one, and when.
-    pub(crate) fn refused(&self) -> Option<(String, Time)> {
-        self.heard().refused.clone()
+    pub(crate) fn last_refusal(&self) -> Option<(String, Time)> {
+        self.lock().refused.clone()
     }
 
-    fn refuses(&self, why: &str, at: Time) {
-        let mut heard = self.heard();
+    fn record_refusal(&self, why: &str, at: Time) {
+        let mut heard = self.lock();
         heard.refused = Some((why.to_owned(), at));
-        if heard.refused_said.is_none_or(|said| at.since(said) >= REFUSED_SAY_INTERVAL) {
-            heard.refused_said = Some(at);
+        if heard.refusal_logged_at.is_none_or(|said| at.since(said) >= REFUSAL_LOG_INTERVAL) {
+            heard.refusal_logged_at = Some(at);
             tracing::warn!("{why}");
         }
     }
 
-    fn member(&self, member: MemberId, at: Time) {
-        let mut heard = self.heard();
+    fn record_contact(&self, member: MemberId, at: Time) {
+        let mut heard = self.lock();
         if heard.members.len() < CONTACTS_MAX || heard.members.contains_key(&member) {
             heard.members.insert(member, at);
         }
     }
 
     /// Records that this leader sent a message, or was acknowledged by a majority.
-    pub(crate) fn led(&self, leader: MemberId, at: Time) {
-        self.heard().leader = Some((leader, at));
+    pub(crate) fn record_leader_contact(&self, leader: MemberId, at: Time) {
+        self.lock().leader = Some((leader, at));
     }
 
-    fn heard(&self) -> MutexGuard<'_, LastContacts> {
+    fn lock(&self) -> MutexGuard<'_, LastContacts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -120,7 +120,7 @@ impl Network {
                 self.own
             ));
         }
-        self.contacts.member(from, self.clock.now());
+        self.contacts.record_contact(from, self.clock.now());
         match self.serve(raft, from, leads, rpc).await {
             Ok(reply) => reply,
             Err(why) => RaftReply::Refused(why),
@@ -139,24 +139,24 @@ impl Network {
             Rpc::Append(request) => {
                 let at = self.clock.now();
                 let reply = raft.append_entries(request).await.map_err(|error| gone(&error))?;
-                if leads && accepted(&reply) {
-                    self.contacts.led(from, at);
+                if leads && accepts_leader(&reply) {
+                    self.contacts.record_leader_contact(from, at);
                 }
                 let keeps_ms = u64::try_from(self.election_max.as_millis()).unwrap_or(u64::MAX);
                 RaftReply::Append { reply, keeps_ms }
             }
-            Rpc::Vote(_) if !knows(raft, from) => {
+            Rpc::Vote(_) if !is_known_member(raft, from) => {
                 return Err(format!(
                     "{from} is not a member: it was removed or replaced, or has not been added yet"
                 ));
             }
             // In openraft, followers reject votes while they have a leader, but a leader steps down for any candidate.
-            Rpc::Vote(_) if self.lease.holds(self.clock.now()) => {
+            Rpc::Vote(_) if self.lease.is_valid(self.clock.now()) => {
                 let vote = raft.metrics().borrow().vote;
                 RaftReply::Vote(VoteResponse { vote, vote_granted: false, last_log_id: None })
             }
             Rpc::Vote(request) => {
-                self.lease.forget(self.clock.now());
+                self.lease.discard_acks(self.clock.now());
                 RaftReply::Vote(raft.vote(request).await.map_err(|error| gone(&error))?)
             }
             Rpc::Snapshot(chunk) => match raft.install_snapshot(chunk.try_into()?).await {
@@ -169,7 +169,7 @@ impl Network {
 }
 
 /// Whether this is a member, as far as is known here. A node that knows no member yet accepts every sender.
-fn knows(raft: &Raft, member: MemberId) -> bool {
+fn is_known_member(raft: &Raft, member: MemberId) -> bool {
     let metrics = raft.metrics();
     let seen = metrics.borrow();
     let mut members = seen.membership_config.nodes().peekable();
@@ -177,7 +177,7 @@ fn knows(raft: &Raft, member: MemberId) -> bool {
 }
 
 /// Whether the reply shows that the member accepts the sender as its leader, even if their logs differ.
-fn accepted(reply: &AppendEntriesResponse<MemberId>) -> bool {
+fn accepts_leader(reply: &AppendEntriesResponse<MemberId>) -> bool {
     match reply {
         AppendEntriesResponse::Success
         | AppendEntriesResponse::PartialSuccess(_)

@@ -164,7 +164,7 @@ impl Batches {
                 bytes += next.changes.bytes();
                 batch.push(next);
             }
-            let batch = self.current(batch).await;
+            let batch = self.drop_stale(batch).await;
             if batch.is_empty() {
                 continue;
             }
@@ -178,7 +178,7 @@ impl Batches {
     }
 
     /// Drops proposals that were decided under an earlier leadership. They are certainly not in any log.
-    async fn current(&self, batch: Vec<WaitingProposal>) -> Vec<Proposal> {
+    async fn drop_stale(&self, batch: Vec<WaitingProposal>) -> Vec<Proposal> {
         let mut current = Vec::with_capacity(batch.len());
         for WaitingProposal { number, token, changes } in batch {
             let origin = self.ours.origin;

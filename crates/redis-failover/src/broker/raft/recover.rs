@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 
 use super::machine::{ReplayedStore, replay};
 use super::store::{Meta, Store};
-use super::types::{MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, show};
+use super::types::{MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, format_addrs};
 
 /// Removes all members that are not in the list. Does nothing if there are none.
 ///
@@ -40,8 +40,8 @@ pub(super) async fn recover(store: &Store, meta: &mut Meta, list: &[Addr]) -> Re
     tracing::warn!(
         groups = all.len(),
         "raft_cluster_state = new: the record is kept, {} are cut off, and the members are {} now",
-        show(cut_off),
-        show(members.values().map(|member| &member.addr)),
+        format_addrs(cut_off),
+        format_addrs(members.values().map(|member| &member.addr)),
     );
 
     cluster.id = next_id(cluster.id, list);

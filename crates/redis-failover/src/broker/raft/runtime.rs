@@ -13,10 +13,10 @@ use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use tokio::time::{Instant, Sleep};
 
 /// How often the lease is checked, and whether this node should start an election.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// A time-out consists of steps of this length. A step that ends late, because the process did not run, counts only as
 /// one step. The silence before the next election is measured in the same way.
-const STEP: Duration = LOOK_INTERVAL;
+const STEP: Duration = CHECK_INTERVAL;
 
 /// The runtime for all tasks of openraft.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -19,8 +19,8 @@ const PARTS: u32 = 1000;
 pub(super) struct Silence<News> {
     /// Changes with each sign of a leader or a candidate.
     news: News,
-    lasts: Duration,
-    looked_at: Time,
+    duration: Duration,
+    checked_at: Time,
     /// The planned pause until the next check. If it takes longer, this node was paused.
     pause: Duration,
 }
@@ -28,23 +28,23 @@ pub(super) struct Silence<News> {
 impl<News: PartialEq> Silence<News> {
     /// Begins as if the silence had lasted for ever, so that a restarted member does not have to wait.
     pub(super) fn new(pause: Duration, now: Time, news: News) -> Self {
-        Self { news, lasts: Duration::MAX, looked_at: now, pause }
+        Self { news, duration: Duration::MAX, checked_at: now, pause }
     }
 
     /// How long the silence has lasted. If there is news, it arrived at `came_at`.
-    pub(super) fn look(&mut self, now: Time, news: News, came_at: Time) -> Duration {
-        let awake = now.since(std::mem::replace(&mut self.looked_at, now)).min(self.pause);
-        self.lasts = if self.news == news {
-            self.lasts.saturating_add(awake)
+    pub(super) fn update(&mut self, now: Time, news: News, came_at: Time) -> Duration {
+        let awake = now.since(std::mem::replace(&mut self.checked_at, now)).min(self.pause);
+        self.duration = if self.news == news {
+            self.duration.saturating_add(awake)
         } else {
             now.since(came_at).min(awake)
         };
         self.news = news;
-        self.lasts
+        self.duration
     }
 
     /// Sets the maximum pause until the next check.
-    pub(super) fn look_after(&mut self, pause: Duration) {
+    pub(super) fn set_pause(&mut self, pause: Duration) {
         self.pause = pause;
     }
 }
@@ -57,13 +57,13 @@ pub(super) struct ElectionDelay {
     own: MemberId,
     election: (Duration, Duration),
     /// The last term with a leader.
-    led: u64,
+    last_term_with_leader: u64,
 }
 
 impl ElectionDelay {
     /// For this member, with the shortest and the longest election time-out, from this term on.
     pub(super) fn new(own: MemberId, min: Duration, max: Duration, term: u64) -> Self {
-        Self { own, election: (min, max), led: term }
+        Self { own, election: (min, max), last_term_with_leader: term }
     }
 
     /// The waiting time after this vote. It is always the same for the same vote.
@@ -71,13 +71,13 @@ impl ElectionDelay {
         let term = vote.leader_id.term;
         let (min, max) = self.election;
         if vote.committed {
-            self.led = term;
+            self.last_term_with_leader = term;
         }
         let mut hasher = DefaultHasher::new();
         (self.own, term).hash(&mut hasher);
         let part = u32::try_from(hasher.finish() % u64::from(PARTS)).unwrap_or(0);
         // The first election after a leader has not failed yet.
-        let in_vain = term.saturating_sub(self.led + 1);
+        let in_vain = term.saturating_sub(self.last_term_with_leader + 1);
         let doublings = u32::try_from(in_vain).unwrap_or(u32::MAX).min(DOUBLINGS_MAX);
         let chance = (max - min) * 2_u32.pow(doublings) / PARTS * part;
         // A leader gets more time, because it may only be late. After a candidate the next election can start earlier.
@@ -98,23 +98,23 @@ mod tests {
     #[test]
     fn silence_counts_from_the_last_message_and_is_endless_without_one() {
         let mut silence = Silence::new(INTERVAL, at(0), 0);
-        assert_eq!(silence.look(at(10), 0, at(0)), Duration::MAX);
-        assert_eq!(silence.look(at(20), 1, at(20)), Duration::ZERO);
+        assert_eq!(silence.update(at(10), 0, at(0)), Duration::MAX);
+        assert_eq!(silence.update(at(20), 1, at(20)), Duration::ZERO);
         for ms in (30..=100).step_by(10) {
-            assert_eq!(silence.look(at(ms), 1, at(20)), Duration::from_millis(ms - 20));
+            assert_eq!(silence.update(at(ms), 1, at(20)), Duration::from_millis(ms - 20));
         }
-        assert_eq!(silence.look(at(110), 2, at(107)), Duration::from_millis(3));
+        assert_eq!(silence.update(at(110), 2, at(107)), Duration::from_millis(3));
     }
 
     #[test]
     fn silence_excludes_the_time_in_which_this_node_was_paused() {
         let mut silence = Silence::new(INTERVAL, at(0), 0);
-        silence.look(at(10), 1, at(10));
-        assert_eq!(silence.look(at(5000), 1, at(10)), INTERVAL);
-        assert_eq!(silence.look(at(5004), 1, at(10)), INTERVAL + Duration::from_millis(4));
-        assert_eq!(silence.look(at(9000), 2, at(5005)), INTERVAL, "nobody could hear more");
-        silence.look_after(INTERVAL * 5);
-        assert_eq!(silence.look(at(9999), 2, at(5005)), INTERVAL * 6);
+        silence.update(at(10), 1, at(10));
+        assert_eq!(silence.update(at(5000), 1, at(10)), INTERVAL);
+        assert_eq!(silence.update(at(5004), 1, at(10)), INTERVAL + Duration::from_millis(4));
+        assert_eq!(silence.update(at(9000), 2, at(5005)), INTERVAL, "nobody could hear more");
+        silence.set_pause(INTERVAL * 5);
+        assert_eq!(silence.update(at(9999), 2, at(5005)), INTERVAL * 6);
     }
 
     #[test]

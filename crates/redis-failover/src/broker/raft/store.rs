@@ -75,7 +75,7 @@ struct AppendedEntries {
     /// The last one.
     last: Option<LogId>,
     /// Whether Raft need not wait until they are on disk.
-    ahead: bool,
+    is_reported_early: bool,
 }
 
 /// An entry and its encoded length.
@@ -86,7 +86,7 @@ struct SizedEntry {
 
 impl CachedContent {
     /// Whether an entry with this index leaves no hole.
-    fn follows(&self, index: u64) -> bool {
+    fn is_next_index(&self, index: u64) -> bool {
         self.last_log_id().is_none_or(|last| last.index + 1 == index)
     }
 
@@ -103,7 +103,7 @@ impl CachedContent {
     }
 
     /// Recomputes the membership after entries were removed or a snapshot was installed.
-    fn find_members(&mut self) {
+    fn recompute_members(&mut self) {
         let logged = self.log.values().rev().find_map(|kept| match &kept.entry.payload {
             EntryPayload::Membership(members) => Some(members.clone()),
             EntryPayload::Blank | EntryPayload::Normal(_) => None,
@@ -161,7 +161,7 @@ impl Store {
     }
 
     /// A clone for the Raft of this member. As leader it may send entries before they are on the local disk.
-    pub(super) fn of(&self, own: MemberId) -> Self {
+    pub(super) fn for_member(&self, own: MemberId) -> Self {
         Self { own: Some(own), ..self.clone() }
     }
 
@@ -196,9 +196,13 @@ impl Store {
     ///
     /// # Errors
     /// Why it cannot be written.
-    pub(super) async fn forget(&self, meta: &Meta, why: &'static str) -> Result<(), String> {
+    pub(super) async fn clear_and_close(
+        &self,
+        meta: &Meta,
+        why: &'static str,
+    ) -> Result<(), String> {
         let meta = meta.to_bytes()?;
-        self.write(|done| WriteJob::Forget { meta, why, done }).await
+        self.write(|done| WriteJob::ClearAndClose { meta, why, done }).await
     }
 
     /// Replaces the stored snapshot, unless that covers more entries because it arrived while this snapshot was being built.
@@ -216,7 +220,7 @@ impl Store {
         self.write(|done| WriteJob::Snapshot { covers: bytes, record, done }).await?;
         let mut mirror = self.mirror();
         mirror.snapshot = Some((covers.clone(), kept));
-        mirror.find_members();
+        mirror.recompute_members();
         Ok(())
     }
 
@@ -255,7 +259,7 @@ impl Store {
         }
         mirror.snapshot = Some((covers.clone(), kept));
         (mirror.purged, mirror.committed, mirror.vote) = (last, last, Some(*vote));
-        mirror.find_members();
+        mirror.recompute_members();
         Ok(())
     }
 
@@ -279,14 +283,14 @@ impl Store {
     async fn write(&self, job: impl FnOnce(OnWritten) -> WriteJob) -> Result<(), String> {
         let (done, written) = oneshot::channel();
         self.queue(job(done)).await?;
-        written.await.unwrap_or_else(|_| Err(self.gone()))
+        written.await.unwrap_or_else(|_| Err(self.failure_reason()))
     }
 
     async fn queue(&self, job: WriteJob) -> Result<(), String> {
-        self.jobs.send(job).await.map_err(|_| self.gone())
+        self.jobs.send(job).await.map_err(|_| self.failure_reason())
     }
 
-    fn gone(&self) -> String {
+    fn failure_reason(&self) -> String {
         let why = self.failure.get().map(String::as_str);
         why.unwrap_or("the thread that writes the store has ended").to_owned()
     }
@@ -295,7 +299,10 @@ impl Store {
         self.mirror.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take(&self, entries: impl IntoIterator<Item = LogEntry>) -> Result<AppendedEntries, String> {
+    fn append_to_cache(
+        &self,
+        entries: impl IntoIterator<Item = LogEntry>,
+    ) -> Result<AppendedEntries, String> {
         let mut queued = Vec::new();
         let mut mirror = self.mirror();
         for entry in entries {
@@ -304,8 +311,8 @@ impl Store {
             mirror.push(entry, bytes.len());
             queued.push((index, bytes));
         }
-        let ahead = self.own.is_some_and(|own| mirror.leads_others(own));
-        Ok(AppendedEntries { entries: queued, last: mirror.last_log_id(), ahead })
+        let is_reported_early = self.own.is_some_and(|own| mirror.leads_others(own));
+        Ok(AppendedEntries { entries: queued, last: mirror.last_log_id(), is_reported_early })
     }
 
     fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Vec<LogEntry> {
@@ -395,12 +402,13 @@ impl RaftLogStorage<Types> for Store {
         I::IntoIter: OptionalSend,
     {
         let fail = |why| error(why, StorageIOError::write_logs);
-        let AppendedEntries { entries, last, ahead } = self.take(entries).map_err(fail)?;
+        let AppendedEntries { entries, last, is_reported_early } =
+            self.append_to_cache(entries).map_err(fail)?;
         // openraft sends entries to followers only after it considers them written locally, so the two disk writes would run
         // in sequence. The store therefore reports the write early. In exchange, `network` holds back the acknowledgements
         // of followers until the local write is done. Raft allows this: see section 10.2.1 of Ongaro's "Consensus: Bridging
         // Theory and Practice".
-        let flushed = if ahead {
+        let flushed = if is_reported_early {
             flushed.log_io_completed(Ok(()));
             None
         } else {
@@ -413,7 +421,7 @@ impl RaftLogStorage<Types> for Store {
         {
             let mut mirror = self.mirror();
             mirror.log.split_off(&log_id.index);
-            mirror.find_members();
+            mirror.recompute_members();
         }
         let job = WriteJob::Truncate { from: log_id.index };
         self.queue(job).await.map_err(|why| error(why, StorageIOError::write_logs))

@@ -45,7 +45,7 @@ fn settings(addr: &Addr, cluster: &[Addr], dir: &TempDir) -> RaftSettings {
         addr: addr.clone(),
         data_dir: dir.path().join(addr.port().to_string()),
         cluster: cluster.to_vec(),
-        cut_off: false,
+        removes_unlisted_members: false,
         heartbeat_ms: 50,
         election_min_ms: 150,
         election_max_ms: 300,
@@ -382,7 +382,10 @@ async fn a_survivor_goes_on_with_the_record_and_without_the_others() {
         node.end().await;
     }
     let alone = [addrs[0].clone(), addrs[3].clone()];
-    let recovered = |addr: &Addr| RaftSettings { cut_off: true, ..settings(addr, &alone, &dir) };
+    let recovered = |addr: &Addr| RaftSettings {
+        removes_unlisted_members: true,
+        ..settings(addr, &alone, &dir)
+    };
     let mut nodes = vec![start(recovered(&addrs[0])).await];
     until("it leads alone", &mut nodes, |nodes| whole(nodes, 1)).await;
     let cluster_id = nodes[0].broker.meta().cluster.expect("cluster").id;
@@ -466,7 +469,8 @@ async fn of_two_survivors_the_one_with_the_longer_log_is_followed() {
     let left = [first, late];
     let mut nodes = Vec::new();
     for addr in &left {
-        let settings = RaftSettings { cut_off: true, ..settings(addr, &left, &dir) };
+        let settings =
+            RaftSettings { removes_unlisted_members: true, ..settings(addr, &left, &dir) };
         nodes.push(start(settings).await);
     }
     assert_eq!(nodes[0].broker.meta().cluster, nodes[1].broker.meta().cluster);

@@ -73,7 +73,7 @@ impl MemberId {
     ///
     /// # Errors
     /// A sentence, if this host has no random numbers.
-    pub(crate) fn another() -> Result<Self, String> {
+    pub(crate) fn random() -> Result<Self, String> {
         random().map(Self)
     }
 }
@@ -84,7 +84,7 @@ pub(crate) fn name(member: &RaftMember) -> NodeId {
 }
 
 /// Addresses as text.
-pub(crate) fn show<'a>(addrs: impl IntoIterator<Item = &'a Addr>) -> String {
+pub(crate) fn format_addrs<'a>(addrs: impl IntoIterator<Item = &'a Addr>) -> String {
     let texts: Vec<String> = addrs.into_iter().map(ToString::to_string).collect();
     texts.join(", ")
 }
@@ -261,9 +261,9 @@ mod tests {
         let addr: Addr = "127.0.0.1:12000".parse().expect("address");
         let first = MemberId::first(&addr);
         assert_eq!(first, MemberId::first(&addr), "every node finds the same");
-        let another = MemberId::another().expect("random");
+        let another = MemberId::random().expect("random");
         assert_ne!(another, first);
-        assert_ne!(another, MemberId::another().expect("random"));
+        assert_ne!(another, MemberId::random().expect("random"));
     }
 
     #[test]

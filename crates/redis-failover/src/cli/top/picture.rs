@@ -17,7 +17,7 @@ use super::ScreenUpdate;
 /// How long a changed group stays highlighted.
 const MARKED_FOR: Duration = Duration::from_secs(5);
 /// Maximum number of events that are kept.
-const TOLD_MAX: usize = 50;
+const RECENT_EVENTS_MAX: usize = 50;
 
 pub(super) struct Picture {
     cluster: ReadMetadata<ShownCluster>,
@@ -27,7 +27,7 @@ pub(super) struct Picture {
     /// When groups last changed.
     changed: BTreeMap<String, Instant>,
     /// The newest last.
-    told: VecDeque<ShownChange>,
+    recent_events: VecDeque<ShownChange>,
     /// Why no updates arrive.
     lost: Option<String>,
 }
@@ -49,12 +49,12 @@ impl Picture {
             cluster_at: Instant::now(),
             groups: BTreeMap::new(),
             changed: BTreeMap::new(),
-            told: VecDeque::new(),
+            recent_events: VecDeque::new(),
             lost: None,
         }
     }
 
-    pub(super) fn learn(&mut self, news: ScreenUpdate) {
+    pub(super) fn apply(&mut self, news: ScreenUpdate) {
         self.lost = None;
         match news {
             ScreenUpdate::Lost(why) => self.lost = Some(why),
@@ -68,13 +68,13 @@ impl Picture {
             }
             ScreenUpdate::Event(ServerSentEvent { data, .. }) => {
                 if let Ok(change) = serde_json::from_str(&data) {
-                    self.change(change);
+                    self.apply_change(change);
                 }
             }
         }
     }
 
-    fn change(&mut self, mut change: ShownChange) {
+    fn apply_change(&mut self, mut change: ShownChange) {
         match change.group.take() {
             Some(group) => {
                 self.changed.insert(change.name.clone(), Instant::now());
@@ -85,9 +85,9 @@ impl Picture {
                 self.groups.remove(&change.name);
             }
         }
-        self.told.push_back(change);
-        if self.told.len() > TOLD_MAX {
-            self.told.pop_front();
+        self.recent_events.push_back(change);
+        if self.recent_events.len() > RECENT_EVENTS_MAX {
+            self.recent_events.pop_front();
         }
     }
 
@@ -103,7 +103,7 @@ impl Picture {
         lines.extend(wrapped(&overview::summary(self.groups.values()), 0, output));
         lines.push(String::new());
 
-        let told = self.told_lines(height / 3, output);
+        let told = self.event_lines(height / 3, output);
         // An empty line separates groups and events, and the last line says how to quit.
         let room = height.saturating_sub(lines.len() + told.len() + 2);
         lines.extend(self.group_lines(room, output));
@@ -137,13 +137,13 @@ impl Picture {
     }
 
     /// The lines of the most recent events.
-    fn told_lines(&self, room: usize, output: &Output) -> Vec<String> {
+    fn event_lines(&self, room: usize, output: &Output) -> Vec<String> {
         let words = |change: &ShownChange| {
             let ShownChange { at, name, sentence, .. } = change;
             let at: String = at.to_string().chars().skip("2026-01-31T".len()).take(8).collect();
             wrapped(&format!("{at} {name}: {sentence}").into(), 0, output)
         };
-        let lines: Vec<String> = self.told.iter().flat_map(words).collect();
+        let lines: Vec<String> = self.recent_events.iter().flat_map(words).collect();
         lines[lines.len().saturating_sub(room)..].to_vec()
     }
 }

@@ -6,7 +6,7 @@ use failover_core::addr::Addr;
 
 use super::DISARMED;
 use super::lines::{DirectiveLine, Lines, Word};
-use super::node::{NodeDirectives, is_yes, one};
+use super::node::{NodeDirectives, is_yes, single_arg};
 use crate::config::given::GivenGroup;
 use crate::config::{ConfigError, Given, Origin, Setting, Value};
 
@@ -14,7 +14,7 @@ use crate::config::{ConfigError, Given, Origin, Setting, Value};
 const DOWN_AFTER_MS: u32 = 30_000;
 const FAILOVER_TIMEOUT_MS: u32 = 180_000;
 
-const NO_USE: &str = "the nodes of this program know each other by cluster_secret";
+const SENTINEL_LOGIN_NOTE: &str = "the nodes of this program know each other by cluster_secret";
 
 /// What the file says about groups and other Sentinels.
 #[derive(Default)]
@@ -73,23 +73,24 @@ impl GroupDirectives {
             // The saved state of the Sentinel itself.
             "myid" | "current-epoch" => {}
             "announce-ip" => {
-                self.announce_host = Some(one(&whole())?.text.clone()).filter(|ip| !ip.is_empty());
+                self.announce_host =
+                    Some(single_arg(&whole())?.text.clone()).filter(|ip| !ip.is_empty());
             }
             "announce-port" => {
-                let port = one(&whole())?.clone();
+                let port = single_arg(&whole())?.clone();
                 self.announce_port = Some(number(&port, "the port")?).filter(|port| *port > 0);
             }
             // Names are always resolved, and clients are told the address that a server was given with.
             "resolve-hostnames" | "announce-hostnames" => {
-                is_yes(one(&whole())?)?;
+                is_yes(single_arg(&whole())?)?;
             }
             "deny-scripts-reconfig" => {
-                if !is_yes(one(&whole())?)? {
+                if !is_yes(single_arg(&whole())?)? {
                     let instead = "scripts are changed in this file or by flags, with a restart";
                     node.note(&what.at, &word, instead);
                 }
             }
-            "sentinel-user" | "sentinel-pass" => node.note(&what.at, &word, NO_USE),
+            "sentinel-user" | "sentinel-pass" => node.note(&what.at, &word, SENTINEL_LOGIN_NOTE),
             _ => self.add_to_group(what, args, lines, node)?,
         }
         Ok(())
@@ -174,7 +175,7 @@ impl GroupDirectives {
     }
 
     /// A group that needs other Sentinels (a quorum above 1), and where it is configured.
-    pub(super) fn wants_others(&self) -> Option<(&str, u32, &Origin)> {
+    pub(super) fn group_needing_others(&self) -> Option<(&str, u32, &Origin)> {
         let wants = |group: &&MonitoredGroup| group.quorum.0 > 1;
         let (name, group) = self.groups.iter().find(|(_, group)| wants(group))?;
         Some((name, group.quorum.0, &group.quorum.1))

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::config::{ConfigError, Origin};
-use crate::glob::fits;
-use crate::text_file::{self, NoText};
+use crate::glob::is_match;
+use crate::text_file::{self, TextDecodeError};
 
 /// Maximum length of one file. A Sentinel writes a few lines for each group.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -38,7 +38,7 @@ impl Lines {
     /// Reads a file. `include` is expanded in place, relative to the last `dir`, as Redis does.
     pub(super) fn read(path: &Path) -> Result<Self, ConfigError> {
         let mut lines = Self::default();
-        let text = text_of(path)
+        let text = read_bytes(path)
             .map_err(|error| ConfigError::Unreadable { path: path.to_owned(), error })?;
         lines.add(path, &text, 0)?;
         Ok(lines)
@@ -82,7 +82,7 @@ impl Lines {
         let fail =
             |error: io::Error| file.at.error(format!("{} cannot be read: {error}", path.display()));
         for path in matching(&path).map_err(fail)? {
-            let text = text_of(&path).map_err(fail)?;
+            let text = read_bytes(&path).map_err(fail)?;
             self.add(&path, &text, depth + 1)?;
         }
         Ok(())
@@ -94,7 +94,7 @@ impl Lines {
     }
 }
 
-fn text_of(path: &Path) -> io::Result<Vec<u8>> {
+fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
     match bytes.len() as u64 > FILE_BYTES_MAX {
@@ -114,7 +114,7 @@ fn matching(path: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
-        if !is_hidden && fits(name.as_bytes(), entry.file_name().as_encoded_bytes()) {
+        if !is_hidden && is_match(name.as_bytes(), entry.file_name().as_encoded_bytes()) {
             found.push(entry.path());
         }
     }
@@ -124,7 +124,7 @@ fn matching(path: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Redis does not look at the encoding of a comment, so a comment in a Windows code page is no reason to stop.
 fn decode(path: &Arc<Path>, bytes: &[u8]) -> Result<String, ConfigError> {
-    let refuse = |NoText { line, column, why }| {
+    let refuse = |TextDecodeError { line, column, why }| {
         Err(Origin::File { path: Arc::clone(path), line, column }.error(why))
     };
     match text_file::decode(bytes) {
@@ -156,7 +156,7 @@ fn split(path: &Arc<Path>, line: usize, text: &str) -> Result<Option<DirectiveLi
     let Some(mut name) = words.next() else { return Ok(None) };
     name.text.make_ascii_lowercase();
     // A character that only looks like a space makes one long word, which is not a valid directive.
-    if let Some((at, why)) = text_file::mistaken(text).filter(|_| !name.text.is_ascii()) {
+    if let Some((at, why)) = text_file::find_paste_mistake(text).filter(|_| !name.text.is_ascii()) {
         return Err(origin(at).error(why));
     }
     Ok(Some(DirectiveLine { name, args: words.collect() }))

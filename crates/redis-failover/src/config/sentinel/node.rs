@@ -11,7 +11,7 @@ use crate::config::{ConfigError, ListenAddr, Origin};
 const PORT: u16 = 26379;
 
 /// Ignored directives, each with what to do instead and the values that are equivalent to omitting it.
-const LEFT_OUT: &[(&str, &str, &[&str])] = &[
+const IGNORED: &[(&str, &str, &[&str])] = &[
     (
         "daemonize",
         "this program stays in the foreground: start it from systemd (Type=notify) or a container",
@@ -44,7 +44,7 @@ pub(super) struct NodeDirectives {
     /// The ignored directives, a sentence each, with what to do instead.
     pub(super) notes: Vec<String>,
     /// Directives that mean nothing to this program, by their names.
-    pub(super) meaningless: BTreeSet<String>,
+    pub(super) not_applicable: BTreeSet<String>,
 }
 
 impl NodeDirectives {
@@ -53,18 +53,18 @@ impl NodeDirectives {
         let name = line.name.text.as_str();
         match name {
             "port" => {
-                let port = one(line)?;
+                let port = single_arg(line)?;
                 let number = port.text.parse().map_err(|_| {
                     port.at.error(format!("port is \"{}\", and must be 0 to 65535", port.text))
                 })?;
                 self.port = Some((number, port.at.clone()));
             }
             "bind" => self.binds.clone_from(&line.args),
-            "protected-mode" => self.is_protected = is_yes(one(line)?)?,
-            "requirepass" => self.users.require(&one(line)?.text),
+            "protected-mode" => self.is_protected = is_yes(single_arg(line)?)?,
+            "requirepass" => self.users.set_requirepass(&single_arg(line)?.text),
             "user" => self.users.add(&line.args)?,
             "loglevel" => {
-                let level = one(line)?;
+                let level = single_arg(line)?;
                 // Sentinel reports failovers as warnings, and this program as information.
                 let ours = match level.text.to_ascii_lowercase().as_str() {
                     "debug" => "debug",
@@ -74,31 +74,32 @@ impl NodeDirectives {
                 self.log_level = Some((ours, level.at.clone()));
             }
             "logfile" => {
-                let file = one(line)?;
+                let file = single_arg(line)?;
                 self.log_file = match file.text.as_str() {
                     "" | "stdout" => None,
                     path => Some((lines.under_dir(path), file.at.clone())),
                 };
             }
             "tls-port" => {
-                self.clients_speak_tls = (one(line)?.text != "0").then(|| line.name.at.clone());
+                self.clients_speak_tls =
+                    (single_arg(line)?.text != "0").then(|| line.name.at.clone());
             }
             "tls-replication" => {
-                self.servers_speak_tls = is_yes(one(line)?)?.then(|| line.name.at.clone());
+                self.servers_speak_tls = is_yes(single_arg(line)?)?.then(|| line.name.at.clone());
             }
-            _ => self.leave_out(line),
+            _ => self.ignore(line),
         }
         Ok(())
     }
 
-    fn leave_out(&mut self, line: &DirectiveLine) {
+    fn ignore(&mut self, line: &DirectiveLine) {
         let name = line.name.text.as_str();
         let value = line.args.first().map(|word| word.text.to_ascii_lowercase());
-        match LEFT_OUT.iter().find(|(known, _, _)| *known == name) {
+        match IGNORED.iter().find(|(known, _, _)| *known == name) {
             Some((_, _, same)) if same.contains(&value.unwrap_or_default().as_str()) => {}
             Some((_, instead, _)) => self.note(&line.name.at, name, instead),
             None => {
-                self.meaningless.insert(name.to_owned());
+                self.not_applicable.insert(name.to_owned());
             }
         }
     }
@@ -172,7 +173,7 @@ impl NodeDirectives {
 }
 
 /// The only argument of a directive.
-pub(super) fn one(line: &DirectiveLine) -> Result<&Word, ConfigError> {
+pub(super) fn single_arg(line: &DirectiveLine) -> Result<&Word, ConfigError> {
     match line.args.as_slice() {
         [word] => Ok(word),
         words => Err(line.name.at.error(format!(

@@ -26,14 +26,15 @@ impl SentinelFile {
         if is_decided {
             return Ok(());
         }
-        let (at, why) = if let Some(((host, port), at)) = self.guarded.others.iter().next() {
+        let (at, why) = if let Some(((host, port), at)) = self.group_directives.others.iter().next()
+        {
             (at, format!("this file names other Sentinels, such as {host}:{port}"))
-        } else if let Some((name, quorum, at)) = self.guarded.wants_others() {
+        } else if let Some((name, quorum, at)) = self.group_directives.group_needing_others() {
             (
                 at,
                 format!("the quorum of the group {name} is {quorum}, so there are other Sentinels"),
             )
-        } else if self.guarded.is_empty() {
+        } else if self.group_directives.is_empty() {
             (&self.start, "this file has no group yet, and there may be other Sentinels".to_owned())
         } else {
             return Ok(());
@@ -48,7 +49,7 @@ impl SentinelFile {
 
     /// The address from which this host reaches the others, which is how Sentinels find their own. Nothing is sent.
     fn own_address(&self) -> Option<String> {
-        self.guarded.others.keys().find_map(|(host, port)| {
+        self.group_directives.others.keys().find_map(|(host, port)| {
             let other: IpAddr = host.parse().ok()?;
             let any: IpAddr = match other {
                 IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -62,10 +63,11 @@ impl SentinelFile {
 
     /// The flags to add, with the hosts that the file names. All nodes are told the same cluster.
     fn flags(&self) -> [String; 4] {
-        let written = self.guarded.announce_host.as_deref().or_else(|| self.node.host());
+        let written = self.group_directives.announce_host.as_deref().or_else(|| self.node.host());
         let host = written.map(str::to_owned).or_else(|| self.own_address());
         let me = (host.unwrap_or_else(|| "THIS-HOST".to_owned()), self.node.port());
-        let mut all: Vec<_> = self.guarded.others.keys().cloned().chain([me.clone()]).collect();
+        let mut all: Vec<_> =
+            self.group_directives.others.keys().cloned().chain([me.clone()]).collect();
         if all.len() == 1 {
             all.extend(["SECOND-HOST", "THIRD-HOST"].map(|host| (host.to_owned(), 0)));
         }

@@ -16,8 +16,8 @@ pub(super) struct Users(BTreeMap<String, SentinelUser>);
 
 impl Users {
     /// `requirepass`: the password of the default user; an empty one clears it.
-    pub(super) fn require(&mut self, password: &str) {
-        let user = self.0.entry(DEFAULT.to_owned()).or_insert_with(everybody);
+    pub(super) fn set_requirepass(&mut self, password: &str) {
+        let user = self.0.entry(DEFAULT.to_owned()).or_insert_with(default_user);
         user.digests = match password {
             "" => None,
             password => Some(vec![Sha256::digest(password).into()]),
@@ -28,7 +28,7 @@ impl Users {
     pub(super) fn add(&mut self, words: &[Word]) -> Result<(), ConfigError> {
         let [name, rules @ ..] = words else { return Ok(()) };
         // A user begins without passwords or rights, and each line replaces an earlier one.
-        let mut user = SentinelUser { digests: Some(Vec::new()), ..everybody() };
+        let mut user = SentinelUser { digests: Some(Vec::new()), ..default_user() };
         (user.name, user.may_change) = (name.text.clone(), false);
         let (mut is_on, mut may_read) = (false, false);
         for rule in rules {
@@ -81,14 +81,14 @@ impl Users {
 
     /// All users; empty if access is unrestricted, as in a file without these lines.
     pub(super) fn all(mut self) -> Vec<SentinelUser> {
-        self.0.entry(DEFAULT.to_owned()).or_insert_with(everybody);
+        self.0.entry(DEFAULT.to_owned()).or_insert_with(default_user);
         let users: Vec<SentinelUser> = self.0.into_values().collect();
-        if users == [everybody()] { Vec::new() } else { users }
+        if users == [default_user()] { Vec::new() } else { users }
     }
 }
 
 /// The default user if the file does not configure it.
-fn everybody() -> SentinelUser {
+fn default_user() -> SentinelUser {
     SentinelUser { name: DEFAULT.to_owned(), digests: None, may_change: true }
 }
 

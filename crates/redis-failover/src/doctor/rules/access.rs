@@ -6,11 +6,11 @@ use failover_core::addr::Addr;
 use failover_core::event::Health;
 use failover_core::instance::Role;
 
-use super::super::answers::{Allowed, Answers, Parameter, Right, Topic, is_from};
-use super::super::ask::in_words;
+use super::super::answers::{Allowed, Answers, Parameter, Right, Topic, is_at_least};
+use super::super::ask::describe_error;
 use super::super::finding::{Code, Finding, FindingSeverity};
 use super::passwords::undecided;
-use super::{Case, cli, is_loopback, listed, set};
+use super::{Case, cli, config_set_advice, is_loopback, listed};
 use crate::redis::{InterviewError, Version};
 
 /// The error code with which a server in protected mode rejects clients.
@@ -26,12 +26,10 @@ fn is_attached(case: &Case<'_>, addr: &Addr) -> bool {
 }
 
 /// Whether the error means that the address is unreachable.
-fn leads_nowhere(why: &InterviewError) -> bool {
+fn is_unreachable(why: &InterviewError) -> bool {
     match why {
         InterviewError::Refused | InterviewError::Unreachable(_) => true,
-        InterviewError::TurnedAway(_) | InterviewError::Broken(_) | InterviewError::Local(_) => {
-            false
-        }
+        InterviewError::Rejected(_) | InterviewError::Broken(_) | InterviewError::Local(_) => false,
     }
 }
 
@@ -39,18 +37,18 @@ fn leads_nowhere(why: &InterviewError) -> bool {
 pub(super) fn announced_address(case: &Case<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for examined in case.examined {
-        let Err(why) = &examined.told else { continue };
+        let Err(why) = &examined.result else { continue };
         let addr = &examined.addr;
-        if !leads_nowhere(why) || !is_attached(case, addr) {
+        if !is_unreachable(why) || !is_attached(case, addr) {
             continue;
         }
-        let announcer = case.told().find(|(_, told)| {
+        let announcer = case.answered().find(|(_, told)| {
             told.text(Parameter::AnnounceIp).is_some_and(|ip| ip.eq_ignore_ascii_case(addr.host()))
         });
         let (who, fix) = match announcer {
             Some((real, told)) => (
                 format!("{real} announces itself as {addr}"),
-                set(real, &told.name(Parameter::AnnounceIp), real.host()),
+                config_set_advice(real, &told.name(Parameter::AnnounceIp), real.host()),
             ),
             None => (
                 format!("a replica of {} announces itself as {addr}", case.group.master),
@@ -66,7 +64,7 @@ pub(super) fn announced_address(case: &Case<'_>) -> Vec<Finding> {
             format!(
                 "{who}, and this node cannot reach that address ({}), although the replica follows the master: it can be \
                  neither monitored nor promoted",
-                in_words(why)
+                describe_error(why)
             ),
             fix,
         ));
@@ -78,10 +76,10 @@ pub(super) fn announced_address(case: &Case<'_>) -> Vec<Finding> {
 pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for examined in case.examined {
-        let Err(why) = &examined.told else { continue };
+        let Err(why) = &examined.result else { continue };
         let addr = &examined.addr;
-        let denied = matches!(why, InterviewError::TurnedAway(words) if words.contains(DENIED));
-        if denied || (leads_nowhere(why) && is_attached(case, addr)) {
+        let denied = matches!(why, InterviewError::Rejected(words) if words.contains(DENIED));
+        if denied || (is_unreachable(why) && is_attached(case, addr)) {
             continue;
         }
         let is_master = case.is_master(addr);
@@ -101,7 +99,7 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
                 ),
             )
         };
-        let message = format!("{addr} did not answer this node: {}; {means}", in_words(why));
+        let message = format!("{addr} did not answer this node: {}; {means}", describe_error(why));
         findings.push(Finding::new(severity, Code::NoAnswer, Some(addr), message, fix));
     }
     findings
@@ -132,12 +130,12 @@ pub(super) fn protected_mode(case: &Case<'_>) -> Vec<Finding> {
         format!(
             "set a password on every server of the group (requirepass and masterauth) and in redis-failover, or if the \
              network is trusted: {}",
-            set(addr, "protected-mode", "no")
+            config_set_advice(addr, "protected-mode", "no")
         )
     };
     let mut findings: Vec<Finding> = Vec::new();
     for examined in case.examined {
-        if let Err(InterviewError::TurnedAway(words)) = &examined.told
+        if let Err(InterviewError::Rejected(words)) = &examined.result
             && words.contains(DENIED)
         {
             let addr = &examined.addr;
@@ -158,7 +156,7 @@ pub(super) fn protected_mode(case: &Case<'_>) -> Vec<Finding> {
     findings.extend(case.each(|addr, answers| {
         // Before Redis 7 the mode was off where the addresses to listen on were given.
         let listens_everywhere = || answers.text(Parameter::Bind) == Some("");
-        let is_new = answers.server.as_ref().is_some_and(|s| is_from(s, Version::new(7, 0, 0)));
+        let is_new = answers.server.as_ref().is_some_and(|s| is_at_least(s, Version::new(7, 0, 0)));
         let protected = answers.is(Parameter::ProtectedMode, "yes")
             && answers.is_open() == Some(true)
             && answers.by_loopback
@@ -176,7 +174,7 @@ pub(super) fn protected_mode(case: &Case<'_>) -> Vec<Finding> {
 }
 
 /// What fails without a right.
-fn loss(right: Right) -> (FindingSeverity, &'static str) {
+fn consequence(right: Right) -> (FindingSeverity, &'static str) {
     match right {
         Right::Ping => (FindingSeverity::Error, "it cannot be monitored"),
         Right::Info => {
@@ -188,7 +186,7 @@ fn loss(right: Right) -> (FindingSeverity, &'static str) {
             FindingSeverity::Warning,
             "it cannot be demoted and disconnect its clients in one transaction",
         ),
-        Right::CutClients => {
+        Right::KillClients => {
             (FindingSeverity::Warning, "clients stay connected to a demoted master and get errors")
         }
         Right::PauseWrites | Right::ResumeWrites => {
@@ -203,7 +201,7 @@ fn loss(right: Right) -> (FindingSeverity, &'static str) {
 
 pub(super) fn missing_rights(case: &Case<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (addr, answers) in case.told() {
+    for (addr, answers) in case.answered() {
         findings.extend(rights_at(addr, answers, case.group.fencing.mode != "none"));
     }
     findings
@@ -215,14 +213,14 @@ fn rights_at(addr: &Addr, answers: &Answers, fences: bool) -> Vec<Finding> {
         let mut by_severity: BTreeMap<FindingSeverity, Vec<Right>> = BTreeMap::new();
         for (right, allowed) in &answers.rights {
             if *allowed == state && (fences || *right != Right::Configure) {
-                by_severity.entry(loss(*right).0).or_default().push(*right);
+                by_severity.entry(consequence(*right).0).or_default().push(*right);
             }
         }
         by_severity
     };
     let losses = |rights: &[Right]| {
         let mut losses: Vec<String> =
-            rights.iter().map(|right| loss(*right).1.to_owned()).collect();
+            rights.iter().map(|right| consequence(*right).1.to_owned()).collect();
         losses.dedup();
         listed(&losses)
     };
@@ -241,7 +239,7 @@ fn rights_at(addr: &Addr, answers: &Answers, fences: bool) -> Vec<Finding> {
         );
         findings.push(Finding::new(severity, Code::MissingRights, Some(addr), message, fix));
     }
-    for (severity, rights) in lacking(Allowed::Unknown) {
+    for (severity, rights) in lacking(Allowed::NoSuchCommand) {
         let mut names: Vec<String> =
             rights.iter().map(|right| right.command(&words)[0].to_owned()).collect();
         names.dedup();
@@ -260,7 +258,7 @@ fn rights_at(addr: &Addr, answers: &Answers, fences: bool) -> Vec<Finding> {
 /// A Sentinel, or another program with its protocol, listens on this channel of every server that it watches.
 pub(super) fn other_monitor(case: &Case<'_>) -> Vec<Finding> {
     let watched: Vec<(&Addr, u64)> = case
-        .told()
+        .answered()
         .filter_map(|(addr, answers)| Some((addr, answers.hello_subscribers?)))
         .filter(|(_, subscribers)| *subscribers > 0)
         .collect();
@@ -288,9 +286,9 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
     let undecided = undecided(case);
     let mut silent: BTreeMap<Topic, Vec<(&Addr, &str)>> = BTreeMap::new();
     let (mut without, mut kind) = (Vec::new(), "");
-    for (addr, answers) in case.told() {
+    for (addr, answers) in case.answered() {
         if let Some(server) =
-            answers.server.as_ref().filter(|server| !server.words.reports_settings)
+            answers.server.as_ref().filter(|server| !server.commands.reports_settings)
         {
             kind = server.flavor.title();
             without.push(addr.to_string());
@@ -331,10 +329,10 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
         .iter()
         .map(|(topic, places)| {
             let addrs: Vec<String> = places.iter().map(|(addr, _)| addr.to_string()).collect();
-            format!("{} at {} ({})", topic.words().0, listed(&addrs), places[0].1)
+            format!("{} at {} ({})", topic.command_and_grant().0, listed(&addrs), places[0].1)
         })
         .collect();
-    let grants: Vec<&str> = silent.keys().map(|topic| topic.words().1).collect();
+    let grants: Vec<&str> = silent.keys().map(|topic| topic.command_and_grant().1).collect();
     findings.push(Finding::new(
         FindingSeverity::Info,
         Code::NotAsked,

@@ -34,12 +34,12 @@ pub(super) fn number(case: &Case<'_>) -> Vec<Finding> {
     }
 }
 
-fn is_barred(instance: &InstanceView) -> bool {
+fn has_rule_never(instance: &InstanceView) -> bool {
     instance.rule == Some(Rule::Never.name())
 }
 
 /// Whether the instance may not be promoted because its location differs from the master's.
-fn is_too_far(case: &Case<'_>, instance: &InstanceView) -> bool {
+fn is_excluded_by_location(case: &Case<'_>, instance: &InstanceView) -> bool {
     let of_master = case.group.instances.iter().find(|known| case.is_master(&known.addr));
     let here = of_master.and_then(|master| master.location.as_deref());
     let denied = match case.policy.across_locations {
@@ -54,8 +54,8 @@ pub(super) fn none_eligible(case: &Case<'_>) -> Vec<Finding> {
     if replicas.is_empty() || replicas.iter().any(|replica| replica.eligible) {
         return Vec::new();
     }
-    let first = case.told().find(|(addr, _)| **addr == replicas[0].addr);
-    let word = first.map_or("replica", |(_, answers)| answers.words().replica);
+    let first = case.answered().find(|(addr, _)| **addr == replicas[0].addr);
+    let word = first.map_or("replica", |(_, answers)| answers.words().replica_term);
     let (code, message, fix) = if replicas.iter().all(|replica| replica.priority == Some(0)) {
         (
             Code::AllPrioritiesZero,
@@ -65,7 +65,7 @@ pub(super) fn none_eligible(case: &Case<'_>) -> Vec<Finding> {
                 cli(&replicas[0].addr, &format!("CONFIG SET {word}-priority 100"))
             ),
         )
-    } else if replicas.iter().all(|replica| is_barred(replica)) {
+    } else if replicas.iter().all(|replica| has_rule_never(replica)) {
         (
             Code::RulesExcludeAll,
             "every replica has the rule \"never\": if the master dies, no server can take over"
@@ -75,7 +75,7 @@ pub(super) fn none_eligible(case: &Case<'_>) -> Vec<Finding> {
                 case.group.name, replicas[0].addr
             ),
         )
-    } else if replicas.iter().all(|replica| is_too_far(case, replica)) {
+    } else if replicas.iter().all(|replica| is_excluded_by_location(case, replica)) {
         (
             Code::LocationsExcludeAll,
             "every replica is in a different location from the master, and failover_across_locations is deny: if the master dies, \
@@ -104,9 +104,11 @@ pub(super) fn not_eligible(case: &Case<'_>) -> Vec<Finding> {
     if !case.replicas().any(|replica| replica.eligible) {
         return Vec::new();
     }
-    let told = |replica: &&InstanceView| case.told().any(|(addr, _)| *addr == replica.addr);
+    let told = |replica: &&InstanceView| case.answered().any(|(addr, _)| *addr == replica.addr);
     let meant = |replica: &&InstanceView| {
-        replica.priority == Some(0) || is_barred(replica) || is_too_far(case, replica)
+        replica.priority == Some(0)
+            || has_rule_never(replica)
+            || is_excluded_by_location(case, replica)
     };
     let find = |replica: &InstanceView| {
         let why = replica.not_eligible_because.as_deref()?;
@@ -141,7 +143,7 @@ pub(super) fn one_host(case: &Case<'_>) -> Vec<Finding> {
 pub(super) fn chained(case: &Case<'_>) -> Vec<Finding> {
     case.each(|addr, answers| {
         let source = answers.facts.as_ref()?.follows()?;
-        let follows_replica = case.told().any(|(other, told)| other == source && told.is_replica());
+        let follows_replica = case.answered().any(|(other, told)| other == source && told.is_replica());
         if !follows_replica || case.is_master(source) || case.is_master(addr) {
             return None;
         }

@@ -4,7 +4,7 @@ use failover_core::addr::Addr;
 
 use super::super::answers::{Answers, Parameter};
 use super::super::finding::{Code, Finding};
-use super::{Case, set};
+use super::{Case, config_set_advice};
 
 /// The supervisor that restarts the server, as reported by the server.
 fn supervisor(answers: &Answers) -> &'static str {
@@ -34,7 +34,7 @@ pub(super) fn persistence(case: &Case<'_>) -> Vec<Finding> {
             ),
             format!(
                 "{}; or do not let a supervisor restart it, because it is replaced anyway, and becomes a replica",
-                set(addr, "appendonly", "yes")
+                config_set_advice(addr, "appendonly", "yes")
             ),
         ))
     })

@@ -19,7 +19,7 @@ pub(super) fn tls_mismatch(case: &Case<'_>) -> Vec<Finding> {
     case.each(|addr, answers| {
         let wants_tls = answers.text(Parameter::TlsReplication)? == "yes";
         let closed: Vec<String> = case
-            .told()
+            .answered()
             .filter(|(to, _)| *to != addr)
             .filter(|(to, other)| is_for_tls(to, other) == Some(!wants_tls))
             .map(|(to, _)| to.to_string())

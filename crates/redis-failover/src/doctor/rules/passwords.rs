@@ -12,7 +12,7 @@ use super::super::finding::{Code, Finding};
 use super::{Case, listed};
 
 /// Whether `from` could log in at `to`; `None` when too little is known.
-fn gets_in(from: &Answers, to: &Answers) -> Option<bool> {
+fn can_log_in(from: &Answers, to: &Answers) -> Option<bool> {
     let password = from.passwords.get(&Parameter::MasterAuth)?;
     if password.expose_secret().is_empty() {
         return to.is_open();
@@ -20,7 +20,7 @@ fn gets_in(from: &Answers, to: &Answers) -> Option<bool> {
     // Servers before Redis 6 do not have the setting.
     let user = from.text(Parameter::MasterUser).filter(|user| !user.is_empty());
     match to.accounts.get(user.unwrap_or("default")) {
-        Some(Some(account)) => Some(account.lets_in(password, user.is_some())),
+        Some(Some(account)) => Some(account.accepts_password(password, user.is_some())),
         Some(None) => Some(false),
         None if user.is_some() => None,
         None => {
@@ -31,7 +31,7 @@ fn gets_in(from: &Answers, to: &Answers) -> Option<bool> {
 }
 
 fn pairs<'a>(case: &Case<'a>) -> Vec<(&'a Addr, &'a Answers, &'a Addr, &'a Answers)> {
-    let told: Vec<_> = case.told().collect();
+    let told: Vec<_> = case.answered().collect();
     let of = |(from, one): (&'a Addr, &'a Answers)| {
         told.iter()
             .filter(move |(to, _)| *to != from)
@@ -47,7 +47,7 @@ pub(super) fn mismatch(case: &Case<'_>) -> Vec<Finding> {
         let closed: Vec<String> = pairs
             .iter()
             .filter(|(from, ..)| *from == addr)
-            .filter(|(_, one, _, other)| gets_in(one, other) == Some(false))
+            .filter(|(_, one, _, other)| can_log_in(one, other) == Some(false))
             .map(|(.., to, _)| to.to_string())
             .collect();
         if closed.is_empty() {
@@ -77,7 +77,7 @@ pub(super) fn mismatch(case: &Case<'_>) -> Vec<Finding> {
 pub(super) fn undecided<'a>(case: &Case<'a>) -> BTreeSet<&'a Addr> {
     pairs(case)
         .into_iter()
-        .filter(|(_, from, _, to)| gets_in(from, to).is_none())
+        .filter(|(_, from, _, to)| can_log_in(from, to).is_none())
         .filter(|(_, from, ..)| from.passwords.contains_key(&Parameter::MasterAuth))
         .map(|(.., to, _)| to)
         .collect()

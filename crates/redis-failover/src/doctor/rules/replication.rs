@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use super::super::answers::{Answers, Parameter, is_from};
+use super::super::answers::{Answers, Parameter, is_at_least};
 use super::super::finding::{Code, Finding, FindingSeverity};
-use super::{Case, set, size};
+use super::{Case, config_set_advice, size};
 use crate::redis::Version;
 
 /// A backlog must last until a silent master is replaced, plus this time, in which replicas are
 /// repointed one after the other, or one of them is restarted.
-const AWAY_TIME: Duration = Duration::from_secs(10);
+const DISCONNECT_MARGIN: Duration = Duration::from_secs(10);
 /// The recommended backlog size, as a multiple of the required size.
-const ROOM: f64 = 4.0;
+const HEADROOM_FACTOR: f64 = 4.0;
 const MIB: f64 = 1024.0 * 1024.0;
 /// A master that grew less than this between two readings is idle: a `PING` to its replicas is 14 bytes.
 const IDLE_BYTES_MAX: u64 = 64;
@@ -22,14 +22,14 @@ pub(super) fn backlog(case: &Case<'_>) -> Vec<Finding> {
     if growth.bytes <= IDLE_BYTES_MAX {
         return Vec::new();
     }
-    let needed = case.policy.max_down_time + AWAY_TIME;
+    let needed = case.policy.max_down_time + DISCONNECT_MARGIN;
     case.each(|addr, answers| {
         let bytes = answers.number(Parameter::BacklogSize)? as f64;
         let lasts_secs = bytes / rate;
         if lasts_secs >= needed.as_secs_f64() {
             return None;
         }
-        let wanted = (rate * needed.as_secs_f64() * ROOM / MIB).ceil();
+        let wanted = (rate * needed.as_secs_f64() * HEADROOM_FACTOR / MIB).ceil();
         Some(Finding::warning(
             Code::BacklogTooSmall,
             addr,
@@ -41,7 +41,7 @@ pub(super) fn backlog(case: &Case<'_>) -> Vec<Finding> {
                 size(rate),
                 case.policy.max_down_time.as_secs_f64()
             ),
-            set(addr, &answers.name(Parameter::BacklogSize), &format!("{wanted}mb")),
+            config_set_advice(addr, &answers.name(Parameter::BacklogSize), &format!("{wanted}mb")),
         ))
     })
 }
@@ -56,7 +56,7 @@ fn buffer_limit(answers: &Answers) -> Option<u64> {
 /// From Redis 7 on the limit does not count below the size of the backlog.
 pub(super) fn buffer(case: &Case<'_>) -> Vec<Finding> {
     case.each(|addr, answers| {
-        if is_from(answers.server.as_ref()?, Version::new(7, 0, 0)) {
+        if is_at_least(answers.server.as_ref()?, Version::new(7, 0, 0)) {
             return None;
         }
         let (limit, backlog) = (buffer_limit(answers)?, answers.number(Parameter::BacklogSize)?);
@@ -73,7 +73,7 @@ pub(super) fn buffer(case: &Case<'_>) -> Vec<Finding> {
                 size(limit as f64),
                 size(backlog as f64)
             ),
-            set(addr, &name, &format!("\"{} {} 0 0\"", answers.words().replica, backlog.saturating_mul(2))),
+            config_set_advice(addr, &name, &format!("\"{} {} 0 0\"", answers.words().replica_term, backlog.saturating_mul(2))),
         ))
     })
 }
@@ -97,7 +97,7 @@ pub(super) fn ping(case: &Case<'_>) -> Vec<Finding> {
                 "without writes, {addr} contacts its replicas only every {secs} s ({name}): if it becomes unreachable, they \
                  notice it that much later, and the failover waits for them"
             ),
-            set(addr, &name, "1"),
+            config_set_advice(addr, &name, "1"),
         ))
     })
 }
@@ -117,7 +117,7 @@ pub(super) fn timeout(case: &Case<'_>) -> Vec<Finding> {
                 "repl-timeout of {addr} is {timeout} s and {name} {period} s: without writes, replicas lose their link \
                  again and again, and one without a link may not be promoted"
             ),
-            set(addr, "repl-timeout", &period.saturating_mul(6).max(60).to_string()),
+            config_set_advice(addr, "repl-timeout", &period.saturating_mul(6).max(60).to_string()),
         ))
     })
 }
@@ -138,7 +138,7 @@ pub(super) fn writable(case: &Case<'_>) -> Vec<Finding> {
             Code::WritableReplica,
             addr,
             format!("{addr} has {name} no: {lost}"),
-            set(addr, &name, "yes"),
+            config_set_advice(addr, &name, "yes"),
         ))
     })
 }
@@ -151,7 +151,7 @@ pub(super) fn stale_data(case: &Case<'_>) -> Vec<Finding> {
         let name = answers.name(Parameter::ServeStaleData);
         let message =
             format!("{addr} has {name} no: as a replica it answers no reads while its master is being replaced");
-        let fix = format!("if old data is better than none: {}", set(addr, &name, "yes"));
+        let fix = format!("if old data is better than none: {}", config_set_advice(addr, &name, "yes"));
         Some(Finding::new(FindingSeverity::Info, Code::StaleDataRefused, Some(addr), message, fix))
     })
 }
@@ -184,7 +184,7 @@ pub(super) fn min_replicas(case: &Case<'_>) -> Vec<Finding> {
             Code::MinReplicasTooHigh,
             addr,
             format!("{name} of {addr} is {wanted}, but {when} {left}: it refuses writes"),
-            format!("add replicas, or {}", set(addr, &name, &left.to_string())),
+            format!("add replicas, or {}", config_set_advice(addr, &name, &left.to_string())),
         ))
     })
 }
@@ -202,7 +202,7 @@ pub(super) fn flush_before_load(case: &Case<'_>) -> Vec<Finding> {
                 "{addr} has {name} flush-before-load: during a full copy it deletes its data before the new data is \
                  complete, so if the master dies meanwhile, it has nothing"
             ),
-            set(addr, &name, "disabled"),
+            config_set_advice(addr, &name, "disabled"),
         ))
     })
 }

@@ -6,21 +6,21 @@ use failover_core::addr::Addr;
 
 use super::super::answers::{Answers, Parameter};
 use super::super::finding::{Code, Finding, FindingSeverity};
-use super::{Case, listed, set, size};
+use super::{Case, config_set_advice, listed, size};
 use crate::redis::ServerInfo;
 
 /// Settings that clients notice, and that usually differ only by mistake.
-const NOTICED: [Parameter; 3] =
+const CLIENT_VISIBLE: [Parameter; 3] =
     [Parameter::Databases, Parameter::KeyspaceEvents, Parameter::MaxMemoryPolicy];
 
 pub(super) fn differ(case: &Case<'_>) -> Vec<Finding> {
     let Some(master) = case.master() else { return Vec::new() };
     let mut findings = Vec::new();
-    for (addr, answers) in case.told().filter(|(addr, _)| !case.is_master(addr)) {
+    for (addr, answers) in case.answered().filter(|(addr, _)| !case.is_master(addr)) {
         findings.extend(memory(addr, answers, master));
         findings.extend(evicts(addr, answers));
         findings.extend(clients(addr, answers, master));
-        findings.extend(noticed(addr, answers, master));
+        findings.extend(client_visible(addr, answers, master));
     }
     findings
 }
@@ -43,7 +43,8 @@ fn memory(addr: &Addr, answers: &Answers, master: &Answers) -> Option<Finding> {
     };
     let message =
         format!("{addr} has maxmemory {} and the master {its}: {means}", size(own as f64));
-    let fix = set(addr, "maxmemory", master.text(Parameter::MaxMemory).unwrap_or("0"));
+    let fix =
+        config_set_advice(addr, "maxmemory", master.text(Parameter::MaxMemory).unwrap_or("0"));
     Some(Finding::new(severity, Code::LessMemory, Some(addr), message, fix))
 }
 
@@ -61,7 +62,7 @@ fn evicts(addr: &Addr, answers: &Answers) -> Option<Finding> {
                 "{addr} has {name} no: as a replica it evicts keys itself, and a failover to it loses them although the \
                  master had them"
             ),
-            set(addr, &name, "yes"),
+            config_set_advice(addr, &name, "yes"),
         )
     })
 }
@@ -76,12 +77,12 @@ fn clients(addr: &Addr, answers: &Answers, master: &Answers) -> Option<Finding> 
             format!(
                 "{addr} accepts {room} clients (maxclients), and the master has {connected}: after a failover some are rejected"
             ),
-            set(addr, "maxclients", master.text(Parameter::MaxClients).unwrap_or("10000")),
+            config_set_advice(addr, "maxclients", master.text(Parameter::MaxClients).unwrap_or("10000")),
         )
     })
 }
 
-fn noticed(addr: &Addr, answers: &Answers, master: &Answers) -> Vec<Finding> {
+fn client_visible(addr: &Addr, answers: &Answers, master: &Answers) -> Vec<Finding> {
     let shown = |value: &str| if value.is_empty() { "\"\"".to_owned() } else { value.to_owned() };
     let find = |parameter: Parameter| {
         let (own, its) = (answers.text(parameter)?, master.text(parameter)?);
@@ -89,7 +90,7 @@ fn noticed(addr: &Addr, answers: &Answers, master: &Answers) -> Vec<Finding> {
         let fix = if parameter == Parameter::Databases {
             format!("write databases {its} into its configuration file and restart it")
         } else {
-            set(addr, &name, &shown(its))
+            config_set_advice(addr, &name, &shown(its))
         };
         (own != its).then(|| {
             let (own, its) = (shown(own), shown(its));
@@ -99,17 +100,17 @@ fn noticed(addr: &Addr, answers: &Answers, master: &Answers) -> Vec<Finding> {
             Finding::warning(Code::SettingsDiffer, addr, message, fix)
         })
     };
-    NOTICED.into_iter().filter_map(find).collect()
+    CLIENT_VISIBLE.into_iter().filter_map(find).collect()
 }
 
 /// A replica that is older than its master may not understand what it is sent.
 pub(super) fn versions(case: &Case<'_>) -> Vec<Finding> {
     let name = |server: &ServerInfo| {
-        let number = server.number();
+        let number = server.parsed_version();
         format!("{} {}.{}", server.flavor.name(), number.major, number.minor)
     };
     let mut versions: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (addr, answers) in case.told() {
+    for (addr, answers) in case.answered() {
         if let Some(server) = &answers.server {
             versions.entry(name(server)).or_default().push(addr.to_string());
         }

@@ -67,13 +67,13 @@ impl TestGroup {
         let cluster = ClusterView { broker: "raft", term: Some(1), members: members.into() };
         let examined = addrs
             .iter()
-            .map(|addr| Examined { addr: addr.clone(), told: Ok(answers(addr, &addrs[0])) })
+            .map(|addr| Examined { addr: addr.clone(), result: Ok(answers(addr, &addrs[0])) })
             .collect();
         Self { group, policy: Policy::default(), cluster, examined }
     }
 
     fn answers(&mut self, number: usize) -> &mut Answers {
-        let Ok(answers) = &mut self.examined[number].told else { panic!("it told something") };
+        let Ok(answers) = &mut self.examined[number].result else { panic!("it told something") };
         answers
     }
 
@@ -405,11 +405,14 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
     let read = |frame: &Frame| Account::read(frame).expect("it is one");
     let (pass, other) = (SecretString::from("pass"), SecretString::from("other"));
     let known = read(&account(&["on"], hash));
-    assert!(known.lets_in(&pass, false) && !known.lets_in(&other, true));
-    assert!(!read(&account(&["off"], hash)).lets_in(&pass, true));
+    assert!(known.accepts_password(&pass, false) && !known.accepts_password(&other, true));
+    assert!(!read(&account(&["off"], hash)).accepts_password(&pass, true));
     let open = read(&account(&["on", "nopass"], ""));
-    assert!(open.needs_no_password() && open.lets_in(&other, true));
-    assert!(!open.lets_in(&other, false), "servers refuse a password that nobody asked for");
+    assert!(open.needs_no_password() && open.accepts_password(&other, true));
+    assert!(
+        !open.accepts_password(&other, false),
+        "servers refuse a password that nobody asked for"
+    );
     assert!(Account::read(&Frame::Null).is_none());
 
     // Two passwords are set for the default user, and requirepass shows only one of them.
@@ -447,9 +450,8 @@ fn passwords_are_compared_by_user_by_hash_and_by_text() {
 #[test]
 fn protected_mode_is_reported_only_if_it_can_refuse_other_hosts() {
     let mut ward = TestGroup::healthy();
-    ward.examined[1].told = Err(InterviewError::TurnedAway(
-        "the server answered \"DENIED Redis is running\"".to_owned(),
-    ));
+    ward.examined[1].result =
+        Err(InterviewError::Rejected("the server answered \"DENIED Redis is running\"".to_owned()));
     ward.assert_only(Code::ProtectedMode, FindingSeverity::Error, Some("10.0.0.2:1"));
 
     let mut ward = TestGroup::healthy();
@@ -480,19 +482,19 @@ fn protected_mode_is_reported_only_if_it_can_refuse_other_hosts() {
 #[test]
 fn an_instance_that_does_not_answer_is_reported_by_cause_and_role() {
     let mut ward = TestGroup::healthy();
-    ward.examined[2].told = Err(InterviewError::Refused);
+    ward.examined[2].result = Err(InterviewError::Refused);
     let announced = ward.assert_only(
         Code::AnnouncedAddressUnreachable,
         FindingSeverity::Error,
         Some("10.0.0.3:1"),
     );
     assert!(announced.message.contains("a replica of 10.0.0.1:1 announces"), "{announced:?}");
-    ward.examined[2].told = Err(InterviewError::Broken("it is silent".to_owned()));
+    ward.examined[2].result = Err(InterviewError::Broken("it is silent".to_owned()));
     ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
-    ward.examined[2].told = Err(InterviewError::Local("no descriptors".to_owned()));
+    ward.examined[2].result = Err(InterviewError::Local("no descriptors".to_owned()));
     ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
     let mut ward = TestGroup::healthy();
-    ward.examined[0].told = Err(InterviewError::Refused);
+    ward.examined[0].result = Err(InterviewError::Refused);
     ward.assert_only(Code::NoAnswer, FindingSeverity::Error, Some("10.0.0.1:1"));
 }
 
@@ -504,7 +506,7 @@ fn missing_rights_are_reported_once_for_each_severity() {
         (Right::Transaction, Allowed::No),
         (Right::Execute, Allowed::No),
         (Right::Ping, Allowed::Yes),
-        (Right::CutClients, Allowed::Unknown),
+        (Right::KillClients, Allowed::NoSuchCommand),
     ] {
         ward.answers(1).rights.insert(right, allowed);
     }
@@ -553,8 +555,8 @@ fn names_are_listed_and_sizes_are_readable() {
 
 #[test]
 fn old_servers_are_asked_with_the_old_parameter_names() {
-    let old = server("redis_version:4.0.14\r\n").words;
-    let new = server("redis_version:7.0.15\r\n").words;
+    let old = server("redis_version:4.0.14\r\n").commands;
+    let new = server("redis_version:7.0.15\r\n").commands;
     for (parameter, in_old, in_new) in [
         (Parameter::MinReplicas, "min-slaves-to-write", "min-replicas-to-write"),
         (Parameter::PingPeriod, "repl-ping-slave-period", "repl-ping-replica-period"),

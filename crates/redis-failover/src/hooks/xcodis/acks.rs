@@ -8,11 +8,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 use zookeeper_client::{Client, Error};
 
 use super::tree::{self, WrittenAction};
-use super::{ANSWER_LIMIT, Xcodis, silent, value};
+use super::{ANSWER_LIMIT, Xcodis, timeout_message, value};
 use crate::hooks::ProxyUpdate;
 
 /// How often to check that the proxies that have not acknowledged are still online.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How many proxies are named in a sentence.
 const NAMED_MAX: usize = 5;
 
@@ -22,7 +22,7 @@ impl Xcodis {
     ///
     /// # Errors
     /// A sentence that names the proxies that were told to exit, or describes another failure.
-    pub(super) async fn acknowledged(
+    pub(super) async fn wait_for_acks(
         &self,
         client: &Client,
         action: &WrittenAction,
@@ -37,15 +37,15 @@ impl Xcodis {
                 Ok(Err(error)) => {
                     return Err(format!("{} in ZooKeeper cannot be read: {error}", action.path));
                 }
-                Err(_) => return Err(silent()),
+                Err(_) => return Err(timeout_message()),
             };
             let answers: BTreeSet<String> = answers.into_iter().collect();
             let mut missing: Vec<String> =
                 action.receivers.iter().filter(|id| !answers.contains(*id)).cloned().collect();
             if !missing.is_empty() && Instant::now() >= look_at {
                 // An offline proxy reads the tree again when it restarts.
-                missing = self.online_of(client, missing).await?;
-                look_at = deadline.min(Instant::now() + LOOK_INTERVAL);
+                missing = self.filter_online(client, missing).await?;
+                look_at = deadline.min(Instant::now() + CHECK_INTERVAL);
                 if !missing.is_empty() && Instant::now() >= deadline {
                     update.check()?;
                     return Err(self.give_up(client, &missing, limit).await);
@@ -94,15 +94,15 @@ impl Xcodis {
     async fn mark_offline(&self, client: &Client, id: &str) -> Result<(), String> {
         let path = self.paths.proxy(id);
         let Some((value, version)) = value(client, &path).await? else { return Ok(()) };
-        let mut proxy: Map<String, Value> = tree::read(&value, &path)?;
+        let mut proxy: Map<String, Value> = tree::parse(&value, &path)?;
         proxy.insert("state".to_owned(), Value::from(tree::MARK_OFFLINE));
-        match timeout(ANSWER_LIMIT, client.set_data(&path, &tree::text(&proxy), Some(version)))
+        match timeout(ANSWER_LIMIT, client.set_data(&path, &tree::to_json(&proxy), Some(version)))
             .await
         {
             // The proxy is marked offline, or has already exited.
             Ok(Ok(_) | Err(Error::NoNode)) => Ok(()),
             Ok(Err(error)) => Err(format!("{path} in ZooKeeper cannot be written: {error}")),
-            Err(_) => Err(silent()),
+            Err(_) => Err(timeout_message()),
         }
     }
 }

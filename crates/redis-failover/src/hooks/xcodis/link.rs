@@ -16,22 +16,22 @@ const RETRY: Duration = Duration::from_millis(500);
 /// A handle to the session. Dropping it closes the session.
 pub(super) struct XcodisLink {
     state: watch::Receiver<LinkState>,
-    work: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
 #[derive(Clone)]
 enum LinkState {
     /// The first connection attempt has not finished yet.
-    Beginning,
+    Connecting,
     Open(Client),
     /// The servers are unreachable, for this reason.
-    Away(String),
+    Unavailable(String),
 }
 
 impl XcodisLink {
     pub(super) fn open(servers: String, session_timeout: Duration) -> Self {
-        let (tell, state) = watch::channel(LinkState::Beginning);
-        Self { state, work: tokio::spawn(keep(servers, session_timeout, tell)) }
+        let (tell, state) = watch::channel(LinkState::Connecting);
+        Self { state, task: tokio::spawn(keep_open(servers, session_timeout, tell)) }
     }
 
     /// Returns the session. Waits only during the first connection attempt.
@@ -40,23 +40,23 @@ impl XcodisLink {
     /// A sentence that says why there is no session.
     pub(super) async fn client(&self) -> Result<Client, String> {
         let mut state = self.state.clone();
-        let known = state.wait_for(|state| !matches!(state, LinkState::Beginning)).await;
+        let known = state.wait_for(|state| !matches!(state, LinkState::Connecting)).await;
         match known.map(|state| LinkState::clone(&state)) {
             Ok(LinkState::Open(client)) => Ok(client),
-            Ok(LinkState::Away(why)) => Err(why),
-            Ok(LinkState::Beginning) | Err(_) => Err("the node is stopping".to_owned()),
+            Ok(LinkState::Unavailable(why)) => Err(why),
+            Ok(LinkState::Connecting) | Err(_) => Err("the node is stopping".to_owned()),
         }
     }
 }
 
 impl Drop for XcodisLink {
     fn drop(&mut self) {
-        self.work.abort();
+        self.task.abort();
     }
 }
 
 /// Opens a session, and another one whenever it has ended.
-async fn keep(servers: String, session_timeout: Duration, tell: watch::Sender<LinkState>) {
+async fn keep_open(servers: String, session_timeout: Duration, tell: watch::Sender<LinkState>) {
     let mut was_away = false;
     loop {
         // Fail early, because this loop retries.
@@ -67,18 +67,18 @@ async fn keep(servers: String, session_timeout: Duration, tell: watch::Sender<Li
                 if std::mem::take(&mut was_away) {
                     tracing::info!("the ZooKeeper of xcodis at {servers} is back");
                 }
-                let why = follow(client, &tell).await;
-                was_away = away(&tell, was_away, format!("{why} ({servers})"));
+                let why = watch_session(client, &tell).await;
+                was_away = report_unavailable(&tell, was_away, format!("{why} ({servers})"));
             }
             Ok(Err(error)) => {
                 let why =
                     format!("the ZooKeeper of xcodis at {servers} did not open a session: {error}");
-                was_away = away(&tell, was_away, why);
+                was_away = report_unavailable(&tell, was_away, why);
             }
             Err(_) => {
                 let why =
                     format!("the ZooKeeper of xcodis at {servers} did not open a session in time");
-                was_away = away(&tell, was_away, why);
+                was_away = report_unavailable(&tell, was_away, why);
             }
         }
         sleep(RETRY).await;
@@ -86,7 +86,7 @@ async fn keep(servers: String, session_timeout: Duration, tell: watch::Sender<Li
 }
 
 /// Publishes the state of a session until it ends, and returns the reason for the end.
-async fn follow(client: Client, tell: &watch::Sender<LinkState>) -> String {
+async fn watch_session(client: Client, tell: &watch::Sender<LinkState>) -> String {
     let mut watcher = client.state_watcher();
     let mut state = watcher.peek_state();
     loop {
@@ -97,7 +97,7 @@ async fn follow(client: Client, tell: &watch::Sender<LinkState>) -> String {
             // The client reconnects, or the session ends.
             SessionState::Disconnected => {
                 let why = "the connection to the ZooKeeper of xcodis is lost".to_owned();
-                tell.send_replace(LinkState::Away(why));
+                tell.send_replace(LinkState::Unavailable(why));
             }
             SessionState::Expired | SessionState::AuthFailed | SessionState::Closed => {
                 return format!("the session with the ZooKeeper of xcodis is {state}");
@@ -108,12 +108,12 @@ async fn follow(client: Client, tell: &watch::Sender<LinkState>) -> String {
 }
 
 /// Publishes why there is no session, and logs the reason once per outage.
-fn away(tell: &watch::Sender<LinkState>, was_away: bool, why: String) -> bool {
+fn report_unavailable(tell: &watch::Sender<LinkState>, was_away: bool, why: String) -> bool {
     if !was_away {
         tracing::warn!(
             "{why}: failovers continue without asking xcodis, and its proxies get the new masters when it is back"
         );
     }
-    tell.send_replace(LinkState::Away(why));
+    tell.send_replace(LinkState::Unavailable(why));
     true
 }

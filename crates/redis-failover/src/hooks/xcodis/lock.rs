@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use zookeeper_client::{Client, CreateMode, Error};
 
 use super::tree::{self, Paths};
-use super::{ACLS, ANSWER_LIMIT, PERSISTENT, answer, children, silent, value};
+use super::{ACLS, ANSWER_LIMIT, PERSISTENT, children, timeout_message, value, with_timeout};
 
 /// How often to check that the owners ahead in the queue are alive.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of owners ahead in the queue that are checked.
 const WAITING_READ_MAX: usize = 64;
 /// The pause between attempts to release a lock.
@@ -32,7 +32,7 @@ pub(super) struct HeldLocks(Arc<watch::Sender<usize>>);
 
 impl HeldLocks {
     /// Waits until all are released.
-    pub(super) async fn none(&self) {
+    pub(super) async fn all_released(&self) {
         let mut count = self.0.subscribe();
         let _ = count.wait_for(|count| *count == 0).await;
     }
@@ -44,7 +44,7 @@ pub(super) struct Lock {
     /// Our node in the queue, once it is created.
     path: Option<String>,
     /// The ephemeral node that shows that the owner is alive.
-    living: String,
+    owner_node: String,
     held: HeldLocks,
     is_released: bool,
 }
@@ -54,33 +54,34 @@ impl Lock {
     ///
     /// # Errors
     /// A sentence that names the holder of the lock, or describes another failure.
-    pub(super) async fn take(
+    pub(super) async fn acquire(
         client: &Client,
         paths: &Paths,
         held: &HeldLocks,
         (purpose, limit): (&str, Duration),
     ) -> Result<Self, String> {
         let deadline = Instant::now() + limit;
-        let (locks, living) = (paths.locks(), paths.living());
-        answer(client.mkdir(&locks, &PERSISTENT)).await?;
-        answer(client.mkdir(&living, &PERSISTENT)).await?;
+        let (locks, living) = (paths.locks(), paths.live_owners());
+        with_timeout(client.mkdir(&locks, &PERSISTENT)).await?;
+        with_timeout(client.mkdir(&living, &PERSISTENT)).await?;
         let mut owner = new_owner()?;
         let living_node = format!("{living}/{}", name_of(&owner));
         held.0.send_modify(|count| *count += 1);
         let mut lock = Self {
             client: client.clone(),
             path: None,
-            living: living_node,
+            owner_node: living_node,
             held: held.clone(),
             is_released: false,
         };
         // Register the owner first, so that the lock never looks like an orphan.
         let mode = CreateMode::Ephemeral.with_acls(ACLS);
-        answer(client.create(&lock.living, &tree::text(&owner), &mode)).await?;
+        with_timeout(client.create(&lock.owner_node, &tree::to_json(&owner), &mode)).await?;
         owner.insert("desc".to_owned(), Value::from(format!("redis-failover: {purpose}")));
         let mode = CreateMode::PersistentSequential.with_acls(ACLS);
         let prefix = format!("{locks}/lock-");
-        let (_, number) = answer(client.create(&prefix, &tree::text(&owner), &mode)).await?;
+        let (_, number) =
+            with_timeout(client.create(&prefix, &tree::to_json(&owner), &mode)).await?;
         lock.path = Some(format!("{prefix}{number}"));
         lock.wait(&locks, &living, deadline, limit).await?;
         Ok(lock)
@@ -93,19 +94,19 @@ impl Lock {
 
     /// Releases the lock. If ZooKeeper is unavailable, a background task keeps trying.
     pub(super) async fn release(mut self) {
-        let work = tokio::spawn(self.give_back());
+        let work = tokio::spawn(self.delete_nodes());
         let _ = timeout(ANSWER_LIMIT, work).await;
     }
 
-    fn give_back(&mut self) -> impl Future<Output = ()> + Send + 'static {
+    fn delete_nodes(&mut self) -> impl Future<Output = ()> + Send + 'static {
         self.is_released = true;
         let (client, held) = (self.client.clone(), self.held.clone());
         // Delete the lock before the owner, or another program could mistake it for an orphan.
         let nodes: Vec<String> =
-            self.path.take().into_iter().chain([std::mem::take(&mut self.living)]).collect();
+            self.path.take().into_iter().chain([std::mem::take(&mut self.owner_node)]).collect();
         async move {
             for node in nodes {
-                while !is_gone(&client, &node).await {
+                while !try_delete(&client, &node).await {
                     sleep(RELEASE_RETRY).await;
                 }
             }
@@ -144,12 +145,12 @@ impl Lock {
             let asked = timeout(ANSWER_LIMIT, self.client.check_and_watch_stat(&path)).await;
             let (stat, watch) = match asked {
                 Ok(answer) => answer.map_err(|error| format!("{path} cannot be read: {error}"))?,
-                Err(_) => return Err(silent()),
+                Err(_) => return Err(timeout_message()),
             };
             if stat.is_none() {
                 continue;
             }
-            let next_look = deadline.min(Instant::now() + LOOK_INTERVAL);
+            let next_look = deadline.min(Instant::now() + CHECK_INTERVAL);
             tokio::select! {
                 _ = watch.changed() => {}
                 () = sleep_until(next_look) => {}
@@ -180,17 +181,17 @@ impl Lock {
             let owner: Option<Map<String, Value>> = serde_json::from_slice(&value).ok();
             let name = owner.as_ref().map(name_of);
             if name.as_ref().is_none_or(|name| alive.contains(name)) {
-                holder.get_or_insert_with(|| in_words(owner.as_ref()));
+                holder.get_or_insert_with(|| describe_owner(owner.as_ref()));
                 continue;
             }
             match timeout(ANSWER_LIMIT, self.client.delete(&path, Some(version))).await {
                 Ok(Ok(())) => tracing::warn!(
                     "removed the stale lock {path}: its owner {} ended without releasing it",
-                    in_words(owner.as_ref())
+                    describe_owner(owner.as_ref())
                 ),
                 Ok(Err(Error::NoNode)) => {}
                 Ok(Err(error)) => return Err(format!("{path} cannot be deleted: {error}")),
-                Err(_) => return Err(silent()),
+                Err(_) => return Err(timeout_message()),
             }
         }
         Ok(holder)
@@ -202,13 +203,13 @@ impl Drop for Lock {
         if !self.is_released
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
-            runtime.spawn(self.give_back());
+            runtime.spawn(self.delete_nodes());
         }
     }
 }
 
 /// Tries to delete a node. Returns whether the node is gone or the session has ended.
-async fn is_gone(client: &Client, node: &str) -> bool {
+async fn try_delete(client: &Client, node: &str) -> bool {
     if node.is_empty() || client.state().is_terminated() {
         // The ephemeral node ends with the session, so all programs treat our lock as an orphan.
         return true;
@@ -240,7 +241,7 @@ fn name_of(owner: &Map<String, Value>) -> String {
     format!("{}-{}", word("hostname"), word("pid"))
 }
 
-fn in_words(owner: Option<&Map<String, Value>>) -> String {
+fn describe_owner(owner: Option<&Map<String, Value>>) -> String {
     let Some(owner) = owner else { return "an unknown program".to_owned() };
     let clean = |text: &str| -> String {
         text.chars().filter(|c| !c.is_control()).take(DESC_CHARS_MAX).collect()
@@ -260,7 +261,8 @@ mod tests {
         let owner = |text: &str| serde_json::from_str::<Map<String, Value>>(text).expect("JSON");
         assert_eq!(name_of(&owner(r#"{"hostname": "h", "pid": 12}"#)), "h-12");
         assert_eq!(name_of(&owner(r#"{"hostname": "h", "pid": "1234567"}"#)), "h-1234567");
-        let said = in_words(Some(&owner(r#"{"hostname":"h","pid":1,"desc":"promote server x"}"#)));
+        let said =
+            describe_owner(Some(&owner(r#"{"hostname":"h","pid":1,"desc":"promote server x"}"#)));
         assert_eq!(said, "h-1 (\"promote server x\")");
         let (one, other) = (new_owner().expect("an owner"), new_owner().expect("another"));
         assert_ne!(name_of(&one), name_of(&other));

@@ -50,7 +50,7 @@ impl Paths {
     }
 
     /// The beginning of the names of actions. ZooKeeper appends a number.
-    pub(super) fn new_action(&self) -> String {
+    pub(super) fn action_prefix(&self) -> String {
         format!("{}/actions/{ACTION}", self.base)
     }
 
@@ -59,7 +59,7 @@ impl Paths {
     }
 
     /// The programs that may hold the lock and are running.
-    pub(super) fn living(&self) -> String {
+    pub(super) fn live_owners(&self) -> String {
         format!("{}/living-codis-config", self.base)
     }
 }
@@ -112,9 +112,10 @@ pub(super) struct WrittenAction {
 
 impl ActionTarget {
     /// Whether this server is the only master.
-    pub(super) fn is_mastered_by(&self, master: &Addr) -> bool {
+    pub(super) fn has_only_master(&self, master: &Addr) -> bool {
         let mut masters = self.servers.iter().filter(|server| server.kind == MASTER);
-        masters.next().is_some_and(|server| is(&server.addr, master)) && masters.next().is_none()
+        masters.next().is_some_and(|server| is_same_addr(&server.addr, master))
+            && masters.next().is_none()
     }
 }
 
@@ -134,7 +135,7 @@ pub(super) fn plan(
     group_id: i64,
     (old, new): (&Addr, &Addr),
 ) -> XcodisPlan {
-    let is_new = |node: &str| is(node, new);
+    let is_new = |node: &str| is_same_addr(node, new);
     let mut masters = servers.iter().filter(|(_, server)| server.kind == MASTER);
     if masters.next().is_some_and(|(node, _)| is_new(node)) && masters.next().is_none() {
         return XcodisPlan::Done;
@@ -150,7 +151,7 @@ pub(super) fn plan(
         if is_new(node) {
             has_new = true;
             to(node, server, MASTER);
-        } else if server.kind == MASTER || is(node, old) {
+        } else if server.kind == MASTER || is_same_addr(node, old) {
             to(node, server, OFFLINE);
         }
     }
@@ -163,7 +164,7 @@ pub(super) fn plan(
 }
 
 /// Whether a written address is this server.
-pub(super) fn is(written: &str, addr: &Addr) -> bool {
+pub(super) fn is_same_addr(written: &str, addr: &Addr) -> bool {
     written.parse::<Addr>().is_ok_and(|written| written == *addr)
 }
 
@@ -182,12 +183,12 @@ pub(super) fn is_action(name: &str) -> bool {
 ///
 /// # Errors
 /// A sentence with the path of the node.
-pub(super) fn read<T: DeserializeOwned>(value: &[u8], path: &str) -> Result<T, String> {
+pub(super) fn parse<T: DeserializeOwned>(value: &[u8], path: &str) -> Result<T, String> {
     serde_json::from_slice(value)
         .map_err(|error| format!("{path} in ZooKeeper is not what xcodis writes: {error}"))
 }
 
-pub(super) fn text(value: &impl Serialize) -> Vec<u8> {
+pub(super) fn to_json(value: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("its keys are strings")
 }
 
@@ -205,7 +206,7 @@ mod tests {
 
     fn server(port: u16, kind: &str) -> (String, XcodisServer) {
         let text = format!(r#"{{"type":"{kind}","group_id":1,"addr":"127.0.0.1:{port}"}}"#);
-        (format!("127.0.0.1:{port}"), read(text.as_bytes(), "here").expect("a server"))
+        (format!("127.0.0.1:{port}"), parse(text.as_bytes(), "here").expect("a server"))
     }
 
     /// The kinds of the servers that change.
@@ -249,8 +250,8 @@ mod tests {
     #[test]
     fn values_are_those_of_xcodis() {
         let text = r#"{"type":"slave","group_id":7,"addr":"127.0.0.1:6381","note":"mine"}"#;
-        let server: XcodisServer = read(text.as_bytes(), "x").expect("a server");
-        assert_eq!(super::text(&server), text.as_bytes(), "what else is there is kept");
+        let server: XcodisServer = parse(text.as_bytes(), "x").expect("a server");
+        assert_eq!(to_json(&server), text.as_bytes(), "what else is there is kept");
         let target = r#"{"id":1,"product_name":"test","servers":null}"#;
         for (receivers, count) in [
             (r#""receivers":["proxy_1"]"#, 1),
@@ -260,10 +261,10 @@ mod tests {
             let text = format!(
                 r#"{{"type":"group_changed","desc":"","target":{target},"ts":"1",{receivers}}}"#
             );
-            let action: ProxyAction = read(text.as_bytes(), "x").expect("an action");
+            let action: ProxyAction = parse(text.as_bytes(), "x").expect("an action");
             assert_eq!(action.receivers.len(), count, "{text}");
         }
-        let why = read::<XcodisServer>(b"{", "/zk/codis/x").expect_err("it is cut");
+        let why = parse::<XcodisServer>(b"{", "/zk/codis/x").expect_err("it is cut");
         assert!(why.starts_with("/zk/codis/x in ZooKeeper is not what xcodis writes"), "{why}");
     }
 
@@ -275,6 +276,10 @@ mod tests {
         );
         assert!(is_action("action_0000000003"));
         assert!(!is_action("action_") && !is_action("action_1x") && !is_action("lock-1"));
-        assert!(is("127.0.0.1:1", &addr(1)) && !is("127.0.0.1:2", &addr(1)) && !is("", &addr(1)));
+        assert!(
+            is_same_addr("127.0.0.1:1", &addr(1))
+                && !is_same_addr("127.0.0.1:2", &addr(1))
+                && !is_same_addr("", &addr(1))
+        );
     }
 }

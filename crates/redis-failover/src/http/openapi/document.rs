@@ -130,7 +130,7 @@ impl Document {
                 },
             },
         });
-        put_into_words_of_json(&mut document);
+        replace_none_with_null(&mut document);
         document
     }
 }
@@ -148,10 +148,10 @@ impl ApiOperation<'_> {
     /// Sets a JSON object as the request body. The body is optional if it has no required field.
     pub(super) fn takes<T: JsonSchema>(self) -> Self {
         let schema = T::json_schema(&mut self.document.read).to_value();
-        self.takes_this(JSON, schema)
+        self.takes_schema(JSON, schema)
     }
 
-    pub(super) fn takes_this(mut self, kind: &str, schema: Value) -> Self {
+    pub(super) fn takes_schema(mut self, kind: &str, schema: Value) -> Self {
         let required = schema.get("required").is_some();
         self.body =
             Some(json!({ "required": required, "content": { kind: { "schema": schema } } }));
@@ -161,13 +161,13 @@ impl ApiOperation<'_> {
     /// An object with status 200.
     pub(super) fn gives<T: JsonSchema>(self) -> Self {
         let schema = self.document.written.subschema_for::<T>().to_value();
-        self.gives_this(StatusCode::OK, JSON, schema)
+        self.gives_schema(StatusCode::OK, JSON, schema)
     }
 
     /// The same object with status 200 or 503.
     pub(super) fn gives_state<T: JsonSchema>(self) -> Self {
         let schema = self.document.written.subschema_for::<T>().to_value();
-        self.gives_this(StatusCode::OK, JSON, schema.clone()).gives_this(
+        self.gives_schema(StatusCode::OK, JSON, schema.clone()).gives_schema(
             StatusCode::SERVICE_UNAVAILABLE,
             JSON,
             schema,
@@ -176,7 +176,7 @@ impl ApiOperation<'_> {
 
     pub(super) fn gives_text(self, kind: &str, description: &str) -> Self {
         let schema = json!({ "type": "string", "description": description });
-        self.gives_this(StatusCode::OK, kind, schema)
+        self.gives_schema(StatusCode::OK, kind, schema)
     }
 
     /// Sets the data schema of one kind of server-sent event. OpenAPI 3.1 has no keyword for this.
@@ -187,7 +187,7 @@ impl ApiOperation<'_> {
         self
     }
 
-    fn gives_this(mut self, status: StatusCode, kind: &str, schema: Value) -> Self {
+    fn gives_schema(mut self, status: StatusCode, kind: &str, schema: Value) -> Self {
         let description =
             if status == StatusCode::OK { "Success" } else { "A failure, with its reason" };
         let answer =
@@ -257,11 +257,11 @@ fn path_parameter(name: &str, addr: &Value) -> Value {
 }
 
 /// Replaces `None` from the doc comments of the types with `null`.
-fn put_into_words_of_json(value: &mut Value) {
+fn replace_none_with_null(value: &mut Value) {
     match value {
         Value::String(text) => *text = text.replace("`None`", "`null`"),
-        Value::Array(items) => items.iter_mut().for_each(put_into_words_of_json),
-        Value::Object(object) => object.values_mut().for_each(put_into_words_of_json),
+        Value::Array(items) => items.iter_mut().for_each(replace_none_with_null),
+        Value::Object(object) => object.values_mut().for_each(replace_none_with_null),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }

@@ -40,7 +40,7 @@ fn masters(document: &mut Document) {
         document
             .on(method, path, summary)
             .query("masters", list, json!({ "type": "string", "minLength": 1 }))
-            .takes_this("application/x-www-form-urlencoded", form)
+            .takes_schema("application/x-www-form-urlencoded", form)
             .gives_text(TEXT, "Empty, or why the first failover of a new group would fail")
             .end();
     }
@@ -162,7 +162,7 @@ fn changes(document: &mut Document) {
     });
     document
         .on("patch", path, "Change settings on all nodes")
-        .takes_this("application/json", changes)
+        .takes_schema("application/json", changes)
         .gives::<Read<'_, settings::SettingsAnswer>>()
         .end();
 }

@@ -3,7 +3,7 @@ use std::time::Duration;
 use super::*;
 use crate::broker::{MemberRole, MemberView, NotChanged};
 use crate::cluster::ClusterView;
-use crate::cluster::pretended::Pretended;
+use crate::cluster::fake::FakeCluster;
 
 const JSON: Option<&str> = Some("application/json");
 
@@ -47,19 +47,19 @@ fn members_json() -> Value {
 }
 
 /// A member of a cluster that answers every change like this.
-fn member(result: impl Into<Option<Result<(), NotChanged>>>) -> (Rig, Arc<Pretended>) {
-    let pretended = Arc::new(Pretended {
+fn member(result: impl Into<Option<Result<(), NotChanged>>>) -> (Rig, Arc<FakeCluster>) {
+    let fake = Arc::new(FakeCluster {
         view: view(),
         leader_http: "127.0.0.1:11000".parse().ok(),
         result: result.into(),
         asked: Mutex::default(),
     });
-    let cluster = Cluster::Pretended(Arc::clone(&pretended));
-    (Rig::new(FakeLoop::Commits, &[]).within(cluster), pretended)
+    let cluster = Cluster::Fake(Arc::clone(&fake));
+    (Rig::new(FakeLoop::Commits, &[]).within(cluster), fake)
 }
 
-fn asked(pretended: &Pretended) -> Vec<String> {
-    pretended.asked.lock().expect("not poisoned").clone()
+fn asked(fake: &FakeCluster) -> Vec<String> {
+    fake.asked.lock().expect("not poisoned").clone()
 }
 
 #[tokio::test]
@@ -98,7 +98,7 @@ async fn a_node_that_is_alone_is_its_only_member_and_stays_so() {
 
 #[tokio::test]
 async fn members_are_added_replaced_and_removed() {
-    let (rig, pretended) = member(Ok(()));
+    let (rig, fake) = member(Ok(()));
     let uri = "/v1/cluster/members";
     for (method, uri, body) in [
         ("POST", uri, r#"{"addr":"127.0.0.1:12003"}"#),
@@ -111,7 +111,7 @@ async fn members_are_added_replaced_and_removed() {
         assert_eq!(reply.read(), json!({"members": members_json()}), "{method} {uri} {body}");
     }
     assert_eq!(
-        asked(&pretended),
+        asked(&fake),
         [
             "add 127.0.0.1:12003 None",
             "add node-d:1 None",
@@ -124,7 +124,7 @@ async fn members_are_added_replaced_and_removed() {
 
 #[tokio::test]
 async fn an_invalid_change_of_members_is_explained() {
-    let (rig, pretended) = member(Ok(()));
+    let (rig, fake) = member(Ok(()));
     for (body, why) in [
         ("", "JSON object"),
         ("{}", "missing field `addr`"),
@@ -146,7 +146,7 @@ async fn an_invalid_change_of_members_is_explained() {
     }
     let long = format!(r#"{{"addr":"{}"}}"#, "a".repeat(70_000));
     rig.send("POST", "/v1/cluster/members", JSON, &long).await.error(413, "too_large");
-    assert!(asked(&pretended).is_empty());
+    assert!(asked(&fake).is_empty());
 }
 
 #[tokio::test]
@@ -159,7 +159,7 @@ async fn a_refusal_names_the_leader_to_ask_instead() {
         (RefusalCode::UnknownOutcome, 504, "unknown_outcome"),
     ] {
         let message = "because of this".to_owned();
-        let (rig, pretended) = member(Err(NotChanged { code, message }));
+        let (rig, fake) = member(Err(NotChanged { code, message }));
         let body = r#"{"addr":"127.0.0.1:12003"}"#;
         let reply = rig.send("POST", "/v1/cluster/members", JSON, body).await;
         assert_eq!(reply.status.as_u16(), status);
@@ -167,18 +167,18 @@ async fn a_refusal_names_the_leader_to_ask_instead() {
             "code": name, "message": "because of this", "leader": "127.0.0.1:11000"
         });
         assert_eq!(reply.json(), json!({"error": error}));
-        assert_eq!(asked(&pretended).len(), 1);
+        assert_eq!(asked(&fake).len(), 1);
 
         // Changes of groups return the same errors.
-        let cluster = Cluster::Pretended(pretended);
+        let cluster = Cluster::Fake(fake);
         let rig = Rig::new(FakeLoop::Refuses(code), &[]).within(cluster);
         let reply = rig.send("POST", "/master?masters=127.0.0.1:1", None, "").await;
         assert_eq!((reply.status.as_u16(), reply.json()), (status, json!({"error": error})));
     }
-    let (mut rig, pretended) = member(None);
+    let (mut rig, fake) = member(None);
     rig.context.limits.answer_timeout = Duration::from_millis(20);
     let reply = rig.send("DELETE", "/v1/cluster/members/127.0.0.1:12001", None, "").await;
-    assert_eq!((reply.status.as_u16(), asked(&pretended).len()), (504, 1));
+    assert_eq!((reply.status.as_u16(), asked(&fake).len()), (504, 1));
     let error = &reply.json()["error"];
     assert_eq!(
         (&error["code"], &error["leader"]),
@@ -186,7 +186,7 @@ async fn a_refusal_names_the_leader_to_ask_instead() {
     );
     assert!(error["message"].as_str().expect("a text").contains("check /v1/cluster"), "{error}");
 
-    let mut hanging = Rig::new(FakeLoop::Hangs, &[]).within(Cluster::Pretended(pretended));
+    let mut hanging = Rig::new(FakeLoop::Hangs, &[]).within(Cluster::Fake(fake));
     hanging.context.limits = rig.context.limits;
     let reply = hanging.send("POST", "/master?masters=127.0.0.1:1", None, "").await;
     assert_eq!(reply.status.as_u16(), 504);

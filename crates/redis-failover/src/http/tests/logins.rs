@@ -61,9 +61,9 @@ async fn a_token_says_what_its_owner_may_do() {
     }
     assert!(rig.asked().is_empty(), "nobody who may has changed anything");
     // A Basic login is refused on a connection where others could read the password.
-    let (status, challenge) = ask(&rig, read, &basic("alice:first"), Peer::FAR).await;
+    let (status, challenge) = ask(&rig, read, &basic("alice:first"), Peer::REMOTE).await;
     assert_eq!((status, challenge.as_str()), (401, "Bearer"));
-    assert_eq!(ask(&rig, read, "Bearer first", Peer::FAR).await.0, 200);
+    assert_eq!(ask(&rig, read, "Bearer first", Peer::REMOTE).await.0, 200);
 
     ask(&rig, change, &basic("alice:first"), Peer::OF_HOST).await;
     let [event::Request::Switchover { by, .. }] = &rig.asked()[..] else { panic!("one change") };

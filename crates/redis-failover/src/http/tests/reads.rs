@@ -241,7 +241,7 @@ async fn errors_that_would_fail_the_next_failover_are_removed_with_their_group()
     let found = group("b", "127.0.0.1:7000");
     let reason =
         async || rig.get("/v1/groups/b").await.read()["group"]["diagnosis"]["reason"].clone();
-    rig.published.note_errors(&found.name, &["No replica is good.".to_owned()]);
+    rig.published.set_errors(&found.name, &["No replica is good.".to_owned()]);
     let would_fail = "all is well; but the next failover would fail: No replica is good.";
     assert_eq!(reason().await, would_fail);
     rig.published.publish([(found.name.clone(), None)]);
@@ -351,7 +351,7 @@ async fn hooks_are_shown_with_every_key() {
     hooks.add_before(|_plan| async { Ok(Verdict::Allow) });
     let (node, clock) = (NodeId::new("a"), Clock::start());
     let broker = Broker::Solo { node: node.clone() };
-    let (events, _lanes) = Events::lanes();
+    let (events, _lanes) = Events::channel();
     let (_stop, stop) = watch::channel(false);
     let groups = Published::new(node.clone(), broker.clone(), clock).into();
     let around = HookContext { node, clock, broker, events, groups, stop };

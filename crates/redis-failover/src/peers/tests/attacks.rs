@@ -96,11 +96,13 @@ async fn with_a_secret_no_frame_can_be_altered_repeated_left_out_or_moved() {
             let peers = peers_by_way_of(&name, between.socket, Some(SECRET));
             assert_eq!(say(&peers, &name, "first").await, echo("first"));
             let limit = Duration::from_millis(500);
-            let (second, third) =
-                tokio::join!(peers.call(&name, Lane::Talk, b"second".to_vec(), limit), async {
+            let (second, third) = tokio::join!(
+                peers.call(&name, Lane::NodeCalls, b"second".to_vec(), limit),
+                async {
                     tokio::time::sleep(Duration::from_millis(50)).await;
-                    peers.call(&name, Lane::Talk, b"third".to_vec(), limit).await
-                });
+                    peers.call(&name, Lane::NodeCalls, b"third".to_vec(), limit).await
+                }
+            );
             for (result, right) in [(&second, "Talk:second"), (&third, "Talk:third")] {
                 match result {
                     Ok(answer) => assert_eq!(answer, right.as_bytes(), "{deed:?} {to:?}"),
@@ -285,7 +287,7 @@ async fn silent_connections_before_the_handshake_are_limited_and_closed() {
 async fn one_byte_at_a_time_is_too_slow() {
     let node = PeerNode::start(None).await;
     let hello = wire::Greeting {
-        lane: Lane::Talk,
+        lane: Lane::NodeCalls,
         has_secret: false,
         nonce: [0; wire::NONCE_BYTES],
         to: node.addr.to_string(),

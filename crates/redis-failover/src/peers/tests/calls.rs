@@ -10,7 +10,7 @@ async fn both_lanes_with_and_without_a_secret() {
         let peers = peers(secret);
         for (lane, body, expected) in [
             (Lane::Raft, "heartbeat", "Raft:heartbeat"),
-            (Lane::Talk, "view", "Talk:view"),
+            (Lane::NodeCalls, "view", "Talk:view"),
             (Lane::Raft, "", "Raft:"),
         ] {
             let answer = peers.call(&node.addr, lane, body.into(), PATIENCE).await;
@@ -67,7 +67,7 @@ async fn a_long_message_in_one_lane_does_not_delay_the_other() {
     let peers = peers(None);
     let (sender, to_send) = (peers.clone(), to.clone());
     let long = tokio::spawn(async move {
-        sender.call(&to_send, Lane::Talk, vec![0; BODY_BYTES_MAX], PATIENCE).await
+        sender.call(&to_send, Lane::NodeCalls, vec![0; BODY_BYTES_MAX], PATIENCE).await
     });
     let (_talk, _) = accept_by_hand(&listener, None).await;
     // The peer does not read this call. The other lane uses a separate connection.

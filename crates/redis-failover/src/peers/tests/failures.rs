@@ -23,7 +23,7 @@ async fn a_call_that_times_out_is_reported_as_unknown() {
     let peers = peers(None);
     assert_eq!(say(&peers, &node.addr, "x").await, echo("x"));
     let limit = Duration::from_millis(50);
-    let call = peers.call(&node.addr, Lane::Talk, b"sleep 60000".to_vec(), limit);
+    let call = peers.call(&node.addr, Lane::NodeCalls, b"sleep 60000".to_vec(), limit);
     let why = unknown(call.await);
     assert!(why.contains("was not answered within 50 ms"), "{why}");
     assert_eq!(say(&peers, &node.addr, "y").await, echo("y"), "the connection is as good as ever");
@@ -36,7 +36,7 @@ async fn a_call_that_timed_out_before_it_was_written_is_never_written() {
     let peers = peers(None);
     // The connection is open, but the handshake is not complete.
     let limit = Duration::from_millis(30);
-    let why = not_sent(peers.call(&to, Lane::Talk, b"early".to_vec(), limit).await);
+    let why = not_sent(peers.call(&to, Lane::NodeCalls, b"early".to_vec(), limit).await);
     assert!(why.contains("was not reached"), "{why}");
     let caller = tokio::spawn(async move { say(&peers, &to, "late").await });
     tokio::time::sleep(Duration::from_millis(30)).await;
@@ -105,7 +105,9 @@ async fn a_node_that_stops_reading_does_not_block_its_callers() {
     // More than the system's buffers take, and more calls than may wait.
     for _ in 0..CALLS_WAITING_MAX + 100 {
         let (peers, to) = (peers.clone(), to.clone());
-        calls.spawn(async move { peers.call(&to, Lane::Talk, vec![0; 64 * 1024], limit).await });
+        calls.spawn(
+            async move { peers.call(&to, Lane::NodeCalls, vec![0; 64 * 1024], limit).await },
+        );
     }
     let results = calls.join_all().await;
     let took = clock.now().since(started);
@@ -143,7 +145,7 @@ async fn answers_that_are_owed_are_bounded_on_the_calling_side() {
     let mut all = async |count, limit| {
         for _ in 0..count {
             let (peers, to) = (peers.clone(), to.clone());
-            calls.spawn(async move { peers.call(&to, Lane::Talk, vec![], limit).await });
+            calls.spawn(async move { peers.call(&to, Lane::NodeCalls, vec![], limit).await });
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
@@ -157,7 +159,7 @@ async fn answers_that_are_owed_are_bounded_on_the_calling_side() {
     while calls.len() > 1 {
         unknown(calls.join_next().await.expect("one ended").expect("no panic"));
     }
-    calls.spawn(async move { peers.call(&to, Lane::Talk, b"last".to_vec(), PATIENCE).await });
+    calls.spawn(async move { peers.call(&to, Lane::NodeCalls, b"last".to_vec(), PATIENCE).await });
     loop {
         let frame = wire.reader.next().await.expect("a call").expect("a frame");
         let (number, body) = wire::take_call(frame).expect("a call");
@@ -198,7 +200,7 @@ async fn a_name_that_leads_back_to_the_caller_is_not_another_node() {
         let node = PeerNode::start(secret).await;
         let name: Addr = format!("node-b:{}", node.addr.port()).parse().expect("an address");
         let resolver = Resolver::new();
-        resolver.pretend(&name, node.socket());
+        resolver.set_answer(&name, node.socket());
         let secret = secret.map(SecretString::from);
         let peers = Peers::new(node.addr.clone(), secret, resolver, Clock::start());
         let why = not_sent(say(&peers, &name, "how many see it?").await);

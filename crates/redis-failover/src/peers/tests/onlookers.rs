@@ -14,7 +14,7 @@ const SECRET: &str = "correct-horse-battery";
 async fn earlier_caller(node: &PeerNode, secret: &SecretString) -> (Wire, Seals) {
     let mut wire = stream::connect(node.socket()).await.expect("it listens");
     let hello = Greeting {
-        lane: Lane::Talk,
+        lane: Lane::NodeCalls,
         has_secret: true,
         nonce: [7; wire::NONCE_BYTES],
         to: node.addr.to_string(),
@@ -162,7 +162,7 @@ async fn a_node_of_an_earlier_release_calls_this_one() {
     let (mut wire, mut seals) = earlier_caller(&node, &secret(SECRET)).await;
     for number in 1..=3 {
         let mut call = wire::call(number, b"from before");
-        seals.outgoing.close(&mut call);
+        seals.outgoing.seal(&mut call);
         wire.writer.send(call.freeze()).await.expect("it reads");
         let mut answer = wire.reader.next().await.expect("an answer").expect("a frame");
         assert!(seals.incoming.open(&mut answer));
@@ -185,7 +185,7 @@ async fn this_node_calls_one_of_an_earlier_release_and_says_that_others_can_read
         let (number, body) = wire::take_call(call).expect("a call");
         assert_eq!(body, b"to before");
         let mut answer = wire::answer(number, wire::CallStatus::Answered, b"heard");
-        seals.outgoing.close(&mut answer);
+        seals.outgoing.seal(&mut answer);
         wire.writer.send(answer.freeze()).await.expect("it reads");
         assert_eq!(caller.await.expect("it ends"), Ok("heard".to_owned()));
         // The next call opens a new connection.

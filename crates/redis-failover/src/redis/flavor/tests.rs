@@ -34,7 +34,7 @@ fn each_server_gets_the_commands_of_its_flavor_and_version() {
         (Flavor::Valkey, "8.0.1", "REPLICAOF NO ONE", "REPLICAOF ::1 6379"),
         (Flavor::Ledisdb, "0.5", "SLAVEOF NO ONE", "SLAVEOF ::1 6379"),
     ] {
-        let words = Words::of(flavor, Version::parse(version));
+        let words = CommandSet::of(flavor, Version::parse(version));
         assert_eq!(line(&words.promote()), promoted);
         assert_eq!(line(&words.follow(&master, Keep::Common)), following);
     }
@@ -42,7 +42,7 @@ fn each_server_gets_the_commands_of_its_flavor_and_version() {
 
 #[test]
 fn the_available_commands_depend_on_the_version() {
-    let of = |flavor, version| Words::of(flavor, Version::parse(version));
+    let of = |flavor, version| CommandSet::of(flavor, Version::parse(version));
     assert_eq!(of(Flavor::Redis, "6.2.0"), of(Flavor::Valkey, "7.2.5"));
     assert_eq!(of(Flavor::Redis, "5.0.0").replicaof, "REPLICAOF");
     assert!(of(Flavor::Redis, "2.8.4").client_kill_types.is_empty());
@@ -129,7 +129,7 @@ fn fence_commands_fit_the_flavor_and_their_order_blocks_no_writes() {
     let on = MinReplicas { to_write: 1, max_lag_secs: 3 };
     let open = MinReplicas { to_write: 0, max_lag_secs: 3 };
     let told = |flavor, version: &str, set| -> Vec<String> {
-        let words = Words::of(flavor, Version::parse(version));
+        let words = CommandSet::of(flavor, Version::parse(version));
         words.fence(set).iter().map(|command| line(command)).collect()
     };
     assert_eq!(

@@ -12,19 +12,19 @@ macro_rules! fixture {
     };
 }
 
-fn dependence(text: &[u8]) -> Dependence {
-    ReplicationFields::parse(text).dependence()
+fn dependence(text: &[u8]) -> FenceStatus {
+    ReplicationFields::parse(text).fence_status()
 }
 
 fn server(flavor: Flavor, version: &str) -> ServerInfo {
-    let words = Words::of(flavor, Version::parse(version));
+    let commands = CommandSet::of(flavor, Version::parse(version));
     ServerInfo {
         flavor,
         version: version.into(),
         run_id: None,
         read_only: false,
         is_clustered: false,
-        words,
+        commands,
     }
 }
 
@@ -70,7 +70,7 @@ fn flavor_and_version_are_read_from_info() {
             ..server(Flavor::Redis, "7.0.15")
         }
     );
-    assert_eq!(redis.number(), Version::new(7, 0, 15));
+    assert_eq!(redis.parsed_version(), Version::new(7, 0, 15));
     let valkey = ServerInfo::parse(fixture!("valkey-8.0-server")).expect("valkey");
     assert_eq!(
         valkey,
@@ -98,7 +98,7 @@ fn an_unknown_server_gets_the_commands_of_the_oldest_redis() {
         (other.flavor, &*other.version, other.run_id.as_deref()),
         (Flavor::Redis, "unknown", Some("abc"))
     );
-    let words = other.words;
+    let words = other.commands;
     assert_eq!((words.replicaof, words.client_kill_types.len()), ("SLAVEOF", 0));
     assert_eq!(words.pause_writes(1), None);
 }
@@ -440,7 +440,7 @@ fn role_settles_what_info_leaves_open() {
         ])
     };
     let settled = |mut facts: Facts, state| {
-        settle(&mut facts, &role(state));
+        apply_role_reply(&mut facts, &role(state));
         link(&facts).clone()
     };
     let empty = ledisdb_slave("up", 0, 0);
@@ -454,10 +454,10 @@ fn role_settles_what_info_leaves_open() {
     let down = ledisdb_slave("down", 1, 1);
     assert_eq!(settled(down, "connect"), Link::Down { since_secs: Some(0) });
     let mut unchanged = empty.clone();
-    settle(&mut unchanged, &Frame::Null);
+    apply_role_reply(&mut unchanged, &Frame::Null);
     assert_eq!(unchanged, empty);
     let mut other = redis(fixture!("redis-7.0-replica-syncing")).expect("facts");
-    settle(&mut other, &role("connected"));
+    apply_role_reply(&mut other, &role("connected"));
     assert_eq!(link(&other), &Link::Syncing, "Redis says it itself");
 }
 
@@ -531,15 +531,15 @@ fn a_replica_counts_while_it_is_online_and_acknowledges() {
         ("wait_bgsave", "0", 0),
         ("send_bulk", "0", 0),
     ] {
-        assert_eq!(of(&slave(state, lag)), Dependence { is_on: false, online }, "{state} {lag}");
+        assert_eq!(of(&slave(state, lag)), FenceStatus { is_on: false, online }, "{state} {lag}");
     }
     let on = "role:master\r\nmin_slaves_good_slaves:0\r\nconnected_slaves:0\r\n";
-    assert_eq!(of(on), Dependence { is_on: true, online: 0 });
+    assert_eq!(of(on), FenceStatus { is_on: true, online: 0 });
     assert_eq!(
         of("slave0:10.0.0.1,6379,online\r\nslave1:10.0.0.2,6379,send_bulk"),
-        Dependence { is_on: false, online: 1 }
+        FenceStatus { is_on: false, online: 1 }
     );
-    assert_eq!(dependence(b"\xff\xfe:1\r\nslave0:,=\r\nslavex:1"), Dependence::default());
+    assert_eq!(dependence(b"\xff\xfe:1\r\nslave0:,=\r\nslavex:1"), FenceStatus::default());
     assert_eq!(dependence(fixture!("redis-7.0-master")).online, 2);
-    assert_eq!(dependence(fixture!("redis-7.0-replica")), Dependence::default());
+    assert_eq!(dependence(fixture!("redis-7.0-replica")), FenceStatus::default());
 }

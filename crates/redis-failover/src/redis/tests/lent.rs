@@ -16,13 +16,15 @@ use super::common::scenario::on_each_kind;
 use super::common::{Options, PATIENCE, Server, ServerKind};
 use crate::broker::{Broker, SOLO_TOKEN};
 use crate::clock::Clock;
-use crate::events::{Events, Lanes};
-use crate::redis::{Instances, Logins, Order, OrderedBy, ProbeContext, Turns, Unannounced};
+use crate::events::{EventReceivers, Events};
+use crate::redis::{
+    Instances, Logins, Order, OrderedBy, ProbeContext, RewriteSchedule, Unannounced,
+};
 use crate::resolve::Resolver;
 
 struct LendingLoop {
     instances: Instances,
-    lanes: Lanes,
+    lanes: EventReceivers,
     heard: VecDeque<Event>,
     addr: Addr,
     group: GroupName,
@@ -39,19 +41,19 @@ enum By {
 
 impl LendingLoop {
     fn of(server: &Server) -> Self {
-        let (events, lanes) = Events::lanes();
+        let (events, lanes) = Events::channel();
         let clock = Clock::start();
         let around = ProbeContext {
             clock,
             events,
             broker: Broker::Solo { node: NodeId::new("n") },
             resolver: Resolver::new(),
-            turns: Turns::default(),
+            rewrite_schedule: RewriteSchedule::default(),
             unannounced: Unannounced::default(),
         };
         let addr: Addr = server.addr().parse().expect("an address");
         Self {
-            instances: Instances::none(around, Logins::default())
+            instances: Instances::new(around, Logins::default())
                 .expect("there are enough descriptors"),
             lanes,
             heard: VecDeque::new(),
@@ -72,7 +74,7 @@ impl LendingLoop {
                     Some(event) = self.lanes.urgent.recv() => return (event, By::Task),
                     Some(event) = self.lanes.routine.recv() => return (event, By::Task),
                     // A partial reply produces no event.
-                    () = poll_fn(|cx| self.instances.poll_hear(cx, &mut self.heard)) => {}
+                    () = poll_fn(|cx| self.instances.poll_events(cx, &mut self.heard)) => {}
                 }
             }
         };

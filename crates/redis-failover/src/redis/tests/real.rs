@@ -9,14 +9,14 @@ use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::event::CommandResult;
 use failover_sim::model_redis::Denial;
-use failover_sim::stage::Fate;
+use failover_sim::stage::WriteStatus;
 use tokio::runtime::Runtime;
 
 use super::common::{Options, PATIENCE, Server, ServerKind, wait_until};
 use super::script::{Keeps, Step};
 use super::standing::{Reading, ServerStates};
 use crate::clock::Clock;
-use crate::redis::command::{ProbeReplies, carry_out};
+use crate::redis::command::{ProbeReplies, run_command};
 use crate::redis::dial::connect;
 use crate::redis::dialogue::ReplyMeaning;
 use crate::redis::interview::{Interview, InterviewError};
@@ -51,7 +51,7 @@ pub(super) struct Real {
     /// Which servers have paused writes.
     pausing: Vec<bool>,
     clients: Vec<WritingClient>,
-    fates: Vec<Fate>,
+    fates: Vec<WriteStatus>,
     /// Open connections with commands for stopped servers.
     lying: Vec<TcpStream>,
     runtime: Runtime,
@@ -196,7 +196,7 @@ impl Real {
             loop {
                 let frame = connection.receive().await.expect("it answers");
                 if let ReplyMeaning::Probe(..) =
-                    connection.dialogue.take(frame, clock.now()).expect("it answers")
+                    connection.dialogue.handle_reply(frame, clock.now()).expect("it answers")
                 {
                     break;
                 }
@@ -204,11 +204,11 @@ impl Real {
             let mut answered = ProbeReplies::new();
             let command_and = (None, command, true);
             let result =
-                carry_out(&mut connection, command_and, &clock, &|| true, &mut answered).await;
+                run_command(&mut connection, command_and, &clock, &|| true, &mut answered).await;
             if matches!(command, Command::Promote { .. }) {
                 // The reply that confirms that the configuration was saved.
                 let reply = connection.receive().await.expect("it answers");
-                connection.dialogue.take(reply, clock.now()).expect("it answers");
+                connection.dialogue.handle_reply(reply, clock.now()).expect("it answers");
             }
             result
         });
@@ -241,7 +241,7 @@ impl Real {
         let mut stream = self.connect(who);
         stream.write_all(text.as_bytes()).expect("its host takes it");
         stream.set_nonblocking(true).expect("a socket");
-        self.fates.resize(first + times, Fate::Pending);
+        self.fates.resize(first + times, WriteStatus::Pending);
         self.clients.push(WritingClient {
             stream,
             input: Vec::new(),
@@ -342,7 +342,7 @@ impl Real {
     }
 }
 
-fn fate(line: &str) -> Fate {
+fn fate(line: &str) -> WriteStatus {
     let denied = [
         ("-MISCONF", Denial::Misconfigured),
         ("-NOREPLICAS", Denial::TooFewReplicas),
@@ -352,8 +352,8 @@ fn fate(line: &str) -> Fate {
         ("-MASTERDOWN", Denial::ReadOnly),
     ];
     if line.starts_with("+OK") {
-        return Fate::Acknowledged;
+        return WriteStatus::Acknowledged;
     }
     let why = denied.iter().find(|(code, _)| line.starts_with(code));
-    Fate::Denied(why.unwrap_or_else(|| panic!("{line}")).1)
+    WriteStatus::Denied(why.unwrap_or_else(|| panic!("{line}")).1)
 }

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use failover_core::addr::Addr;
 use failover_core::event::Health;
 use failover_core::instance::{Facts, Link, Role};
-use failover_sim::model_redis::Running;
-use failover_sim::stage::{Fate, Stage};
+use failover_sim::model_redis::ProcessState;
+use failover_sim::stage::{Stage, WriteStatus};
 
 /// What one server reports; what `INFO` says beside the facts is there because writes depend on it.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub(super) struct ServerStates {
     /// `None` for a server that refuses connections or is stopped.
     pub(super) readings: Vec<Option<Reading>>,
     /// The results of the clients' writes.
-    pub(super) fates: Vec<Fate>,
+    pub(super) fates: Vec<WriteStatus>,
 }
 
 impl ServerStates {
@@ -30,12 +30,15 @@ impl ServerStates {
         let reading = |index: usize| {
             let (health, facts) = stage.reading(index)?;
             let server = stage.server(index);
-            assert_eq!(server.running(), Running::Up);
+            assert_eq!(server.running(), ProcessState::Up);
             let is_on = facts.fence.is_some_and(|fence| fence.set.is_on());
             let good_replicas = is_on.then(|| server.good_replicas());
             Some(Reading { health, facts, good_replicas })
         };
-        Self { readings: (0..servers).map(reading).collect(), fates: stage.fates().to_vec() }
+        Self {
+            readings: (0..servers).map(reading).collect(),
+            fates: stage.write_statuses().to_vec(),
+        }
     }
 }
 
@@ -153,7 +156,7 @@ fn letter(index: usize) -> char {
 }
 
 /// `12 Acknowledged, 1 Pending`.
-fn runs(fates: &[Fate]) -> String {
+fn runs(fates: &[WriteStatus]) -> String {
     let runs = fates.chunk_by(|one, other| one == other);
     let runs: Vec<String> = runs.map(|run| format!("{} {:?}", run.len(), run[0])).collect();
     runs.join(", ")

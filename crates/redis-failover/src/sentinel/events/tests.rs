@@ -12,9 +12,9 @@ fn told(happened: &[What]) -> Vec<String> {
     known.others = [addr("10.0.0.2:2"), addr("10.0.0.3:3")].into();
     teller.groups.insert(name.clone(), known);
     for what in happened {
-        teller.tell(&name, what, None, Some(&NodeId::new("n")));
+        teller.translate(&name, what, None, Some(&NodeId::new("n")));
     }
-    teller.told.into_iter().map(|event| format!("{} {}", event.channel, event.text)).collect()
+    teller.pending.into_iter().map(|event| format!("{} {}", event.channel, event.text)).collect()
 }
 
 #[test]

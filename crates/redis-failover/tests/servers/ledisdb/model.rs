@@ -10,7 +10,7 @@ use failover_core::action::{Command, Keep};
 use failover_core::addr::Addr;
 use failover_core::instance::{Facts, Flavor, Link, Role};
 use failover_sim::model_redis::{Disk, Settings};
-use failover_sim::stage::{Fate, Stage};
+use failover_sim::stage::{Stage, WriteStatus};
 
 use crate::common::{Options, PATIENCE, Server, ServerKind, now, wait_until};
 
@@ -42,24 +42,24 @@ impl Both {
         words.extend((keep == Keep::Nothing).then_some("RESTART"));
         assert_eq!(self.real[who].cmd(&words), "OK");
         let master = self.addrs[of].clone();
-        self.model.order(who, &Command::Follow { master, master_run_id: None, keep });
+        self.model.send_command(who, &Command::Follow { master, master_run_id: None, keep });
     }
 
     fn promote(&mut self, who: usize) {
         assert_eq!(self.real[who].cmd(&["SLAVEOF", "NO", "ONE"]), "OK");
         let promote = Command::Promote { run_id: None, at_least: None, fence: None };
-        assert_eq!(self.model.order(who, &promote), Some(Ok(())));
+        assert_eq!(self.model.send_command(who, &promote), Some(Ok(())));
     }
 
     fn part(&mut self, who: usize) {
         assert_eq!(self.real[who].cmd(&["SLAVEOF", "NO", "ONE", "READONLY"]), "OK");
-        assert_eq!(self.model.order(who, &Command::Part), Some(Ok(())));
+        assert_eq!(self.model.send_command(who, &Command::Part), Some(Ok(())));
     }
 
     /// Makes a new snapshot for the next full copy.
     fn make_copy(&mut self, who: usize) {
         assert!(self.real[who].try_cmd(&["FULLSYNC", "NEW"]).is_ok());
-        assert_eq!(self.model.order(who, &Command::Snapshot), Some(Ok(())));
+        assert_eq!(self.model.send_command(who, &Command::Snapshot), Some(Ok(())));
     }
 
     fn flush(&mut self, who: usize) {
@@ -73,8 +73,8 @@ impl Both {
         for _ in 0..times {
             let taken = self.real[who].try_cmd(&["INCR", "written"]).is_ok();
             self.model.write(who);
-            let fate = self.model.fates().last().copied();
-            assert_eq!(fate == Some(Fate::Acknowledged), taken, "{fate:?}");
+            let fate = self.model.write_statuses().last().copied();
+            assert_eq!(fate == Some(WriteStatus::Acknowledged), taken, "{fate:?}");
         }
     }
 
@@ -91,7 +91,7 @@ impl Both {
     /// Waits until the servers report the same state as the models.
     #[track_caller]
     fn agree(&mut self, after: &str) {
-        self.model.pass(SETTLES_IN);
+        self.model.run_for(SETTLES_IN);
         let mut expected = String::new();
         for index in 0..self.real.len() {
             let reading = self.model.reading(index).map(|(_, facts)| facts);
@@ -208,8 +208,8 @@ fn a_slave_that_connects_to_a_hung_master_executes_no_order_until_it_wakes() {
         .write_all(b"*3\r\n$7\r\nSLAVEOF\r\n$2\r\nNO\r\n$3\r\nONE\r\n")
         .expect("it takes commands");
     let promote = Command::Promote { run_id: None, at_least: None, fence: None };
-    assert_eq!(both.model.order(1, &promote), None, "nothing comes back");
-    both.model.pass(SETTLES_IN);
+    assert_eq!(both.model.send_command(1, &promote), None, "nothing comes back");
+    both.model.run_for(SETTLES_IN);
     both.real[0].cont();
     both.model.wake(0);
     both.agree("its promotion came late");

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use failover_core::time::Time;
 
-use crate::model_redis::{Effect, Kept, Message, Part, Server};
+use crate::model_redis::{Effect, Message, ModelRole, Server, StoredWrite};
 
 /// How long a replica takes to load a copy.
-const READ_FOR: Duration = Duration::from_millis(100);
+const COPY_LOAD_TIME: Duration = Duration::from_millis(100);
 
 /// A copy that a replica has received and is loading.
 #[derive(Debug)]
-pub(super) struct Reading {
-    data: Vec<Kept>,
+pub(super) struct LoadingCopy {
+    data: Vec<StoredWrite>,
     /// The connection that delivered the copy has since been closed.
     is_cut: bool,
 }
@@ -21,7 +21,7 @@ pub(super) struct Reading {
 impl Server {
     /// Makes a snapshot, which is used for every copy until the next snapshot.
     pub(super) fn make_snapshot(&mut self) {
-        self.own.snapshot = Some(self.data.clone());
+        self.ledisdb.snapshot = Some(self.data.clone());
     }
 
     /// A copy for a replica is ready to be sent.
@@ -34,74 +34,82 @@ impl Server {
         if self.attached.get(&to).is_none_or(|feed| feed.link != link || feed.online) {
             return;
         }
-        if self.is_reading() {
+        if self.is_loading_copy() {
             // The data is locked while the server loads a copy.
-            out.push(Effect::Remind { after: READ_FOR, message: Message::Copied { to, link } });
+            out.push(Effect::Timer {
+                after: COPY_LOAD_TIME,
+                message: Message::Copied { to, link },
+            });
             return;
         }
-        let data = self.own.snapshot.get_or_insert_with(|| self.data.clone()).clone();
+        let data = self.ledisdb.snapshot.get_or_insert_with(|| self.data.clone()).clone();
         let offset = u64::try_from(data.len()).unwrap_or(u64::MAX);
         let message = Message::Snapshot { link, replid: self.replid, offset, data };
         out.push(Effect::Send { to, message });
     }
 
     /// Drops the old data, and starts loading a received copy.
-    pub(super) fn begin_reading(&mut self, link: u64, data: Vec<Kept>, out: &mut Vec<Effect>) {
-        self.hold(Vec::new(), out);
+    pub(super) fn begin_loading_copy(
+        &mut self,
+        link: u64,
+        data: Vec<StoredWrite>,
+        out: &mut Vec<Effect>,
+    ) {
+        self.replace_data(Vec::new(), out);
         self.synced = false;
-        self.own.reading = Some(Reading { data, is_cut: false });
-        out.push(Effect::Remind { after: READ_FOR, message: Message::Taken { link } });
+        self.ledisdb.loading_copy = Some(LoadingCopy { data, is_cut: false });
+        out.push(Effect::Timer { after: COPY_LOAD_TIME, message: Message::CopyLoaded { link } });
     }
 
     /// Finishes loading the copy, and requests the writes since.
-    pub(super) fn end_reading(&mut self, now: Time, link: u64, out: &mut Vec<Effect>) {
-        let Some(Reading { data, is_cut }) = self.own.reading.take() else { return };
-        self.take_copy(now, data, out);
+    pub(super) fn finish_loading_copy(&mut self, now: Time, link: u64, out: &mut Vec<Effect>) {
+        let Some(LoadingCopy { data, is_cut }) = self.ledisdb.loading_copy.take() else { return };
+        self.store_copy(now, data, out);
         if is_cut {
             self.down_since.get_or_insert(now);
-            self.ask_for(!self.own.restart, now, out);
+            self.request_sync(!self.ledisdb.restart, now, out);
             return;
         }
-        self.linked(now);
-        self.go_on_with(link, out);
+        self.set_ledisdb_link_up(now);
+        self.request_stream(link, out);
     }
 
     /// Returns whether a copy is being loaded. If so, the server notices the closed connection afterwards.
-    pub(super) fn is_cut_while_reading(&mut self) -> bool {
-        self.own.reading.as_mut().map(|reading| reading.is_cut = true).is_some()
+    pub(super) fn defer_link_loss(&mut self) -> bool {
+        self.ledisdb.loading_copy.as_mut().map(|reading| reading.is_cut = true).is_some()
     }
 
     /// A command during the loading of a copy ends the process, with the whole copy stored. Returns whether that happened.
-    pub(super) fn dies_of_an_order(&mut self, now: Time, out: &mut Vec<Effect>) -> bool {
-        let Some(Reading { data, .. }) = self.own.reading.take() else { return false };
-        self.take_copy(now, data, out);
+    pub(super) fn crash_if_loading_copy(&mut self, now: Time, out: &mut Vec<Effect>) -> bool {
+        let Some(LoadingCopy { data, .. }) = self.ledisdb.loading_copy.take() else { return false };
+        self.store_copy(now, data, out);
         self.kill(now, out);
         out.push(Effect::Died);
         true
     }
 
     /// Requests the writes after the copy, on the connection that delivered the copy.
-    fn go_on_with(&self, link: u64, out: &mut Vec<Effect>) {
-        let Part::Replica(of) = self.part else { return };
+    fn request_stream(&self, link: u64, out: &mut Vec<Effect>) {
+        let ModelRole::Replica(of) = self.role else { return };
         let (from, replid, offset) = (self.index, self.replid, self.offset);
         let message = Message::Psync { from, link, replid, offset, cached: true };
         out.push(Effect::Send { to: of, message });
     }
 
-    fn take_copy(&mut self, now: Time, data: Vec<Kept>, out: &mut Vec<Effect>) {
-        let data = data.into_iter().map(|kept| Kept { at: now, ..kept }).collect();
-        self.hold(data, out);
-        self.own.log_from = self.offset;
+    fn store_copy(&mut self, now: Time, data: Vec<StoredWrite>, out: &mut Vec<Effect>) {
+        let data = data.into_iter().map(|kept| StoredWrite { at: now, ..kept }).collect();
+        self.replace_data(data, out);
+        self.ledisdb.log_from = self.offset;
         self.save();
     }
 
     /// A client sends `FLUSHALL`, which is not replicated.
     pub(crate) fn flush(&mut self, out: &mut Vec<Effect>) {
-        self.hold(Vec::new(), out);
+        self.replace_data(Vec::new(), out);
     }
 
     /// Whether the server is loading a copy.
-    pub(crate) fn is_reading(&self) -> bool {
-        self.own.reading.is_some()
+    pub(crate) fn is_loading_copy(&self) -> bool {
+        self.ledisdb.loading_copy.is_some()
     }
 }

@@ -8,32 +8,32 @@ use failover_core::event::{CommandId, CommandResult, Event};
 use failover_core::node::Token;
 
 use crate::SERVERS;
-use crate::invariants::Seen;
-use crate::shell::{SentCommand, Wrong};
-use crate::world::{ForNode, World};
+use crate::invariants::Observation;
+use crate::shell::{DriverMistake, SentCommand};
+use crate::world::{NodeInput, World};
 
 impl World {
-    pub(in crate::world) fn command(
+    pub(in crate::world) fn route_command(
         &mut self,
         node: usize,
         via: Option<usize>,
         addr: &Addr,
         order: SentCommand,
     ) {
-        let Some(server) = self.index(addr).or_else(|| self.led_to(addr)) else { return };
+        let Some(server) = self.index(addr).or_else(|| self.resolve(addr)) else { return };
         if self.broker.allows(node, order.token, self.now) {
             let SentCommand { command, token, .. } = &order;
-            self.observe(&Seen::Commanded { node, addr, command, token: *token });
+            self.observe(&Observation::Commanded { node, addr, command, token: *token });
         }
-        let refused = self.wrong == Some(Wrong::RefuseFollow)
+        let refused = self.wrong == Some(DriverMistake::RefuseFollow)
             && matches!(*order.command, Command::Follow { .. });
         if refused {
             let result = CommandResult::Refused("-NOPERM".to_owned());
             let event = Event::Commanded { group: self.group.clone(), id: order.id, result };
-            self.later(node, Duration::from_micros(200), ForNode::Tell(event));
+            self.schedule_for_node(node, Duration::from_micros(200), NodeInput::Event(event));
             return;
         }
-        if self.wrong == Some(Wrong::PromoteTwice)
+        if self.wrong == Some(DriverMistake::PromoteTwice)
             && matches!(*order.command, Command::Promote { .. })
         {
             let other = (0..SERVERS).find(|index| *index != server && *index != self.recorded());
@@ -42,41 +42,41 @@ impl World {
                 let command = Box::new(command);
                 let id = u64::MAX - order.id;
                 let twin = SentCommand { id, run_id: None, command, ..order.clone() };
-                self.order(node, other, twin);
+                self.send_command(node, other, twin);
             }
         }
         match via {
-            None => self.order(node, server, order),
+            None => self.send_command(node, server, order),
             Some(via) => {
                 let sent_at = self.local(node);
                 self.nodes[node].relayed.insert(order.id, sent_at);
                 let id = order.id;
                 let wait = order.deadline.since(sent_at);
-                self.later(node, wait, ForNode::Unanswered { id });
+                self.schedule_for_node(node, wait, NodeInput::Unanswered { id });
                 let by = Some((node, self.nodes[node].life));
                 let order = SentCommand { by, deadline: self.local(via) + wait, ..order };
-                self.between(node, via, ForNode::Relay { order, server });
+                self.send_between_nodes(node, via, NodeInput::Relay { order, server });
             }
         }
     }
 
-    pub(super) fn order(&mut self, node: usize, server: usize, order: SentCommand) {
+    pub(super) fn send_command(&mut self, node: usize, server: usize, order: SentCommand) {
         let local = self.local(node);
         let wait = order.deadline.since(local);
-        self.later(node, wait, ForNode::Overdue { server, id: order.id });
-        let wishes = self.nodes[node].shell.order(local, server, order);
-        self.grant(node, server, wishes);
+        self.schedule_for_node(node, wait, NodeInput::Overdue { server, id: order.id });
+        let wishes = self.nodes[node].shell.send_command(local, server, order);
+        self.handle_shell_outputs(node, server, wishes);
     }
 
     /// Checks the lease right before the write. Returns the token and the command if the command may be sent.
-    pub(super) fn may_send(
+    pub(super) fn command_if_allowed(
         &self,
         node: usize,
         server: usize,
         id: CommandId,
     ) -> Option<(Token, Box<Command>)> {
-        let order = self.nodes[node].shell.on_its_way(server, id)?;
-        if self.wrong == Some(Wrong::IgnoreLease) {
+        let order = self.nodes[node].shell.command_in_flight(server, id)?;
+        if self.wrong == Some(DriverMistake::IgnoreLease) {
             return Some((order.token, order.command.clone()));
         }
         let may = match order.by {

@@ -119,10 +119,11 @@ impl EtcdClient {
         path: &str,
         body: &Value,
     ) -> Result<T, RequestError> {
-        let answer = timeout(ANSWER_TIMEOUT, self.answer(path, body)).await.map_err(|_| {
-            let ms = ANSWER_TIMEOUT.as_millis();
-            RequestError::Unknown(format!("etcd did not answer within {ms} ms"))
-        })??;
+        let answer =
+            timeout(ANSWER_TIMEOUT, self.send_with_retry(path, body)).await.map_err(|_| {
+                let ms = ANSWER_TIMEOUT.as_millis();
+                RequestError::Unknown(format!("etcd did not answer within {ms} ms"))
+            })??;
         serde_json::from_slice(&answer).map_err(|error| {
             RequestError::Unknown(format!("etcd's answer cannot be read: {error}"))
         })
@@ -130,11 +131,11 @@ impl EtcdClient {
 
     /// Repeats a request if nothing was done and another attempt can help: once after a new login, and once with each
     /// other server.
-    async fn answer(&self, path: &str, body: &Value) -> Result<Bytes, RequestError> {
+    async fn send_with_retry(&self, path: &str, body: &Value) -> Result<Bytes, RequestError> {
         let mut may_log_in = self.login.is_some();
         let mut others = self.servers.len().saturating_sub(1);
         loop {
-            let end = self.answer_once(path, body).await;
+            let end = self.send_once(path, body).await;
             let remedy = match &end {
                 Err(RequestError::Refused(refusal)) => refusal.remedy(),
                 _ => return end,
@@ -147,31 +148,33 @@ impl EtcdClient {
         }
     }
 
-    async fn answer_once(&self, path: &str, body: &Value) -> Result<Bytes, RequestError> {
+    async fn send_once(&self, path: &str, body: &Value) -> Result<Bytes, RequestError> {
         let token = self.log_in().await?;
         let (server, connection, response) = self.send(path, body, &token, true).await?;
         let status = response.status();
-        let body = self.whole(server, response).await?;
+        let body = self.read_body(server, response).await?;
         self.keep(server, connection);
         // Streamed requests are refused with status 200 as well.
         match EtcdRefusal::of(&body) {
-            Some(refusal) => Err(self.refused(server, &token, refusal)),
+            Some(refusal) => Err(self.handle_refusal(server, &token, refusal)),
             None if status.is_success() => Ok(body),
-            None => Err(RequestError::Unknown(self.not_understood(server, status, &body))),
+            None => {
+                Err(RequestError::Unknown(self.handle_unexpected_answer(server, status, &body)))
+            }
         }
     }
 
-    async fn whole(
+    async fn read_body(
         &self,
         server: usize,
         response: Response<Incoming>,
     ) -> Result<Bytes, RequestError> {
-        let unanswered = UnansweredRequest::by(self, server);
+        let unanswered = UnansweredRequest::new(self, server);
         let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect().await;
         let body = body.map_err(|error| {
             RequestError::Unknown(format!("the answer of etcd was incomplete: {error}"))
         })?;
-        unanswered.end();
+        unanswered.mark_answered();
         Ok(body.to_bytes())
     }
 
@@ -186,10 +189,10 @@ impl EtcdClient {
                 return Ok(Streamed { server, token, _connection: connection, body });
             }
             let status = response.status();
-            let body = self.whole(server, response).await?;
+            let body = self.read_body(server, response).await?;
             Err(match EtcdRefusal::of(&body) {
-                Some(refusal) => self.refused(server, &token, refusal),
-                None => RequestError::Unknown(self.not_understood(server, status, &body)),
+                Some(refusal) => self.handle_refusal(server, &token, refusal),
+                None => RequestError::Unknown(self.handle_unexpected_answer(server, status, &body)),
             })
         };
         let late = |_| RequestError::Unknown("etcd did not start to answer".to_owned());
@@ -197,20 +200,29 @@ impl EtcdClient {
     }
 
     /// Handles the refusal that ended a stream.
-    pub(super) fn ended(&self, streamed: &Streamed, refusal: EtcdRefusal) -> RequestError {
-        self.refused(streamed.server, &streamed.token, refusal)
+    pub(super) fn handle_stream_refusal(
+        &self,
+        streamed: &Streamed,
+        refusal: EtcdRefusal,
+    ) -> RequestError {
+        self.handle_refusal(streamed.server, &streamed.token, refusal)
     }
 
     /// Makes the next request log in again, after a stream was refused without a reason. In older releases of etcd an
     /// expired login looks like this.
-    pub(super) fn log_in_again(&self, streamed: &Streamed) {
-        self.forget(&streamed.token);
+    pub(super) fn expire_login(&self, streamed: &Streamed) {
+        self.forget_token(&streamed.token);
     }
 
     /// Changes the login or the server for the next request, if that can help.
-    fn refused(&self, server: usize, token: &LoginToken, refusal: EtcdRefusal) -> RequestError {
+    fn handle_refusal(
+        &self,
+        server: usize,
+        token: &LoginToken,
+        refusal: EtcdRefusal,
+    ) -> RequestError {
         match refusal.remedy() {
-            Remedy::LogIn => self.forget(token),
+            Remedy::LogIn => self.forget_token(token),
             Remedy::AskAnother => self.switch_away_from(server),
             Remedy::Unknown => {
                 // This server may have lost the others, so the next request goes to another one.
@@ -224,7 +236,7 @@ impl EtcdClient {
 
     /// Describes an answer that is not from etcd's API, such as that of a proxy. The next request goes to another server. The
     /// body is not shown, because it may repeat a login.
-    fn not_understood(&self, server: usize, status: StatusCode, body: &[u8]) -> String {
+    fn handle_unexpected_answer(&self, server: usize, status: StatusCode, body: &[u8]) -> String {
         self.switch_away_from(server);
         // A new connection uses the present certificate.
         lock(&self.idle).clear();
@@ -239,7 +251,7 @@ impl EtcdClient {
     }
 
     /// Makes the next request log in again, unless another one already did.
-    fn forget(&self, token: &LoginToken) {
+    fn forget_token(&self, token: &LoginToken) {
         let mut known = lock(&self.token);
         let is_same = match (&*known, token) {
             (Some(Some(known)), Some(token)) => Arc::ptr_eq(known, token),
@@ -260,7 +272,7 @@ impl EtcdClient {
         let (server, connection, response) =
             self.send("/v3/auth/authenticate", &body, &None, true).await?;
         let status = response.status();
-        let body = self.whole(server, response).await?;
+        let body = self.read_body(server, response).await?;
         self.keep(server, connection);
         let token = match (EtcdRefusal::of(&body), serde_json::from_slice(&body)) {
             (Some(refusal), _) if refusal.is_without_users() => {
@@ -271,7 +283,7 @@ impl EtcdClient {
                 None
             }
             (Some(refusal), _) => {
-                return Err(match self.refused(server, &None, refusal) {
+                return Err(match self.handle_refusal(server, &None, refusal) {
                     RequestError::Refused(refusal) if refusal.remedy() == Remedy::None => {
                         let password = password.expose_secret();
                         let hint = if password.trim() == password {
@@ -288,7 +300,9 @@ impl EtcdClient {
             }
             (None, Ok(Authenticated { token })) => Some(Arc::new(SecretString::from(token))),
             (None, Err(_)) => {
-                return Err(RequestError::NotSent(self.not_understood(server, status, &body)));
+                return Err(RequestError::NotSent(
+                    self.handle_unexpected_answer(server, status, &body),
+                ));
             }
         };
         *lock(&self.token) = Some(token.clone());
@@ -307,7 +321,7 @@ impl EtcdClient {
         let mut why = "no etcd server is given".to_owned();
         for _ in 0..self.servers.len() {
             let server = self.current();
-            let unanswered = UnansweredRequest::by(self, server);
+            let unanswered = UnansweredRequest::new(self, server);
             let mut kept = if may_reuse { self.reuse(server) } else { None };
             loop {
                 let is_kept = kept.is_some();
@@ -324,7 +338,7 @@ impl EtcdClient {
                 let request = self.request(server, path, body.clone(), token);
                 match connection.try_send_request(request).await {
                     Ok(response) => {
-                        unanswered.end();
+                        unanswered.mark_answered();
                         return Ok((server, connection, response));
                     }
                     // The request is returned if nothing was sent: a kept connection was already closed.
@@ -429,11 +443,11 @@ struct UnansweredRequest<'a> {
 }
 
 impl<'a> UnansweredRequest<'a> {
-    fn by(http: &'a EtcdClient, server: usize) -> Self {
+    fn new(http: &'a EtcdClient, server: usize) -> Self {
         Self { http, server: Some(server) }
     }
 
-    fn end(mut self) {
+    fn mark_answered(mut self) {
         self.server = None;
     }
 }

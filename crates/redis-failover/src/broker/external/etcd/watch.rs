@@ -23,7 +23,7 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 /// After this number of refusals in a row, everything is read again.
 const REFUSED_MAX: u32 = 5;
 /// How often the watch checks whether its server still answers other requests.
-const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The source of news.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ enum WatchEnd {
     /// etcd no longer has the missed changes.
     Compacted,
     /// Nothing receives the news any more.
-    Over,
+    ReceiverDropped,
 }
 
 impl WatchEnd {
@@ -110,7 +110,7 @@ async fn load(http: &EtcdClient, keys: &Keys) -> Result<(StoreNews, u64), String
     let index = range.header.revision;
     let item = |kv: &KeyValue| Some((keys.path(&decode(&kv.key))?, kv.item()));
     let items = range.kvs.iter().filter_map(item).collect();
-    Ok((StoreNews::Whole { items, index }, index))
+    Ok((StoreNews::AllValues { items, index }, index))
 }
 
 /// The progress of a watch.
@@ -128,7 +128,7 @@ async fn run(http: Arc<EtcdClient>, keys: Keys, next: u64, sender: mpsc::Sender<
     loop {
         let before = progress.next;
         match watch(&http, &keys, &mut progress, &sender).await {
-            WatchEnd::Over => return,
+            WatchEnd::ReceiverDropped => return,
             WatchEnd::Broken => {}
             WatchEnd::Refused(why) if progress.refused == REFUSED_MAX => {
                 let why = format!("it does not send changes to this node: {why}");
@@ -171,11 +171,11 @@ async fn watch(
         Err(failed) => return WatchEnd::of(failed),
     };
     let mut buffer = Vec::new();
-    let mut look = interval(LOOK_INTERVAL);
+    let mut look = interval(CHECK_INTERVAL);
     loop {
         let frame = tokio::select! {
             frame = streamed.body.frame() => frame,
-            () = sender.closed() => return WatchEnd::Over,
+            () = sender.closed() => return WatchEnd::ReceiverDropped,
             // A server that hangs sends nothing. Other requests notice that, and move to another server.
             _ = look.tick() => {
                 if http.current() == streamed.server {
@@ -193,14 +193,14 @@ async fn watch(
         while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = buffer.drain(..=end).collect();
             if let Some(refusal) = EtcdRefusal::of(&line) {
-                return WatchEnd::of(http.ended(&streamed, refusal));
+                return WatchEnd::of(http.handle_stream_refusal(&streamed, refusal));
             }
             match handle_line(&line, keys, progress, sender).await {
                 None => {}
                 Some(end) => {
                     if matches!(end, WatchEnd::Refused(_)) {
                         // Some releases do not say that the login has expired.
-                        http.log_in_again(&streamed);
+                        http.expire_login(&streamed);
                     }
                     return end;
                 }
@@ -236,5 +236,9 @@ async fn handle_line(
     let last = watched.events.iter().map(|event| event.kv.mod_revision).max();
     let index = last.unwrap_or_default();
     progress.next = progress.next.max(index + 1);
-    sender.send(StoreNews::Changed { updates, index }).await.is_err().then_some(WatchEnd::Over)
+    sender
+        .send(StoreNews::Changed { updates, index })
+        .await
+        .is_err()
+        .then_some(WatchEnd::ReceiverDropped)
 }

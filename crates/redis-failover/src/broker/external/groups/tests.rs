@@ -62,7 +62,7 @@ impl MemoryStore {
                 Op::Put { path, value, expect } => {
                     let found = self.values.get(path).map(|(_, version)| *version);
                     match expect {
-                        Expect::Nothing => assert_eq!(found, None, "{path}"),
+                        Expect::Absent => assert_eq!(found, None, "{path}"),
                         Expect::Version(version) => assert_eq!(found, Some(*version), "{path}"),
                         Expect::Anything => {}
                     }
@@ -88,13 +88,13 @@ fn hear(groups: &mut StoredGroups, updates: &Written) -> Vec<Event> {
     for (path, value) in updates {
         let value = value.as_ref().map(|(value, version)| (value.as_slice(), *version));
         let as_of = value.map_or(u64::MAX, |(_, version)| version);
-        groups.take(path, value, as_of).expect("it is understood");
+        groups.apply_value(path, value, as_of).expect("it is understood");
     }
-    groups.news()
+    groups.take_events()
 }
 
 fn load(groups: &mut StoredGroups, shelf: &MemoryStore) -> Vec<Event> {
-    groups.forget();
+    groups.clear_stored();
     let all: Written =
         shelf.values.iter().map(|(path, value)| (path.clone(), Some(value.clone()))).collect();
     hear(groups, &all)
@@ -107,7 +107,7 @@ fn write(
     changes: &[Change],
 ) -> Result<Written, String> {
     let mut plan = leader.plan(changes, &WritePlan::default())?;
-    leader.complete(&mut plan)?;
+    leader.finish_plan(&mut plan)?;
     let updates = shelf.write(&plan.ops);
     hear(leader, &updates);
     Ok(updates)
@@ -196,7 +196,7 @@ fn a_state_that_no_changes_lead_to_is_reported_as_a_restored_record() {
     let [Event::Restored(record)] = events.as_slice() else { panic!("{events:?}") };
     assert_eq!(record.entry(&name("a")).expect("kept").epoch, 7);
     assert!(load(&mut follower, &old).is_empty(), "nothing is new");
-    assert_eq!(follower.lost(), None);
+    assert_eq!(follower.lost_group_count(), None);
     // Another group only: the one before was removed.
     let (mut third, mut few) = (StoredGroups::default(), MemoryStore::default());
     load(&mut third, &few);
@@ -215,18 +215,18 @@ fn a_leader_ignores_late_watch_events_for_its_own_writes() {
     for change in [change("a", 0, 0, None), change("a", 1, 1, None), gone] {
         let mut plan =
             leader.plan(std::slice::from_ref(&change), &WritePlan::default()).expect("new");
-        leader.complete(&mut plan).expect("small");
+        leader.finish_plan(&mut plan).expect("small");
         heard.push(shelf.write(&plan.ops));
-        leader.written(plan, shelf.index, |_| shelf.index, &[change]);
+        leader.apply_written(plan, shelf.index, |_| shelf.index, &[change]);
     }
     let truth = leader.record();
     for (index, updates) in (1..).zip(&heard) {
         for (path, value) in updates {
             let value = value.as_ref().map(|(value, version)| (value.as_slice(), *version));
-            leader.take(path, value, index).expect("it is understood");
+            leader.apply_value(path, value, index).expect("it is understood");
         }
-        leader.is_complete_up_to(index);
-        assert_eq!(leader.news(), [], "{index}");
+        leader.mark_read_up_to(index);
+        assert_eq!(leader.take_events(), [], "{index}");
         assert_eq!(leader.record(), truth);
     }
     write(&mut leader, &mut shelf, &[change("a", 0, 0, None)]).expect("it is free again");
@@ -236,16 +236,16 @@ fn a_leader_ignores_late_watch_events_for_its_own_writes() {
 fn a_store_that_lost_everything_differs_from_one_whose_groups_were_removed() {
     let (mut groups, mut shelf) = (StoredGroups::default(), MemoryStore::default());
     load(&mut groups, &shelf);
-    assert_eq!(groups.lost(), None, "there never was anything");
+    assert_eq!(groups.lost_group_count(), None, "there never was anything");
     write(&mut groups, &mut shelf, &[change("a", 0, 0, None)]).expect("it fits");
-    groups.forget();
-    assert_eq!(groups.lost(), Some(1));
+    groups.clear_stored();
+    assert_eq!(groups.lost_group_count(), Some(1));
     load(&mut groups, &shelf);
-    assert_eq!(groups.lost(), None);
+    assert_eq!(groups.lost_group_count(), None);
     let gone = Change { entry: None, ..change("a", 1, 0, None) };
     write(&mut groups, &mut shelf, &[gone]).expect("it fits");
     load(&mut groups, &shelf);
-    assert_eq!(groups.lost(), None);
+    assert_eq!(groups.lost_group_count(), None);
 }
 
 #[test]
@@ -272,6 +272,7 @@ fn the_history_is_a_ring_in_the_store_too() {
 #[test]
 fn an_entry_of_a_newer_release_is_refused() {
     let mut groups = StoredGroups::default();
-    let why = groups.take("groups/a", Some((br#"{"version":"9"}"#, 1)), 1).expect_err("unknown");
+    let why =
+        groups.apply_value("groups/a", Some((br#"{"version":"9"}"#, 1)), 1).expect_err("unknown");
     assert!(why.contains("newer release"), "{why}");
 }

@@ -103,7 +103,7 @@ impl RelayRoute {
             };
             match spawn_blocking(move || is_ours(peer, here)).await {
                 Ok(Ok(true)) => {
-                    tokio::spawn(carry(client, self.clone()));
+                    tokio::spawn(forward(client, self.clone()));
                 }
                 Ok(Ok(false)) | Err(_) => {}
                 Ok(Err(error)) => self.fail(format!(
@@ -113,7 +113,7 @@ impl RelayRoute {
         }
     }
 
-    async fn try_carry(&self, client: TcpStream) -> Result<(), String> {
+    async fn try_forward(&self, client: TcpStream) -> Result<(), String> {
         client.set_nodelay(true).map_err(|error| error.to_string())?;
         let ready = lock(&self.state).ready.take();
         let server = match ready.filter(|(_, since)| since.elapsed() < READY_AGE_MAX) {
@@ -129,7 +129,7 @@ impl RelayRoute {
                 server
             }
         };
-        either_way(client, server).await.map_err(|error| {
+        copy_both_ways(client, server).await.map_err(|error| {
             let why = self.tls.explain(dial::host(&self.server), &error);
             self.describe(&why.unwrap_or_else(|| error.to_string()))
         })
@@ -153,14 +153,14 @@ impl RelayRoute {
 }
 
 /// Forwards a connection until one side closes it. The client has only one at a time.
-async fn carry(client: TcpStream, way: RelayRoute) {
-    if let Err(why) = way.try_carry(client).await {
+async fn forward(client: TcpStream, way: RelayRoute) {
+    if let Err(why) = way.try_forward(client).await {
         way.fail(why);
     }
 }
 
 /// Copies in both directions until one side ends the connection.
-async fn either_way(
+async fn copy_both_ways(
     client: TcpStream,
     server: impl AsyncRead + AsyncWrite + Unpin,
 ) -> io::Result<()> {
@@ -175,7 +175,9 @@ async fn either_way(
 
 /// Whether the peer of a connection to `here` is a socket of this process.
 fn is_ours(peer: SocketAddr, here: SocketAddr) -> io::Result<bool> {
-    let (Some(peer), Some(here)) = (as_listed(peer), as_listed(here)) else { return Ok(false) };
+    let (Some(peer), Some(here)) = (proc_net_format(peer), proc_net_format(here)) else {
+        return Ok(false);
+    };
     let read = || -> io::Result<Option<String>> {
         Ok(fs::read_to_string("/proc/self/net/tcp")?.lines().find_map(|line| {
             let mut words = line.split_whitespace().skip(1);
@@ -193,7 +195,7 @@ fn is_ours(peer: SocketAddr, here: SocketAddr) -> io::Result<bool> {
 }
 
 /// An address in the format of `/proc/net/tcp`: address and port as hexadecimal numbers.
-fn as_listed(addr: SocketAddr) -> Option<String> {
+fn proc_net_format(addr: SocketAddr) -> Option<String> {
     let SocketAddr::V4(addr) = addr else { return None };
     Some(format!("{:08X}:{:04X}", u32::from_ne_bytes(addr.ip().octets()), addr.port()))
 }

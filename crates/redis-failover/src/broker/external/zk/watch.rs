@@ -57,20 +57,27 @@ struct TreeReader {
     /// Paths that changed and have not been read again.
     dirty: BTreeSet<String>,
     /// The connection was lost, so changes may have been missed.
-    is_cut_off: bool,
+    is_disconnected: bool,
     index: u64,
 }
 
 /// What an event means.
 enum EventMeaning {
     Nothing,
-    Back,
-    Over(String),
+    Reconnected,
+    SessionEnded(String),
 }
 
 impl TreeReader {
     fn new(client: Client, base: String) -> Self {
-        Self { client, base, watcher: None, dirty: BTreeSet::new(), is_cut_off: false, index: 0 }
+        Self {
+            client,
+            base,
+            watcher: None,
+            dirty: BTreeSet::new(),
+            is_disconnected: false,
+            index: 0,
+        }
     }
 
     /// Sends news until everything has to be read again.
@@ -114,11 +121,11 @@ impl TreeReader {
         // A watch may miss events while the connection changes.
         self.watcher = None;
         self.dirty.clear();
-        self.is_cut_off = false;
+        self.is_disconnected = false;
         match self.client.watch(&self.base, AddWatchMode::PersistentRecursive).await {
             Ok(watcher) => self.watcher = Some(watcher),
             // Nothing has been written yet.
-            Err(Error::NoNode) => return Ok(StoreNews::Whole { items: Vec::new(), index: 0 }),
+            Err(Error::NoNode) => return Ok(StoreNews::AllValues { items: Vec::new(), index: 0 }),
             Err(error) => return Err(error),
         }
         // Everything that happened before this is included in the values that are read after it.
@@ -145,28 +152,28 @@ impl TreeReader {
         if let Some(item) = marker {
             items.push((layout::MARKER.to_owned(), item));
         }
-        Ok(StoreNews::Whole { items, index: self.index })
+        Ok(StoreNews::AllValues { items, index: self.index })
     }
 
     async fn next(&mut self) -> StoreNews {
         loop {
-            if self.dirty.is_empty() || self.is_cut_off {
+            if self.dirty.is_empty() || self.is_disconnected {
                 let Some(watcher) = &mut self.watcher else { return std::future::pending().await };
                 let event = watcher.changed().await;
-                if let Some(news) = self.note(&event) {
+                if let Some(news) = self.handle_event(&event) {
                     return news;
                 }
             }
             if let Some(news) = self.drain() {
                 return news;
             }
-            if self.is_cut_off || self.dirty.is_empty() {
+            if self.is_disconnected || self.dirty.is_empty() {
                 continue;
             }
             match self.read_dirty().await {
                 Ok(Some(news)) => return news,
                 Ok(None) => {}
-                Err(error) if is_transient(&error) => self.is_cut_off = true,
+                Err(error) if is_transient(&error) => self.is_disconnected = true,
                 Err(error) => {
                     return StoreNews::Lost(format!(
                         "{} in ZooKeeper cannot be read: {error}",
@@ -202,39 +209,45 @@ impl TreeReader {
         while let Some(watcher) = &mut self.watcher
             && let Some(event) = watcher.changed().now_or_never()
         {
-            if let Some(news) = self.note(&event) {
+            if let Some(news) = self.handle_event(&event) {
                 return Some(news);
             }
         }
         None
     }
 
-    fn note(&mut self, event: &WatchedEvent) -> Option<StoreNews> {
-        match self.noted(event) {
+    fn handle_event(&mut self, event: &WatchedEvent) -> Option<StoreNews> {
+        match self.apply_event(event) {
             EventMeaning::Nothing => None,
-            EventMeaning::Back => Some(StoreNews::Reconnected),
-            EventMeaning::Over(why) => Some(StoreNews::Lost(why)),
+            EventMeaning::Reconnected => Some(StoreNews::Reconnected),
+            EventMeaning::SessionEnded(why) => Some(StoreNews::Lost(why)),
         }
     }
 
-    fn noted(&mut self, event: &WatchedEvent) -> EventMeaning {
+    fn apply_event(&mut self, event: &WatchedEvent) -> EventMeaning {
         if event.event_type == EventType::Session {
             return match event.session_state {
                 SessionState::Disconnected => {
-                    self.is_cut_off = true;
+                    self.is_disconnected = true;
                     EventMeaning::Nothing
                 }
                 SessionState::SyncConnected => {
-                    if std::mem::replace(&mut self.is_cut_off, false) {
-                        EventMeaning::Back
+                    if std::mem::replace(&mut self.is_disconnected, false) {
+                        EventMeaning::Reconnected
                     } else {
                         EventMeaning::Nothing
                     }
                 }
                 SessionState::ConnectedReadOnly => EventMeaning::Nothing,
-                SessionState::Expired => EventMeaning::Over("its session has expired".to_owned()),
-                SessionState::AuthFailed => EventMeaning::Over("it refuses the login".to_owned()),
-                SessionState::Closed => EventMeaning::Over("its session is closed".to_owned()),
+                SessionState::Expired => {
+                    EventMeaning::SessionEnded("its session has expired".to_owned())
+                }
+                SessionState::AuthFailed => {
+                    EventMeaning::SessionEnded("it refuses the login".to_owned())
+                }
+                SessionState::Closed => {
+                    EventMeaning::SessionEnded("its session is closed".to_owned())
+                }
             };
         }
         let below = event.path.strip_prefix(&self.base).and_then(|path| path.strip_prefix('/'));

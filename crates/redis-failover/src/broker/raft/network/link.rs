@@ -15,7 +15,7 @@ use openraft::raft::{
 };
 use tokio::task::JoinHandle;
 
-use super::{Network, accepted};
+use super::{Network, accepts_leader};
 use crate::broker::raft::message::{MemberAnswer, MemberCall, RaftCall, RaftReply, Rpc};
 use crate::broker::raft::types::{LogId, MemberId, RaftMember, Types, Vote, VoteRequest};
 use crate::peers::Lane;
@@ -46,7 +46,7 @@ struct Sending {
 
 impl Sending {
     /// Whether these entries are the first ones of this request, or all of them.
-    fn begins(&self, request: &AppendEntriesRequest<Types>) -> bool {
+    fn is_prefix_of(&self, request: &AppendEntriesRequest<Types>) -> bool {
         self.vote == request.vote
             && self.after == request.prev_log_id
             && request.entries.last().is_some_and(|last| self.last <= last.log_id)
@@ -70,7 +70,7 @@ fn refused<E: std::error::Error>(why: String) -> RaftCallError<E> {
 }
 
 /// The result, also if the task has panicked.
-async fn answered(answer: &mut JoinHandle<Appended>) -> Appended {
+async fn wait_for_answer(answer: &mut JoinHandle<Appended>) -> Appended {
     match answer.await {
         Ok(reply) => reply,
         Err(error) => Err(unreachable(error.to_string())),
@@ -105,14 +105,14 @@ impl MemberLink {
         match serde_json::from_slice(&answer) {
             Ok(MemberAnswer::Raft(RaftReply::Refused(why))) => {
                 let why = format!("the node {} refused a message of Raft: {why}", self.addr);
-                contacts.refuses(&why, clock.now());
+                contacts.record_refusal(&why, clock.now());
                 // The identity of a member does not change within milliseconds.
                 Err(unreachable(why))
             }
             // The member is still starting.
             Ok(MemberAnswer::Refused(why)) => Err(unreachable(why)),
             Ok(MemberAnswer::Raft(reply)) => {
-                contacts.member(self.to, clock.now());
+                contacts.record_contact(self.to, clock.now());
                 Ok(reply)
             }
             Ok(
@@ -121,7 +121,7 @@ impl MemberLink {
                 | MemberAnswer::Joined(_)
                 | MemberAnswer::Noted
                 | MemberAnswer::Elsewhere(_),
-            ) => Err(self.another()),
+            ) => Err(self.unexpected_answer()),
             Err(error) => Err(refused(format!(
                 "the answer of the node {} cannot be read: {error}",
                 self.addr
@@ -142,12 +142,14 @@ impl MemberLink {
                 request.entries.last().map_or(request.prev_log_id, |entry| Some(entry.log_id));
             let sent = link.network.clock.now();
             let reply = link.call(Rpc::Append(request), limit).await?;
-            let RaftReply::Append { reply, keeps_ms } = reply else { return Err(link.another()) };
-            if accepted(&reply) {
-                link.acked(term, sent, Duration::from_millis(keeps_ms));
+            let RaftReply::Append { reply, keeps_ms } = reply else {
+                return Err(link.unexpected_answer());
+            };
+            if accepts_leader(&reply) {
+                link.extend_lease(term, sent, Duration::from_millis(keeps_ms));
             } else {
                 // Drop the lease before Raft receives the reply, follows the other node, and perhaps votes for it.
-                link.network.lease.forget(link.network.clock.now());
+                link.network.lease.discard_acks(link.network.clock.now());
             }
             // Raft regards these entries as written on this disk (see `store`), and would count them as agreed.
             let mut written = link.network.written.clone();
@@ -161,7 +163,7 @@ impl MemberLink {
     /// Sends entries, or continues to wait for an earlier answer. openraft repeats the request after the time of each
     /// heartbeat. Sending a long entry again and again would keep both sides so busy that it never arrives in time.
     async fn append(&mut self, request: AppendEntriesRequest<Types>, last: LogId) -> Appended {
-        let sending = match self.sending.take().filter(|sending| sending.begins(&request)) {
+        let sending = match self.sending.take().filter(|sending| sending.is_prefix_of(&request)) {
             Some(sending) => {
                 // The member may be busy with the entries. This tells it that its leader is still there.
                 drop(self.send(AppendEntriesRequest { entries: Vec::new(), ..request }));
@@ -174,7 +176,7 @@ impl MemberLink {
         };
         // It is kept when openraft stops waiting.
         let sending = self.sending.insert(sending);
-        let (reply, sent) = (answered(&mut sending.answer).await, sending.last);
+        let (reply, sent) = (wait_for_answer(&mut sending.answer).await, sending.last);
         self.sending = None;
         match reply {
             Ok(AppendEntriesResponse::Success) if sent != last => {
@@ -186,10 +188,10 @@ impl MemberLink {
 
     /// Extends the lease: the member follows this node for a while. If it does so for a shorter time than this node
     /// would, the request counts as sent earlier by the difference.
-    fn acked(&self, term: u64, sent: Time, keeps: Duration) {
+    fn extend_lease(&self, term: u64, sent: Time, keeps: Duration) {
         let Network { election_max, lease, contacts, clock, .. } = &self.network;
         let lacks = election_max.saturating_sub(keeps);
-        lease.acked(self.to, term, sent - lacks);
+        lease.record_ack(self.to, term, sent - lacks);
         if lacks > Duration::ZERO {
             let why = format!(
                 "raft_election_max_ms is {1} on the node {0} and {2} on this one: set the same value on all nodes, or this \
@@ -198,11 +200,11 @@ impl MemberLink {
                 keeps.as_millis(),
                 election_max.as_millis()
             );
-            contacts.refuses(&why, clock.now());
+            contacts.record_refusal(&why, clock.now());
         }
     }
 
-    fn another<E: std::error::Error>(&self) -> RaftCallError<E> {
+    fn unexpected_answer<E: std::error::Error>(&self) -> RaftCallError<E> {
         refused(format!("the node {} sent an unexpected answer", self.addr))
     }
 }
@@ -216,7 +218,7 @@ impl RaftNetwork<Types> for MemberLink {
         if let Some(last) = request.entries.last().map(|entry| entry.log_id) {
             return self.append(request, last).await;
         }
-        answered(&mut self.send(request)).await
+        wait_for_answer(&mut self.send(request)).await
     }
 
     async fn install_snapshot(
@@ -230,7 +232,7 @@ impl RaftNetwork<Types> for MemberLink {
                 Err(RPCError::RemoteError(RemoteError::new(self.to, RaftError::APIError(error))))
             }
             RaftReply::Append { .. } | RaftReply::Vote(_) | RaftReply::Refused(_) => {
-                Err(self.another())
+                Err(self.unexpected_answer())
             }
         }
     }
@@ -244,7 +246,7 @@ impl RaftNetwork<Types> for MemberLink {
         match self.call(Rpc::Vote(request), WRITE_TIMEOUT).await? {
             RaftReply::Vote(reply) => Ok(reply),
             RaftReply::Append { .. } | RaftReply::Snapshot(_) | RaftReply::Refused(_) => {
-                Err(self.another())
+                Err(self.unexpected_answer())
             }
         }
     }
@@ -296,11 +298,11 @@ mod tests {
             let network = network(watch::channel(None).1);
             let voters: BTreeSet<MemberId> = [1, 2, 3].map(MemberId::from).into();
             network.lease.set_voters(&Membership::new(vec![voters], ()));
-            network.lease.leads(1.into(), 5);
+            network.lease.start_leading(1.into(), 5);
             let link = MemberLink::new(network.clone(), 2.into(), addr.clone());
-            link.acked(5, network.clock.now(), Duration::from_millis(keeps_ms));
+            link.extend_lease(5, network.clock.now(), Duration::from_millis(keeps_ms));
             assert_eq!(network.lease.allows(Token(5), network.clock.now()), holds, "{keeps_ms}");
-            let refused = network.contacts.refused().map(|(why, _)| why).unwrap_or_default();
+            let refused = network.contacts.last_refusal().map(|(why, _)| why).unwrap_or_default();
             assert_eq!(refused.contains("raft_election_max_ms"), keeps_ms < 8000, "{refused}");
         }
     }

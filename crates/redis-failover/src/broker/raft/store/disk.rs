@@ -120,7 +120,7 @@ pub(super) fn open(dir: &Path, addr: &Addr) -> Result<OpenedDisk, OpenError> {
     let (bytes, content);
     match fs::read(&place.path) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            bytes = place.first(addr)?;
+            bytes = place.initial_meta(addr)?;
             content = StoreContent {
                 named: [(ValueName::Meta, &*bytes)].into(),
                 ..StoreContent::default()
@@ -138,7 +138,7 @@ pub(super) fn open(dir: &Path, addr: &Addr) -> Result<OpenedDisk, OpenError> {
     // The file is written again, to remove an incomplete write after a power failure.
     let file = StoreFile::create(place.path.clone(), &content);
     let file = file.map_err(|error| place.unwritable(&error))?;
-    place.mark(&meta)?;
+    place.create_marker(&meta)?;
     Ok(OpenedDisk { file, lock, meta, mirror })
 }
 
@@ -160,7 +160,7 @@ struct StoreFiles<'a> {
 
 impl StoreFiles<'_> {
     /// The identity of a new node.
-    fn first(&self, addr: &Addr) -> Result<Vec<u8>, OpenError> {
+    fn initial_meta(&self, addr: &Addr) -> Result<Vec<u8>, OpenError> {
         if self.dir.join(MARKER_FILE).exists() {
             return Err(self.missing());
         }
@@ -185,7 +185,7 @@ impl StoreFiles<'_> {
             purged: self.named(content, ValueName::Purged)?,
             ..CachedContent::default()
         };
-        if let Some(covers) = self.named(content, ValueName::Covers)? {
+        if let Some(covers) = self.named(content, ValueName::SnapshotMeta)? {
             let record = content.named.get(&ValueName::Record);
             let record =
                 record.ok_or_else(|| self.damaged("the record of its snapshot is missing"))?;
@@ -193,12 +193,12 @@ impl StoreFiles<'_> {
         }
         for (index, bytes) in &content.log {
             let entry: LogEntry = self.json("log", bytes)?;
-            if !mirror.follows(*index) || entry.log_id.index != *index {
+            if !mirror.is_next_index(*index) || entry.log_id.index != *index {
                 return Err(self.damaged("entries of its log are missing"));
             }
             mirror.push(entry, bytes.len());
         }
-        mirror.find_members();
+        mirror.recompute_members();
         Ok((meta, mirror))
     }
 
@@ -216,7 +216,7 @@ impl StoreFiles<'_> {
     }
 
     /// Creates the file that shows that there is a store.
-    fn mark(&self, meta: &Meta) -> Result<(), OpenError> {
+    fn create_marker(&self, meta: &Meta) -> Result<(), OpenError> {
         let marker = self.dir.join(MARKER_FILE);
         if marker.exists() {
             return Ok(());

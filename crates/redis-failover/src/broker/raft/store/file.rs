@@ -11,7 +11,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// Minimum free space in a new file.
-const ROOM_BYTES_MIN: usize = 1 << 20;
+const FREE_BYTES_MIN: usize = 1 << 20;
 /// The length of the payload, its bitwise complement, and the checksum of the payload.
 const HEADER_BYTES: usize = 12;
 /// Frames begin at multiples of this, so that a header is never split between two sectors.
@@ -31,14 +31,14 @@ pub(super) enum ValueName {
     /// The last entry that was removed because the snapshot includes it.
     Purged = 4,
     /// The last entry that the snapshot includes.
-    Covers = 5,
+    SnapshotMeta = 5,
     /// The snapshot: the record in its own format.
     Record = 6,
 }
 
 impl ValueName {
     const ALL: [Self; 6] =
-        [Self::Meta, Self::Vote, Self::Committed, Self::Purged, Self::Covers, Self::Record];
+        [Self::Meta, Self::Vote, Self::Committed, Self::Purged, Self::SnapshotMeta, Self::Record];
 
     /// Its name in messages.
     pub(super) fn text(self) -> &'static str {
@@ -47,7 +47,7 @@ impl ValueName {
             Self::Vote => "vote",
             Self::Committed => "committed",
             Self::Purged => "purged",
-            Self::Covers => "snapshot_meta",
+            Self::SnapshotMeta => "snapshot_meta",
             Self::Record => "snapshot",
         }
     }
@@ -162,17 +162,17 @@ impl<'a> StoreContent<'a> {
             while !parts.is_empty() {
                 let part = StoreChange::read(&mut parts)
                     .ok_or("it contains data that this release does not know")?;
-                content.take(part);
+                content.apply(part);
             }
             rest = rest.get(len..).unwrap_or_default();
         }
-        if !never_acknowledged(rest) {
+        if !is_free_or_torn(rest) {
             return Err("a part of it is corrupt");
         }
         Ok(content)
     }
 
-    pub(super) fn take(&mut self, part: StoreChange<'a>) {
+    pub(super) fn apply(&mut self, part: StoreChange<'a>) {
         match part {
             StoreChange::Named(name, bytes) => {
                 self.named.insert(name, bytes);
@@ -196,7 +196,7 @@ impl<'a> StoreContent<'a> {
 ///
 /// In such a write at least one sector is still filled with zeros, and nothing was written after it. Anything else was
 /// acknowledged before, so the file is damaged. etcd uses the same rule (`isTornEntry` of its write-ahead log).
-fn never_acknowledged(rest: &[u8]) -> bool {
+fn is_free_or_torn(rest: &[u8]) -> bool {
     let is_zero = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
     let Some(header) = rest.get(..HEADER_BYTES) else { return false };
     if is_zero(rest) {
@@ -237,8 +237,8 @@ impl StoreFile {
             end += frame.len();
         }
         // Reserve as much free space as there is content, so that copying costs no more than writing did.
-        let size = (end + end.max(ROOM_BYTES_MIN)).next_multiple_of(SECTOR_BYTES);
-        let zeros = vec![0; ROOM_BYTES_MIN];
+        let size = (end + end.max(FREE_BYTES_MIN)).next_multiple_of(SECTOR_BYTES);
+        let zeros = vec![0; FREE_BYTES_MIN];
         let mut left = size - end;
         while left > 0 {
             let some = left.min(zeros.len());
@@ -264,7 +264,7 @@ impl StoreFile {
             let bytes = fs::read(&self.path)?;
             let mut content = StoreContent::read(&bytes).map_err(io::Error::other)?;
             for part in parts {
-                content.take(*part);
+                content.apply(*part);
             }
             *self = Self::create(self.path.clone(), &content)?;
             return Ok(());
@@ -286,7 +286,7 @@ impl StoreFile {
     /// A file on a full disk.
     pub(super) fn full(path: PathBuf) -> Self {
         let file = File::options().write(true).open("/dev/full").expect("every Linux has it");
-        Self { path, file, end: 0, size: ROOM_BYTES_MIN }
+        Self { path, file, end: 0, size: FREE_BYTES_MIN }
     }
 }
 
@@ -371,7 +371,7 @@ mod tests {
         let dir = TempDir::new().expect("directory");
         let path = dir.path().join("file");
         let mut file = StoreFile::create(path.clone(), &StoreContent::default()).expect("create");
-        let long = vec![b'x'; ROOM_BYTES_MIN / 3];
+        let long = vec![b'x'; FREE_BYTES_MIN / 3];
         for index in 0..20 {
             file.append(&[VOTE, StoreChange::Entry(index, &long)]).expect("append");
             file.append(&[StoreChange::Truncate(index)]).expect("append");
@@ -379,10 +379,10 @@ mod tests {
             let expected =
                 StoreContent { named: [(ValueName::Vote, &b"7"[..])].into(), log: [].into() };
             assert_eq!(StoreContent::read(&bytes), Ok(expected));
-            assert!(bytes.len() <= 3 * ROOM_BYTES_MIN, "{} bytes", bytes.len());
+            assert!(bytes.len() <= 3 * FREE_BYTES_MIN, "{} bytes", bytes.len());
         }
         // A frame that is longer than the free space of any file.
-        let longer = vec![b'x'; ROOM_BYTES_MIN * 3];
+        let longer = vec![b'x'; FREE_BYTES_MIN * 3];
         file.append(&[StoreChange::Entry(1, &longer)]).expect("append");
         assert_eq!(entries(&fs::read(&path).expect("read")), Ok(1));
     }

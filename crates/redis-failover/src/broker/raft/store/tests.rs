@@ -78,7 +78,7 @@ async fn keeps_everything_when_it_is_opened_again() {
     let founder = Founder { addr: addr(), nonce: meta.nonce };
     meta.cluster =
         Some(StoredCluster { id: u64::MAX, list: vec![addr()], founders: vec![founder] });
-    meta.id = MemberId::another().expect("random");
+    meta.id = MemberId::random().expect("random");
     store.save_meta(&meta).await.expect("meta");
     let vote = Vote::new(3, 7.into());
     store.save_vote(&vote).await.expect("vote");
@@ -190,7 +190,7 @@ async fn a_part_that_cannot_be_read_is_named() {
     let dir = filled().await;
     let write = |bytes: &[u8]| {
         let mut content = StoreContent::default();
-        content.take(StoreChange::Named(ValueName::Meta, bytes));
+        content.apply(StoreChange::Named(ValueName::Meta, bytes));
         StoreFile::create(file(&dir), &content).expect("write");
     };
     write(b"{\"version\":\"1\"}");
@@ -265,7 +265,7 @@ async fn a_full_disk_fails_the_store_permanently_with_a_reason() {
 async fn leading(dir: &TempDir, voters: &[u64]) -> (Store, StoreThread) {
     let own = MemberId::from(7);
     let Opened { store, thread, .. } = open(dir.path());
-    let mut store = store.of(own);
+    let mut store = store.for_member(own);
     let vote = Vote { committed: true, ..Vote::new(1, own) };
     store.save_vote(&vote).await.expect("vote");
     let voters: BTreeSet<MemberId> = voters.iter().copied().map(MemberId::from).collect();
@@ -280,19 +280,28 @@ async fn a_leader_waits_for_its_disk_only_when_it_is_the_only_voter() {
     let alone = TempDir::new().expect("directory");
     for (dir, voters, ahead) in [(&others, &[7, 8, 9][..], true), (&alone, &[7][..], false)] {
         let (store, _thread) = leading(dir, voters).await;
-        assert_eq!(store.take([entry(1)]).expect("take").ahead, ahead, "{voters:?}");
+        assert_eq!(
+            store.append_to_cache([entry(1)]).expect("take").is_reported_early,
+            ahead,
+            "{voters:?}"
+        );
         // A follower must have an entry on disk before it acknowledges the entry.
-        let stranger = store.of(8.into());
-        assert!(!stranger.take([entry(2)]).expect("take").ahead);
+        let stranger = store.for_member(8.into());
+        assert!(!stranger.append_to_cache([entry(2)]).expect("take").is_reported_early);
         let plain = Store { own: None, ..store };
-        assert!(!plain.take([entry(3)]).expect("take").ahead);
+        assert!(!plain.append_to_cache([entry(3)]).expect("take").is_reported_early);
     }
     // A member that will be the only voter once the membership change is complete.
     let dir = TempDir::new().expect("directory");
     let (store, _thread) = leading(&dir, &[7, 8]).await;
     let configs = vec![BTreeSet::from([7.into(), 8.into()]), BTreeSet::from([7.into()])];
     let payload = EntryPayload::Membership(Membership::new(configs, ()));
-    assert!(!store.take([LogEntry { log_id: log_id(1), payload }]).expect("take").ahead);
+    assert!(
+        !store
+            .append_to_cache([LogEntry { log_id: log_id(1), payload }])
+            .expect("take")
+            .is_reported_early
+    );
 }
 
 #[tokio::test]

@@ -56,7 +56,7 @@ pub(super) enum WriteJob {
         done: OnWritten,
     },
     /// Removes everything, for this reason. Nothing is written after it.
-    Forget {
+    ClearAndClose {
         meta: Vec<u8>,
         why: &'static str,
         done: OnWritten,
@@ -93,7 +93,7 @@ impl DiskWriter {
             }
             let written = self.write(&jobs, committed.take().as_deref());
             if written.is_ok() {
-                self.end_with_it(&jobs);
+                self.fail_if_cleared(&jobs);
             }
             for job in jobs.drain(..) {
                 if let (WriteJob::Append { last, .. }, Ok(())) = (&job, &written) {
@@ -108,9 +108,9 @@ impl DiskWriter {
     }
 
     /// Marks the store as failed if one of these jobs removes everything, so that later jobs fail.
-    fn end_with_it(&self, jobs: &[WriteJob]) {
+    fn fail_if_cleared(&self, jobs: &[WriteJob]) {
         for job in jobs {
-            if let WriteJob::Forget { why, .. } = job {
+            if let WriteJob::ClearAndClose { why, .. } = job {
                 // Only the first reason is kept.
                 let _ = self.failure.set((*why).to_owned());
             }
@@ -128,7 +128,7 @@ impl DiskWriter {
         parts.extend(committed.map(|bytes| StoreChange::Named(ValueName::Committed, bytes)));
         for job in jobs {
             job.write(&mut parts);
-            if let WriteJob::Forget { .. } = job {
+            if let WriteJob::ClearAndClose { .. } = job {
                 break;
             }
         }
@@ -161,14 +161,14 @@ impl WriteJob {
             Self::Meta(bytes, _) => parts.push(StoreChange::Named(ValueName::Meta, bytes)),
             Self::Snapshot { covers, record, .. } => {
                 parts.extend([
-                    StoreChange::Named(ValueName::Covers, covers),
+                    StoreChange::Named(ValueName::SnapshotMeta, covers),
                     StoreChange::Named(ValueName::Record, record),
                 ]);
             }
             Self::Replace { covers, record, entries, last, vote, meta, .. } => {
                 parts.extend([
                     StoreChange::Clear,
-                    StoreChange::Named(ValueName::Covers, covers),
+                    StoreChange::Named(ValueName::SnapshotMeta, covers),
                     StoreChange::Named(ValueName::Record, record),
                     StoreChange::Named(ValueName::Purged, last),
                     StoreChange::Named(ValueName::Committed, last),
@@ -177,7 +177,7 @@ impl WriteJob {
                 ]);
                 parts.extend(to_parts(entries));
             }
-            Self::Forget { meta, .. } => {
+            Self::ClearAndClose { meta, .. } => {
                 parts.extend([StoreChange::Clear, StoreChange::Named(ValueName::Meta, meta)]);
             }
         }
@@ -195,7 +195,7 @@ impl WriteJob {
             | Self::Meta(_, done)
             | Self::Snapshot { done, .. }
             | Self::Replace { done, .. }
-            | Self::Forget { done, .. } => {
+            | Self::ClearAndClose { done, .. } => {
                 let _ = done.send(written);
             }
             Self::Truncate { .. } | Self::Purge { .. } | Self::Committed(_) => {}

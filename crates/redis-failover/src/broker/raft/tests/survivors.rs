@@ -63,7 +63,8 @@ async fn survivors_keep_committed_entries_and_drop_conflicting_uncommitted_ones(
         .await;
     let mut nodes = Vec::new();
     for addr in &addrs[..2] {
-        let settings = RaftSettings { cut_off: true, ..settings(addr, &addrs[..2], &dir) };
+        let settings =
+            RaftSettings { removes_unlisted_members: true, ..settings(addr, &addrs[..2], &dir) };
         nodes.push(start(settings).await);
     }
     until("both have the same", &mut nodes, |nodes| whole(nodes, 3)).await;

@@ -5,26 +5,26 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The clients of each server.
 #[derive(Debug, Default)]
-pub(crate) struct Places(Mutex<BTreeMap<Arc<str>, usize>>);
+pub(crate) struct Balancer(Mutex<BTreeMap<Arc<str>, usize>>);
 
 /// Counts one client at a server, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct ClientPlace {
+pub(crate) struct ServerAssignment {
     pub(crate) server: Arc<str>,
-    places: Arc<Places>,
+    balancer: Arc<Balancer>,
 }
 
-impl Places {
+impl Balancer {
     fn counts(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, usize>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Assigns a client to the server with the fewest clients, among those that were not `tried`.
-    pub(crate) fn take(
+    pub(crate) fn assign(
         self: &Arc<Self>,
         servers: &[Arc<str>],
         tried: &[Arc<str>],
-    ) -> Option<ClientPlace> {
+    ) -> Option<ServerAssignment> {
         let mut counts = self.counts();
         let clients = |server: &Arc<str>| counts.get(server).copied().unwrap_or_default();
         let server = servers
@@ -33,13 +33,13 @@ impl Places {
             .min_by_key(|server| clients(server))?
             .clone();
         *counts.entry(Arc::clone(&server)).or_default() += 1;
-        Some(ClientPlace { server, places: Arc::clone(self) })
+        Some(ServerAssignment { server, balancer: Arc::clone(self) })
     }
 }
 
-impl Drop for ClientPlace {
+impl Drop for ServerAssignment {
     fn drop(&mut self) {
-        let mut counts = self.places.counts();
+        let mut counts = self.balancer.counts();
         if let Some(count) = counts.get_mut(&self.server) {
             *count -= 1;
             if *count == 0 {
@@ -55,9 +55,9 @@ mod tests {
 
     #[test]
     fn the_next_client_goes_to_the_server_with_the_fewest_clients() {
-        let places = Arc::new(Places::default());
+        let places = Arc::new(Balancer::default());
         let servers: Vec<Arc<str>> = vec!["a:1".into(), "b:1".into()];
-        let take = |tried: &[Arc<str>]| places.take(&servers, tried).expect("there are servers");
+        let take = |tried: &[Arc<str>]| places.assign(&servers, tried).expect("there are servers");
         let first = take(&[]);
         let second = take(&[]);
         assert_ne!(first.server, second.server);
@@ -65,8 +65,8 @@ mod tests {
         drop(first);
         assert_eq!(take(&[]).server, kept);
         assert_eq!(take(&[kept]).server, second.server);
-        assert!(places.take(&servers, &servers).is_none(), "there is no other");
-        assert!(places.take(&[], &[]).is_none());
+        assert!(places.assign(&servers, &servers).is_none(), "there is no other");
+        assert!(places.assign(&[], &[]).is_none());
         drop(second);
         assert!(places.counts().is_empty());
     }

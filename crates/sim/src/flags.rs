@@ -2,7 +2,7 @@
 
 use failover_core::instance::Flavor;
 use failover_core::mutation::Mutation;
-use failover_sim::{Wrong, cores, scenario};
+use failover_sim::{DriverMistake, cores, scenario};
 
 pub(crate) const USAGE: &str = "\
 usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--mutation NAME] [--shrink]
@@ -28,7 +28,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--m
 /// The parsed command line.
 #[derive(Debug)]
 pub(crate) struct SimOptions {
-    pub(crate) what: SimTask,
+    pub(crate) task: SimTask,
     pub(crate) minutes: u64,
     pub(crate) flavor: Option<Flavor>,
     pub(crate) mistake: Option<Mistake>,
@@ -50,12 +50,12 @@ pub(crate) enum SimTask {
 /// A mistake that is made on purpose.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Mistake {
-    OfTheCore(Mutation),
-    OfTheDriver(Wrong),
+    Core(Mutation),
+    Driver(DriverMistake),
 }
 
 /// Reads the flags, as `--flag value` or `--flag=value`.
-pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions, String> {
+pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions, String> {
     let (mut seed, mut seeds, mut from, mut minutes, mut jobs) = (None, None, None, None, None);
     let (mut scenario, mut journal, mut mistake, mut flavor) = (None, None, None, None);
     let (mut list, mut help, mut shrink, mut digests) = (false, false, false, false);
@@ -114,7 +114,7 @@ pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions,
     if minutes == 0 || minutes > 1_000_000 {
         return Err("--minutes must be between 1 and 1000000".to_owned());
     }
-    let what = match (
+    let task = match (
         list,
         seed,
         seeds,
@@ -131,14 +131,14 @@ pub(crate) fn read(mut args: impl Iterator<Item = String>) -> Result<SimOptions,
             }
             SimTask::Many { from: from.unwrap_or(0), seeds, jobs }
         }
-        (false, None, None, Some(what)) => what,
+        (false, None, None, Some(task)) => task,
         _ => {
             return Err(
                 "give exactly one of --seed, --seeds, --scenario, --journal, --list".to_owned()
             );
         }
     };
-    Ok(SimOptions { what, minutes, flavor, mistake, shrink, digests, late_commits })
+    Ok(SimOptions { task, minutes, flavor, mistake, shrink, digests, late_commits })
 }
 
 fn flavor_of(name: &str) -> Result<Flavor, String> {
@@ -147,9 +147,9 @@ fn flavor_of(name: &str) -> Result<Flavor, String> {
 
 fn mistake_of(name: &str) -> Result<Mistake, String> {
     let of_core = Mutation::ALL.into_iter().find(|known| known.name() == name);
-    let of_driver = Wrong::ALL.into_iter().find(|known| known.name() == name);
+    let of_driver = DriverMistake::ALL.into_iter().find(|known| known.name() == name);
     of_core
-        .map(Mistake::OfTheCore)
-        .or(of_driver.map(Mistake::OfTheDriver))
+        .map(Mistake::Core)
+        .or(of_driver.map(Mistake::Driver))
         .ok_or_else(|| format!("there is no mutation {name}; --list names them"))
 }

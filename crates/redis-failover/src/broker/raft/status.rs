@@ -47,7 +47,7 @@ impl RaftBroker {
 
     /// The maximum age of what this node shows; `None` if it has never heard from a leader.
     pub(crate) fn age(&self) -> Option<Duration> {
-        self.0.contacts.last_led().map(|at| self.0.clock.now().since(at))
+        self.0.contacts.last_leader_contact().map(|at| self.0.clock.now().since(at))
     }
 
     /// Why the others do not accept this node as a member, if they recently said so: a sentence.
@@ -67,16 +67,16 @@ impl RaftBroker {
                 self.addr()
             ));
         }
-        if let Some(why) = self.waits_for_founders(&running) {
+        if let Some(why) = self.not_started_problem(&running) {
             return Some(why);
         }
-        let (why, at) = self.0.contacts.refused()?;
+        let (why, at) = self.0.contacts.last_refusal()?;
         (self.0.clock.now().since(at) < REFUSED_AGE_MAX).then_some(why)
     }
 
     fn leader_age(&self, running: &RunningRaft) -> Option<Duration> {
         let leader = running.raft.metrics().borrow().current_leader?;
-        let heard = self.0.contacts.leader(leader)?;
+        let heard = self.0.contacts.last_as_leader(leader)?;
         Some(self.0.clock.now().since(heard))
     }
 }

@@ -28,9 +28,9 @@ pub(super) async fn run(hook: &Hook, job: &Delivery, hook_context: &HookContext)
             run_handler(telling, HANDLER_TIMEOUT).await
         }
         Target::Script(script) => run_script(script, job).await,
-        Target::Webhook(webhook) => match webhook.tell(&job.call, job.tries + 1).await {
+        Target::Webhook(webhook) => match webhook.deliver(&job.call, job.tries + 1).await {
             Ok(()) => AttemptResult::Done,
-            Err(why) => AttemptResult::Failed { why, again: true },
+            Err(why) => AttemptResult::Failed { why, is_retryable: true },
         },
         Target::Proxy { proxy, .. } => {
             let update = ProxyUpdate { job, hook_context };
@@ -47,14 +47,14 @@ async fn run_handler(
     telling: impl Future<Output = Result<(), ProxyError>>,
     limit: Duration,
 ) -> AttemptResult {
-    let (why, again) = match timeout(limit, AssertUnwindSafe(telling).catch_unwind()).await {
+    let (why, is_retryable) = match timeout(limit, AssertUnwindSafe(telling).catch_unwind()).await {
         Ok(Ok(Ok(()))) => return AttemptResult::Done,
         Ok(Ok(Err(ProxyError::Retry(why)))) => (printable(&why), true),
         Ok(Ok(Err(ProxyError::GiveUp(why)))) => (printable(&why), false),
         Ok(Err(_)) => ("it panicked".to_owned(), true),
         Err(_) => (format!("it took longer than {} s", limit.as_secs()), true),
     };
-    AttemptResult::Failed { why, again }
+    AttemptResult::Failed { why, is_retryable }
 }
 
 /// Runs a script. As in Sentinel, it is run again only after exit status 1 or if it was killed.
@@ -76,12 +76,12 @@ async fn run_script(script: &ScriptHook, job: &Delivery) -> AttemptResult {
         ScriptEnd::Exited { code, stderr } => {
             let said = if stderr.is_empty() { String::new() } else { format!(": {stderr}") };
             let why = format!("{} exited with {code}{said}", path.display());
-            AttemptResult::Failed { why, again: code == 1 }
+            AttemptResult::Failed { why, is_retryable: code == 1 }
         }
-        ScriptEnd::Killed { why } => AttemptResult::Failed { why, again: true },
+        ScriptEnd::Killed { why } => AttemptResult::Failed { why, is_retryable: true },
         ScriptEnd::NotStarted(error) => {
             let why = format!("{} cannot be started: {error}", path.display());
-            AttemptResult::Failed { why, again: false }
+            AttemptResult::Failed { why, is_retryable: false }
         }
     }
 }

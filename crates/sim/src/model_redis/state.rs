@@ -10,8 +10,8 @@ use failover_core::instance::{Facts, Fence, Flavor, Link, ReplicationId, Role};
 use failover_core::time::Time;
 
 use super::{
-    Conn, Denial, Disk, Effect, Kept, MasterLink, OpenConnection, Part, Running, Server,
-    ServerMessage, Settings,
+    Conn, Denial, Disk, Effect, MasterLink, ModelRole, OpenConnection, ProcessState, Server,
+    ServerMessage, Settings, StoredWrite,
 };
 use crate::names::name_of;
 
@@ -31,28 +31,28 @@ impl Server {
     }
 
     /// What its process is doing.
-    pub fn running(&self) -> Running {
+    pub fn running(&self) -> ProcessState {
         self.running
     }
 
     /// When the process entered its current state.
-    pub fn running_since(&self) -> Time {
+    pub fn state_since(&self) -> Time {
         self.since
     }
 
     /// Master or replica.
-    pub fn part(&self) -> Part {
-        self.part
+    pub fn role(&self) -> ModelRole {
+        self.role
     }
 
     /// Whether it is a replica with an established link.
-    pub fn link_up(&self) -> bool {
-        matches!((self.part, self.link), (Part::Replica(_), MasterLink::Up { .. }))
+    pub fn is_link_up(&self) -> bool {
+        matches!((self.role, self.link), (ModelRole::Replica(_), MasterLink::Up { .. }))
     }
 
     /// Whether a full copy is on its way to it.
-    pub fn syncing(&self) -> bool {
-        matches!((self.part, self.link), (Part::Replica(_), MasterLink::Syncing { .. }))
+    pub fn is_syncing(&self) -> bool {
+        matches!((self.role, self.link), (ModelRole::Replica(_), MasterLink::Syncing { .. }))
     }
 
     /// When its link was established last.
@@ -66,9 +66,9 @@ impl Server {
     }
 
     /// Whether it finished a sync since its start, or is a master.
-    pub fn synced(&self) -> bool {
+    pub fn is_synced(&self) -> bool {
         let has_data = self.is_ledisdb() && self.offset > 0;
-        self.synced || self.part == Part::Master || has_data
+        self.synced || self.role == ModelRole::Master || has_data
     }
 
     /// Lower is preferred, 0 is never promoted.
@@ -77,8 +77,8 @@ impl Server {
     }
 
     /// Whether the server answers every client promptly.
-    pub fn serves(&self) -> bool {
-        let answers = self.running == Running::Up && self.wordless.is_none();
+    pub fn is_serving(&self) -> bool {
+        let answers = self.running == ProcessState::Up && self.probe_fault.is_none();
         answers && !self.loading && !self.refusing && !self.slow
     }
 
@@ -93,17 +93,17 @@ impl Server {
     }
 
     /// Whether the server is loading its data from disk.
-    pub fn loading(&self) -> bool {
+    pub fn is_loading(&self) -> bool {
         self.loading
     }
 
     /// Whether it accepts no new connections although it runs.
-    pub fn refusing(&self) -> bool {
+    pub fn is_refusing(&self) -> bool {
         self.refusing
     }
 
     /// Whether it cannot save.
-    pub fn misconfigured(&self) -> bool {
+    pub fn is_misconfigured(&self) -> bool {
         self.misconfigured
     }
 
@@ -123,24 +123,24 @@ impl Server {
     }
 
     /// The history and offset that the server resumed from its disk, unless it has copied data since.
-    pub fn went_back_to(&self) -> Option<(u64, u64)> {
+    pub fn restored_position(&self) -> Option<(u64, u64)> {
         if self.began.0 != Disk::Saved {
             return None;
         }
-        match self.part {
-            Part::Master => self.replid2,
-            Part::Replica(_) => Some((self.replid, self.offset)).filter(|_| !self.synced),
+        match self.role {
+            ModelRole::Master => self.replid2,
+            ModelRole::Replica(_) => Some((self.replid, self.offset)).filter(|_| !self.synced),
         }
     }
 
     /// When the process started without data, if it did.
-    pub fn began_empty(&self) -> Option<Time> {
+    pub fn started_empty_at(&self) -> Option<Time> {
         Some(self.began.1).filter(|_| self.began.0 == Disk::Nothing)
     }
 
     /// A lower bound for the number of writes that the server had at its last probe before its
     /// process ended.
-    pub(crate) fn read_by_now(&self) -> u64 {
+    pub(crate) fn probed_writes_min(&self) -> u64 {
         let read = self.data.iter().take_while(|kept| kept.at + READ_AFTER < self.since).count();
         u64::try_from(read).unwrap_or(u64::MAX)
     }
@@ -161,7 +161,7 @@ impl Server {
     }
 
     /// The writes it has, in order.
-    pub fn data(&self) -> &[Kept] {
+    pub fn data(&self) -> &[StoredWrite] {
         &self.data
     }
 
@@ -170,7 +170,7 @@ impl Server {
     }
 
     /// Answers a probe on an open connection.
-    pub(super) fn answer(
+    pub(super) fn answer_probe(
         &mut self,
         now: Time,
         conn: Conn,
@@ -188,7 +188,7 @@ impl Server {
             facts.keys = u64::try_from(self.data.len()).ok();
         }
         let health = self.health();
-        self.say(now, ServerMessage::Answer { conn, seq, health, facts }, out);
+        self.send_reply(now, ServerMessage::Answer { conn, seq, health, facts }, out);
     }
 
     /// What it answers to `PING`.
@@ -209,24 +209,24 @@ impl Server {
     /// The facts that the server would report now, without the key count.
     pub(crate) fn facts(&self, now: Time, asked_at: Time) -> Facts {
         if self.is_ledisdb() {
-            return self.facts_of_log(now, asked_at);
+            return self.ledisdb_facts(now, asked_at);
         }
-        let role = match self.part {
-            Part::Master => Role::Master {
+        let role = match self.role {
+            ModelRole::Master => Role::Master {
                 replicas: self.attached.keys().map(|from| self.addrs[*from].clone()).collect(),
             },
-            Part::Replica(of) => Role::Replica {
+            ModelRole::Replica(of) => Role::Replica {
                 master: if self.by_name { name_of(of) } else { self.addrs[of].clone() },
                 link: match self.link {
                     MasterLink::Up { last_io } => {
                         Link::Up { last_io_secs: now.since(last_io).as_secs() }
                     }
                     MasterLink::Syncing { .. } => Link::Syncing,
-                    MasterLink::Down | MasterLink::Asking { .. } | MasterLink::Astray => {
-                        Link::Down {
-                            since_secs: self.down_since.map(|since| now.since(since).as_secs()),
-                        }
-                    }
+                    MasterLink::Down
+                    | MasterLink::Connecting { .. }
+                    | MasterLink::AheadOfMaster => Link::Down {
+                        since_secs: self.down_since.map(|since| now.since(since).as_secs()),
+                    },
                 },
             },
         };
@@ -240,9 +240,9 @@ impl Server {
             second_replication_id: self.replid2.map(|(id, _)| replication_id(id)),
             second_offset: self.replid2.map(|(_, offset)| offset),
             offset: self.offset,
-            priority: match self.part {
-                Part::Master => PRIORITY_OF_A_MASTER,
-                Part::Replica(_) => self.settings.priority,
+            priority: match self.role {
+                ModelRole::Master => PRIORITY_OF_A_MASTER,
+                ModelRole::Replica(_) => self.settings.priority,
             },
             ping_period_secs: Some(self.settings.ping_period_secs),
             can_pause_writes: true,

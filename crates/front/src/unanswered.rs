@@ -13,7 +13,7 @@ pub(crate) enum RequestState {
     /// The server refused the request without executing it.
     Refused,
     /// The request was sent, and the server did not reply.
-    Silent,
+    NoReply,
 }
 
 /// Whether a request is part of a transaction.
@@ -24,7 +24,7 @@ pub(crate) enum Scope {
     /// Between a `MULTI` and its `EXEC`, or one of these two.
     Transaction {
         /// The `EXEC` was sent, and the server did not reply to it.
-        exec_is_silent: bool,
+        exec_has_no_reply: bool,
         /// The server certainly began the transaction, so it only queued the following requests.
         is_begun: bool,
     },
@@ -32,13 +32,13 @@ pub(crate) enum Scope {
 
 /// The action for an unanswered request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestFate {
+pub(crate) enum RequestAction {
     /// Send the request to the next server.
-    Again,
+    Resend,
     /// The front replies to the client itself.
-    Say(FrontReply),
+    Reply(FrontReply),
     /// Close the client's connection, because no reply would be correct.
-    Cut,
+    Disconnect,
 }
 
 /// A reply that the front generates itself.
@@ -69,37 +69,42 @@ pub(crate) enum FrontReply {
 }
 
 /// Chooses the action for an unanswered request.
-pub(crate) fn fate(kind: CommandClass, known: RequestState, scope: Scope) -> RequestFate {
+pub(crate) fn choose_action(
+    kind: CommandClass,
+    known: RequestState,
+    scope: Scope,
+) -> RequestAction {
     match (known, scope) {
-        (RequestState::Unsent, _) => RequestFate::Again,
+        (RequestState::Unsent, _) => RequestAction::Resend,
         // The queued requests were executed together with the `EXEC`, or not at all.
         (
-            RequestState::Refused | RequestState::Silent,
-            Scope::Transaction { exec_is_silent: true, .. },
-        ) => RequestFate::Say(if kind == CommandClass::Exec {
+            RequestState::Refused | RequestState::NoReply,
+            Scope::Transaction { exec_has_no_reply: true, .. },
+        ) => RequestAction::Reply(if kind == CommandClass::Exec {
             FrontReply::Unknown
         } else if kind == CommandClass::Multi {
             FrontReply::Begun
         } else {
             FrontReply::Queued
         }),
-        (RequestState::Refused, _) if kind == CommandClass::FollowNew => {
-            RequestFate::Say(FrontReply::NewWhere)
+        (RequestState::Refused, _) if kind == CommandClass::StreamReadNew => {
+            RequestAction::Reply(FrontReply::NewWhere)
         }
-        (RequestState::Refused, _) => RequestFate::Again,
-        (RequestState::Silent, Scope::Transaction { is_begun: true, .. }) => RequestFate::Again,
-        (RequestState::Silent, Scope::Transaction { .. }) if kind.is_repeatable() => {
-            RequestFate::Again
+        (RequestState::Refused, _) => RequestAction::Resend,
+        (RequestState::NoReply, Scope::Transaction { is_begun: true, .. }) => RequestAction::Resend,
+        (RequestState::NoReply, Scope::Transaction { .. }) if kind.is_repeatable() => {
+            RequestAction::Resend
         }
         // If the server refused the `MULTI`, it executed this request immediately.
-        (RequestState::Silent, Scope::Transaction { .. }) => RequestFate::Cut,
-        (RequestState::Silent, Scope::Alone) => match kind {
-            CommandClass::FollowNew => RequestFate::Say(FrontReply::NewWhere),
-            CommandClass::Write | CommandClass::Script | CommandClass::Pop | CommandClass::Exec => {
-                RequestFate::Say(FrontReply::Unknown)
-            }
+        (RequestState::NoReply, Scope::Transaction { .. }) => RequestAction::Disconnect,
+        (RequestState::NoReply, Scope::Alone) => match kind {
+            CommandClass::StreamReadNew => RequestAction::Reply(FrontReply::NewWhere),
+            CommandClass::Write
+            | CommandClass::Script
+            | CommandClass::BlockingPop
+            | CommandClass::Exec => RequestAction::Reply(FrontReply::Unknown),
             CommandClass::Read
-            | CommandClass::Follow
+            | CommandClass::StreamRead
             | CommandClass::Wait
             | CommandClass::Setting
             | CommandClass::Multi
@@ -109,8 +114,8 @@ pub(crate) fn fate(kind: CommandClass, known: RequestState, scope: Scope) -> Req
             | CommandClass::Subscribe
             | CommandClass::Unsubscribe
             | CommandClass::Reset
-            | CommandClass::Quit => RequestFate::Again,
-            CommandClass::Replication | CommandClass::Untraceable => RequestFate::Cut,
+            | CommandClass::Quit => RequestAction::Resend,
+            CommandClass::Replication | CommandClass::Untraceable => RequestAction::Disconnect,
         },
     }
 }
@@ -151,7 +156,7 @@ impl FrontReply {
     ///
     /// Client libraries retry after `TRYAGAIN`, `LOADING` and `READONLY`, so these prefixes are used only for requests that
     /// were certainly not executed.
-    pub(crate) fn reply(self, is_resp3: bool) -> &'static [u8] {
+    pub(crate) fn to_resp(self, is_resp3: bool) -> &'static [u8] {
         match self {
             Self::Unknown => {
                 b"-UNKNOWN the connection to the master was lost before it replied: the command may have been executed\r\n"
@@ -183,22 +188,22 @@ impl FrontReply {
 mod tests {
     use super::*;
 
-    const OPEN: Scope = Scope::Transaction { exec_is_silent: false, is_begun: true };
-    const IN_DOUBT: Scope = Scope::Transaction { exec_is_silent: false, is_begun: false };
-    const SENT: Scope = Scope::Transaction { exec_is_silent: true, is_begun: true };
+    const OPEN: Scope = Scope::Transaction { exec_has_no_reply: false, is_begun: true };
+    const IN_DOUBT: Scope = Scope::Transaction { exec_has_no_reply: false, is_begun: false };
+    const SENT: Scope = Scope::Transaction { exec_has_no_reply: true, is_begun: true };
 
     #[test]
     fn an_unsent_request_goes_to_the_next_server() {
         for kind in [
             CommandClass::Read,
             CommandClass::Write,
-            CommandClass::Pop,
+            CommandClass::BlockingPop,
             CommandClass::Exec,
-            CommandClass::FollowNew,
+            CommandClass::StreamReadNew,
         ] {
             assert_eq!(
-                fate(kind, RequestState::Unsent, Scope::Alone),
-                RequestFate::Again,
+                choose_action(kind, RequestState::Unsent, Scope::Alone),
+                RequestAction::Resend,
                 "{kind:?}"
             );
         }
@@ -209,25 +214,29 @@ mod tests {
         for kind in [
             CommandClass::Read,
             CommandClass::Write,
-            CommandClass::Pop,
-            CommandClass::Follow,
+            CommandClass::BlockingPop,
+            CommandClass::StreamRead,
             CommandClass::Exec,
         ] {
             assert_eq!(
-                fate(kind, RequestState::Refused, Scope::Alone),
-                RequestFate::Again,
+                choose_action(kind, RequestState::Refused, Scope::Alone),
+                RequestAction::Resend,
                 "{kind:?}"
             );
-            assert_eq!(fate(kind, RequestState::Refused, OPEN), RequestFate::Again, "{kind:?}");
+            assert_eq!(
+                choose_action(kind, RequestState::Refused, OPEN),
+                RequestAction::Resend,
+                "{kind:?}"
+            );
         }
     }
 
     #[test]
     fn a_blocking_read_of_new_stream_entries_is_not_repeated_on_another_server() {
-        for known in [RequestState::Refused, RequestState::Silent] {
+        for known in [RequestState::Refused, RequestState::NoReply] {
             assert_eq!(
-                fate(CommandClass::FollowNew, known, Scope::Alone),
-                RequestFate::Say(FrontReply::NewWhere)
+                choose_action(CommandClass::StreamReadNew, known, Scope::Alone),
+                RequestAction::Reply(FrontReply::NewWhere)
             );
         }
     }
@@ -236,14 +245,14 @@ mod tests {
     fn reads_and_settings_without_an_answer_are_repeated() {
         for kind in [
             CommandClass::Read,
-            CommandClass::Follow,
+            CommandClass::StreamRead,
             CommandClass::Setting,
             CommandClass::Watch,
             CommandClass::Subscribe,
         ] {
             assert_eq!(
-                fate(kind, RequestState::Silent, Scope::Alone),
-                RequestFate::Again,
+                choose_action(kind, RequestState::NoReply, Scope::Alone),
+                RequestAction::Resend,
                 "{kind:?}"
             );
         }
@@ -251,10 +260,10 @@ mod tests {
 
     #[test]
     fn a_write_without_an_answer_is_unknown() {
-        for kind in [CommandClass::Write, CommandClass::Pop, CommandClass::Exec] {
+        for kind in [CommandClass::Write, CommandClass::BlockingPop, CommandClass::Exec] {
             assert_eq!(
-                fate(kind, RequestState::Silent, Scope::Alone),
-                RequestFate::Say(FrontReply::Unknown),
+                choose_action(kind, RequestState::NoReply, Scope::Alone),
+                RequestAction::Reply(FrontReply::Unknown),
                 "{kind:?}"
             );
         }
@@ -292,48 +301,64 @@ mod tests {
 
     #[test]
     fn a_transaction_that_was_not_carried_out_is_queued_again() {
-        for kind in
-            [CommandClass::Multi, CommandClass::Write, CommandClass::Read, CommandClass::Pop]
-        {
-            assert_eq!(fate(kind, RequestState::Silent, OPEN), RequestFate::Again, "{kind:?}");
+        for kind in [
+            CommandClass::Multi,
+            CommandClass::Write,
+            CommandClass::Read,
+            CommandClass::BlockingPop,
+        ] {
+            assert_eq!(
+                choose_action(kind, RequestState::NoReply, OPEN),
+                RequestAction::Resend,
+                "{kind:?}"
+            );
         }
     }
 
     #[test]
     fn a_transaction_whose_exec_has_no_answer_is_unknown_as_a_whole() {
         assert_eq!(
-            fate(CommandClass::Multi, RequestState::Silent, SENT),
-            RequestFate::Say(FrontReply::Begun)
+            choose_action(CommandClass::Multi, RequestState::NoReply, SENT),
+            RequestAction::Reply(FrontReply::Begun)
         );
         assert_eq!(
-            fate(CommandClass::Write, RequestState::Silent, SENT),
-            RequestFate::Say(FrontReply::Queued)
+            choose_action(CommandClass::Write, RequestState::NoReply, SENT),
+            RequestAction::Reply(FrontReply::Queued)
         );
         assert_eq!(
-            fate(CommandClass::Exec, RequestState::Silent, SENT),
-            RequestFate::Say(FrontReply::Unknown)
+            choose_action(CommandClass::Exec, RequestState::NoReply, SENT),
+            RequestAction::Reply(FrontReply::Unknown)
         );
     }
 
     #[test]
     fn an_unanswered_write_after_an_unconfirmed_multi_closes_the_connection() {
-        assert_eq!(fate(CommandClass::Write, RequestState::Silent, IN_DOUBT), RequestFate::Cut);
-        assert_eq!(fate(CommandClass::Read, RequestState::Silent, IN_DOUBT), RequestFate::Again);
-        assert_eq!(fate(CommandClass::Multi, RequestState::Silent, IN_DOUBT), RequestFate::Again);
+        assert_eq!(
+            choose_action(CommandClass::Write, RequestState::NoReply, IN_DOUBT),
+            RequestAction::Disconnect
+        );
+        assert_eq!(
+            choose_action(CommandClass::Read, RequestState::NoReply, IN_DOUBT),
+            RequestAction::Resend
+        );
+        assert_eq!(
+            choose_action(CommandClass::Multi, RequestState::NoReply, IN_DOUBT),
+            RequestAction::Resend
+        );
     }
 
     #[test]
     fn an_untraceable_request_closes_the_connection_when_its_server_is_lost() {
         assert_eq!(
-            fate(CommandClass::Untraceable, RequestState::Silent, Scope::Alone),
-            RequestFate::Cut
+            choose_action(CommandClass::Untraceable, RequestState::NoReply, Scope::Alone),
+            RequestAction::Disconnect
         );
     }
 
     #[test]
     fn errors_for_unknown_outcomes_have_no_prefix_that_libraries_retry() {
         for said in [FrontReply::Unknown, FrontReply::WaitElsewhere, FrontReply::NewWhere] {
-            let reply = said.reply(false);
+            let reply = said.to_resp(false);
             for repeated in ["TRYAGAIN", "LOADING", "READONLY", "CLUSTERDOWN", "MASTERDOWN", "BUSY"]
             {
                 assert!(!reply[1..].starts_with(repeated.as_bytes()), "{said:?}");

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use failover_core::record::GroupEntry;
 
-use super::{Happening, World};
+use super::{World, WorldEvent};
 use crate::deed::Deed;
 use crate::faults::Fault;
-use crate::model_redis::Running;
+use crate::model_redis::ProcessState;
 use crate::network::Place;
 
 /// One decision in this many is followed by a fault.
@@ -16,39 +16,39 @@ const ONE_IN: u8 = 4;
 
 impl World {
     /// Called when a decision, or its next step, is committed.
-    pub(super) fn ambush(&mut self, before: Option<&GroupEntry>) {
+    pub(super) fn draw_fault_after_decision(&mut self, before: Option<&GroupEntry>) {
         // A run from a scenario already has its faults.
-        if !self.troubles || self.planned {
+        if !self.in_fault_phase || self.has_fixed_deeds {
             return;
         }
         let step = |entry: &GroupEntry| {
             let saga = entry.saga.as_ref()?;
             Some((saga.phase, saga.target.clone(), entry.epoch))
         };
-        let now = self.agreed().and_then(step);
+        let now = self.committed_entry().and_then(step);
         let Some((_, target, _)) = &now else { return };
-        if before.and_then(step) == now || self.fate.u8(..ONE_IN) != 0 {
+        if before.and_then(step) == now || self.fault_rng.u8(..ONE_IN) != 0 {
             return;
         }
         let Some(target) = self.index(target) else { return };
         let (recorded, leader) = (self.recorded(), self.broker.leader().unwrap_or(0));
         let ms = Duration::from_millis;
         let micros = Duration::from_micros;
-        let soon = micros(self.fate.u64(..3_000));
-        let long = ms(self.fate.u64(1..4_000));
+        let soon = micros(self.fault_rng.u64(..3_000));
+        let long = ms(self.fault_rng.u64(1..4_000));
         let (node, at_target) = (Place::Node(leader), Place::Server(target));
-        let deeds = match self.fate.u8(..10) {
+        let deeds = match self.fault_rng.u8(..10) {
             0 | 1 => vec![(soon, Fault::Hang(target)), (soon + long, Fault::Wake(target))],
             2 => vec![(soon, Fault::Kill(target)), (soon + long, Fault::Return(target))],
             3 => {
-                let back = soon + micros(self.fate.u64(300..30_000));
+                let back = soon + micros(self.fault_rng.u64(300..30_000));
                 vec![(soon, Fault::Kill(target)), (back, Fault::ReturnEmpty(target))]
             }
             4 => vec![(soon, Fault::KillNode(leader)), (soon + long, Fault::StartNode(leader))],
             5 => vec![(soon, Fault::StopNode(leader)), (soon + long, Fault::ResumeNode(leader))],
             6 => {
                 let (from, to) =
-                    if self.fate.bool() { (node, at_target) } else { (at_target, node) };
+                    if self.fault_rng.bool() { (node, at_target) } else { (at_target, node) };
                 vec![(soon, Fault::Cut(from, to)), (soon + long, Fault::Heal(from, to))]
             }
             7 => {
@@ -63,15 +63,17 @@ impl World {
             }
             // The old master returns while the change is in progress.
             8.. => match self.servers[recorded].running() {
-                Running::Dead => vec![(soon, Fault::Return(recorded))],
-                Running::Hung => vec![(soon, Fault::Wake(recorded))],
-                Running::Up => vec![(soon, Fault::Kill(recorded)), (long, Fault::Return(recorded))],
+                ProcessState::Dead => vec![(soon, Fault::Return(recorded))],
+                ProcessState::Hung => vec![(soon, Fault::Wake(recorded))],
+                ProcessState::Up => {
+                    vec![(soon, Fault::Kill(recorded)), (long, Fault::Return(recorded))]
+                }
             },
         };
         let round = self.round;
         for (wait, fault) in deeds {
             let deed = Deed::Fault(fault);
-            self.after(wait, Happening::Due { deed, round, drawn: false });
+            self.schedule_after(wait, WorldEvent::Due { deed, round, drawn: false });
         }
     }
 }

@@ -6,12 +6,12 @@ use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::time::Time;
 
-use super::{Conn, Effect, Part, Server, ServerMessage};
-use crate::names::named;
+use super::{Conn, Effect, ModelRole, Server, ServerMessage};
+use crate::names::server_by_name;
 
 const LOADING: &str = "the server answered \"LOADING Redis is loading the dataset in memory\"";
-const NOT_REDIS: &str = "redis has no such state";
-const ITSELF: &str =
+const UNSUPPORTED: &str = "redis has no such state";
+const FOLLOWS_ITSELF: &str =
     "it is the master itself under another address; it was not told to follow itself";
 
 /// A new master rewrites its configuration file after the other steps, because a disk may be slow.
@@ -34,7 +34,7 @@ pub(crate) fn changes_role(command: &Command) -> bool {
 
 impl Server {
     /// Executes a command that arrived on `conn` under `epoch`. `fresh_id` is used if the server needs a new id.
-    pub(super) fn obey(
+    pub(super) fn run_command(
         &mut self,
         now: Time,
         command: &Command,
@@ -50,7 +50,7 @@ impl Server {
                 if self.loading {
                     return Err(LOADING);
                 }
-                if self.part != Part::Master {
+                if self.role != ModelRole::Master {
                     let synced = self.synced;
                     self.promote(now, fresh_id, out);
                     out.push(Effect::Promoted { epoch, synced });
@@ -67,9 +67,9 @@ impl Server {
             Command::Demote { master, master_run_id } => {
                 self.follow(now, master, master_run_id.as_deref(), out)?;
             }
-            Command::Part | Command::Snapshot => return Err(NOT_REDIS),
+            Command::Part | Command::Snapshot => return Err(UNSUPPORTED),
             Command::Relink => {
-                if self.part != Part::Master {
+                if self.role != ModelRole::Master {
                     self.leave_master(out);
                     self.lose_link(now);
                     self.connect(now, out);
@@ -78,14 +78,14 @@ impl Server {
             Command::Follow { master, master_run_id, keep: _ } => {
                 self.follow(now, master, master_run_id.as_deref(), out)?;
                 self.rewrite();
-                self.cut_clients(conn, out);
+                self.disconnect_clients(conn, out);
             }
         }
         Ok(())
     }
 
     /// Whether the effect of the command cannot be saved in the configuration file.
-    pub(super) fn leaves_unwritten(&self, command: &Command) -> bool {
+    pub(super) fn cannot_persist(&self, command: &Command) -> bool {
         let writes = matches!(
             command,
             Command::Promote { .. } | Command::Fence { .. } | Command::Follow { .. }
@@ -94,7 +94,7 @@ impl Server {
     }
 
     /// An operator changes the role manually, without rewriting the configuration file.
-    pub(crate) fn by_hand(
+    pub(crate) fn run_manual_command(
         &mut self,
         now: Time,
         command: &Command,
@@ -106,7 +106,7 @@ impl Server {
             return;
         }
         match command {
-            Command::Promote { .. } if self.part != Part::Master && !self.loading => {
+            Command::Promote { .. } if self.role != ModelRole::Master && !self.loading => {
                 self.promote(now, fresh_id, out);
             }
             Command::Follow { master, .. } => {
@@ -134,11 +134,11 @@ impl Server {
         if self.loading {
             return Err(LOADING);
         }
-        let by_name = named(master);
+        let by_name = server_by_name(master);
         let by_addr = || self.addrs.iter().position(|addr| addr == master);
         let Some(of) = by_name.or_else(by_addr) else { return Ok(()) };
         if of == self.index || run_id == Some(&*self.run_id_text()) {
-            return Err(ITSELF);
+            return Err(FOLLOWS_ITSELF);
         }
         let renamed = self.by_name != by_name.is_some();
         self.by_name = by_name.is_some();
@@ -147,8 +147,8 @@ impl Server {
     }
 
     /// Disconnects all clients except the sender of the command, so that they discover the new role.
-    fn cut_clients(&mut self, by: Conn, out: &mut Vec<Effect>) {
-        self.held.clear();
+    fn disconnect_clients(&mut self, by: Conn, out: &mut Vec<Effect>) {
+        self.paused_writes.clear();
         self.conns.retain(|conn, _| {
             if *conn != by {
                 out.push(Effect::Reply(ServerMessage::Lost { conn: *conn }));

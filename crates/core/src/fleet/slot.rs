@@ -7,7 +7,7 @@ use crate::time::Time;
 
 /// One group of the fleet.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct GroupSlot {
     pub(super) group: Group,
     /// When the timer of the group fires next.
     armed: Option<Timer>,
@@ -15,7 +15,7 @@ pub(super) struct Seat {
     in_trouble: usize,
 }
 
-impl Seat {
+impl GroupSlot {
     pub(super) fn new(group: Group) -> Self {
         Self { group, armed: None, in_trouble: 0 }
     }
@@ -37,7 +37,7 @@ impl Seat {
     }
 
     /// Takes a removed group out of the timers and the count of failing instances.
-    pub(super) fn vacate(
+    pub(super) fn remove(
         self,
         now: Time,
         name: &GroupName,

@@ -5,7 +5,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Relay, RelayEvent};
 use crate::command::CommandClass;
-use crate::replies::{Refusal, Replies, ReplyOrMessage, has_refusal, refusal, told};
+use crate::replies::{
+    Refusal, ReplyOrMessage, ReplyScanner, has_refusal, refusal, reply_or_message,
+};
 use crate::requests::{Entry, OwedReply};
 use crate::words::{line, words};
 
@@ -25,7 +27,7 @@ pub(super) enum FrameKind {
 
 impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
     /// Classifies the frame at the start of `frame`; `None` if more bytes are needed.
-    pub(super) fn judge(&mut self, frame: &[u8]) -> Result<Option<FrameKind>, RelayEvent> {
+    pub(super) fn classify_frame(&mut self, frame: &[u8]) -> Result<Option<FrameKind>, RelayEvent> {
         let is_error = frame[0] == b'-';
         if is_error {
             let Some(end) = memchr(b'\n', frame) else { return Ok(None) };
@@ -41,8 +43,8 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             matches!(kind, Some(CommandClass::Subscribe | CommandClass::Unsubscribe));
         let may_be_told = changes_subscriptions || self.session.is_subscribed();
         if frame[0] == b'>' || frame[0] == b'*' && may_be_told && !self.session.is_resp3() {
-            match told(frame) {
-                ReplyOrMessage::More => return Ok(None),
+            match reply_or_message(frame) {
+                ReplyOrMessage::Incomplete => return Ok(None),
                 ReplyOrMessage::Push => return Ok(Some(FrameKind::Push)),
                 ReplyOrMessage::Subscription { word, channel } if self.refused.is_none() => {
                     return Ok(Some(self.confirm(word, channel)));
@@ -52,59 +54,60 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         }
         if kind == Some(CommandClass::Exec)
             && !self.is_for_reads
-            && is_whole(frame)
+            && is_complete(frame)
             && has_refusal(frame)
         {
             self.note_refusal(Refusal::NotMaster);
         }
         if self.refused.is_some() {
             // Other replies may follow in `frame`, and a frame without a complete line is classified again.
-            return line(frame).map(|(first, _)| self.skip(first)).transpose();
+            return line(frame).map(|(first, _)| self.skip_refused(first)).transpose();
         }
-        let reply = head.map_or(OwedReply::Servers, |head| head.reply);
+        let reply = head.map_or(OwedReply::FromServer, |head| head.reply);
         Ok(Some(FrameKind::Answer { reply, is_error }))
     }
 
     /// Completes the oldest unanswered request.
-    pub(super) fn answered(&mut self, is_error: bool) -> Result<(), RelayEvent> {
+    pub(super) fn complete_request(&mut self, is_error: bool) -> Result<(), RelayEvent> {
         let Some(head) = self.requests.head() else {
             // An unsolicited reply reports an error, and the server closes the connection after it.
-            self.ends = true;
+            self.is_closing = true;
             return Ok(());
         };
         let Entry { kind, is_queued, .. } = head;
         if kind == CommandClass::Quit {
-            self.ends = true;
+            self.is_closing = true;
         } else if kind == CommandClass::Reset && !is_error {
             self.session.reset();
         } else if kind == CommandClass::Setting && !is_queued && !is_error {
-            self.session.accept(self.requests.head_bytes());
+            self.session.record_setting(self.requests.head_bytes());
         } else if kind == CommandClass::Exec && !is_error {
             let queued = self.requests.queued();
             for (_, request) in queued.filter(|(kind, _)| *kind == CommandClass::Setting) {
-                self.session.accept(request);
+                self.session.record_setting(request);
             }
         }
-        self.requests.answered(is_error);
+        self.requests.mark_answered(is_error);
         // A replica accepts the `MULTI` of a replayed transaction again and again, and refuses the rest.
-        self.progress |= head.reply != OwedReply::Given || self.requests.has_no_whole();
-        if self.requests.are_none() {
-            self.share.fits(0);
+        self.has_progress |=
+            head.reply != OwedReply::AlreadyGiven || self.requests.are_all_answered();
+        if self.requests.is_empty() {
+            self.reservation.try_resize_if_large(0);
         }
-        if self.waits_since.is_some() {
-            self.waits_since = None;
-            self.note_wait();
+        if self.blocked_since.is_some() {
+            self.blocked_since = None;
+            self.update_blocked_since();
         }
-        self.trace();
+        self.stop_tracing_if_needed();
         Ok(())
     }
 
     /// Records a refusal. This server gets no more requests.
     fn note_refusal(&mut self, refusal: Refusal) {
-        let none_read = refusal == Refusal::TurnedAway;
+        let none_read = refusal == Refusal::TooManyClients;
         self.refused.get_or_insert(if none_read { usize::MAX } else { 0 });
         self.refused_now = Some(refusal);
-        self.is_unsure &= refusal != Refusal::NotMaster;
+        self.may_have_executed &= refusal != Refusal::NotMaster;
     }
 
     /// Handles the confirmation that a subscription began or ended.
@@ -113,15 +116,15 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
         let name = asked.as_ref().and_then(|words| words.first().copied()).unwrap_or_default();
         // A server can also end a subscription without a request.
         if !name.eq_ignore_ascii_case(word) {
-            self.session.subscription(word, channel.unwrap_or_default());
+            self.session.record_subscription(word, channel.unwrap_or_default());
             return FrameKind::Push;
         }
         let expected = match asked.map_or(0, |words| words.len() - 1) {
-            0 => self.confirmed + self.session.subscriptions_of(word).max(1),
+            0 => self.confirmed + self.session.subscription_count(word).max(1),
             channels => channels,
         };
         if let Some(channel) = channel {
-            self.session.subscription(word, channel);
+            self.session.record_subscription(word, channel);
         }
         self.confirmed += 1;
         FrameKind::Confirmation { is_last: self.confirmed >= expected }
@@ -129,32 +132,32 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
 
     /// Drops a refusal or a reply that follows one. These requests are sent to the next server in their original order.
     /// `line` is the first line of the frame.
-    fn skip(&mut self, line: &[u8]) -> Result<FrameKind, RelayEvent> {
+    fn skip_refused(&mut self, line: &[u8]) -> Result<FrameKind, RelayEvent> {
         let refused = self.refused.unwrap_or_default();
-        let Some((index, entry)) = self.requests.for_server(refused) else {
+        let Some((index, entry)) = self.requests.next_for_server(refused) else {
             return Ok(FrameKind::Refused);
         };
         self.refused = Some(index + 1);
-        if entry.kind.is_repeatable() || line.starts_with(b"+QUEUED") || did_nothing(line) {
+        if entry.kind.is_repeatable() || line.starts_with(b"+QUEUED") || is_not_executed(line) {
             return Ok(FrameKind::Refused);
         }
         if !matches!(entry.kind, CommandClass::Script | CommandClass::Exec) {
             // The server is a master again and executed this request, so the refused ones can no longer run before it.
-            return Err(RelayEvent::Over);
+            return Err(RelayEvent::Finished);
         }
         // On a replica, a published message reaches the wrong clients, and scripts and transactions cannot write.
-        self.is_unsure |= self.refused_now != Some(Refusal::NotMaster);
+        self.may_have_executed |= self.refused_now != Some(Refusal::NotMaster);
         Ok(FrameKind::Refused)
     }
 }
 
 /// Whether the first line of an answer says that nothing was executed.
-fn did_nothing(line: &[u8]) -> bool {
+fn is_not_executed(line: &[u8]) -> bool {
     let has = |text: &[u8]| memmem::find(line, text).is_some();
     let is_of_script = has(b"script:") || has(b"running script");
     line.starts_with(b"-") && (!is_of_script || refusal(line).is_some())
 }
 
-fn is_whole(frame: &[u8]) -> bool {
-    matches!(Replies::default().take(frame), Ok((_, true)))
+fn is_complete(frame: &[u8]) -> bool {
+    matches!(ReplyScanner::default().advance(frame), Ok((_, true)))
 }

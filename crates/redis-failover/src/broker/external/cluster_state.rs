@@ -65,28 +65,28 @@ impl ClusterState {
     }
 
     /// Forgets everything that was stored, before all of it is read again.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn clear_stored(&mut self) {
         self.candidates.clear();
         self.nodes.clear();
         self.members.clear();
     }
 
     /// Records that all stored values were read.
-    pub(super) fn is_read(&mut self) {
+    pub(super) fn mark_read(&mut self) {
         if let Some(session) = &mut self.session {
             session.is_read = true;
         }
     }
 
     /// Records that the connection was lost, so the values may be outdated.
-    pub(super) fn is_unread(&mut self) {
+    pub(super) fn mark_unread(&mut self) {
         if let Some(session) = &mut self.session {
             session.is_read = false;
         }
     }
 
     /// Takes a value from the store. Ignores values that do not belong to nodes.
-    pub(super) fn take(&mut self, path: &str, item: Option<&Item>) {
+    pub(super) fn apply_value(&mut self, path: &str, item: Option<&Item>) {
         fn read<T: serde::de::DeserializeOwned>(item: Option<&Item>) -> Option<T> {
             serde_json::from_slice(&item?.value).ok()
         }
@@ -121,7 +121,7 @@ impl ClusterState {
 
     /// The store answered a request that was sent at that time. With `renewed`, that also proved the candidacy of this
     /// node.
-    pub(super) fn answered(&mut self, sent: Time, renewed: Option<&Candidacy>) {
+    pub(super) fn record_answer(&mut self, sent: Time, renewed: Option<&Candidacy>) {
         self.contact = self.contact.max(Some(sent));
         if let Some(session) = &mut self.session
             && renewed == Some(&session.own)
@@ -136,7 +136,7 @@ impl ClusterState {
     }
 
     /// The candidacy of this node, if it is the first one.
-    pub(super) fn leading(&self) -> Option<&Candidacy> {
+    pub(super) fn leading_candidacy(&self) -> Option<&Candidacy> {
         let own = &self.session.as_ref()?.own;
         let first = *self.candidates.first_key_value()?.0;
         (first == own.created).then_some(own)
@@ -149,8 +149,8 @@ impl ClusterState {
     }
 
     /// The token under which this node may act now.
-    pub(super) fn acting(&self, now: Time) -> Option<Token> {
-        let own = self.leading()?;
+    pub(super) fn acting_token(&self, now: Time) -> Option<Token> {
+        let own = self.leading_candidacy()?;
         let session = self.session.as_ref().filter(|session| session.is_read)?;
         let age = now.since(session.renewed?);
         (age < session.lease).then_some(Token(own.created))
@@ -164,7 +164,7 @@ impl ClusterState {
 
     /// Who leads, as far as this node can know.
     pub(super) fn leadership(&self, now: Time) -> Leadership {
-        if let Some(token) = self.acting(now) {
+        if let Some(token) = self.acting_token(now) {
             return Leadership::Leader(token);
         }
         let Some(session) = &self.session else { return Leadership::None };
@@ -191,7 +191,7 @@ impl ClusterState {
         self.candidates.first_key_value().map(|(created, _)| *created)
     }
 
-    pub(super) fn contact(&self) -> Option<Time> {
+    pub(super) fn last_contact(&self) -> Option<Time> {
         self.contact
     }
 
@@ -216,7 +216,7 @@ impl ClusterState {
     }
 
     /// The members that have this name, or are or were reached at this address.
-    pub(super) fn at(&self, addr: &Addr) -> BTreeSet<NodeId> {
+    pub(super) fn members_at(&self, addr: &Addr) -> BTreeSet<NodeId> {
         let name = NodeId::new(&addr.to_string());
         let is_it = |(id, member): &(&NodeId, &MemberInfo)| {
             **id == name || member.addr == *addr || self.is_at(id, addr)
@@ -225,7 +225,7 @@ impl ClusterState {
     }
 
     /// The running node with this name or address.
-    pub(super) fn present(&self, addr: &Addr) -> Option<(&NodeId, &NodeInfo)> {
+    pub(super) fn running_node_at(&self, addr: &Addr) -> Option<(&NodeId, &NodeInfo)> {
         let name = NodeId::new(&addr.to_string());
         self.nodes.iter().find(|(id, _)| **id == name || self.is_at(id, addr))
     }
@@ -262,9 +262,9 @@ mod tests {
         standing.begin(fence(7), LEASE);
         for created in others.iter().chain(&[7]) {
             let (path, item) = candidate(*created, &format!("n{created}"));
-            standing.take(&path, Some(&item));
+            standing.apply_value(&path, Some(&item));
         }
-        standing.is_read();
+        standing.mark_read();
         standing
     }
 
@@ -272,26 +272,30 @@ mod tests {
     fn the_first_candidate_acts_while_its_lease_holds() {
         let mut standing = standing(&[9]);
         assert_eq!(standing.leadership(at(0)), Leadership::None, "nothing was acknowledged");
-        standing.answered(at(0), None);
-        assert_eq!(standing.acting(at(1)), None, "an answer alone proves no place");
-        standing.answered(at(0), Some(&fence(7)));
-        assert_eq!(standing.acting(at(999)), Some(Token(7)));
-        assert_eq!(standing.acting(at(1000)), None);
-        standing.answered(at(500), Some(&fence(7)));
-        standing.answered(at(100), Some(&fence(7)));
-        assert_eq!(standing.acting(at(1499)), Some(Token(7)), "a late answer takes nothing back");
-        standing.answered(at(1400), Some(&fence(3)));
-        assert_eq!(standing.acting(at(1500)), None, "an answer to the session before");
+        standing.record_answer(at(0), None);
+        assert_eq!(standing.acting_token(at(1)), None, "an answer alone proves no place");
+        standing.record_answer(at(0), Some(&fence(7)));
+        assert_eq!(standing.acting_token(at(999)), Some(Token(7)));
+        assert_eq!(standing.acting_token(at(1000)), None);
+        standing.record_answer(at(500), Some(&fence(7)));
+        standing.record_answer(at(100), Some(&fence(7)));
+        assert_eq!(
+            standing.acting_token(at(1499)),
+            Some(Token(7)),
+            "a late answer takes nothing back"
+        );
+        standing.record_answer(at(1400), Some(&fence(3)));
+        assert_eq!(standing.acting_token(at(1500)), None, "an answer to the session before");
     }
 
     #[test]
     fn a_leader_does_not_act_before_it_has_read_the_record() {
         let mut standing = standing(&[]);
-        standing.answered(at(0), Some(&fence(7)));
-        assert_eq!(standing.acting(at(1)), Some(Token(7)));
-        standing.is_unread();
-        assert_eq!(standing.acting(at(1)), None);
-        standing.is_read();
+        standing.record_answer(at(0), Some(&fence(7)));
+        assert_eq!(standing.acting_token(at(1)), Some(Token(7)));
+        standing.mark_unread();
+        assert_eq!(standing.acting_token(at(1)), None);
+        standing.mark_read();
         standing.end();
         assert_eq!(standing.leadership(at(1)), Leadership::None);
     }
@@ -299,12 +303,12 @@ mod tests {
     #[test]
     fn the_first_node_is_followed_while_the_store_answers() {
         let mut standing = standing(&[3, 5]);
-        standing.answered(at(0), None);
+        standing.record_answer(at(0), None);
         let leader = NodeId::new("n3");
         assert_eq!(standing.leadership(at(1)), Leadership::Follower { leader });
         assert_eq!(standing.leadership(at(1000)), Leadership::None, "it may have ended since");
-        standing.answered(at(1000), None);
-        standing.take("candidates/3", None);
+        standing.record_answer(at(1000), None);
+        standing.apply_value("candidates/3", None);
         let leader = NodeId::new("n5");
         assert_eq!(standing.leadership(at(1001)), Leadership::Follower { leader });
         let item = |run: u64| Item {
@@ -315,15 +319,15 @@ mod tests {
         };
         let mut of_run = item(3);
         of_run.value = br#"{"addr":"x","node":"n5","run":3}"#.to_vec();
-        standing.take("candidates/5", Some(&of_run));
+        standing.apply_value("candidates/5", Some(&of_run));
         assert_eq!(standing.leadership(at(1001)), Leadership::None, "its node is gone");
-        standing.take("nodes/n5", Some(&item(4)));
+        standing.apply_value("nodes/n5", Some(&item(4)));
         assert_eq!(standing.leadership(at(1001)), Leadership::None, "it was started again");
-        standing.take("nodes/n5", Some(&item(3)));
+        standing.apply_value("nodes/n5", Some(&item(3)));
         assert_ne!(standing.leadership(at(1001)), Leadership::None);
-        standing.take("candidates/5", None);
+        standing.apply_value("candidates/5", None);
         assert_eq!(standing.leadership(at(1001)), Leadership::None, "it is this one, unproved");
-        standing.take("candidates/7", None);
+        standing.apply_value("candidates/7", None);
         assert!(!standing.is_candidate());
     }
 
@@ -344,16 +348,16 @@ mod tests {
         let mut standing = standing(&[]);
         let item = |value: &str| Item { value: value.into(), created: 1, version: 1, changed: 1 };
         let node = item(r#"{"addr":"127.0.0.1:2","http":"127.0.0.1:1","pid":9}"#);
-        standing.take("members/127.0.0.1:1", Some(&item(r#"{"addr":"127.0.0.1:2"}"#)));
-        standing.take("nodes/127.0.0.1:1", Some(&node));
+        standing.apply_value("members/127.0.0.1:1", Some(&item(r#"{"addr":"127.0.0.1:2"}"#)));
+        standing.apply_value("nodes/127.0.0.1:1", Some(&node));
         let id = NodeId::new("127.0.0.1:1");
         for addr in ["127.0.0.1:1", "127.0.0.1:2"] {
-            assert_eq!(standing.at(&addr.parse().expect("address")), [id.clone()].into());
+            assert_eq!(standing.members_at(&addr.parse().expect("address")), [id.clone()].into());
         }
-        standing.take("nodes/127.0.0.1:1", None);
+        standing.apply_value("nodes/127.0.0.1:1", None);
         assert!(standing.node(&id).is_none());
         assert_eq!(standing.voters(), std::slice::from_ref(&id));
-        standing.take("members/127.0.0.1:1", None);
+        standing.apply_value("members/127.0.0.1:1", None);
         assert!(standing.voters().is_empty());
     }
 }

@@ -18,9 +18,9 @@ use crate::node_calls::{Ask, MemberChange, NodeCalls, NodeStatus, Reply};
 use crate::peers::CallError;
 
 /// How often every member is asked for its state.
-const MEET_INTERVAL: Duration = Duration::from_secs(1);
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time for the answer.
-const MEET_TIMEOUT: Duration = Duration::from_millis(500);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause between two checks for a leader after the start.
 const LEADER_POLL: Duration = Duration::from_millis(20);
 /// A member that has not answered for this time is shown as not reachable.
@@ -39,7 +39,7 @@ pub(crate) struct MultiNodeCluster {
     http: Option<HttpAddr>,
     /// The address of this node for Sentinel clients.
     sentinel: Option<Addr>,
-    met: Arc<Mutex<BTreeMap<NodeId, (NodeStatus, Time)>>>,
+    statuses: Arc<Mutex<BTreeMap<NodeId, (NodeStatus, Time)>>>,
 }
 
 impl MultiNodeCluster {
@@ -50,41 +50,41 @@ impl MultiNodeCluster {
         clock: Clock,
         (http, sentinel): (Option<HttpAddr>, Option<Addr>),
     ) -> Self {
-        Self { me, broker, node_calls, clock, http, sentinel, met: Arc::default() }
+        Self { me, broker, node_calls, clock, http, sentinel, statuses: Arc::default() }
     }
 
     /// Asks every member for its state, again and again.
-    pub(crate) async fn meet(self) {
-        let mut turn = interval(MEET_INTERVAL);
+    pub(crate) async fn poll_members(self) {
+        let mut turn = interval(STATUS_INTERVAL);
         turn.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             turn.tick().await;
             let members = self.broker.members();
-            self.met().retain(|id, _| members.iter().any(|member| member.id == *id));
+            self.statuses().retain(|id, _| members.iter().any(|member| member.id == *id));
             for member in members.into_iter().filter(|member| member.id != self.me) {
-                tokio::spawn(self.clone().meet_one(member.id));
+                tokio::spawn(self.clone().poll_member(member.id));
             }
         }
     }
 
-    async fn meet_one(self, node: NodeId) {
+    async fn poll_member(self, node: NodeId) {
         if let Ok(Reply::Status(status)) =
-            self.node_calls.call(&node, &Ask::Status, MEET_TIMEOUT).await
+            self.node_calls.call(&node, &Ask::Status, STATUS_TIMEOUT).await
         {
             let now = self.clock.now();
-            self.met().insert(node, (status, now));
+            self.statuses().insert(node, (status, now));
         }
     }
 
     /// Waits until this node shows everything that the leader had at the time of the call.
-    pub(super) async fn caught_up(&self) {
+    pub(super) async fn wait_caught_up(&self) {
         loop {
             match self.broker.leader() {
                 Some(leader) if leader == self.me => {
                     return self.node_calls.catch_up(self.broker.log_index()).await;
                 }
                 Some(leader) => {
-                    let answer = self.node_calls.call(&leader, &Ask::Status, MEET_TIMEOUT).await;
+                    let answer = self.node_calls.call(&leader, &Ask::Status, STATUS_TIMEOUT).await;
                     if let Ok(Reply::Status(status)) = answer {
                         return self.node_calls.catch_up(status.log_index).await;
                     }
@@ -111,17 +111,17 @@ impl MultiNodeCluster {
         let now = self.clock.now();
         let mut members = self.broker.members();
         for member in &mut members {
-            self.complete(member, now);
+            self.fill_in_status(member, now);
         }
         ClusterView { broker: self.broker.name(), term: self.broker.term(), members }
     }
 
-    fn complete(&self, member: &mut MemberView, now: Time) {
+    fn fill_in_status(&self, member: &mut MemberView, now: Time) {
         if member.id == self.me {
             member.http = self.http.clone();
             return;
         }
-        let met = self.met().get(&member.id).cloned();
+        let met = self.statuses().get(&member.id).cloned();
         let Some((status, at)) = met else { return };
         let age = now.since(at);
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
@@ -138,12 +138,12 @@ impl MultiNodeCluster {
             let sentinel = status.sentinel.clone()?;
             Some(Neighbour { id: id.clone(), sentinel, since_contact: now.since(*at) })
         };
-        self.met().iter().filter_map(neighbour).collect()
+        self.statuses().iter().filter_map(neighbour).collect()
     }
 
     /// A member that may drop unknown fields of the record, if there is one.
-    pub(super) fn drops_new_fields(&self) -> Option<NodeId> {
-        let met = self.met();
+    pub(super) fn member_that_may_drop_fields(&self) -> Option<NodeId> {
+        let met = self.statuses();
         let keeps = |id: &NodeId| met.get(id).is_some_and(|(status, _)| status.keeps_settings);
         let mut members = self.broker.members().into_iter().map(|member| member.id);
         members.find(|id| *id != self.me && !keeps(id))
@@ -154,7 +154,7 @@ impl MultiNodeCluster {
         if leader == self.me {
             return self.http.clone();
         }
-        self.met().get(&leader).and_then(|(status, _)| status.http())
+        self.statuses().get(&leader).and_then(|(status, _)| status.http())
     }
 
     /// Changes the members, directly if this node leads, and otherwise through the leader.
@@ -164,7 +164,7 @@ impl MultiNodeCluster {
             return Err(no_leader("no leader is known; nothing was done".to_owned()));
         };
         if leader == self.me {
-            return self.change_here(change).await;
+            return self.change_as_leader(change).await;
         }
         match self.node_calls.call(&leader, &Ask::Change(change), CHANGE_TIMEOUT).await {
             Ok(Reply::Changed(result)) => {
@@ -187,15 +187,15 @@ impl MultiNodeCluster {
     }
 
     /// Changes the members. Only for the leader.
-    pub(super) async fn change_here(&self, change: MemberChange) -> Result<(), NotChanged> {
+    pub(super) async fn change_as_leader(&self, change: MemberChange) -> Result<(), NotChanged> {
         match change {
             MemberChange::Add(addr, replaces) => self.broker.add(&addr, replaces.as_ref()).await,
             MemberChange::Remove(addr) => self.broker.remove(&addr).await,
         }
     }
 
-    fn met(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, (NodeStatus, Time)>> {
-        self.met.lock().unwrap_or_else(PoisonError::into_inner)
+    fn statuses(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, (NodeStatus, Time)>> {
+        self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

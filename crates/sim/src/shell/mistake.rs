@@ -2,7 +2,7 @@
 
 /// A mistake that a driver could make; see [`crate::Options::wrong`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wrong {
+pub enum DriverMistake {
     /// It acts on decisions that were never committed.
     SkipCommit,
     /// It promotes a second replica with each promotion.
@@ -21,7 +21,7 @@ pub enum Wrong {
     IgnoreLease,
 }
 
-impl Wrong {
+impl DriverMistake {
     /// All of them.
     pub const ALL: [Self; 8] = [
         Self::SkipCommit,

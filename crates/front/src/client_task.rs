@@ -11,13 +11,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::Shared;
-use crate::fate::FrontReply;
-use crate::places::ClientPlace;
+use crate::balancer::ServerAssignment;
+use crate::budget::MemoryReservation;
 use crate::relay::{Relay, RelayEvent};
-use crate::requests::Lost;
-use crate::room::Share;
+use crate::requests::CannotResume;
 use crate::route::{Role, Route};
 use crate::server::{self, SetupError};
+use crate::unanswered::FrontReply;
 
 /// Maximum time to wait for outstanding replies before leaving a server. A healthy server replies at once.
 const ANSWERS_TIMEOUT: Duration = Duration::from_millis(250);
@@ -26,23 +26,30 @@ const RETRY_PAUSE: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(640);
 
 /// The state of one client across changes of server.
-pub(crate) struct Carrier<C> {
+pub(crate) struct ClientTask<C> {
     front: Arc<Shared>,
     relay: Relay<C>,
     /// The connected server, at which this client is counted.
-    place: Option<ClientPlace>,
+    assignment: Option<ServerAssignment>,
     /// The previous server, if the client needed a new one as soon as it left.
-    left: Option<Arc<str>>,
+    previous_server: Option<Arc<str>>,
     /// Whether the client has left a server before.
-    is_moved: bool,
+    has_left_server: bool,
     /// When requests started to wait for a server.
     held_since: Option<Instant>,
 }
 
-impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
+impl<C: AsyncRead + AsyncWrite + Unpin> ClientTask<C> {
     pub(crate) fn new(front: Arc<Shared>, client: C) -> Self {
-        let relay = Relay::new(client, front.settings.role, Share::of(&front.room));
-        Self { front, relay, place: None, left: None, is_moved: false, held_since: None }
+        let relay = Relay::new(client, front.settings.role, MemoryReservation::new(&front.budget));
+        Self {
+            front,
+            relay,
+            assignment: None,
+            previous_server: None,
+            has_left_server: false,
+            held_since: None,
+        }
     }
 
     /// Serves the client until either side closes the connection.
@@ -56,31 +63,32 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
             let writes_wait = is_changing && is_patient;
             let event = if self.has_to_leave(&route.borrow()) {
                 // This path is rare. Without the box, the future of every client would reserve memory for a timer.
-                let answers = self.next(&mut route, writes_wait);
+                let answers = self.next_event(&mut route, writes_wait);
                 Box::pin(timeout(ANSWERS_TIMEOUT, answers)).await.unwrap_or(RelayEvent::ServerEnded)
             } else if writes_wait {
                 let hold_max = self.front.settings.hold_max;
-                let Ok(event) = Box::pin(timeout(hold_max, self.next(&mut route, true))).await
+                let Ok(event) =
+                    Box::pin(timeout(hold_max, self.next_event(&mut route, true))).await
                 else {
                     is_patient = false;
                     continue;
                 };
                 event
             } else {
-                self.next(&mut route, false).await
+                self.next_event(&mut route, false).await
             };
             let needs_server = match event {
-                RelayEvent::Over => return,
+                RelayEvent::Finished => return,
                 RelayEvent::Changed => continue,
                 RelayEvent::ServerNeeded => true,
                 RelayEvent::ServerEnded => {
-                    let left = self.place.take().map(|place| Arc::clone(&place.server));
-                    self.is_moved = true;
+                    let left = self.assignment.take().map(|place| Arc::clone(&place.server));
+                    self.has_left_server = true;
                     if self.relay.leave().is_err() {
                         return;
                     }
                     let needs_server = self.relay.needs_server(writes_wait);
-                    self.left = left.filter(|_| needs_server);
+                    self.previous_server = left.filter(|_| needs_server);
                     needs_server
                 }
             };
@@ -96,7 +104,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
 
     /// Whether the client's server is no longer in the route, or refuses requests.
     fn has_to_leave(&self, route: &Route) -> bool {
-        let Some(place) = &self.place else { return false };
+        let Some(place) = &self.assignment else { return false };
         let role = self.front.settings.role;
         let servers = route.servers(role);
         // The client stays with its master while no other master is known.
@@ -106,14 +114,18 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
     }
 
     /// Relays bytes until the next event.
-    async fn next(&mut self, route: &mut watch::Receiver<Route>, writes_wait: bool) -> RelayEvent {
+    async fn next_event(
+        &mut self,
+        route: &mut watch::Receiver<Route>,
+        writes_wait: bool,
+    ) -> RelayEvent {
         let leaves = self.has_to_leave(&route.borrow());
         let seen = route.clone();
         let is_outdated = || seen.has_changed().unwrap_or(false);
         let mut changed = pin!(route.changed());
         let mut is_told = true;
         poll_fn(|cx| {
-            if leaves && self.relay.is_at_rest() {
+            if leaves && self.relay.is_idle() {
                 return Poll::Ready(RelayEvent::ServerEnded);
             }
             if is_told && let Poll::Ready(changed) = changed.as_mut().poll(cx) {
@@ -129,29 +141,29 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
     }
 
     /// Connects to a server of the route as soon as one is ready. Requests that wait too long get an error.
-    async fn connect(&mut self, route: &mut watch::Receiver<Route>) -> Result<(), Lost> {
+    async fn connect(&mut self, route: &mut watch::Receiver<Route>) -> Result<(), CannotResume> {
         if self.relay.take_progress() {
             self.held_since = None;
         }
         let deadline =
             *self.held_since.get_or_insert_with(Instant::now) + self.front.settings.hold_max;
-        if !self.relay.has_room() {
+        if !self.relay.try_reserve_memory() {
             return self.give_up(FrontReply::NoRoom);
         }
         let mut pause = RETRY_PAUSE;
         // Do not retry the previous server at once: the route will probably name its successor soon.
-        let mut tried = Vec::from_iter(self.left.take());
+        let mut tried = Vec::from_iter(self.previous_server.take());
         loop {
-            let place = self.next_place(&route.borrow_and_update(), &tried);
+            let place = self.assign_server(&route.borrow_and_update(), &tried);
             if let Some(place) = place {
                 tokio::select! {
-                    opened = server::open(&place.server, &self.front.dial, &self.relay.session, self.is_moved) => match opened {
+                    opened = server::open(&place.server, &self.front.dial, &self.relay.session, self.has_left_server) => match opened {
                         Ok(server) => {
-                            self.relay.go_on(server.stream, &server.messages)?;
-                            self.place = Some(place);
+                            self.relay.attach_server(server.stream, &server.messages)?;
+                            self.assignment = Some(place);
                             return Ok(());
                         }
-                        Err(SetupError::Rejected) => return Err(Lost),
+                        Err(SetupError::Rejected) => return Err(CannotResume),
                         Err(SetupError::NoTls) => return self.give_up(FrontReply::NoTls),
                         Err(SetupError::NotNow) => {
                             tried.push(Arc::clone(&place.server));
@@ -165,7 +177,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
             tried.clear();
             tokio::select! {
                 // Drop the requests, because the client may send them again on another connection.
-                () = self.relay.client_gone() => return Err(Lost),
+                () = self.relay.wait_for_disconnect() => return Err(CannotResume),
                 () = sleep_until(deadline) => return self.give_up(FrontReply::NotInTime),
                 () = sleep(pause) => pause = RETRY_PAUSE_MAX.min(pause * 2),
                 Ok(()) = route.changed() => {}
@@ -174,19 +186,19 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Carrier<C> {
     }
 
     /// The next server to try.
-    fn next_place(&self, route: &Route, tried: &[Arc<str>]) -> Option<ClientPlace> {
+    fn assign_server(&self, route: &Route, tried: &[Arc<str>]) -> Option<ServerAssignment> {
         if self.is_changing(route) && !self.relay.needs_server(true) {
             return None;
         }
         let servers = route.servers(self.front.settings.role);
-        self.front.places.take(servers, tried)
+        self.front.balancer.assign(servers, tried)
     }
 
-    fn give_up(&mut self, said: FrontReply) -> Result<(), Lost> {
+    fn give_up(&mut self, said: FrontReply) -> Result<(), CannotResume> {
         self.held_since = None;
-        if self.relay.session.listens() {
+        if self.relay.session.expects_messages() {
             // Without a server, the client would wait for messages that never arrive.
-            return Err(Lost);
+            return Err(CannotResume);
         }
         self.relay.give_up(said)
     }

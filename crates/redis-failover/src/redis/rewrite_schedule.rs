@@ -14,20 +14,20 @@ const GAP: Duration = Duration::from_millis(5);
 
 /// Minimum delay if another server was promoted a moment ago: more masters may be dying, and saving files takes
 /// processor time that their failovers need.
-const REST: Duration = Duration::from_millis(250);
+const DELAY_MIN: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct RewriteSchedule {
     /// When the next server may save.
     free_at: Mutex<Option<Instant>>,
 }
 
-impl Turns {
+impl RewriteSchedule {
     /// Reserves the next time, and returns it; `None` if the server may save now.
-    pub(super) fn take(&self, now: Instant) -> Option<Instant> {
+    pub(super) fn reserve(&self, now: Instant) -> Option<Instant> {
         let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
         let taken = free_at.filter(|free_at| *free_at > now);
-        let turn = taken.map_or(now, |free_at| free_at.max(now + REST));
+        let turn = taken.map_or(now, |free_at| free_at.max(now + DELAY_MIN));
         *free_at = Some(turn + GAP);
         (turn > now).then_some(turn)
     }
@@ -39,10 +39,10 @@ mod tests {
 
     #[test]
     fn the_first_turn_is_immediate_and_the_others_are_spaced_out() {
-        let (turns, now) = (Turns::default(), Instant::now());
-        assert_eq!(turns.take(now), None);
-        assert_eq!(turns.take(now), Some(now + REST));
-        assert_eq!(turns.take(now + GAP), Some(now + REST + GAP));
-        assert_eq!(turns.take(now + REST + GAP * 2), None);
+        let (turns, now) = (RewriteSchedule::default(), Instant::now());
+        assert_eq!(turns.reserve(now), None);
+        assert_eq!(turns.reserve(now), Some(now + DELAY_MIN));
+        assert_eq!(turns.reserve(now + GAP), Some(now + DELAY_MIN + GAP));
+        assert_eq!(turns.reserve(now + DELAY_MIN + GAP * 2), None);
     }
 }

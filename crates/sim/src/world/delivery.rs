@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::{ForNode, Happening, World};
-use crate::invariants::Seen;
+use super::{NodeInput, World, WorldEvent};
+use crate::invariants::Observation;
 use crate::model_redis::{Effect, Message, Value};
-use crate::network::{Place, Way};
+use crate::network::{NetworkChannel, Place};
 use crate::shell::opener;
 
 impl World {
@@ -14,27 +14,30 @@ impl World {
         let recorded = self.recorded();
         for server in 0..self.servers.len() {
             let is = &self.servers[server];
-            let Some(value) = self.clients.write(self.now, server == recorded, is) else {
+            let Some(value) = self.clients.next_write(self.now, server == recorded, is) else {
                 continue;
             };
             let wait = Duration::from_micros(self.rng.u64(50..500));
             let message = Message::Write { value };
-            self.after(wait, Happening::Reach { from: Place::Clients, server, message });
+            self.schedule_after(
+                wait,
+                WorldEvent::AtServer { from: Place::Clients, server, message },
+            );
         }
     }
 
     /// Delivers the effects of a server.
-    pub(super) fn effects(&mut self, server: usize, mut effects: Vec<Effect>) {
+    pub(super) fn apply_effects(&mut self, server: usize, mut effects: Vec<Effect>) {
         for effect in effects.drain(..) {
             match effect {
-                Effect::Send { to, message } => self.send_between(server, to, message),
+                Effect::Send { to, message } => self.send_between_servers(server, to, message),
                 Effect::Reply(reply) => {
                     let conn = reply.conn();
-                    let way = Way::Back(conn);
+                    let way = NetworkChannel::ToNode(conn);
                     let at = self.network.arrival(&mut self.rng, self.now, way, Duration::ZERO);
                     let (node, life) = opener(conn);
-                    let what = ForNode::Hear { server, reply };
-                    self.at(at, Happening::At { node, life, what });
+                    let what = NodeInput::Reply { server, reply };
+                    self.schedule_at(at, WorldEvent::AtNode { node, life, what });
                 }
                 Effect::Copy { to, link } => {
                     let micros = match self.rng.u8(..20) {
@@ -42,9 +45,9 @@ impl World {
                         1.. => self.rng.u64(3_000..500_000),
                     };
                     let message = Message::Copied { to, link };
-                    self.remind(server, Duration::from_micros(micros), message);
+                    self.send_to_self(server, Duration::from_micros(micros), message);
                 }
-                Effect::Remind { after, message } => self.remind(server, after, message),
+                Effect::Timer { after, message } => self.send_to_self(server, after, message),
                 Effect::Acknowledge { value } => self.acknowledge(server, value),
                 Effect::Deny { value, .. } => {
                     self.clients.refuse(self.now, value);
@@ -52,20 +55,20 @@ impl World {
                 Effect::Died => {
                     let addr = &self.addrs[server];
                     self.journal.note(self.now, || format!("** {addr} exits"));
-                    self.look_around();
-                    self.supervise(server);
+                    self.update_reachability();
+                    self.schedule_restart(server);
                 }
-                Effect::Serves => {
+                Effect::Ready => {
                     let addr = &self.addrs[server];
                     self.journal.note(self.now, || format!("** {addr} serves"));
-                    self.look_around();
+                    self.update_reachability();
                 }
                 Effect::Promoted { epoch, synced } => {
                     self.counts.promotions += 1;
                     let addr = self.addrs[server].clone();
                     self.trace.push(format!("{addr} becomes a master"));
                     self.journal.note(self.now, || format!("** {addr} becomes a master"));
-                    self.observe(&Seen::Promoted { server, epoch, synced });
+                    self.observe(&Observation::Promoted { server, epoch, synced });
                 }
             }
         }
@@ -73,21 +76,21 @@ impl World {
     }
 
     pub(super) fn acknowledge(&mut self, server: usize, value: Value) {
-        self.observe(&Seen::Took { server });
+        self.observe(&Observation::Acknowledged { server });
         if server == self.recorded() && self.clients.acknowledge(self.now, value) {
             self.counts.acknowledged += 1;
         }
     }
 
-    pub(super) fn send_between(&mut self, from: usize, to: usize, message: Message) {
+    pub(super) fn send_between_servers(&mut self, from: usize, to: usize, message: Message) {
         let at = match &message {
             // The end of a connection overtakes the data that was not sent yet, so that data is
             // lost.
             Message::LinkLost { .. } => {
                 self.now + Duration::from_micros(self.rng.u64(1_000..5_000))
             }
-            Message::Ask { .. }
-            | Message::Order { .. }
+            Message::Probe { .. }
+            | Message::Command { .. }
             | Message::Write { .. }
             | Message::Psync { .. }
             | Message::Ack { .. }
@@ -95,25 +98,31 @@ impl World {
             | Message::Copied { .. }
             | Message::Loaded { .. }
             | Message::Quick { .. }
-            | Message::Say { .. }
+            | Message::DelayedReply { .. }
             | Message::PauseOver
             | Message::Snapshot { .. }
             | Message::Continue { .. }
             | Message::FullSync { .. }
             | Message::Ahead { .. }
-            | Message::Again { .. }
-            | Message::Taken { .. }
+            | Message::Retry { .. }
+            | Message::CopyLoaded { .. }
             | Message::Rejected { .. }
             | Message::Stream { .. } => {
-                let way = Way::Servers(from, to);
+                let way = NetworkChannel::Servers(from, to);
                 self.network.arrival(&mut self.rng, self.now, way, Duration::ZERO)
             }
         };
-        self.at(at, Happening::Reach { from: Place::Server(from), server: to, message });
+        self.schedule_at(
+            at,
+            WorldEvent::AtServer { from: Place::Server(from), server: to, message },
+        );
     }
 
     /// Schedules a message from a server to itself. No cut path affects it.
-    fn remind(&mut self, server: usize, after: Duration, message: Message) {
-        self.after(after, Happening::Reach { from: Place::Server(server), server, message });
+    fn send_to_self(&mut self, server: usize, after: Duration, message: Message) {
+        self.schedule_after(
+            after,
+            WorldEvent::AtServer { from: Place::Server(server), server, message },
+        );
     }
 }

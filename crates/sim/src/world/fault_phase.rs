@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::{Happening, World};
+use super::{World, WorldEvent};
 use crate::SERVERS;
 use crate::deed::{Deed, Timed};
-use crate::faults::{self, Scene};
+use crate::faults::{self, FaultTargets};
 use crate::operations::{self, Operation};
 
 /// Each kind of rare deed accompanies one incident in this many.
-const BESIDES_RARITY: u8 = 12;
+const RARE_ONE_IN: u8 = 12;
 /// The same for the rarest deeds.
-const RAREST: u8 = 24;
+const RAREST_ONE_IN: u8 = 24;
 
 impl World {
     /// What was done so far.
@@ -23,14 +23,14 @@ impl World {
 
     /// Remembers what is done while faults happen.
     pub(super) fn note_deed(&mut self, deed: Deed) {
-        if self.troubles {
+        if self.in_fault_phase {
             self.deeds.push((self.now.since(self.started), deed));
         }
     }
 
     fn carry_out(&mut self, deed: Deed) {
         match deed {
-            Deed::Fault(fault) => self.inflict(fault),
+            Deed::Fault(fault) => self.inject(fault),
             Deed::Operation(operation) => self.operate(operation),
             Deed::Writes(0) => {}
             Deed::Writes(count) => {
@@ -43,107 +43,107 @@ impl World {
     }
 
     /// Starts the fault phase: faults are drawn, and the broker sometimes fails.
-    pub fn begin_troubles(&mut self) {
-        self.troubles = true;
+    pub fn begin_faults(&mut self) {
+        self.in_fault_phase = true;
         self.broker.set_reliable(false);
         let Some(plan) = self.plan.take() else {
-            self.after(Duration::from_millis(1), Happening::Trouble);
+            self.schedule_after(Duration::from_millis(1), WorldEvent::Incident);
             return;
         };
         let round = self.round;
         for (at, deed) in plan {
-            self.at(self.started + at, Happening::Due { deed, round, drawn: false });
+            self.schedule_at(self.started + at, WorldEvent::Due { deed, round, drawn: false });
         }
     }
 
     /// Ends all faults: hung processes resume and dead processes restart within two seconds.
-    pub fn end_troubles(&mut self) {
-        self.troubles = false;
+    pub fn end_faults(&mut self) {
+        self.in_fault_phase = false;
         self.broker.set_reliable(true);
         self.round += 1;
         self.journal.note(self.now, || "!! all faults end".to_owned());
-        for fault in self.remedies() {
-            let wait = Duration::from_millis(self.mercy.u64(..2_000));
+        for fault in self.recoveries() {
+            let wait = Duration::from_millis(self.recovery_rng.u64(..2_000));
             let deed = Deed::Fault(fault);
-            self.after(wait, Happening::Due { deed, round: self.round, drawn: false });
+            self.schedule_after(wait, WorldEvent::Due { deed, round: self.round, drawn: false });
         }
-        self.after(Duration::from_secs(3), Happening::Operator);
+        self.schedule_after(Duration::from_secs(3), WorldEvent::Operator);
     }
 
     /// Draws and schedules the deeds of one incident, and schedules the next incident.
-    pub(super) fn draw_trouble(&mut self) {
-        if !self.troubles {
+    pub(super) fn draw_incident(&mut self) {
+        if !self.in_fault_phase {
             return;
         }
         let recorded = self.recorded();
         let leader = self.broker.leader().unwrap_or(0);
         let nodes = self.nodes.len();
-        let scene = Scene { recorded, servers: SERVERS, leader, nodes };
+        let scene = FaultTargets { recorded, servers: SERVERS, leader, nodes };
         let round = self.round;
-        let mut deeds: Vec<Timed> = faults::draw(&mut self.fate, &scene)
+        let mut deeds: Vec<Timed> = faults::draw(&mut self.fault_rng, &scene)
             .into_iter()
             .map(|(wait, fault)| (wait, Deed::Fault(fault)))
             .collect();
-        if self.fate.u8(..100) < 20 {
-            let done = operations::draw(&mut self.fate, &scene);
-            let later = Duration::from_micros(self.fate.u64(..3_000_000));
+        if self.fault_rng.u8(..100) < 20 {
+            let done = operations::draw(&mut self.fault_rng, &scene);
+            let later = Duration::from_micros(self.fault_rng.u64(..3_000_000));
             let done = done.into_iter().map(|(wait, what)| (wait + later, what));
             deeds.extend(done.map(|(wait, what)| (wait, Deed::Operation(what))));
         }
         for (wait, deed) in deeds {
-            self.after(wait, Happening::Due { deed, round, drawn: true });
+            self.schedule_after(wait, WorldEvent::Due { deed, round, drawn: true });
         }
-        let besides = self.draw_besides(&scene);
+        let besides = self.draw_rare(&scene);
         let rare = besides.into_iter().chain(self.draw_rarest(&scene));
         let rare = rare.chain(self.draw_stranger(&scene)).chain(self.draw_role_name(recorded));
         for (wait, deed) in rare.collect::<Vec<Timed>>() {
-            self.after(wait, Happening::Due { deed, round, drawn: false });
+            self.schedule_after(wait, WorldEvent::Due { deed, round, drawn: false });
         }
-        let pause = faults::pause(&mut self.fate);
-        self.after(pause, Happening::Trouble);
+        let pause = faults::pause(&mut self.fault_rng);
+        self.schedule_after(pause, WorldEvent::Incident);
     }
 
     /// Draws the rare deeds separately, so that they do not affect the other draws of a seed.
-    fn draw_besides(&mut self, scene: &Scene) -> Vec<Timed> {
-        let rng = &mut self.besides;
+    fn draw_rare(&mut self, scene: &FaultTargets) -> Vec<Timed> {
+        let rng = &mut self.rare_rng;
         let mut deeds: Vec<Timed> = Vec::new();
-        if rng.u8(..BESIDES_RARITY) == 0 {
+        if rng.u8(..RARE_ONE_IN) == 0 {
             let later = Duration::from_micros(rng.u64(..3_000_000));
-            let drawn = faults::draw_wordless(rng, scene.servers);
+            let drawn = faults::draw_error_replies(rng, scene.servers);
             deeds.extend(drawn.into_iter().map(|(wait, what)| (wait + later, Deed::Fault(what))));
         }
-        if rng.u8(..BESIDES_RARITY) == 0 {
-            deeds.extend(draw_later(rng, scene, operations::draw_besides));
+        if rng.u8(..RARE_ONE_IN) == 0 {
+            deeds.extend(draw_later(rng, scene, operations::draw_rare));
         }
         deeds
     }
 
     /// Draws the rarest deeds.
-    fn draw_rarest(&mut self, scene: &Scene) -> Vec<Timed> {
-        let rng = &mut self.apart;
+    fn draw_rarest(&mut self, scene: &FaultTargets) -> Vec<Timed> {
+        let rng = &mut self.rarest_rng;
         let mut deeds: Vec<Timed> = Vec::new();
-        if rng.u8(..RAREST) == 0 {
-            let drawn = faults::draw_unfound(rng, scene.servers);
+        if rng.u8(..RAREST_ONE_IN) == 0 {
+            let drawn = faults::draw_unreachable(rng, scene.servers);
             deeds.extend(drawn.into_iter().map(|(wait, what)| (wait, Deed::Fault(what))));
         }
-        if rng.u8(..RAREST) == 0 {
+        if rng.u8(..RAREST_ONE_IN) == 0 {
             deeds.extend(draw_later(rng, scene, operations::draw_rarest));
         }
         deeds
     }
 
     /// Carries out a deed that is due.
-    pub(super) fn due(&mut self, deed: Deed, round: u32, drawn: bool) {
+    pub(super) fn handle_due_deed(&mut self, deed: Deed, round: u32, drawn: bool) {
         if round != self.round {
             return;
         }
         if drawn {
             // A replica is most likely to miss the writes right before a fault.
-            let writes = self.fate.u8(..6);
+            let writes = self.fault_rng.u8(..6);
             self.carry_out(Deed::Writes(writes));
-            if self.fate.bool() {
-                let wait = Duration::from_micros(self.fate.u64(..2_000));
-                self.after(wait, Happening::Due { deed, round, drawn: false });
+            if self.fault_rng.bool() {
+                let wait = Duration::from_micros(self.fault_rng.u64(..2_000));
+                self.schedule_after(wait, WorldEvent::Due { deed, round, drawn: false });
                 return;
             }
         }
@@ -154,8 +154,8 @@ impl World {
 /// Draws operator actions for the next few seconds.
 fn draw_later(
     rng: &mut Rng,
-    scene: &Scene,
-    draw: fn(&mut Rng, &Scene) -> Vec<(Duration, Operation)>,
+    scene: &FaultTargets,
+    draw: fn(&mut Rng, &FaultTargets) -> Vec<(Duration, Operation)>,
 ) -> impl Iterator<Item = Timed> {
     let later = Duration::from_micros(rng.u64(..3_000_000));
     draw(rng, scene).into_iter().map(move |(wait, what)| (wait + later, Deed::Operation(what)))

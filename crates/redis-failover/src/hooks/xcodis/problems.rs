@@ -6,7 +6,7 @@ use std::sync::Arc;
 use failover_core::addr::Addr;
 use failover_core::view::GroupView;
 
-use super::{Xcodis, answer, tree};
+use super::{Xcodis, tree, with_timeout};
 
 /// For each server of a product: its group, and whether xcodis lists it as the master.
 type KnownServers = BTreeMap<Addr, (i64, bool)>;
@@ -16,27 +16,27 @@ impl Xcodis {
     ///
     /// # Errors
     /// A sentence that says why the check failed.
-    pub(super) async fn objection(&self, master: &Addr) -> Result<Option<String>, String> {
+    pub(super) async fn veto_reason(&self, master: &Addr) -> Result<Option<String>, String> {
         let client = self.link.client().await?;
         if self.group_of(&client, master).await?.is_some() {
             return Ok(None);
         }
         // This ZooKeeper server may lag behind the ensemble; `sync` makes it catch up.
-        answer(client.sync(&self.paths.base)).await?;
+        with_timeout(client.sync(&self.paths.base)).await?;
         if self.group_of(&client, master).await?.is_some() {
             return Ok(None);
         }
-        let is_there = answer(client.check_stat(&self.paths.servers())).await?.is_some();
-        Ok(Some(self.unknown(master, is_there)))
+        let is_there = with_timeout(client.check_stat(&self.paths.servers())).await?.is_some();
+        Ok(Some(self.unknown_master_message(master, is_there)))
     }
 
     /// What is wrong with these groups, a sentence each; `None` while ZooKeeper does not answer.
-    pub(super) async fn objections(&self, groups: &[Arc<GroupView>]) -> Option<Vec<String>> {
-        let (known, is_there) = self.known().await.ok()?;
+    pub(super) async fn find_problems(&self, groups: &[Arc<GroupView>]) -> Option<Vec<String>> {
+        let (known, is_there) = self.read_servers().await.ok()?;
         let objection = |group: &Arc<GroupView>| {
             let (name, master) = (&group.name, &group.master);
             let Some((id, is_master)) = known.get(master) else {
-                let why = self.unknown(master, is_there);
+                let why = self.unknown_master_message(master, is_there);
                 return Some(format!("a failover of {name} would be vetoed: {why}"));
             };
             // The master changed while this hook did not run, or without this program.
@@ -51,10 +51,10 @@ impl Xcodis {
     }
 
     /// All servers of the product, and whether the product exists.
-    async fn known(&self) -> Result<(KnownServers, bool), String> {
+    async fn read_servers(&self) -> Result<(KnownServers, bool), String> {
         let client = self.link.client().await?;
-        answer(client.sync(&self.paths.base)).await?;
-        let is_there = answer(client.check_stat(&self.paths.servers())).await?.is_some();
+        with_timeout(client.sync(&self.paths.base)).await?;
+        let is_there = with_timeout(client.check_stat(&self.paths.servers())).await?.is_some();
         let mut known = BTreeMap::new();
         for id in self.group_ids(&client).await? {
             for (node, (server, _)) in self.read(&client, id).await?.servers {
@@ -66,7 +66,7 @@ impl Xcodis {
         Ok((known, is_there))
     }
 
-    fn unknown(&self, master: &Addr, is_there: bool) -> String {
+    fn unknown_master_message(&self, master: &Addr, is_there: bool) -> String {
         let servers = self.paths.servers();
         if is_there {
             format!(
