@@ -63,7 +63,7 @@ impl Hello {
 
     /// The same with another master. All Sentinels accept it, except the one that it seems to come from.
     pub(crate) fn with_master(&self, master: (String, u16)) -> Self {
-        let master_epoch = self.master_epoch + 1;
+        let master_epoch = self.master_epoch.saturating_add(1);
         Self { master, master_epoch, epoch: self.epoch.max(master_epoch), ..self.clone() }
     }
 
@@ -82,11 +82,11 @@ impl Hello {
 
 /// Follows all changes of masters until the program stops.
 pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Logins) {
-    let mut tellings = JoinSet::new();
-    let room = Arc::new(Semaphore::new(CONCURRENT_GROUPS_MAX));
+    let mut announcements = JoinSet::new();
+    let permits = Arc::new(Semaphore::new(CONCURRENT_GROUPS_MAX));
     loop {
         tokio::select! {
-            Some(_) = tellings.join_next() => {}
+            Some(_) = announcements.join_next() => {}
             news = feed.next() => match news {
                 None => return,
                 Some(FeedItem::Missed) => {}
@@ -97,11 +97,11 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
                     }
                     let leads = published.leader().as_ref() == Some(published.node());
                     let after = if leads { LEADER_DELAY } else { FOLLOWER_DELAY };
-                    let (published, room) = (Arc::clone(&published), Arc::clone(&room));
+                    let (published, permits) = (Arc::clone(&published), Arc::clone(&permits));
                     let login = logins.of(&notice.group);
-                    tellings.spawn(async move {
+                    announcements.spawn(async move {
                         sleep(after).await;
-                        let _place = room.acquire().await;
+                        let _permit = permits.acquire().await;
                         let group = published.named(notice.group.as_str());
                         // During a pause others may act, perhaps these Sentinels.
                         let acts = |group: &Arc<GroupView>| {
@@ -124,10 +124,10 @@ pub(crate) async fn follow(mut feed: Feed, published: Arc<Published>, logins: Lo
 async fn announce_master(group: &GroupView, login: Login) {
     let GroupView { name, master, .. } = group;
     let mut heard = Announcements::default();
-    let telling =
+    let result =
         timeout(ANNOUNCE_TIMEOUT, announce_until_agreed(group, master, login, &mut heard)).await;
     let Announcements { notified, stale, .. } = heard;
-    match telling {
+    match result {
         _ if notified.is_empty() => {}
         _ if stale.is_empty() => {
             tracing::info!(group = %name, "{} running Sentinels were told about the new master {master}", notified.len());
@@ -165,10 +165,16 @@ async fn announce_until_agreed(
     let count = usize::try_from(*count).unwrap_or(usize::MAX);
     let mut listener = Client::log_in(master, &mut login).await?;
     listener.ask(&["SUBSCRIBE", CHANNEL]).await?;
+    // This node's own announcements come back to it, and must not count as the agreement of a Sentinel.
+    let mut echoes = Vec::new();
     while heard.agreeing.len() < count {
         let Frame::Array(message) = listener.next(ANNOUNCE_TIMEOUT).await? else { continue };
         let text = message.get(2).and_then(Frame::text).unwrap_or_default();
         let Some(hello) = Hello::parse(&String::from_utf8_lossy(text)) else { continue };
+        if let Some(at) = echoes.iter().position(|echo| *echo == hello) {
+            echoes.swap_remove(at);
+            continue;
+        }
         let Ok(named) = Addr::new(&hello.master.0, hello.master.1) else { continue };
         if !group.instances.iter().any(|instance| instance.addr == named) {
             continue;
@@ -182,9 +188,10 @@ async fn announce_until_agreed(
         heard.agreeing.remove(&id);
         heard.notified.insert(id.clone());
         heard.stale.insert(id);
-        let told = hello.with_master((master.host().to_owned(), master.port()));
-        let told = if count == 1 { told.with_other_id() } else { told };
-        told.publish(&mut client).await?;
+        let corrected = hello.with_master((master.host().to_owned(), master.port()));
+        let corrected = if count == 1 { corrected.with_other_id() } else { corrected };
+        corrected.publish(&mut client).await?;
+        echoes.push(corrected);
     }
     Ok(())
 }
@@ -197,10 +204,14 @@ mod tests {
     fn a_hello_is_rewritten_with_the_new_master_and_a_higher_epoch() {
         let text = "10.0.0.1,26379,abc,3,cache,10.0.0.4,6379,5";
         let hello = Hello::parse(text).expect("it is one");
-        let told = hello.with_master(("10.0.0.5".to_owned(), 6380));
-        assert_eq!((told.epoch, told.master_epoch), (6, 6), "no epoch is above the present one");
-        assert_eq!((told.master.1, told.id.as_str()), (6380, "abc"));
-        assert_eq!(told.with_other_id().id, "cba");
+        let corrected = hello.with_master(("10.0.0.5".to_owned(), 6380));
+        assert_eq!(
+            (corrected.epoch, corrected.master_epoch),
+            (6, 6),
+            "no epoch is above the present one"
+        );
+        assert_eq!((corrected.master.1, corrected.id.as_str()), (6380, "abc"));
+        assert_eq!(corrected.with_other_id().id, "cba");
         for text in ["", "a,b", "10.0.0.1,x,abc,3,cache,10.0.0.4,6379,5"] {
             assert_eq!(Hello::parse(text), None, "{text}");
         }

@@ -59,8 +59,18 @@ async fn resume(
         true => clean(&format!("Resumed {which}.")),
         false => clean(&format!(
             "Resumed all but {}: a group that another program acts on is resumed only by its name.",
-            operate::describe_groups(&left)
+            names(&left)
         )),
     });
     Ok(Exit::Done)
+}
+
+/// The names of the first groups, and the number of the others.
+fn names(groups: &[ShownGroup]) -> String {
+    let named: Vec<&str> =
+        groups.iter().take(operate::NAMED_MAX).map(|group| group.name.as_str()).collect();
+    match groups.len() - named.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
 }

@@ -3,7 +3,6 @@
 //! It sends only questions, and the order to make a copy. The caller limits the time.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use bytes::Bytes;
 use failover_core::addr::Addr;
@@ -15,13 +14,10 @@ use super::connection::ServerConnection;
 use super::dial::{ConnectError, connect};
 use super::dialogue::{Broken, ReplyMeaning};
 use super::info::ServerInfo;
-use super::login::Login;
+use super::login::{Login, OPTIONAL_TLS_TIMEOUT, OTHER_PASSWORDS_MAX};
 use super::resp::Frame;
 use crate::clock::Clock;
 use crate::resolve::Resolver;
-
-/// If an optional TLS handshake takes longer than this, the server is asked without TLS.
-const TLS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Why a server did not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,8 +53,8 @@ impl Interview {
     ) -> Result<Self, InterviewError> {
         let mut login = login.clone();
         let first = Self::begin_with(addr, &login, resolver, clock);
-        let begun = if login.is_tls_optional() {
-            match timeout(TLS_TIMEOUT, first).await {
+        let mut begun = if login.is_tls_optional() {
+            match timeout(OPTIONAL_TLS_TIMEOUT, first).await {
                 Ok(Err(InterviewError::Broken(_))) | Err(_) => {
                     login.record_attempt(false);
                     Self::begin_with(addr, &login, resolver, clock).await?
@@ -68,8 +64,11 @@ impl Interview {
         } else {
             first.await?
         };
-        if matches!(begun.health, Health::Auth(_)) && login.switch_password().await {
-            return Self::begin_with(addr, &login, resolver, clock).await;
+        for _ in 0..OTHER_PASSWORDS_MAX {
+            if !matches!(begun.health, Health::Auth(_)) || !login.switch_password().await {
+                break;
+            }
+            begun = Self::begin_with(addr, &login, resolver, clock).await?;
         }
         Ok(begun)
     }

@@ -15,6 +15,10 @@ use crate::tls::{Tls, TlsSession};
 
 /// Maximum time to read the file. If the disk hangs, the server must still be monitored.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many passwords a single connection tries after its first: the newest, the same without spaces, and the previous one.
+pub(super) const OTHER_PASSWORDS_MAX: usize = 3;
+/// If TLS is optional and the server has not answered with it by then, a single connection is opened again without it.
+pub(super) const OPTIONAL_TLS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The login for a server. Clones share the passwords.
 #[derive(Clone, Debug, Default)]

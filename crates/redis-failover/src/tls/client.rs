@@ -57,11 +57,12 @@ impl Tls {
     /// Starts a session with the server at `host`.
     pub(crate) fn begin(&self, host: &str) -> Result<TlsSession, String> {
         let name = self.name_of(host);
-        let session = ServerName::try_from(name.to_owned())
+        let mut session = ServerName::try_from(name.to_owned())
             .map_err(|_| format!("{name} is not a valid name for a certificate"))
             .and_then(|name| {
                 ClientConnection::new(self.trust.recent(), name).map_err(|error| error.to_string())
             })?;
+        session.set_buffer_limit(None);
         let (name, trust) = (name.to_owned(), self.trust.clone());
         Ok(TlsSession { tls: Box::new(session), name, trust, has_received: false })
     }
@@ -81,7 +82,7 @@ pub(crate) struct TlsSession {
 impl TlsSession {
     /// The bytes to send for this text. Before the handshake has ended, they contain only the handshake.
     pub(crate) fn encrypt(&mut self, text: &[u8]) -> Vec<u8> {
-        // rustls buffers up to 64 KiB. A longer text would be cut off here.
+        // This cannot fail, because the buffer has no limit.
         let _ = self.tls.writer().write_all(text);
         self.take_outgoing()
     }

@@ -8,8 +8,11 @@ use std::time::Duration;
 
 use super::talk::{Said, Talk};
 use super::trio::{DOWN_AFTER_MS, Numbers, Sentinel, three};
+use crate::common::certificates::{Authority, text};
 use crate::common::child::{self, Owned};
 use crate::common::daemon::{Ended, instance};
+use crate::common::encrypted::Encrypted;
+use crate::common::ports::Port;
 use crate::common::scenario::{holds_for, switch_over};
 use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
 
@@ -220,7 +223,62 @@ fn nodes_do_not_begin_to_act_beside_sentinels_by_accident() {
     }
     let resumed =
         Daemon::run(&["resume", "--yes", &format!("--nodes=http://{}", node.http())], &[]);
-    assert_ends(&resumed, 0, "Resumed all but");
+    assert_ends(&resumed, 0, "Resumed all but cache:");
+}
+
+#[test]
+fn resuming_all_groups_names_those_that_another_program_acts_on() {
+    let (ports, node) = ([Port::take(), Port::take()], Daemon::start(&[]));
+    for (name, port) in ["a", "b"].into_iter().zip(&ports) {
+        let body = format!(r#"{{"master":"127.0.0.1:{}","paused":true}}"#, port.number());
+        assert_eq!(node.put(&format!("/v1/groups/{name}"), &body).status, 200);
+    }
+    let resumed = Daemon::run(&["resume", "--yes", &format!("--nodes={}", node.http())], &[]);
+    assert_ends(&resumed, 0, "Resumed all but a, b:");
+}
+
+#[test]
+fn a_sentinel_learns_the_new_master_of_servers_that_use_tls() {
+    for mode in ["on", "prefer"] {
+        let authority = Authority::new();
+        let group = Encrypted::start(ServerKind::Redis, &authority, "127.0.0.1", 1);
+        let (addrs, ca, (cert, key)) = (group.addrs(), authority.file(), authority.sign("client"));
+        let [ca, cert, key] = [&ca, &cert, &key].map(|file| text(file));
+        let port = addrs[0].rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
+        let tls = format!(
+            "tls-replication yes\ntls-ca-cert-file {ca}\ntls-cert-file {cert}\ntls-key-file {key}\n"
+        );
+        let sentinel = Sentinel::start_at(ServerKind::Redis, port, 1_000_001, &tls);
+        let node = Daemon::start(&[
+            &format!("-masters={}", addrs[0]),
+            &format!("-redis_tls={mode}"),
+            &format!("-redis_ca_file={ca}"),
+            &format!("-redis_cert_file={cert}"),
+            &format!("-redis_key_file={key}"),
+        ]);
+        assert_sentinel_follows_a_switchover(&sentinel, &node, &addrs);
+    }
+}
+
+#[test]
+fn a_sentinel_learns_the_new_master_of_plain_servers_while_tls_is_preferred() {
+    let (group, authority) = (Group::start(ServerKind::Redis, 1), Authority::new());
+    let sentinel = Sentinel::start(ServerKind::Redis, &group, 1_000_001, "");
+    let ca = format!("-redis_ca_file={}", text(&authority.file()));
+    let masters = format!("-masters={}", group.master.addr());
+    let node = Daemon::start(&[&masters, "-redis_tls=prefer", &ca]);
+    assert_sentinel_follows_a_switchover(&sentinel, &node, &group.addrs());
+}
+
+/// `addrs` are the master and its only replica.
+fn assert_sentinel_follows_a_switchover(sentinel: &Sentinel, node: &Daemon, addrs: &[String]) {
+    node.wait_until_healthy(&addrs[0], addrs);
+    wait_until("the Sentinel knows the replica", PATIENCE, || {
+        sentinel.field("num-slaves").filter(|count| count == "1")
+    });
+    switch_over(node, &addrs[0], "{}");
+    node.wait_for_log("running Sentinels were told about the new master", PATIENCE);
+    assert_eq!(sentinel.master().as_ref(), Some(&addrs[1]));
 }
 
 #[test]

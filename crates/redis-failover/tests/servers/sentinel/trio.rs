@@ -34,8 +34,13 @@ pub(super) struct Sentinel {
 impl Sentinel {
     /// Guards the group as `cache`.
     pub(super) fn start(kind: ServerKind, group: &Group, quorum: usize, more: &str) -> Self {
+        Self::start_at(kind, group.master.port(), quorum, more)
+    }
+
+    /// The same, for the master at this port.
+    pub(super) fn start_at(kind: ServerKind, master: u16, quorum: usize, more: &str) -> Self {
         let (port, dir) = (Port::take(), temporary_dir());
-        let (master, number) = (group.master.port(), port.number());
+        let number = port.number();
         let text = format!(
             "# By hand\nport {number}\nbind 127.0.0.1\ndir {}\nsentinel monitor cache 127.0.0.1 {master} {quorum}\n\
              sentinel down-after-milliseconds cache {DOWN_AFTER_MS}\nsentinel failover-timeout cache 5000\n{more}",
