@@ -29,6 +29,7 @@ use crate::notice_log::{NoticeLevel, NoticeLog};
 use crate::published::Published;
 use crate::redis::{Instances, Order, OrderedBy};
 use crate::requests::QueuedRequest;
+use crate::tasks::stopped;
 
 /// The number of the request that registers the configured groups.
 pub(crate) const FIRST_REQUEST: RequestId = 0;
@@ -426,10 +427,6 @@ impl Driver {
         // It fails if there are no subscribers.
         let _ = self.notices.send(notice);
     }
-}
-
-async fn stopped(stop: &mut watch::Receiver<bool>) {
-    let _ = stop.wait_for(|stop| *stop).await;
 }
 
 /// The fault points after a commit. With `fail`, this node does not learn that it was its own proposal.

@@ -9,7 +9,6 @@ use failover_core::node::NodeId;
 use failover_core::notice::Notice;
 use failover_core::view::GroupView;
 use tokio::sync::{broadcast, watch};
-use tokio::task::JoinHandle;
 
 use crate::config::{Config, FrontConfig};
 use crate::feed::Feed;
@@ -21,6 +20,7 @@ use crate::published::Published;
 use crate::redis::Logins;
 use crate::reload::Reloader;
 use crate::requests::Requests;
+use crate::tasks::{Tasks, until_stopped};
 
 mod builder;
 mod requests;
@@ -33,7 +33,7 @@ const NOTICES_MAX: usize = 1024;
 /// Maximum time that `stop` waits for running hooks.
 const HOOKS_STOP_LIMIT: Duration = Duration::from_secs(5);
 
-/// A running guard.
+/// A running guard. If it is dropped without [`Guard::stop`], it ends a moment later.
 #[derive(Debug)]
 pub struct Guard {
     requests: Requests,
@@ -42,8 +42,7 @@ pub struct Guard {
     logins: Logins,
     dispatcher: Dispatcher,
     notices: broadcast::Sender<Notice>,
-    stop: Arc<watch::Sender<bool>>,
-    tasks: Vec<JoinHandle<()>>,
+    tasks: Tasks,
     ended: watch::Receiver<()>,
     http_addr: Option<SocketAddr>,
     sentinel_port: Option<u16>,
@@ -100,7 +99,7 @@ impl Guard {
     pub fn front(&self, config: &FrontConfig) -> Front {
         let (guide, route) = RouteUpdater::new(config.max_lag_bytes);
         let feed = Feed::open(Arc::clone(&self.published), &self.notices);
-        drop(until_stopped(&self.stop, guide.follow(feed, config.group.clone())));
+        drop(until_stopped(self.tasks.signal(), guide.follow(feed, config.group.clone())));
         for_group(config, route, &self.logins)
     }
 
@@ -173,30 +172,6 @@ impl Guard {
     /// hooks, and for those that have not run for an event yet, for at most 5 s.
     pub async fn stop(mut self) {
         self.dispatcher.finish(HOOKS_STOP_LIMIT).await;
-        self.stop.send_replace(true);
-        for task in self.tasks.drain(..) {
-            let _ = task.await;
-        }
+        self.tasks.stop().await;
     }
-}
-
-impl Drop for Guard {
-    /// A guard that is dropped without `stop` ends a moment later.
-    fn drop(&mut self) {
-        self.stop.send_replace(true);
-    }
-}
-
-/// Runs a task until it ends or the guard stops.
-fn until_stopped(
-    stop: &watch::Sender<bool>,
-    work: impl Future<Output = ()> + Send + 'static,
-) -> JoinHandle<()> {
-    let mut stopped = stop.subscribe();
-    tokio::spawn(async move {
-        tokio::select! {
-            () = work => {}
-            _ = stopped.wait_for(|stop| *stop) => {}
-        }
-    })
 }

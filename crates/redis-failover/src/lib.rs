@@ -93,6 +93,8 @@ mod node_calls;
 mod notice_log;
 mod open_files;
 mod peers;
+#[cfg(feature = "cli")]
+mod plural;
 mod published;
 mod redis;
 mod reload;
@@ -106,6 +108,7 @@ mod start_error;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod systemd;
+mod tasks;
 mod text_file;
 mod thread_priority;
 mod tls;

@@ -11,7 +11,6 @@ use failover_core::event::{Answer, Event, GroupSpec, RefusalCode, Request};
 use failover_core::node::NodeId;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::broker::external::{self, EtcdPlace, ExternalBroker, OwnNode, StorePlace, ZkPlace};
@@ -27,6 +26,7 @@ use crate::peers::{Lane, Peers, Secret};
 use crate::requests::Requests;
 use crate::resolve::Resolver;
 use crate::start_error::StartError;
+use crate::tasks::Tasks;
 use crate::watched_files::FileFault;
 
 /// Pause before the configured groups are registered again, if there was no leader.
@@ -74,7 +74,8 @@ impl MemberParts {
         config: &Config,
         context: &MemberContext,
         http: Option<HttpAddr>,
-    ) -> Result<(Self, Vec<JoinHandle<()>>), StartError> {
+        tasks: &mut Tasks,
+    ) -> Result<Self, StartError> {
         let place = NodeIdentity::bind(config, http.as_ref().map(|http| &http.addr)).await?;
         let sentinel =
             context.sentinel_port.and_then(|port| sentinel_addr(config, &place.addr, port));
@@ -119,9 +120,9 @@ impl MemberParts {
         let listener = NodeListener::new(inbox, requests, clock, broker.clone(), several.clone());
         let stopped = context.stop.subscribe();
         let here = (place.listener, place.addr);
-        let serve = tokio::spawn(serve(here, secret, broker.clone(), listener, stopped));
+        tasks.push(tokio::spawn(serve(here, secret, broker.clone(), listener, stopped)));
         let end = stop_when_broker_ends(broker.clone(), several.clone(), Arc::clone(&context.stop));
-        let mut tasks = vec![serve, tokio::spawn(end)];
+        tasks.push(tokio::spawn(end));
         if let Broker::External(external) = &broker
             && config.masters_state == SavedState::Existing
         {
@@ -134,7 +135,7 @@ impl MemberParts {
         }
         let (node, node_calls, cluster) =
             (place.node, Some(node_calls), Cluster::MultiNode(several));
-        Ok((Self { node, broker, broker_events, inbound, node_calls, cluster }, tasks))
+        Ok(Self { node, broker, broker_events, inbound, node_calls, cluster })
     }
 }
 

@@ -40,9 +40,10 @@ use crate::requests::Requests;
 use crate::resolve::Resolver;
 use crate::sentinel::{self, ClientLogins, Endpoint};
 use crate::start_error::StartError;
+use crate::tasks::Tasks;
 use crate::tls::Certificates;
 
-use super::{Guard, until_stopped};
+use super::Guard;
 
 /// Collects settings and handlers before the start.
 ///
@@ -166,6 +167,16 @@ impl Builder {
     /// If the settings contradict each other, the configured groups do not fit into this process, or the address for
     /// HTTP is in use. Nothing keeps running then.
     pub async fn start(self) -> Result<Guard, StartError> {
+        let mut tasks = Tasks::default();
+        let started = self.start_tasks(&mut tasks).await;
+        if started.is_err() {
+            tasks.stop().await;
+        }
+        started
+    }
+
+    /// On success the guard takes `tasks`. After an error it has those that were started.
+    async fn start_tasks(self, tasks: &mut Tasks) -> Result<Guard, StartError> {
         let Self { mut config, mut hooks, notices, source } = self;
         config.validate()?;
         config.derive_values();
@@ -193,7 +204,7 @@ impl Builder {
         let access = Access::new(&config);
         let (events, receivers) = Events::channel();
         let (requests, requests_end) = Requests::channel();
-        let stop = Arc::new(watch::Sender::new(false));
+        let stop = Arc::clone(tasks.signal());
         let around = MemberContext {
             clock: Clock::start(),
             resolver: Resolver::new(),
@@ -209,10 +220,10 @@ impl Builder {
             .as_ref()
             .zip(http_addr)
             .and_then(|(addr, bound)| advertised_addr(addr, bound));
-        let (member, mut tasks) = match config.broker {
-            BrokerKind::None => (MemberParts::alone(NodeId::new(&config.node), http), Vec::new()),
+        let member = match config.broker {
+            BrokerKind::None => MemberParts::alone(NodeId::new(&config.node), http),
             BrokerKind::Raft | BrokerKind::Zk | BrokerKind::Etcd => {
-                MemberParts::start_in_cluster(&config, &around, http).await?
+                MemberParts::start_in_cluster(&config, &around, http, tasks).await?
             }
         };
         let MemberParts { node, broker, broker_events, inbound, node_calls, cluster } = member;
@@ -233,7 +244,7 @@ impl Builder {
             },
         );
         tasks.push(tokio::spawn(work));
-        tasks.push(until_stopped(&stop, async move { clock.follow().await }));
+        tasks.spawn_until_stopped(async move { clock.follow().await });
         let rules = (Arc::new(ArcSwap::from_pointee(policies.clone())), logins.clone());
         let doctor = Examiner::new(clock, resolver.clone(), logins.clone(), Arc::clone(&rules.0));
         let mut first = broker.first_events();
@@ -292,14 +303,11 @@ impl Builder {
             return Err(StartError::Groups(message));
         }
         let feed = Feed::open(Arc::clone(&published), &notices);
-        tasks.push(until_stopped(
-            &stop,
-            hello::follow(feed, Arc::clone(&published), rules.1.clone()),
-        ));
+        tasks.spawn_until_stopped(hello::follow(feed, Arc::clone(&published), rules.1.clone()));
         let names = warn_of_other_names(config.groups.clone(), Arc::clone(&published));
-        tasks.push(until_stopped(&stop, names));
+        tasks.spawn_until_stopped(names);
         let rounds = Rounds::new(doctor.clone(), Arc::clone(&published), cluster.clone());
-        tasks.push(until_stopped(&stop, rounds.run()));
+        tasks.spawn_until_stopped(rounds.run());
         if let Some(endpoint) = endpoint {
             let context = sentinel::SentinelState::new(
                 Arc::clone(&published),
@@ -322,7 +330,7 @@ impl Builder {
             for front in config.fronts.clone() {
                 let (guide, route) = RouteUpdater::new(front.max_lag_bytes);
                 let feed = Feed::open(Arc::clone(&published), &notices);
-                tasks.push(until_stopped(&stop, guide.follow(feed, front.group.clone())));
+                tasks.spawn_until_stopped(guide.follow(feed, front.group.clone()));
                 let carrying = front::for_group(&front, route, &logins);
                 fronts.push((front, carrying));
             }
@@ -340,7 +348,7 @@ impl Builder {
             .with_notices(notices.clone())
             .with_reloader(reloader.clone());
         #[cfg(feature = "http")]
-        tasks.push(until_stopped(&stop, http.clone().count_events()));
+        tasks.spawn_until_stopped(http.clone().count_events());
         #[cfg(feature = "http")]
         if let Some(listener) = listener {
             let mut stopped = stop.subscribe();
@@ -358,8 +366,7 @@ impl Builder {
             logins,
             dispatcher,
             notices,
-            stop,
-            tasks,
+            tasks: std::mem::take(tasks),
             ended,
             http_addr,
             sentinel_port,

@@ -445,6 +445,20 @@ async fn an_invalid_config_or_a_taken_port_fails_the_start() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_start_releases_the_port_and_the_store_of_a_cluster_node() {
+    let (port, dir) = (common::ports::Port::take(), common::temporary_dir());
+    let me = addr(&format!("127.0.0.1:{}", port.number()));
+    let mut settings = Config { broker: BrokerKind::Raft, ..config(&[]) };
+    (settings.raft.addr, settings.raft.cluster) = (Some(me.clone()), vec![me]);
+    settings.raft.data_dir = Some(dir.path().join("raft"));
+    let mut wrong = settings.clone();
+    wrong.journal.file = Some(dir.path().to_owned());
+    let error = Guard::builder(wrong).start().await.expect_err("the journal is a directory");
+    assert!(matches!(&error, StartError::Store(why) if why.contains("journal")), "{error}");
+    Guard::builder(settings).start().await.expect("nothing is in use").stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_is_retried_until_it_succeeds_and_its_status_is_shown() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let (told, mut calls) = mpsc::unbounded_channel::<HookCall>();
