@@ -26,7 +26,7 @@ mod rewrite_schedule;
 mod slot;
 mod snapshot;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod unannounced;
 
 pub(crate) use client::{Client, Unanswered};

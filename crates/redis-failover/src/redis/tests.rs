@@ -7,7 +7,7 @@
 //! with it, or until a timeout.
 
 #[path = "../../tests/common/mod.rs"]
-mod common;
+pub(crate) mod common;
 mod lent;
 mod real;
 mod script;

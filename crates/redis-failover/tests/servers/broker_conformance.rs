@@ -408,7 +408,7 @@ fn the_last_of_three_nodes_is_not_a_majority() {
         let name = group.master.addr();
         let replica = group.replicas[0].addr();
         let mut cluster = guard_by(agree, &group, &[]);
-        let leader = cluster.leader_of_all();
+        cluster.leader_of_all();
         let survivor = cluster.follower();
         let dead: Vec<usize> = (0..3).filter(|node| *node != survivor).collect();
         for node in &dead {
@@ -455,7 +455,6 @@ fn the_last_of_three_nodes_is_not_a_majority() {
         let answer = cluster.node(asked).post("/v1/cluster/members", &body);
         assert_eq!(answer.status, 200, "{}", answer.body);
         assert_eq!(answer.json["members"].as_array().map(Vec::len), Some(3), "{}", answer.body);
-        assert!(leader < 3);
     });
 }
 

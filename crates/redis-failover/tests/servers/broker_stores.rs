@@ -60,7 +60,7 @@ impl Zk {
     }
 }
 
-/// A node whose first session ends before it has joined the members joins in the next session.
+/// A node keeps trying to join the members, also if its first session ends before that succeeds.
 #[test]
 fn a_node_that_could_not_join_at_first_joins_later() {
     if !Agree::Zk.is_there() {
@@ -80,12 +80,35 @@ fn a_node_that_could_not_join_at_first_joins_later() {
     cluster.start(1);
     cluster.node(1).wait_for_log("cannot write its own entries", PATIENCE);
     assert_eq!(cluster.member_addrs(0).len(), 1);
-    let_all(&[Acl::new(Permission::ALL, AuthId::anyone())]);
     let mut candidates = zk.children(&format!("{base}/candidates"));
     candidates.sort();
     let last = format!("{base}/candidates/{}", candidates[1]);
     zk.runtime.block_on(zk.client.delete(&last, None)).expect("anybody may");
+    wait_until("it is refused in the next session, too", PATIENCE, || {
+        (cluster.log(1).matches("cannot write its own entries").count() >= 2).then_some(())
+    });
+    let_all(&[Acl::new(Permission::ALL, AuthId::anyone())]);
     wait_until("both vote", PATIENCE, || (cluster.member_addrs(0).len() == 2).then_some(()));
+}
+
+/// Of two processes with one name, the operator stops the older one.
+#[test]
+fn a_stopping_node_keeps_the_entry_of_another_process_with_its_name() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let mut cluster = Cluster::plan_by(Agree::Zk, 1);
+    cluster.start_all();
+    cluster.leader_of_all();
+    let zk = Zk::connect(&Store::shared(Agree::Zk).addrs(), None);
+    let nodes = format!("{}/nodes", cluster.setting("-zk_path").expect("it was set"));
+    let names = zk.children(&nodes);
+    let entry = format!("{nodes}/{}", names[0]);
+    let value = zk.json(&entry).to_string();
+    zk.runtime.block_on(zk.client.delete(&entry, None)).expect("anybody may");
+    zk.create(&entry, &value);
+    assert!(cluster.stop(0).success());
+    assert_eq!(zk.children(&nodes), names);
 }
 
 /// The original's tools can still read the list of masters, the leader and the candidates. The

@@ -381,10 +381,6 @@ mod tests {
         );
         let (first, behind) = keys.below("");
         assert_eq!((first.as_str(), behind.as_str()), ("/redis/failover/", "/redis/failover0"));
-        assert!(
-            "/redis/failover/groups/a:1" > behind.as_str()
-                || first.as_str() < "/redis/failover/groups"
-        );
     }
 
     #[test]

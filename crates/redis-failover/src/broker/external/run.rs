@@ -8,7 +8,7 @@ use failover_core::event::Event;
 use failover_core::node::{Leadership, NodeId};
 use failover_core::time::Time;
 use secrecy::{ExposeSecret as _, SecretString};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
@@ -16,10 +16,11 @@ use super::absent::MissingMembers;
 use super::groups::{StoredGroups, put};
 use super::layout::{self, LeaderInfo, ParsedPath};
 use super::session::{StoreSession, StoreWatch};
-use super::store::{Candidacy, Expect, Item, NotWritten, StoreNews, Update};
+use super::store::{Candidacy, Expect, Item, NotWritten, Op, StoreNews, Update};
 use super::write::{PendingProposal, ProposalWriter};
 use super::{ExternalBroker, lock};
 use crate::broker::Ended;
+use crate::tasks::stopped;
 
 /// How often the node checks whether it may still act.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -283,7 +284,7 @@ impl ExternalBroker {
         }
         if self.0.settings.needs_secret && self.0.secret.borrow().is_none() {
             match new_secret() {
-                Ok(value) => ops.push(super::store::Op::Put {
+                Ok(value) => ops.push(Op::Put {
                     path: layout::SECRET.to_owned(),
                     value,
                     expect: Expect::Absent,
@@ -292,14 +293,7 @@ impl ExternalBroker {
             }
         }
         for op in ops {
-            let session = Arc::clone(&session);
-            tasks.spawn(async move {
-                let written = timeout(SINGLE_WRITE_TIMEOUT, session.write(None, &[op])).await;
-                // It is fine if another node was faster.
-                if let Ok(Err(NotWritten::Refused(why))) = written {
-                    tracing::warn!("this node cannot write its own entries: {why}");
-                }
-            });
+            tasks.spawn(write_own_entry(Arc::clone(&session), op));
         }
     }
 
@@ -471,8 +465,21 @@ impl ExternalBroker {
     }
 }
 
-async fn stopped(stopping: &mut watch::Receiver<bool>) {
-    let _ = stopping.wait_for(|stop| *stop).await;
+/// Repeats a write until the entry is stored. The task ends with the session at the latest.
+async fn write_own_entry(session: Arc<StoreSession>, op: Op) {
+    let mut is_logged = false;
+    loop {
+        match timeout(SINGLE_WRITE_TIMEOUT, session.write(None, std::slice::from_ref(&op))).await {
+            // After a conflict the entry exists: another node was faster, or an earlier attempt succeeded.
+            Ok(Ok(_) | Err(NotWritten::Conflict | NotWritten::Fenced)) => return,
+            Ok(Err(NotWritten::Refused(why))) if !is_logged => {
+                is_logged = true;
+                tracing::warn!("this node cannot write its own entries: {why}; trying again");
+            }
+            Ok(Err(NotWritten::Refused(_) | NotWritten::Unknown(_))) | Err(_) => {}
+        }
+        sleep(RETRY_MAX).await;
+    }
 }
 
 /// A task that is stopped when the value is dropped.

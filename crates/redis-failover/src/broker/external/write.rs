@@ -112,33 +112,7 @@ impl ProposalWriter {
         if self.is_writing() {
             return events;
         }
-        let (mut parts, mut plan) = (Vec::new(), WritePlan::default());
-        while let Some(part) = self.waiting.pop_front() {
-            let refused = may_act(acting, part.token);
-            if let Err(why) = refused {
-                events.extend(self.refuse(part.number, &why));
-                continue;
-            }
-            let is_full =
-                !parts.is_empty() && (self.unbatched_parts > 0 || plan.overlaps(&part.changes));
-            if is_full {
-                self.waiting.push_front(part);
-                break;
-            }
-            match groups.plan(&part.changes, &plan) {
-                Ok(more) => {
-                    let fits = plan.op_count() + more.op_count() + 2 <= OPS_MAX
-                        && plan.bytes() + more.bytes() <= PROPOSALS_BYTES_MAX;
-                    if !parts.is_empty() && !fits {
-                        self.waiting.push_front(part);
-                        break;
-                    }
-                    plan.extend(more);
-                    parts.push(part);
-                }
-                Err(why) => events.extend(self.refuse(part.number, &why)),
-            }
-        }
+        let (parts, mut plan) = self.take_parts(acting, groups, &mut events);
         if parts.is_empty() {
             return events;
         }
@@ -168,6 +142,48 @@ impl ProposalWriter {
         });
         self.current_write = Some(CurrentWrite { parts, plan, session: Arc::clone(session), end });
         events
+    }
+
+    /// Takes the waiting parts that fit into one write. Adds an event to `events` for each proposal that is refused.
+    fn take_parts(
+        &mut self,
+        acting: Option<Token>,
+        groups: &StoredGroups,
+        events: &mut Vec<Event>,
+    ) -> (Vec<ProposalPart>, WritePlan) {
+        let (mut parts, mut plan) = (Vec::<ProposalPart>::new(), WritePlan::default());
+        while let Some(part) = self.waiting.pop_front() {
+            let refused = may_act(acting, part.token);
+            if let Err(why) = refused {
+                events.extend(self.refuse(part.number, &why));
+                continue;
+            }
+            let is_full =
+                !parts.is_empty() && (self.unbatched_parts > 0 || plan.overlaps(&part.changes));
+            if is_full {
+                self.waiting.push_front(part);
+                break;
+            }
+            match groups.plan(&part.changes, &plan) {
+                Ok(more) => {
+                    let fits = plan.op_count() + more.op_count() + 2 <= OPS_MAX
+                        && plan.bytes() + more.bytes() <= PROPOSALS_BYTES_MAX;
+                    if !parts.is_empty() && !fits {
+                        self.waiting.push_front(part);
+                        break;
+                    }
+                    plan.extend(more);
+                    parts.push(part);
+                }
+                // An earlier part of the proposal is in this write, so its outcome is known only after the write.
+                Err(_) if parts.last().is_some_and(|last| last.number == part.number) => {
+                    self.waiting.push_front(part);
+                    break;
+                }
+                Err(why) => events.extend(self.refuse(part.number, &why)),
+            }
+        }
+        (parts, plan)
     }
 
     /// Waits until the current write ends. Without one it waits for ever.
@@ -288,16 +304,36 @@ mod tests {
         assert_eq!(may_act(Some(Token(2)), Token(2)), Ok(()));
     }
 
+    fn change(at: usize) -> Change {
+        let master = format!("127.0.0.1:{}", at + 1).parse().expect("an address");
+        Change {
+            group: failover_core::node::GroupName::from(&master),
+            expect: 0,
+            what: String::new(),
+            entry: Some(failover_core::record::GroupEntry::new(master).into()),
+            history: None,
+        }
+    }
+
+    #[test]
+    fn a_proposal_whose_first_part_is_written_is_never_reported_as_not_committed() {
+        let (mut writer, groups) = (ProposalWriter::default(), StoredGroups::default());
+        let outdated = Change { expect: 7, ..change(PART_CHANGES_MAX) };
+        let changes = (0..PART_CHANGES_MAX).map(change).chain([outdated]).collect();
+        writer.add(PendingProposal { id: ProposalId::Fleet(1), token: Token(1), changes });
+        let mut events = Vec::new();
+        for _ in 0..2 {
+            let (parts, _) = writer.take_parts(Some(Token(1)), &groups, &mut events);
+            events.extend(parts.into_iter().map(|part| writer.commit(part)));
+        }
+        let is_right =
+            matches!(events[..], [Event::Committed { id: None, .. }, Event::Unsettled { .. }]);
+        assert!(is_right, "{events:?}");
+    }
+
     #[test]
     fn a_proposal_in_several_parts_has_one_outcome() {
         let mut writer = ProposalWriter::default();
-        let change = |at: usize| Change {
-            group: failover_core::node::GroupName::new(&format!("g{at}")).expect("a name"),
-            expect: 0,
-            what: String::new(),
-            entry: None,
-            history: None,
-        };
         let changes = (0..PART_CHANGES_MAX * 2 + 1).map(change).collect();
         writer.add(PendingProposal { id: ProposalId::Fleet(1), token: Token(1), changes });
         assert_eq!(writer.waiting.len(), 3);

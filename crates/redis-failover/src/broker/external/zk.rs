@@ -267,10 +267,19 @@ impl ZkSession {
     pub(super) async fn close(&self) {
         let own: Vec<String> = self.own().drain(..).rev().collect();
         for path in own {
-            if self.client.delete(&self.full_path(&path), None).await == Err(Error::SessionExpired)
-            {
+            if self.delete_if_own(&self.full_path(&path)).await == Err(Error::SessionExpired) {
                 return;
             }
+        }
+    }
+
+    /// Another process with the name of this node may have replaced its entry.
+    async fn delete_if_own(&self, path: &str) -> Result<(), Error> {
+        match self.client.check_stat(path).await? {
+            Some(stat) if stat.ephemeral_owner == self.client.session_id().0 => {
+                self.client.delete(path, None).await
+            }
+            Some(_) | None => Ok(()),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The members, and how the leader changes them, one step at a time.
 //!
 //! A new node first receives the log without a vote, and becomes a voter when it is up to date. If a leader stops in
-//! the middle of a change, the next one completes it.
+//! the middle of a change, the next one completes it, but does not remove a member that the new node was to replace.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -186,7 +186,7 @@ impl TreeReader {
 
     async fn read_dirty(&mut self) -> Result<Option<StoreNews>, Error> {
         let mut updates = Vec::new();
-        if self.dirty.contains(layout::MARKER) {
+        if self.dirty.remove(layout::MARKER) {
             // All events for changes before the marker arrive before the marker is read.
             let marker = self.get(layout::MARKER).await?;
             if let Some(news) = self.drain() {
@@ -200,7 +200,8 @@ impl TreeReader {
         let paths: BTreeSet<String> =
             self.dirty.iter().filter(|path| *path != layout::MARKER).cloned().collect();
         updates.extend(self.read(paths).await?);
-        self.dirty.clear();
+        // The marker may have been written again after it was read.
+        self.dirty.retain(|path| path == layout::MARKER);
         Ok(Some(StoreNews::Changed { updates, index: self.index }))
     }
 
@@ -293,4 +294,38 @@ impl TreeReader {
 /// Whether an error is caused by the connection, so that a new one solves it.
 fn is_transient(error: &Error) -> bool {
     matches!(error, Error::ConnectionLoss | Error::Timeout | Error::Custom(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use zookeeper_client::{Acls, CreateMode};
+
+    use super::*;
+    use crate::redis::tests::common::{Agree, PATIENCE, Store};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_last_of_several_quick_writes_of_the_marker_is_reported() {
+        if !Agree::Zk.is_there() {
+            return;
+        }
+        let (store, base) = (Store::start(Agree::Zk, 1), Store::new_place());
+        let (addrs, marker) = (store.addrs(), format!("{base}/{}", layout::MARKER));
+        let connect = async || Client::connect(&addrs).await.expect("it answers");
+        let (writer, options) =
+            (connect().await, CreateMode::Persistent.with_acls(Acls::anyone_all()));
+        writer.mkdir(&marker, &options).await.expect("it is writable");
+        let mut watch = ZkWatch::new(connect().await, base);
+        watch.load().await.expect("it is readable");
+        for round in 0..300 {
+            let writes = (0..2 + round % 5).map(|_| writer.set_data(&marker, b"", None));
+            let last = join_all(writes).await.pop().expect("several").expect("it is writable");
+            let reported = async {
+                while !matches!(watch.next().await, StoreNews::Changed { index, .. } if index == number(last.mzxid))
+                {
+                }
+            };
+            assert!(tokio::time::timeout(PATIENCE, reported).await.is_ok(), "round {round}");
+        }
+    }
 }
