@@ -1,5 +1,7 @@
 //! Classifies requests by name: whether a request may be sent twice, and whether it changes the connection state.
 
+use crate::words::block_option;
+
 /// The class of a request, which decides how it is handled when the server changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandClass {
@@ -173,11 +175,15 @@ pub(crate) fn classify(words: &[&[u8]]) -> CommandClass {
     match classify_name(name) {
         NameClass::Kind(kind) => kind,
         NameClass::DependsOnArguments if name.eq_ignore_ascii_case(b"XREADGROUP") => {
-            if has("BLOCK") { CommandClass::BlockingPop } else { CommandClass::Write }
+            if block_option(words).is_some() {
+                CommandClass::BlockingPop
+            } else {
+                CommandClass::Write
+            }
         }
         NameClass::DependsOnArguments if name.eq_ignore_ascii_case(b"XREAD") => {
             let is_new = arguments.iter().any(|argument| *argument == b"$");
-            match (has("BLOCK"), is_new) {
+            match (block_option(words).is_some(), is_new) {
                 (true, true) => CommandClass::StreamReadNew,
                 (true, false) => CommandClass::StreamRead,
                 (false, _) => CommandClass::Read,
@@ -238,6 +244,9 @@ mod tests {
             ("XREAD COUNT 1 BLOCK 0 STREAMS a b 1-1 $", CommandClass::StreamReadNew),
             ("XREADGROUP GROUP g c STREAMS a >", CommandClass::Write),
             ("XREADGROUP GROUP g c block 5 STREAMS a >", CommandClass::BlockingPop),
+            ("XREAD STREAMS block $", CommandClass::Read),
+            ("XREADGROUP GROUP block 7 STREAMS a >", CommandClass::Write),
+            ("XREADGROUP GROUP streams c NOACK BLOCK 5 STREAMS a >", CommandClass::BlockingPop),
             ("CONFIG GET a", CommandClass::Read),
             ("CONFIG SET a 1", CommandClass::Write),
             ("CLIENT SETNAME a", CommandClass::Setting),

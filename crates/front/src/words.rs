@@ -64,14 +64,26 @@ pub(crate) fn encode_request(words: &[&[u8]]) -> Vec<u8> {
     out
 }
 
+/// The position of the option `BLOCK` in `XREAD` or `XREADGROUP`. A group, a consumer or a stream may have that name, too.
+pub(crate) fn block_option(words: &[&[u8]]) -> Option<usize> {
+    let mut at = 1;
+    loop {
+        let is = |option: &[u8]| Some(words.get(at)?.eq_ignore_ascii_case(option));
+        if is(b"BLOCK")? {
+            return Some(at);
+        } else if is(b"STREAMS")? {
+            return None;
+        }
+        at += if is(b"GROUP")? { 3 } else { 1 };
+    }
+}
+
 /// The same request with its timeout reduced by `waited`; `None` if it has no timeout.
 pub(crate) fn with_reduced_timeout(whole: &[u8], waited: Duration) -> Option<Vec<u8>> {
     let mut words = words(whole)?;
     let name = words.first()?.to_ascii_uppercase();
     let (at, is_ms) = match name.as_slice() {
-        b"XREAD" | b"XREADGROUP" => {
-            (1 + words.iter().position(|word| word.eq_ignore_ascii_case(b"BLOCK"))?, true)
-        }
+        b"XREAD" | b"XREADGROUP" => (1 + block_option(&words)?, true),
         b"BLMPOP" | b"BZMPOP" => (1, false),
         b"WAIT" | b"WAITAOF" => (words.len() - 1, true),
         _ => (words.len() - 1, false),
@@ -116,6 +128,11 @@ mod tests {
             ("WAITAOF 1 0 1000", Some("WAITAOF 1 0 1")),
             ("XREAD BLOCK 2000 STREAMS a 0", Some("XREAD BLOCK 500 STREAMS a 0")),
             ("XREAD BLOCK 0 STREAMS a 0", None),
+            ("XREAD STREAMS block 1700000000000", None),
+            (
+                "XREADGROUP GROUP block 7 BLOCK 5000 STREAMS a >",
+                Some("XREADGROUP GROUP block 7 BLOCK 3500 STREAMS a >"),
+            ),
         ] {
             let written = |text: &str| {
                 encode_request(&text.split(' ').map(str::as_bytes).collect::<Vec<_>>())
