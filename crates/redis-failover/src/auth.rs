@@ -131,8 +131,11 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
     }
     let is_read_only = config.read_tokens_file.is_some();
     let wants_certificates = config.tls.client_ca_file.is_some();
-    let has_sentinel_login =
-        config.sentinel_password_file.is_some() || !config.sentinel_users.is_empty();
+    let users = &config.sentinel_users;
+    // Without a default user, clients that do not log in are not restricted.
+    let has_sentinel_login = config.sentinel_password_file.is_some()
+        || users.iter().any(|user| user.name == "default")
+            && users.iter().all(|user| user.digests.is_some() || !user.may_change);
     let is_open = |(key, addr): &(&str, &ListenAddr)| {
         !(is_read_only
             || is_local(addr)
@@ -167,7 +170,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::config::ListenTlsConfig;
+    use crate::config::{ListenTlsConfig, SentinelUser};
 
     const SECURE: Peer = Peer { is_private: true, is_encrypted: true, has_certificate: false };
     const KNOWN: Peer = Peer { has_certificate: true, ..SECURE };
@@ -234,6 +237,21 @@ mod tests {
         assert_eq!(said(here.clone()), "");
         let sentinel = Config { sentinel_addr: Some(ListenAddr::any(26379)), ..here };
         assert!(said(sentinel.clone()).contains(":26379 (sentinel_addr)"));
+        let user = |name: &str, has_password: bool, may_change| SentinelUser {
+            name: name.to_owned(),
+            digests: has_password.then(|| vec![[0; 32]]),
+            may_change,
+        };
+        for (sentinel_users, is_open) in [
+            (vec![user("alice", true, true)], true),
+            (vec![user("alice", true, true), user("default", false, true)], true),
+            (vec![user("alice", false, true), user("default", true, true)], true),
+            (vec![user("alice", true, true), user("default", false, false)], false),
+            (vec![user("default", true, true)], false),
+        ] {
+            let config = Config { sentinel_users: sentinel_users.clone(), ..sentinel.clone() };
+            assert_eq!(warning(&config).is_some(), is_open, "{sentinel_users:?}");
+        }
         assert_eq!(said(Config { sentinel_password_file: Some(file), ..sentinel }), "");
     }
 }

@@ -79,7 +79,7 @@ impl Config {
                 return fail(format!("the front at {listen}: {why}"));
             }
             let others = self.fronts[..index].iter().map(|front| &front.listen);
-            let own = [&self.addr, &self.sentinel_addr].into_iter().flatten();
+            let own = self.addr.iter().chain(&self.sentinel_addr).chain(&self.sentinel_more_addrs);
             if let Some(other) = others.chain(own).find(|other| other.overlaps(listen)) {
                 return fail(format!(
                     "the front at {listen} cannot listen there: another listener of this node has {other}"

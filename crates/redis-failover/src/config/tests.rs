@@ -1270,6 +1270,12 @@ fn fronts_have_tables_of_their_own() {
     );
     assert!(wrong("listen = ':6400'\ngroup = 'shop'\nrole = 'slave'").contains("prefer-replica"));
     assert!(wrong("listen = ':11000'\ngroup = 'shop'").contains("another listener"));
+    let config = Config {
+        sentinel_addr: "127.0.0.1:26379".parse().ok(),
+        sentinel_more_addrs: vec!["127.0.0.2:26379".parse().expect("an address")],
+        ..file_ok("[[front]]\nlisten = '127.0.0.2:26379'\ngroup = 'shop'")
+    };
+    assert!(config.validate().expect_err("in use").to_string().contains("another listener"));
 }
 
 #[test]

@@ -231,6 +231,23 @@ fn clients_get_no_more_rights_than_under_sentinel() {
 }
 
 #[test]
+fn rules_that_remove_a_password_or_reset_a_user_are_applied() {
+    let users = |rules: &str| {
+        let config = load(format!("user ops {rules}"), &[("broker", "none")]);
+        config.expect("it is valid").sentinel_users
+    };
+    let hash_of_a = "ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb";
+    for rules in [
+        "on >a >b <a +@all",
+        &format!("on >a >b !{hash_of_a} +@all"),
+        "on >a +@all reset on >b +@all",
+    ] {
+        assert_eq!(users(rules), users("on >b +@all"), "{rules}");
+    }
+    assert_eq!(users("on nopass +@all reset"), users("off"));
+}
+
+#[test]
 fn protected_mode_that_does_not_hold_is_named() {
     let is_named =
         |text| load(text, CLUSTER).expect("it is valid").notes.concat().contains("protected-mode");

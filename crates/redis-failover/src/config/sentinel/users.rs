@@ -33,17 +33,19 @@ impl Users {
         let (mut is_on, mut may_read) = (false, false);
         for rule in rules {
             let text = rule.text.as_str();
-            let digests = || user.digests.clone().unwrap_or_default();
             match text.split_at_checked(1) {
-                Some((">", password)) => {
-                    let digest = Sha256::digest(password).into();
-                    user.digests = Some([digests(), vec![digest]].concat());
-                }
-                Some(("#", hex)) => {
-                    let digest = digest(hex).ok_or_else(|| {
-                        rule.at.error("this is not a password hash: # must be followed by 64 hexadecimal digits")
-                    })?;
-                    user.digests = Some([digests(), vec![digest]].concat());
+                Some((sign @ (">" | "<" | "#" | "!"), rest)) => {
+                    let digest = match sign {
+                        ">" | "<" => Sha256::digest(rest).into(),
+                        _ => digest(rest).ok_or_else(|| {
+                            rule.at.error(format!("this is not a password hash: {sign} must be followed by 64 hexadecimal digits"))
+                        })?,
+                    };
+                    if matches!(sign, ">" | "#") {
+                        user.digests.get_or_insert_default().push(digest);
+                    } else if let Some(digests) = &mut user.digests {
+                        digests.retain(|known| *known != digest);
+                    }
                 }
                 Some(("+", _)) => {
                     may_read = true;
@@ -60,6 +62,10 @@ impl Users {
                     "off" => is_on = false,
                     "nopass" => user.digests = None,
                     "resetpass" => user.digests = Some(Vec::new()),
+                    "reset" => {
+                        (is_on, may_read, user.may_change) = (false, false, false);
+                        user.digests = Some(Vec::new());
+                    }
                     "allcommands" => (may_read, user.may_change) = (true, true),
                     "nocommands" => (may_read, user.may_change) = (false, false),
                     // Keys and channels, which this program has none of.
