@@ -29,6 +29,7 @@ mod xcodis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::future::Future;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,7 @@ use failover_core::addr::Addr;
 use failover_core::node::GroupName;
 use failover_core::record::HookEvent;
 use failover_core::view::GroupView;
+use futures_util::FutureExt as _;
 
 use crate::config::{Config, Scripts};
 pub use call::HookCall;
@@ -267,13 +269,25 @@ impl Hook {
 
     /// Looks for problems that would stop this hook at the next failover, so that people can solve them before. `None`
     /// if the result is not certain, for example because a master changed meanwhile.
-    async fn find_problems(&self, groups: &crate::published::Published) -> Option<Vec<String>> {
+    async fn find_problems(
+        &self,
+        groups: &crate::published::Published,
+        limit: Duration,
+    ) -> Option<Vec<String>> {
         let look = || -> Vec<Arc<GroupView>> {
             let all = groups.groups().into_iter();
             all.filter(|group| self.wants(HookEvent::AfterFailover, Some(&group.name))).collect()
         };
         let before = look();
-        let found = self.proxy()?.problems(&before).await?;
+        let proxy = self.proxy()?;
+        let search = AssertUnwindSafe(async { proxy.problems(&before).await }).catch_unwind();
+        let found = match tokio::time::timeout(limit, search).await {
+            Ok(Ok(found)) => found?,
+            Ok(Err(_)) => vec!["the search for problems panicked".to_owned()],
+            Err(_) => {
+                vec![format!("the search for problems did not end within {} s", limit.as_secs())]
+            }
+        };
         let after = look();
         let masters = before.iter().map(|group| (&group.name, &group.master));
         let are_same = masters.eq(after.iter().map(|group| (&group.name, &group.master)));

@@ -74,15 +74,18 @@ impl Resolver {
 
     async fn look_up(&self, addr: &Addr) -> Result<Vec<SocketAddr>, String> {
         let name = addr.host().to_owned();
-        let permits = Arc::clone(&self.permits);
         let target = (name.clone(), addr.port());
-        // A task of its own keeps the permit until the name server answers. After a time-out, no more lookups may
-        // pile up behind those that hang.
-        let asked = tokio::spawn(async move {
-            let _permit = permits.acquire_owned().await;
-            let sockets = tokio::net::lookup_host(target).await?;
-            Ok::<Vec<_>, std::io::Error>(sockets.take(SOCKETS_MAX).collect())
-        });
+        let asked = async {
+            let permit = Arc::clone(&self.permits).acquire_owned().await;
+            // A task of its own keeps the permit until the name server answers. After a time-out, no more lookups may
+            // pile up behind those that hang.
+            let lookup = tokio::spawn(async move {
+                let _permit = permit;
+                let sockets = tokio::net::lookup_host(target).await?;
+                Ok::<Vec<_>, std::io::Error>(sockets.take(SOCKETS_MAX).collect())
+            });
+            lookup.await
+        };
         match tokio::time::timeout(RESOLVE_TIMEOUT, asked).await {
             Ok(Ok(Ok(sockets))) if sockets.is_empty() => {
                 Err(format!("the name {name} has no address"))
@@ -106,5 +109,20 @@ impl Resolver {
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<Addr, CachedName>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_lookup_that_gets_no_turn_leaves_no_task_behind() {
+        let resolver = Resolver::new();
+        let all = u32::try_from(RESOLVING_MAX).expect("it fits");
+        let _hanging = resolver.permits.acquire_many(all).await.expect("it is open");
+        let error = resolver.resolve(&"localhost:1".parse().expect("an address")).await;
+        assert!(error.expect_err("no turn").contains("was not resolved within"));
+        assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
     }
 }

@@ -15,7 +15,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::script::{ScriptEnd, ScriptHook};
 use super::webhook::WebhookVerdict;
-use super::{BeforeHandler, FailoverPlan, Hook, HookCall, Target, Verdict, printable, sentinel};
+use super::{
+    BeforeHandler, FailoverPlan, Hook, HookCall, Proxy, Target, Verdict, printable, sentinel,
+};
 
 /// The result for one hook.
 pub(super) struct AskResult {
@@ -32,25 +34,25 @@ pub(super) async fn ask(
     (at, deadline): ((Time, &NodeId), Instant),
     note: impl Fn(AskResult) + Clone + Send + 'static,
 ) -> Option<String> {
-    let mut lanes = JoinSet::new();
-    let handlers: Vec<(usize, BeforeHandler)> = hooks
+    let mut asking = JoinSet::new();
+    let handlers: Vec<(usize, String, BeforeHandler)> = hooks
         .iter()
         .enumerate()
         .filter_map(|(index, hook)| match &hook.target {
-            Target::Before(handler) => Some((index, Arc::clone(handler))),
+            Target::Before(handler) => Some((index, hook.name.clone(), Arc::clone(handler))),
             Target::Handler(_) | Target::Script(_) | Target::Webhook(_) | Target::Proxy { .. } => {
                 None
             }
         })
         .collect();
-    lanes.spawn(ask_handlers(handlers, plan.clone(), deadline, note.clone()));
+    asking.spawn(ask_handlers(handlers, plan.clone(), deadline, note.clone()));
     for (index, hook) in hooks.iter().enumerate() {
         if !hook.wants(HookEvent::BeforeFailover, Some(&plan.group)) {
             continue;
         }
         let (hook, plan, note) = (Arc::clone(hook), plan.clone(), note.clone());
         let call = HookCall::of_plan(&plan, at);
-        lanes.spawn(async move {
+        asking.spawn(async move {
             let (veto, error) = match &hook.target {
                 // Handlers are asked above.
                 Target::Before(_) | Target::Handler(_) => return None,
@@ -60,16 +62,7 @@ pub(super) async fn ask(
                     Ok(WebhookVerdict::Veto(reason)) => (Some(reason), None),
                     Err(why) => (None, Some(why)),
                 },
-Target::Proxy { proxy, .. } => {
-let asking = AssertUnwindSafe(async { proxy.before_failover(&plan).await });
-match timeout_at(deadline, asking.catch_unwind()).await {
-Ok(Ok(Ok(Verdict::Allow))) => (None, None),
-Ok(Ok(Ok(Verdict::Veto(reason)))) => (Some(reason), None),
-Ok(Ok(Err(error))) => (None, Some(printable(&error.to_string()))),
-Ok(Err(_)) => (None, Some("it panicked".to_owned())),
-Err(_) => (None, Some("it did not answer in time".to_owned())),
-}
-}
+                Target::Proxy { proxy, .. } => ask_proxy(proxy.as_ref(), &plan, deadline).await,
             };
             if let Some(why) = &error {
                 let name = &hook.name;
@@ -79,7 +72,7 @@ Err(_) => (None, Some("it did not answer in time".to_owned())),
             veto
         });
     }
-    while let Some(answer) = lanes.join_next().await {
+    while let Some(answer) = asking.join_next().await {
         if let Ok(Some(reason)) = answer {
             return Some(printable(&reason));
         }
@@ -88,12 +81,12 @@ Err(_) => (None, Some("it did not answer in time".to_owned())),
 }
 
 async fn ask_handlers(
-    handlers: Vec<(usize, BeforeHandler)>,
+    handlers: Vec<(usize, String, BeforeHandler)>,
     plan: FailoverPlan,
     deadline: Instant,
     note: impl Fn(AskResult),
 ) -> Option<String> {
-    for (index, handler) in handlers {
+    for (index, name, handler) in handlers {
         let plan_of_one = plan.clone();
         // This also catches a panic before the first await.
         let asking = AssertUnwindSafe(async move { handler(plan_of_one).await }).catch_unwind();
@@ -103,12 +96,14 @@ async fn ask_handlers(
                 note(AskResult { index, error: None });
                 return Some(reason);
             }
-            Ok(Ok(Err(error))) => Some(format!("failed and is ignored: {error}")),
+            Ok(Ok(Err(error))) => {
+                Some(format!("failed and is ignored: {}", printable(&error.to_string())))
+            }
             Ok(Err(_)) => Some("panicked and is ignored".to_owned()),
             Err(_) => Some("took too long and is ignored, as are all after it".to_owned()),
         };
         if let Some(why) = &error {
-            tracing::warn!(group = %plan.group, "before-failover handler {index} {why}");
+            tracing::warn!(group = %plan.group, "the before-failover hook {name} {why}");
         }
         let late = Instant::now() >= deadline;
         note(AskResult { index, error });
@@ -117,6 +112,22 @@ async fn ask_handlers(
         }
     }
     None
+}
+
+/// The reason of a veto, or the reason why the answer was ignored.
+async fn ask_proxy(
+    proxy: &dyn Proxy,
+    plan: &FailoverPlan,
+    deadline: Instant,
+) -> (Option<String>, Option<String>) {
+    let asking = AssertUnwindSafe(async { proxy.before_failover(plan).await });
+    match timeout_at(deadline, asking.catch_unwind()).await {
+        Ok(Ok(Ok(Verdict::Allow))) => (None, None),
+        Ok(Ok(Ok(Verdict::Veto(reason)))) => (Some(reason), None),
+        Ok(Ok(Err(error))) => (None, Some(printable(&error.to_string()))),
+        Ok(Err(_)) => (None, Some("it panicked".to_owned())),
+        Err(_) => (None, Some("it did not answer in time".to_owned())),
+    }
 }
 
 /// The reason of a veto, or the reason why the answer was ignored.

@@ -13,7 +13,7 @@ use failover_core::node::{GroupName, NodeId, Token};
 use failover_core::record::Occurrence;
 use failover_core::time::Time;
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -23,6 +23,7 @@ use super::queue::{AttemptResult, Delivery, FollowUp, HookQueue};
 use super::views::HookViews;
 use super::{FailoverPlan, Hook, HookCall, Hooks, deliver};
 use crate::clock::Clock;
+use crate::tasks::stopped;
 
 /// Maximum number of messages that wait for this task. Events that are lost here are sent by the next leader.
 const MESSAGES_MAX: usize = 65_536;
@@ -31,6 +32,8 @@ const SCRIPTS_RUNNING_MAX: usize = 16;
 /// When a new leader first looks for problems of the next failover, and how often after that.
 const PROBLEM_SEARCH_DELAY: Duration = Duration::from_secs(1);
 const PROBLEM_SEARCH_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum time for one search. The next searches of all hooks wait for it.
+const PROBLEM_SEARCH_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum time for a hook to release what it holds when the node stops.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 /// Time to wait for the other hooks before the record stores which ones have received an event.
@@ -377,8 +380,9 @@ impl DispatcherTask {
                 continue;
             };
             let (hook, groups) = (Arc::clone(&queue.hook), Arc::clone(&self.hook_context.groups));
-            self.problem_searches
-                .spawn(async move { (index, since, hook.find_problems(&groups).await) });
+            self.problem_searches.spawn(async move {
+                (index, since, hook.find_problems(&groups, PROBLEM_SEARCH_TIMEOUT).await)
+            });
         }
     }
 
@@ -428,10 +432,6 @@ fn log_failure(hook: &Hook, job: &Delivery, what: &str) {
         Some(group) => tracing::warn!(%group, "the hook {name} did not receive {event}: {what}"),
         None => tracing::warn!("the hook {name} did not receive {event}: {what}"),
     }
-}
-
-async fn stopped(stop: &mut watch::Receiver<bool>) {
-    let _ = stop.wait_for(|stop| *stop).await;
 }
 
 impl std::fmt::Debug for Dispatcher {

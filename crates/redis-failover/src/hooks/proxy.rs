@@ -68,7 +68,8 @@ pub trait Proxy: Send + Sync + 'static {
     }
 
     /// Problems that would stop the next update of these groups, a sentence each; `None` if that is unknown now. The leader asks
-    /// regularly, logs the answer, and shows it in [`HookView`](super::HookView).
+    /// regularly, logs the answer, and shows it in [`HookView`](super::HookView). A panic, or no answer within five minutes, is
+    /// shown as a problem.
     fn problems<'a>(
         &'a self,
         _groups: &'a [Arc<GroupView>],

@@ -167,3 +167,30 @@ async fn sixteen_scripts_run_at_once_and_256_wait() {
     stop.send_replace(true);
     timeout(Duration::from_secs(5), work).await.expect("it ends").expect("it does not panic");
 }
+
+#[tokio::test]
+async fn a_search_for_problems_that_hangs_or_panics_is_a_problem() {
+    struct Broken {
+        panics: bool,
+    }
+    impl Proxy for Broken {
+        fn update<'a>(&'a self, _: &'a ProxyUpdate<'a>) -> ProxyFuture<'a, Result<(), ProxyError>> {
+            Box::pin(async { Ok(()) })
+        }
+
+        fn problems<'a>(&'a self, _: &'a [Arc<GroupView>]) -> ProxyFuture<'a, Option<Vec<String>>> {
+            assert!(!self.panics, "on purpose");
+            Box::pin(std::future::pending())
+        }
+    }
+    let node = NodeId::new("a");
+    let broker = Broker::Solo { node: node.clone() };
+    let groups = crate::published::Published::new(node, broker, Clock::start());
+    for (panics, expected) in [(false, "did not end within"), (true, "panicked")] {
+        let mut hooks = Hooks::default();
+        hooks.add_proxy(Broken { panics });
+        let search = hooks.all[0].find_problems(&groups, Duration::from_millis(10));
+        let found = timeout(Duration::from_secs(5), search).await.expect("it ends");
+        assert!(found.expect("a result")[0].contains(expected), "{expected}");
+    }
+}
