@@ -102,6 +102,8 @@ pub(crate) struct Limits {
     pub(crate) answer_timeout: Duration,
     /// How often groups are compared with the state that was last sent to a listener.
     pub(crate) updates_every: Duration,
+    /// After this time without an event, a listener gets an empty comment, so that proxies keep its connection open.
+    pub(crate) keepalive_after: Duration,
     /// How long requests in progress may take when the program stops.
     pub(crate) stop_timeout: Duration,
 }
@@ -115,6 +117,7 @@ impl Default for Limits {
             write_timeout: Duration::from_secs(10),
             answer_timeout: Duration::from_secs(10),
             updates_every: Duration::from_secs(5),
+            keepalive_after: Duration::from_secs(10),
             stop_timeout: Duration::from_secs(2),
         }
     }

@@ -23,9 +23,6 @@ use super::ApiState;
 use super::reply::{ErrorCode, Problem};
 use crate::feed::{Feed, FeedItem};
 
-/// After this time without an event, an empty comment is sent, so that both sides notice a dead connection.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Wanted {
@@ -70,6 +67,7 @@ struct Subscriber {
     sent: Option<BTreeMap<GroupName, Arc<GroupView>>>,
     compare_at: Instant,
     compare_every: Duration,
+    keepalive_after: Duration,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -81,7 +79,7 @@ pub(super) async fn listen(
         wanted.map_err(|error| Problem::bad_request(error.body_text()))?;
     let full =
         || Problem::new(ErrorCode::Busy, "too many clients listen to this node; ask another one");
-    let place = Arc::clone(&context.listeners).try_acquire_owned().map_err(|_| full())?;
+    let permit = Arc::clone(&context.listeners).try_acquire_owned().map_err(|_| full())?;
     let feed = context.feed().ok_or_else(full)?;
     let listener = Subscriber {
         feed,
@@ -91,7 +89,8 @@ pub(super) async fn listen(
         sent: updates.then(BTreeMap::new),
         compare_at: Instant::now(),
         compare_every: context.limits.updates_every,
-        _permit: place,
+        keepalive_after: context.limits.keepalive_after,
+        _permit: permit,
     };
     let events = stream::unfold(listener, |mut listener| async {
         let event = listener.next().await?;
@@ -106,6 +105,7 @@ pub(super) async fn listen(
 
 impl Subscriber {
     async fn next(&mut self) -> Option<Bytes> {
+        let silence_ends = Instant::now() + self.keepalive_after;
         loop {
             if std::mem::take(&mut self.needs_snapshot) {
                 let groups = self.groups();
@@ -116,7 +116,6 @@ impl Subscriber {
                 self.compare_at = Instant::now() + self.compare_every;
                 return Some(self.event("snapshot", &GroupsEvent { groups }));
             }
-            let silence_ends = Instant::now() + KEEPALIVE_INTERVAL;
             let wake_at = match self.sent {
                 Some(_) => silence_ends.min(self.compare_at),
                 None => silence_ends,

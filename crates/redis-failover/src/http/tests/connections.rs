@@ -37,6 +37,7 @@ async fn start(rig: &Rig, limits: impl FnOnce(&mut Limits)) -> Server {
         write_timeout: LONG,
         answer_timeout: LONG,
         updates_every: LONG,
+        keepalive_after: LONG,
         stop_timeout: LONG,
     };
     limits(&mut context.limits);

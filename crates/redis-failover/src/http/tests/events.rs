@@ -51,3 +51,29 @@ async fn changes_without_a_notice_are_sent_to_clients_that_ask_for_updates() {
         assert_eq!((&*event, &data["sentence"]), ("change", &json!("it was resumed")));
     }
 }
+
+#[tokio::test]
+async fn notices_of_other_groups_do_not_delay_the_keepalive() {
+    let mut rig = Rig::new(FakeLoop::Commits, &[("a", "127.0.0.1:1"), ("b", "127.0.0.1:2")]);
+    let (notices, _) = broadcast::channel(1024);
+    rig.context = rig.context.with_notices(notices.clone());
+    rig.context.limits.keepalive_after = Duration::from_millis(500);
+    let request = Request::get("/v1/events?group=a").body(Body::empty()).expect("a request");
+    let mut body = router(rig.context).oneshot(request).await.expect("infallible").into_body();
+    assert_eq!(next(&mut body).await.0, "snapshot");
+    let others = async {
+        for _ in 0..500 {
+            let (at, group) = (Time::ZERO, GroupName::new("b").expect("a name"));
+            let notice = Notice { at, group, what: What::Resumed, sentence: String::new() };
+            notices.send(notice).expect("it listens");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        frame = body.frame() => {
+            let data = frame.expect("it goes on").expect("it can be read").into_data();
+            assert_eq!(data.expect("data"), ":\n\n");
+        }
+        () = others => panic!("there was no keep-alive"),
+    }
+}
