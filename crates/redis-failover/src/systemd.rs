@@ -11,6 +11,7 @@ use sd_notify::NotifyState;
 
 use crate::Guard;
 use crate::http::problems;
+use crate::plural::counted;
 use crate::published::Published;
 
 /// Maximum pause between two status lines. Each is made from all groups.
@@ -120,10 +121,7 @@ fn status(published: &Published) -> String {
         Some(leader) => format!("{leader} leads"),
         None => "no node leads".to_owned(),
     };
-    let groups = match published.len() {
-        1 => "1 group".to_owned(),
-        count => format!("{count} groups"),
-    };
+    let groups = counted(published.len(), "group");
     let problems = problems(published);
     let wrong = match &problems[..] {
         [] => "no problems".to_owned(),

@@ -6,6 +6,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
 use super::{CONFIG, Environment, Exit, Failure, Job, Parsed, load};
 use crate::config::{BrokerKind, Config, ConfigError};
+use crate::plural::counted;
 
 const FILE: &str = "file";
 const TO_MONITOR: &str = "to-monitor";
@@ -48,8 +49,7 @@ pub(super) fn read(
 fn summary(config: &Config) -> String {
     let groups = match config.all_groups().count() {
         0 => "no groups".to_owned(),
-        1 => "1 group".to_owned(),
-        count => format!("{count} groups"),
+        count => counted(count, "group"),
     };
     format!("the settings are valid: {groups}, broker {}", config.broker)
 }

@@ -18,6 +18,7 @@ use super::output::{self, Output, clean};
 use super::sentinels::{self, Monitored, SentinelAccess};
 use super::{Environment, Exit, Failure, Job, Parsed, consent};
 use crate::config::ConfigError;
+use crate::plural::counted;
 
 const GROUPS: &str = "group";
 const PRINT: &str = "print";
@@ -97,7 +98,10 @@ impl Import {
         let mut plan = vec!["The nodes will monitor these groups:".to_owned()];
         for group in &found {
             let Monitored { name, master, .. } = &group.monitored;
-            plan.push(format!("- {name}: master {master}, {} replicas", group.replicas.len()));
+            plan.push(format!(
+                "- {name}: master {master}, {}",
+                counted(group.replicas.len(), "replica")
+            ));
         }
         plan.push(match self.paused {
             true => "They are paused: only the Sentinels act.".to_owned(),

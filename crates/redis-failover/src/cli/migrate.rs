@@ -15,6 +15,7 @@ use super::{Environment, Parsed};
 use crate::broker::external::{EtcdPlace, RecordStore, StorePlace, ZkPlace};
 use crate::broker::raft;
 use crate::config::{ConfigError, EtcdConfig, Origin, Password, SecretString, TlsConfig, ZkConfig};
+use crate::plural::counted;
 
 const FROM: &str = "from";
 const TO: &str = "to";
@@ -101,9 +102,9 @@ impl Migrate {
         }
         let history: usize = record.entries().map(|(name, _)| record.history(name).len()).sum();
         say(&format!(
-            "{} groups with {history} entries of history are in {to} as they are in {from}.\n\
+            "Copied {} from {from} to {to} (history entries: {history}).\n\
              Next: stop the nodes that use {from}, start those that use {to}, and resume the groups (POST /v1/resume).",
-            record.len()
+            counted(record.len(), "group")
         ));
         Ok(())
     }

@@ -5,6 +5,7 @@ use failover_core::time::Time;
 use super::answers::{ReadMetadata, ShownCluster, ShownGroup};
 use super::output::{Tone, age};
 use super::table::{Row, Text};
+use crate::plural::counted;
 
 /// Data of a leader that are older than this are marked as old.
 const STALE_MS_MAX: u64 = 3_000;
@@ -129,10 +130,7 @@ pub(super) fn summary<'a>(groups: impl Iterator<Item = &'a ShownGroup>) -> Text 
         GroupHealth::ALL.map(|health| (health, healths.iter().filter(|h| **h == health).count()));
     let some: Vec<_> = counts.into_iter().filter(|(_, count)| *count > 0).collect();
     let tone = some.first().map_or(Tone::Plain, |(worst, _)| worst.tone());
-    let all = match healths.len() {
-        1 => "1 group".to_owned(),
-        count => format!("{count} groups"),
-    };
+    let all = counted(healths.len(), "group");
     let parts = some.iter().map(|(health, count)| format!("{count} {}", health.name()));
     Text::new(format!("{all}: {}", parts.collect::<Vec<_>>().join(", ")), tone)
 }

@@ -89,8 +89,9 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
         if content.groups.is_empty() {
             say(&format!(
                 "No group is monitored yet. Add one by the address of its master: curl -X POST \
-                 'http://{}/master?masters=HOST:PORT'",
-                answer.node
+                 '{}://{}/master?masters=HOST:PORT'",
+                if answer.node.is_tls { "https" } else { "http" },
+                answer.node.addr
             )
             .into());
             return Ok(lines.join("\n"));

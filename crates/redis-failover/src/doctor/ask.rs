@@ -55,28 +55,24 @@ impl Asker<'_> {
     pub(super) async fn ask(&self, addrs: Vec<Addr>, growing: &Addr) -> Vec<Examined> {
         let deadline = self.clock.now() + FIRST_TIMEOUT;
         let first = addrs.into_iter().map(|addr| self.first_round(addr, deadline));
-        let patients = join_all(first).await;
+        let instances = join_all(first).await;
         // A replica logs in to another server as one of its users, so all servers are asked about these users.
-        let users: BTreeSet<String> = patients
-            .iter()
-            .filter_map(|patient| patient.result.as_ref().ok())
-            .filter_map(|(_, answers)| answers.text(Parameter::MasterUser))
-            .chain(["default", ""])
-            .filter(|user| !user.is_empty())
-            .map(str::to_owned)
-            .take(USERS_MAX)
-            .collect();
+        let answers = instances.iter().filter_map(|instance| instance.result.as_ref().ok());
+        let users = users_to_compare(
+            answers.filter_map(|(_, answers)| answers.text(Parameter::MasterUser)),
+        );
         let deadline = self.clock.now() + SECOND_TIMEOUT;
-        let second = patients
+        let second = instances
             .into_iter()
-            .map(|patient| self.second_round(patient, &users, growing, deadline));
+            .map(|instance| self.second_round(instance, &users, growing, deadline));
         join_all(second).await
     }
 
     async fn first_round(&self, addr: Addr, deadline: Time) -> PendingInstance {
         let until = self.clock.instant(deadline);
         let begun = Interview::begin(&addr, self.login, self.resolver, self.clock);
-        let begun = timeout_at(until, begun).await.unwrap_or_else(|_| Err(timeout_error()));
+        let begun =
+            timeout_at(until, begun).await.unwrap_or_else(|_| Err(timeout_error(FIRST_TIMEOUT)));
         let mut interview = match begun {
             Ok(interview) => interview,
             Err(why) => {
@@ -93,7 +89,7 @@ impl Asker<'_> {
         let words: Vec<Vec<String>> =
             questions.iter().map(|question| question.words(self, &answers)).collect();
         let asked = timeout_at(until, interview.ask(&words)).await;
-        let interview = match asked.unwrap_or_else(|_| Err(timeout_error())) {
+        let interview = match asked.unwrap_or_else(|_| Err(timeout_error(FIRST_TIMEOUT))) {
             Ok(frames) => {
                 for (question, frame) in questions.iter().zip(&frames) {
                     question.read(&mut answers, frame);
@@ -113,12 +109,12 @@ impl Asker<'_> {
 
     async fn second_round(
         &self,
-        patient: PendingInstance,
+        instance: PendingInstance,
         users: &BTreeSet<String>,
         growing: &Addr,
         deadline: Time,
     ) -> Examined {
-        let PendingInstance { addr, result, info_received_at } = patient;
+        let PendingInstance { addr, result, info_received_at } = instance;
         let (mut interview, mut answers) = match result {
             Ok((Some(interview), answers)) => (interview, answers),
             Ok((None, answers)) => return Examined { addr, result: Ok(answers) },
@@ -137,7 +133,7 @@ impl Asker<'_> {
             let questions: Vec<Vec<String>> =
                 users.iter().map(|user| question(&["ACL", "GETUSER", user])).collect();
             let asked = timeout_at(until, interview.ask(&questions)).await;
-            match asked.unwrap_or_else(|_| Err(timeout_error())) {
+            match asked.unwrap_or_else(|_| Err(timeout_error(SECOND_TIMEOUT))) {
                 Ok(frames) => {
                     for (user, frame) in users.iter().zip(&frames) {
                         answers.read_account(user, frame);
@@ -268,11 +264,8 @@ fn question(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-fn timeout_error() -> InterviewError {
-    InterviewError::Broken(format!(
-        "it did not answer completely within {} ms",
-        FIRST_TIMEOUT.as_millis()
-    ))
+fn timeout_error(limit: Duration) -> InterviewError {
+    InterviewError::Broken(format!("it did not answer completely within {} ms", limit.as_millis()))
 }
 
 /// Why an instance did not answer, or not completely.
@@ -283,5 +276,27 @@ pub(super) fn describe_error(why: &InterviewError) -> String {
         | InterviewError::Rejected(why)
         | InterviewError::Broken(why)
         | InterviewError::Local(why) => why.clone(),
+    }
+}
+
+/// The default user, and the first of the users as which replicas log in.
+fn users_to_compare<'a>(master_users: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
+    let mut users = BTreeSet::from(["default".to_owned()]);
+    for user in master_users.filter(|user| !user.is_empty()) {
+        if users.len() < USERS_MAX {
+            users.insert(user.to_owned());
+        }
+    }
+    users
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn instances_with_the_same_user_count_as_one_towards_the_limit() {
+        let users = users_to_compare(["old"; USERS_MAX].into_iter().chain(["", "new"]));
+        assert_eq!(Vec::from_iter(users), ["default", "new", "old"]);
     }
 }

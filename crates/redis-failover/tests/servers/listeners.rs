@@ -103,6 +103,7 @@ fn commands_reach_nodes_that_want_a_certificate() {
     };
     let seen = run(&["--ca-file", text(&ca), "--cert-file", cert, "--key-file", key]);
     assert_eq!(seen.code(), 0, "{}", seen.stderr);
+    assert!(seen.stdout.contains(&format!("POST '{url}/master?")), "{}", seen.stdout);
     for (args, why) in [
         (&["--ca-file", text(&ca)][..], "requires a client certificate"),
         (&["--ca-file", text(&stranger.file())], "not signed by an authority in --ca-file"),

@@ -315,9 +315,10 @@ pub(super) fn not_asked(case: &Case<'_>) -> Vec<Finding> {
             Code::NotAsked,
             None,
             format!(
-                "{} is {kind}, which does not report its settings, permissions, passwords and subscribers, so mistakes \
+                "{} {} {kind}, which does not report its settings, permissions, passwords and subscribers, so mistakes \
                  there are not found",
-                listed(&without)
+                listed(&without),
+                if without.len() == 1 { "is" } else { "are" }
             ),
             "check its configuration file yourself: a password must be the same everywhere",
         ));

@@ -537,7 +537,7 @@ fn ledisdb_gets_one_note_that_it_was_not_examined() {
     }
     let found = ward.assert_only(Code::NotAsked, FindingSeverity::Info, None);
     assert!(
-        found.message.contains("10.0.0.1:1, 10.0.0.2:1 and 10.0.0.3:1 is LedisDB"),
+        found.message.contains("10.0.0.1:1, 10.0.0.2:1 and 10.0.0.3:1 are LedisDB"),
         "{found:?}"
     );
 }
