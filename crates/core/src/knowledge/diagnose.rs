@@ -129,11 +129,13 @@ impl See<'_> {
             return (Diagnosis::NoEligibleReplica, why);
         }
         let sign = watch.trouble_since().unwrap_or(watch.since());
-        match self.failovers.describe_flapping(self.now, &self.policy) {
-            Some(why) if self.now < sign + self.policy.max_down_time => {
+        let is_flapping = self.failovers.is_flapping(self.now, &self.policy);
+        match self.failovers.delay(self.now, &self.policy, death, sign) {
+            Some((_, why)) if is_flapping && self.now < sign + self.policy.max_down_time => {
                 (Diagnosis::Flapping, format!("{died}; {why}"))
             }
-            Some(_) | None => (Diagnosis::of_death(death), died),
+            Some((_, why)) => (Diagnosis::of_death(death), format!("{died}; {why}")),
+            None => (Diagnosis::of_death(death), died),
         }
     }
 

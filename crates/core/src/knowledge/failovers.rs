@@ -67,6 +67,10 @@ impl RecentFailovers {
         (now < until).then_some(until)
     }
 
+    pub(crate) fn is_flapping(&self, now: Time, policy: &Policy) -> bool {
+        self.flapping_until(now, policy).is_some()
+    }
+
     /// What applies to a group that is flapping, and why, in one sentence; `None` if it is not flapping.
     pub(crate) fn describe_flapping(&self, now: Time, policy: &Policy) -> Option<String> {
         let until = self.flapping_until(now, policy)?;

@@ -543,6 +543,8 @@ fn a_cooldown_delays_a_master_that_is_silent_and_says_so() {
     let view = desk.view();
     let why = view.diagnosis.not_acting_because.expect("a sentence");
     assert!(why.contains("cooldown") && why.contains("before"), "{why}");
+    // The log has only the reason of the diagnosis.
+    assert!(view.diagnosis.reason.ends_with(&why), "{}", view.diagnosis.reason);
     desk.pass(10_000);
     assert_ne!(desk.master(), silent);
     // The first failover waits only for `max_down_time`. Without a cooldown, so do the later ones.
