@@ -110,28 +110,36 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
             value.parse().map_err(|_| format!("{flag} needs a number, not {value:?}"))?;
         *place = Some(number);
     }
+    let has_seed_flags = minutes.is_some() || flavor.is_some() || mistake.is_some() || late_commits;
+    if has_seed_flags && (scenario.is_some() || journal.is_some()) {
+        return Err(
+            "--minutes, --flavor, --late-commits and --mutation need --seed or --seeds".to_owned()
+        );
+    }
+    if shrink && matches!(mistake, Some(Mistake::Driver(_))) {
+        return Err(
+            "--shrink cannot be used with a mistake of the driver: a scenario file cannot name one"
+                .to_owned(),
+        );
+    }
     let minutes = minutes.unwrap_or(10);
     if minutes == 0 || minutes > 1_000_000 {
         return Err("--minutes must be between 1 and 1000000".to_owned());
     }
-    let task = match (
-        list,
-        seed,
-        seeds,
-        scenario.map(SimTask::Scenario).or(journal.map(SimTask::Journal)),
-    ) {
+    let task = match (list, seed, seeds, scenario, journal) {
         _ if help => SimTask::Help,
-        (true, None, None, None) => SimTask::List,
-        (false, Some(seed), None, None) => SimTask::One { seed },
-        (false, None, Some(0), None) => return Err("--seeds must be at least 1".to_owned()),
-        (false, None, Some(seeds), None) => {
+        (true, None, None, None, None) => SimTask::List,
+        (false, Some(seed), None, None, None) => SimTask::One { seed },
+        (false, None, Some(0), None, None) => return Err("--seeds must be at least 1".to_owned()),
+        (false, None, Some(seeds), None, None) => {
             let jobs = jobs.map_or_else(cores, |jobs| usize::try_from(jobs).unwrap_or(usize::MAX));
             if jobs == 0 || jobs > 1024 {
                 return Err("--jobs must be between 1 and 1024".to_owned());
             }
             SimTask::Many { from: from.unwrap_or(0), seeds, jobs }
         }
-        (false, None, None, Some(task)) => task,
+        (false, None, None, Some(path), None) => SimTask::Scenario(path),
+        (false, None, None, None, Some(path)) => SimTask::Journal(path),
         _ => {
             return Err(
                 "give exactly one of --seed, --seeds, --scenario, --journal, --list".to_owned()
@@ -152,4 +160,23 @@ fn mistake_of(name: &str) -> Result<Mistake, String> {
         .map(Mistake::Core)
         .or(of_driver.map(Mistake::Driver))
         .ok_or_else(|| format!("there is no mutation {name}; --list names them"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_that_would_have_no_effect_are_refused() {
+        let parsed = |line: &str| parse(line.split(' ').map(str::to_owned));
+        for (line, why) in [
+            ("--scenario a --mutation hasty", "need --seed or --seeds"),
+            ("--journal a --late-commits", "need --seed or --seeds"),
+            ("--scenario a --journal b", "exactly one"),
+            ("--seed 1 --mutation skip-commit --shrink", "mistake of the driver"),
+        ] {
+            assert!(parsed(line).expect_err(line).contains(why), "{line}");
+        }
+        assert!(parsed("--seed 1 --mutation hasty --shrink").is_ok());
+    }
 }

@@ -27,8 +27,8 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const SHRINK_TRIES: u32 = 500;
 
 fn main() -> ExitCode {
-    let wish = match flags::parse(std::env::args().skip(1)) {
-        Ok(wish) => wish,
+    let args = match flags::parse(std::env::args().skip(1)) {
+        Ok(args) => args,
         Err(why) => return usage_error(&format!("{why}\n{USAGE}")),
     };
     let mut out = std::io::stdout().lock();
@@ -36,8 +36,8 @@ fn main() -> ExitCode {
     let mut say = |line: &str| {
         let _ = writeln!(out, "{line}");
     };
-    let options = options(&wish);
-    match &wish.task {
+    let options = options(&args);
+    match &args.task {
         SimTask::Help => {
             say(USAGE);
             ExitCode::SUCCESS
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
             for line in &outcome.journal {
                 say(line);
             }
-            report(&[outcome], &options, wish.shrink, &mut say)
+            report(&[outcome], &options, args.shrink, &mut say)
         }
         SimTask::Many { from, seeds, jobs } => {
             let (outcomes, kinds) = run_many(*from, *seeds, *jobs, &options);
@@ -66,12 +66,12 @@ fn main() -> ExitCode {
             for (kind, times) in kinds {
                 say(&format!("{times:>9} {kind}"));
             }
-            report(&outcomes, &options, wish.shrink, &mut say)
+            report(&outcomes, &options, args.shrink, &mut say)
         }
         SimTask::Scenario(path) => {
             match read_scenario(path).and_then(|text| Scenario::parse(&text)) {
                 Err(why) => usage_error(&format!("{path}: {why}")),
-                Ok(scenario) => run_scenario(&scenario, wish.shrink, &mut say),
+                Ok(scenario) => run_scenario(&scenario, args.shrink, &mut say),
             }
         }
         SimTask::Journal(path) => match File::open(path) {
@@ -86,14 +86,14 @@ fn usage_error(why: &str) -> ExitCode {
     ExitCode::from(2)
 }
 
-fn options(wish: &SimOptions) -> Options {
-    let (mutation, wrong) = match wish.mistake {
+fn options(args: &SimOptions) -> Options {
+    let (mutation, wrong) = match args.mistake {
         Some(Mistake::Core(mutation)) => (Some(mutation), None),
         Some(Mistake::Driver(wrong)) => (None, Some(wrong)),
         None => (None, None),
     };
-    let faults_for = Duration::from_secs(wish.minutes * 60);
-    let (flavor, digest, late_commits) = (wish.flavor, wish.digests, wish.late_commits);
+    let faults_for = Duration::from_secs(args.minutes * 60);
+    let (flavor, digest, late_commits) = (args.flavor, args.digests, args.late_commits);
     Options { faults_for, mutation, wrong, flavor, digest, late_commits, ..Options::default() }
 }
 
