@@ -156,12 +156,12 @@ impl fmt::Display for Departure {
                  that wrote it"
             ),
             Self::NotBegun => f.write_str("a journal is replayed from the beginning of a run"),
-            Self::Otherwise(None) => f.write_str("the core does nothing now instead of it"),
+            Self::Otherwise(None) => f.write_str("the core now does nothing instead"),
             Self::Otherwise(Some(action)) => {
-                write!(f, "the core does something else now instead of it: {action:?}")
+                write!(f, "the core now does something else instead: {action:?}")
             }
             Self::Besides(action) => {
-                write!(f, "the core does more now before it: {action:?}")
+                write!(f, "the core now does this first: {action:?}")
             }
         }
     }

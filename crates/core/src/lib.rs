@@ -31,7 +31,7 @@
 //!     fleet.handle(now, event);
 //!     while let Some(action) = fleet.poll() {
 //!         match action {
-//!             // A single node has nobody to agree with: what it proposes is committed.
+//!             // On a single node, every proposal is committed at once.
 //!             Action::Propose { id, changes, .. } => {
 //!                 events.push(Event::Committed { id: Some(id), changes });
 //!             }
@@ -40,7 +40,7 @@
 //!         }
 //!     }
 //! }
-//! assert!(asked, "a new group is looked at at once");
+//! assert!(asked, "a new group is probed at once");
 //! now = fleet.poll_timeout().expect("there is always a next probe");
 //! fleet.handle_timeout(now);
 //! ```

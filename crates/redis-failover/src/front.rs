@@ -268,7 +268,7 @@ mod tests {
 
     #[test]
     fn writes_wait_until_a_master_that_is_replaced_has_a_successor() {
-        let (mut guide, route) = RouteUpdater::new(0);
+        let (mut updater, route) = RouteUpdater::new(0);
         let steps = [
             ("a:1", false),
             ("a:1", true),
@@ -278,7 +278,7 @@ mod tests {
             ("b:1", true),
         ];
         let waits = steps.map(|(master, is_replaced)| {
-            guide.update(seen(master, is_replaced));
+            updater.update(seen(master, is_replaced));
             route.borrow().is_changing
         });
         assert_eq!(waits, [false, true, false, false, false, true]);
@@ -287,8 +287,8 @@ mod tests {
     #[test]
     fn reads_are_routed_to_replicas_within_max_lag_bytes() {
         for (max_lag_bytes, count) in [(0, 3), (10, 1), (50, 2), (1, 0)] {
-            let (mut guide, route) = RouteUpdater::new(max_lag_bytes);
-            guide.update(seen("a:1", false));
+            let (mut updater, route) = RouteUpdater::new(max_lag_bytes);
+            updater.update(seen("a:1", false));
             assert_eq!(route.borrow().replicas.len(), count, "{max_lag_bytes}");
         }
     }

@@ -97,9 +97,9 @@ impl Guard {
     /// # }
     /// ```
     pub fn front(&self, config: &FrontConfig) -> Front {
-        let (guide, route) = RouteUpdater::new(config.max_lag_bytes);
+        let (updater, route) = RouteUpdater::new(config.max_lag_bytes);
         let feed = Feed::open(Arc::clone(&self.published), &self.notices);
-        drop(until_stopped(self.tasks.signal(), guide.follow(feed, config.group.clone())));
+        drop(until_stopped(self.tasks.signal(), updater.follow(feed, config.group.clone())));
         for_group(config, route, &self.logins)
     }
 

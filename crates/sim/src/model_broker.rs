@@ -154,12 +154,12 @@ impl ModelBroker {
         let at =
             (now + Duration::from_micros(micros)).max(self.last_due_at + Duration::from_micros(1));
         self.last_due_at = at;
-        let fate = if !self.reliable && rng.u32(..REFUSED_ONE_IN) == 0 {
+        let outcome = if !self.reliable && rng.u32(..REFUSED_ONE_IN) == 0 {
             ProposalOutcome::NotCommitted("the quorum is lost for a moment")
         } else {
             ProposalOutcome::Committed
         };
-        (at, fate)
+        (at, outcome)
     }
 
     /// Commits a proposal, unless it is based on another revision or has an old token.

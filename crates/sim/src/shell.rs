@@ -149,12 +149,12 @@ impl Shell {
         server: usize,
         seq: ProbeSeq,
         fresh: bool,
-        wishes: &mut Vec<ShellOutput>,
+        outputs: &mut Vec<ShellOutput>,
     ) {
         let line = &mut self.servers[server];
         let fresh = fresh || line.probe.is_some_and(|(_, fresh)| fresh);
         line.probe = Some((seq, fresh));
-        self.pump(now, server, wishes);
+        self.pump(now, server, outputs);
     }
 
     /// Sends a command to a server.
@@ -165,9 +165,9 @@ impl Shell {
         order: SentCommand,
     ) -> Vec<ShellOutput> {
         self.servers[server].commands.push_back(order);
-        let mut wishes = Vec::new();
-        self.pump(now, server, &mut wishes);
-        wishes
+        let mut outputs = Vec::new();
+        self.pump(now, server, &mut outputs);
+        outputs
     }
 
     /// Closes all connections to a server.
@@ -183,7 +183,7 @@ impl Shell {
         server: usize,
         id: CommandId,
     ) -> Vec<ShellOutput> {
-        let mut wishes = Vec::new();
+        let mut outputs = Vec::new();
         let busy = self.servers[server].in_flight.as_ref().filter(|busy| busy.order.id == id);
         if let Some(busy) = busy {
             let result = if busy.written.is_some() {
@@ -194,9 +194,9 @@ impl Shell {
                         .to_owned(),
                 )
             };
-            self.finish_command(now, server, result, &mut wishes);
+            self.finish_command(now, server, result, &mut outputs);
         }
-        wishes
+        outputs
     }
 
     /// The command that is being sent to a server.
@@ -207,13 +207,13 @@ impl Shell {
 
     /// A command failed the lease check, and was not sent.
     pub(crate) fn not_sent(&mut self, now: Time, server: usize, id: CommandId) -> Vec<ShellOutput> {
-        let mut wishes = Vec::new();
+        let mut outputs = Vec::new();
         if self.command_in_flight(server, id).is_some() {
             let why = "the lease ran out".to_owned();
-            self.finish_command(now, server, CommandResult::NotSent(why), &mut wishes);
+            self.finish_command(now, server, CommandResult::NotSent(why), &mut outputs);
         }
-        self.pump(now, server, &mut wishes);
-        wishes
+        self.pump(now, server, &mut outputs);
+        outputs
     }
 
     /// Something arrives from a server.
@@ -222,38 +222,38 @@ impl Shell {
         now: Time,
         server: usize,
         reply: ServerMessage,
-        wishes: &mut Vec<ShellOutput>,
+        outputs: &mut Vec<ShellOutput>,
     ) {
         let line = &mut self.servers[server];
         if line.in_flight.is_none() {
-            self.handle_reply(now, server, reply, wishes);
+            self.handle_reply(now, server, reply, outputs);
         } else if line.main.as_ref().is_some_and(|main| main.conn == reply.conn()) {
-            self.handle_reply_during_command(now, server, reply, wishes);
+            self.handle_reply_during_command(now, server, reply, outputs);
         } else {
             line.held.push(reply);
         }
-        self.pump(now, server, wishes);
+        self.pump(now, server, outputs);
     }
 
-    fn pump(&mut self, now: Time, server: usize, wishes: &mut Vec<ShellOutput>) {
+    fn pump(&mut self, now: Time, server: usize, outputs: &mut Vec<ShellOutput>) {
         if self.servers[server].in_flight.is_some() {
             return;
         }
         if let Some((seq, fresh)) = self.servers[server].probe.take() {
-            self.send_probe(now, server, seq, fresh, wishes);
+            self.send_probe(now, server, seq, fresh, outputs);
         }
         let Some(order) = self.servers[server].commands.pop_front() else { return };
         let line = &mut self.servers[server];
         if now >= order.deadline {
             line.in_flight = Some(CommandInFlight { order, written: None });
             let why = "its deadline passed while others were sent; the command was not sent";
-            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
+            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
             return;
         }
         let warm = line.main.as_ref().and_then(|main| main.last_reply);
         line.in_flight = Some(CommandInFlight { order, written: None });
         if warm.is_some_and(|at| now.since(at) <= WARM_AGE_MAX) {
-            self.write(now, server, wishes);
+            self.write(now, server, outputs);
             return;
         }
         let connect = line.main.is_none();
@@ -264,7 +264,7 @@ impl Shell {
         }
         if let Some(MainConnection { conn, .. }) = line.main {
             let message = Message::Probe { conn, connect, seq: WARM_UP_SEQ, asked_at: now };
-            wishes.push(ShellOutput::Send { conn, message });
+            outputs.push(ShellOutput::Send { conn, message });
         }
     }
 
@@ -274,7 +274,7 @@ impl Shell {
         server: usize,
         seq: ProbeSeq,
         fresh: bool,
-        wishes: &mut Vec<ShellOutput>,
+        outputs: &mut Vec<ShellOutput>,
     ) {
         let line = &mut self.servers[server];
         // A connection that is silent for long may have lost its peer.
@@ -285,7 +285,7 @@ impl Shell {
         if let Some(FreshConnection { newest, .. }) = lost.filter(|fresh| !fresh.accepted) {
             let why = "its host does not answer a connection attempt".to_owned();
             let (addr, outcome) = (line.addr.clone(), Probed::Unreachable(why));
-            wishes.push(ShellOutput::Event(Event::Probed { addr, seq: newest, outcome }));
+            outputs.push(ShellOutput::Event(Event::Probed { addr, seq: newest, outcome }));
         }
         let (conn, connect) = match (&line.main, &mut line.fresh) {
             (Some(main), _) if !fresh => (main.conn, false),
@@ -303,29 +303,29 @@ impl Shell {
             }
         };
         let message = Message::Probe { conn, connect, seq, asked_at: now };
-        wishes.push(ShellOutput::Send { conn, message });
+        outputs.push(ShellOutput::Send { conn, message });
     }
 
     /// Writes the command that is on its way.
-    fn write(&mut self, now: Time, server: usize, wishes: &mut Vec<ShellOutput>) {
+    fn write(&mut self, now: Time, server: usize, outputs: &mut Vec<ShellOutput>) {
         let line = &mut self.servers[server];
         let (Some(busy), Some(main)) = (&mut line.in_flight, &line.main) else { return };
         if let Command::Promote { run_id: Some(run_id), .. } = &*busy.order.command
             && main.run_id.as_ref() != Some(run_id)
         {
             let why = "it restarted after it was elected; it was not promoted";
-            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
+            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
             return;
         }
         if busy.order.run_id.is_some() && main.run_id != busy.order.run_id {
             let why = "it is another process than the one that this was decided for";
-            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
+            self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
             return;
         }
         busy.written = Some(now);
         let SentCommand { id, command, epoch, .. } = busy.order.clone();
         let conn = main.conn;
-        wishes.push(ShellOutput::Send {
+        outputs.push(ShellOutput::Send {
             conn,
             message: Message::Command { conn, id, command, epoch },
         });
@@ -337,7 +337,7 @@ impl Shell {
         now: Time,
         server: usize,
         reply: ServerMessage,
-        wishes: &mut Vec<ShellOutput>,
+        outputs: &mut Vec<ShellOutput>,
     ) {
         let line = &mut self.servers[server];
         let written = line.in_flight.as_ref().and_then(|busy| busy.written);
@@ -346,16 +346,16 @@ impl Shell {
             ServerMessage::Refused { .. } => {
                 line.main = None;
                 let why = "its host refuses connections; the command was not sent";
-                self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
+                self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
             }
             ServerMessage::Lost { .. } if written.is_some() => {
                 let why = "the connection ended after the command was sent";
-                self.finish_command(now, server, CommandResult::Unknown(why.to_owned()), wishes);
+                self.finish_command(now, server, CommandResult::Unknown(why.to_owned()), outputs);
             }
             ServerMessage::Lost { conn } => {
                 line.held.push(ServerMessage::Lost { conn });
                 let why = "the connection ended; the command was not sent";
-                self.finish_command(now, server, CommandResult::Refused(why.to_owned()), wishes);
+                self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
             }
             ServerMessage::Answer { seq, health, facts, .. } => {
                 let facts = reported_facts(&health, facts);
@@ -363,9 +363,9 @@ impl Shell {
                     main.last_reply = Some(now);
                     main.note_run_id(facts.as_deref());
                 }
-                wishes.push(replied(&line.addr, seq, health, facts));
+                outputs.push(replied(&line.addr, seq, health, facts));
                 if seq == WARM_UP_SEQ && written.is_none() {
-                    self.write(now, server, wishes);
+                    self.write(now, server, outputs);
                 }
             }
             ServerMessage::Done { id, done, unwritten, .. } => {
@@ -382,7 +382,7 @@ impl Shell {
                         }
                         Err(why) => CommandResult::Refused(why.to_owned()),
                     };
-                    self.finish_command(now, server, result, wishes);
+                    self.finish_command(now, server, result, outputs);
                 }
             }
         }
@@ -394,7 +394,7 @@ impl Shell {
         now: Time,
         server: usize,
         reply: ServerMessage,
-        wishes: &mut Vec<ShellOutput>,
+        outputs: &mut Vec<ShellOutput>,
     ) {
         let line = &mut self.servers[server];
         let conn = reply.conn();
@@ -412,11 +412,11 @@ impl Shell {
                     } else {
                         line.main = None;
                     }
-                    wishes.push(replied(&line.addr, seq, health, facts));
+                    outputs.push(replied(&line.addr, seq, health, facts));
                 }
                 ServerMessage::Lost { .. } | ServerMessage::Refused { .. } => {
                     line.main = None;
-                    wishes.push(ShellOutput::Event(Event::Ended { addr: line.addr.clone() }));
+                    outputs.push(ShellOutput::Event(Event::Ended { addr: line.addr.clone() }));
                 }
                 ServerMessage::Accepted { .. } | ServerMessage::Done { .. } => {}
             }
@@ -427,7 +427,7 @@ impl Shell {
         match reply {
             ServerMessage::Accepted { .. } => {
                 fresh.accepted = true;
-                wishes.push(ShellOutput::Event(Event::Accepted { addr: line.addr.clone() }));
+                outputs.push(ShellOutput::Event(Event::Accepted { addr: line.addr.clone() }));
             }
             ServerMessage::Refused { .. } => {
                 line.fresh = None;
@@ -435,11 +435,11 @@ impl Shell {
                     Some(_) => Probed::Unreachable("the old connection has not ended".to_owned()),
                     None => Probed::Refused,
                 };
-                wishes.push(told(newest, outcome));
+                outputs.push(told(newest, outcome));
             }
             ServerMessage::Lost { .. } => {
                 line.fresh = None;
-                wishes.push(told(newest, Probed::Ended));
+                outputs.push(told(newest, Probed::Ended));
             }
             ServerMessage::Answer { health, facts, .. } => {
                 line.fresh = None;
@@ -447,7 +447,7 @@ impl Shell {
                 let mut main = MainConnection { conn, last_reply: Some(now), run_id: None };
                 main.note_run_id(facts.as_deref());
                 line.main = is_authenticated(&health).then_some(main);
-                wishes.push(replied(&line.addr, newest, health, facts));
+                outputs.push(replied(&line.addr, newest, health, facts));
             }
             ServerMessage::Done { .. } => {}
         }
@@ -459,21 +459,21 @@ impl Shell {
         now: Time,
         server: usize,
         result: CommandResult,
-        wishes: &mut Vec<ShellOutput>,
+        outputs: &mut Vec<ShellOutput>,
     ) {
         let line = &mut self.servers[server];
         let Some(busy) = line.in_flight.take() else { return };
         if matches!(result, CommandResult::Unknown(_)) {
             // Late replies would be mistaken for replies to newer probes.
-            wishes.extend(line.main.take().map(|main| ShellOutput::Abort(main.conn)));
+            outputs.extend(line.main.take().map(|main| ShellOutput::Abort(main.conn)));
         }
         let id = busy.order.id;
-        wishes.push(match busy.order.by {
+        outputs.push(match busy.order.by {
             Some((to, life)) => ShellOutput::Answer { to, life, id, result },
             None => ShellOutput::Event(Event::Commanded { group: self.group.clone(), id, result }),
         });
         for reply in std::mem::take(&mut self.servers[server].held) {
-            self.handle_reply(now, server, reply, wishes);
+            self.handle_reply(now, server, reply, outputs);
         }
     }
 }

@@ -256,10 +256,10 @@ impl Stage {
         }
     }
 
-    fn set_write_status(&mut self, value: Value, fate: WriteStatus) {
+    fn set_write_status(&mut self, value: Value, outcome: WriteStatus) {
         let slot = usize::try_from(value).ok().and_then(|index| self.write_statuses.get_mut(index));
         if let Some(slot) = slot {
-            *slot = fate;
+            *slot = outcome;
         }
     }
 

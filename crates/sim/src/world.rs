@@ -66,7 +66,7 @@ enum WorldEvent {
     /// A message reaches a server.
     AtServer { from: Place, server: usize, message: Message },
     /// A proposal ends.
-    Settle { proposal: ModelProposal, fate: ProposalOutcome },
+    Settle { proposal: ModelProposal, outcome: ProposalOutcome },
     /// A node gets what was committed.
     Apply { node: usize },
     /// A heartbeat between the nodes.
@@ -415,14 +415,14 @@ impl World {
         }
         let Some(next) = next.filter(|next| *next <= end) else { return false };
         self.now = self.now.max(next);
-        if let Some(happening) = self.agenda.pop() {
-            self.handle(happening);
+        if let Some(world_event) = self.agenda.pop() {
+            self.handle(world_event);
         }
         true
     }
 
-    fn handle(&mut self, happening: WorldEvent) {
-        match happening {
+    fn handle(&mut self, world_event: WorldEvent) {
+        match world_event {
             WorldEvent::AtNode { node, life, what } => self.at_node(node, life, what),
             WorldEvent::AtServer { from, server, message } => {
                 if self.network.is_cut(from, Place::Server(server)) {
@@ -450,7 +450,7 @@ impl World {
                 self.servers[server].receive(self.now, message, fresh_id, &mut out);
                 self.apply_effects(server, out);
             }
-            WorldEvent::Settle { proposal, fate } => self.settle(proposal, fate),
+            WorldEvent::Settle { proposal, outcome } => self.settle(proposal, outcome),
             WorldEvent::Apply { node } => self.apply(node),
             WorldEvent::Heartbeat => self.heartbeat(),
             WorldEvent::Cron { server, life } => {
@@ -483,16 +483,16 @@ impl World {
         self.schedule_after(wait, WorldEvent::Cron { server, life });
     }
 
-    fn schedule_after(&mut self, wait: Duration, happening: WorldEvent) {
-        self.schedule_at(self.now + wait, happening);
+    fn schedule_after(&mut self, wait: Duration, world_event: WorldEvent) {
+        self.schedule_at(self.now + wait, world_event);
     }
 
-    fn schedule_at(&mut self, at: Time, happening: WorldEvent) {
-        if let WorldEvent::Due { .. } = happening {
+    fn schedule_at(&mut self, at: Time, world_event: WorldEvent) {
+        if let WorldEvent::Due { .. } = world_event {
             // A deed has the same position in the order of events, whether it was drawn or read from a scenario.
-            self.agenda.plan_first(at.max(self.now + Duration::from_micros(1)), happening);
+            self.agenda.plan_first(at.max(self.now + Duration::from_micros(1)), world_event);
         } else {
-            self.agenda.plan(at, happening);
+            self.agenda.plan(at, world_event);
         }
     }
 }

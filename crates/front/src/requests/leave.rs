@@ -51,20 +51,21 @@ impl PendingRequests {
                         (RequestAction::Reply(_), OwedReply::Replaced(said)) => {
                             RequestAction::Reply(said)
                         }
-                        (fate, _) => fate,
+                        (action, _) => action,
                     }
                 }
             })
             .collect();
-        let is_unknown = |fate: &RequestAction| *fate == RequestAction::Reply(FrontReply::Unknown);
+        let is_unknown =
+            |action: &RequestAction| *action == RequestAction::Reply(FrontReply::Unknown);
         self.state.wrote_elsewhere |=
             std::mem::take(&mut self.has_written) || fates.iter().any(is_unknown);
         let mut at = 0;
-        for (index, (entry, fate)) in entries.into_iter().zip(fates).enumerate() {
+        for (index, (entry, action)) in entries.into_iter().zip(fates).enumerate() {
             let written = &old[at..at + entry.bytes as usize];
             at += entry.bytes as usize;
             let has_answer = index < answered || entry.reply == OwedReply::AlreadyGiven;
-            match fate {
+            match action {
                 _ if matches!(entry.reply, OwedReply::FromFront(_)) => {
                     self.entries.push_back(entry);
                 }

@@ -114,7 +114,7 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
     let lost = |error| Failure::new(Exit::NotAsked, format!("signals cannot be received: {error}"));
     let mut interrupt = signal(SignalKind::interrupt()).map_err(lost)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(lost)?;
-    let (mut guide, route) = RouteUpdater::new(config.max_lag_bytes);
+    let (mut updater, route) = RouteUpdater::new(config.max_lag_bytes);
     let group = config.group.clone();
     let front = for_group(&config, route, logins);
     let (stop, stopped) = watch::channel(false);
@@ -122,7 +122,7 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
         serve(vec![(config, front)], false, None, &Arc::default(), stopped);
     });
     tokio::select! {
-        () = follow(&mut guide, &group, nodes) => {}
+        () = follow(&mut updater, &group, nodes) => {}
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
@@ -132,7 +132,7 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
 }
 
 /// Tracks the servers of the group through the nodes. Never returns.
-async fn follow(guide: &mut RouteUpdater, group: &str, nodes: &Nodes) {
+async fn follow(updater: &mut RouteUpdater, group: &str, nodes: &Nodes) {
     let path = format!("/v1/groups/{}", segment(group));
     let mut events: Option<EventSource> = None;
     let mut trouble = None;
@@ -146,14 +146,14 @@ async fn follow(guide: &mut RouteUpdater, group: &str, nodes: &Nodes) {
                     Some(group) = next_change(&mut events) => {
                         // The answer to a poll in flight is older than this event.
                         is_told = true;
-                        guide.update(group);
+                        updater.update(group);
                     }
                 }
             }
         };
         // A node without a leader may be cut off, and name a master that was replaced.
         let answer =
-            answer.and_then(|answer| match answer.knows_leader() || !guide.knows_master() {
+            answer.and_then(|answer| match answer.knows_leader() || !updater.knows_master() {
                 true => Ok(answer),
                 false => Err(Failure::new(Exit::NotAsked, "no node knows a leader".to_owned())),
             });
@@ -161,7 +161,7 @@ async fn follow(guide: &mut RouteUpdater, group: &str, nodes: &Nodes) {
         match answer.and_then(|answer| answer.read::<ReadMetadata<OneGroup<RoutedGroup>>>()) {
             Ok(answer) => {
                 if !is_told {
-                    guide.update(answer.content.group);
+                    updater.update(answer.content.group);
                 }
                 if trouble.take().is_some() {
                     tracing::info!("a node answers again");
@@ -185,7 +185,7 @@ async fn follow(guide: &mut RouteUpdater, group: &str, nodes: &Nodes) {
             tokio::select! {
                 () = &mut look_at => break,
                 told = next_change(&mut events) => match told {
-                    Some(group) => guide.update(group),
+                    Some(group) => updater.update(group),
                     // Another node is asked at once.
                     None => break,
                 },

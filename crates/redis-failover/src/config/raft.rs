@@ -1,7 +1,6 @@
 //! Settings of the built-in Raft, and their checks.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -91,7 +90,7 @@ impl RaftConfig {
                 ),
             ));
         }
-        if !may_be_reached && !is_loopback(addr) {
+        if !may_be_reached && !addr.is_loopback() {
             return Err(problem(
                 &["raft_addr", "node_addr"],
                 format!(
@@ -173,15 +172,4 @@ fn problem(keys: &[&'static str], message: impl Into<String>) -> InvalidSetting 
 
 pub(super) fn is_unspecified(addr: &Addr) -> bool {
     addr.socket().is_some_and(|socket| socket.ip().is_unspecified())
-}
-
-/// Whether an address certainly belongs to this host. Names other than `localhost` may lead anywhere.
-fn is_loopback(addr: &Addr) -> bool {
-    match addr.socket() {
-        Some(socket) => match socket.ip() {
-            IpAddr::V4(ip) => ip.is_loopback(),
-            IpAddr::V6(ip) => ip.is_loopback(),
-        },
-        None => addr.host() == "localhost",
-    }
 }

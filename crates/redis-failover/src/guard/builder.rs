@@ -328,11 +328,11 @@ impl Builder {
         if !config.fronts.is_empty() {
             let mut fronts = Vec::new();
             for front in config.fronts.clone() {
-                let (guide, route) = RouteUpdater::new(front.max_lag_bytes);
+                let (updater, route) = RouteUpdater::new(front.max_lag_bytes);
                 let feed = Feed::open(Arc::clone(&published), &notices);
-                tasks.spawn_until_stopped(guide.follow(feed, front.group.clone()));
-                let carrying = front::for_group(&front, route, &logins);
-                fronts.push((front, carrying));
+                tasks.spawn_until_stopped(updater.follow(feed, front.group.clone()));
+                let serving = front::for_group(&front, route, &logins);
+                fronts.push((front, serving));
             }
             let (stopped, counter) = (stop.subscribe(), Arc::clone(&published.connections().front));
             tasks.push(tokio::task::spawn_blocking(move || {

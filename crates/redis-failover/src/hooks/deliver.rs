@@ -21,11 +21,11 @@ pub(super) async fn run(hook: &Hook, job: &Delivery, hook_context: &HookContext)
         // This kind is only asked before a failover.
         Target::Before(_) => AttemptResult::Done,
         Target::Handler(handler) => {
-            let telling = async {
+            let delivery = async {
                 let told = handler(HookCall::clone(&job.call)).await;
                 told.map_err(|error| ProxyError::Retry(error.to_string()))
             };
-            run_handler(telling, HANDLER_TIMEOUT).await
+            run_handler(delivery, HANDLER_TIMEOUT).await
         }
         Target::Script(script) => run_script(script, job).await,
         Target::Webhook(webhook) => match webhook.deliver(&job.call, job.tries + 1).await {
@@ -44,10 +44,11 @@ pub(super) async fn run(hook: &Hook, job: &Delivery, hook_context: &HookContext)
 
 /// Runs code of the host program, which may panic or never end.
 async fn run_handler(
-    telling: impl Future<Output = Result<(), ProxyError>>,
+    delivery: impl Future<Output = Result<(), ProxyError>>,
     limit: Duration,
 ) -> AttemptResult {
-    let (why, is_retryable) = match timeout(limit, AssertUnwindSafe(telling).catch_unwind()).await {
+    let (why, is_retryable) = match timeout(limit, AssertUnwindSafe(delivery).catch_unwind()).await
+    {
         Ok(Ok(Ok(()))) => return AttemptResult::Done,
         Ok(Ok(Err(ProxyError::Retry(why)))) => (printable(&why), true),
         Ok(Ok(Err(ProxyError::GiveUp(why)))) => (printable(&why), false),

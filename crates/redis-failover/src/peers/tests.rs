@@ -108,7 +108,7 @@ async fn say(peers: &Peers, to: &Addr, text: &str) -> Result<String, CallError> 
 }
 
 fn echo(text: &str) -> Result<String, CallError> {
-    Ok(format!("Talk:{text}"))
+    Ok(format!("NodeCalls:{text}"))
 }
 
 #[track_caller]

@@ -131,7 +131,7 @@ impl World {
     }
 
     /// Commits or rejects a proposal that is due.
-    pub(super) fn settle(&mut self, proposal: ModelProposal, fate: ProposalOutcome) {
+    pub(super) fn settle(&mut self, proposal: ModelProposal, outcome: ProposalOutcome) {
         let ModelProposal { node, life, ref id, ref changes, .. } = proposal;
         let is_failover = |entry: &GroupEntry| {
             entry.saga.as_ref().is_some_and(|saga| saga.history.kind == Kind::Failover)
@@ -148,16 +148,16 @@ impl World {
         // An entry that a leader appended without a majority may be committed by the next leader, or be lost.
         let reached =
             leads && self.has_majority(node) || !self.broker.is_vacant(self.now) && self.rng.bool();
-        let fate = match fate {
+        let outcome = match outcome {
             ProposalOutcome::Committed if self.nodes.len() == 1 || reached => {
                 self.broker.commit(&proposal)
             }
             ProposalOutcome::Committed => {
                 ProposalOutcome::NotCommitted("the majority cannot be reached")
             }
-            ProposalOutcome::NotCommitted(_) => fate,
+            ProposalOutcome::NotCommitted(_) => outcome,
         };
-        match fate {
+        match outcome {
             ProposalOutcome::NotCommitted(why) => {
                 let (id, why) = (id.clone(), why.to_owned());
                 // Raft often cannot tell whether the proposal was committed.
@@ -227,7 +227,7 @@ impl World {
     ) {
         self.observe(&Observation::Proposed { changes: &changes });
         let is_late = self.broker.draw_is_late(&mut self.rng);
-        let (at, fate) = self.broker.propose(&mut self.rng, self.now, is_late);
+        let (at, outcome) = self.broker.propose(&mut self.rng, self.now, is_late);
         let life = self.nodes[node].life;
         if is_late {
             let event = Event::Unsettled {
@@ -240,7 +240,7 @@ impl World {
             );
         }
         let proposal = ModelProposal { node, life, id, token, changes, is_late };
-        self.schedule_at(at, WorldEvent::Settle { proposal, fate });
+        self.schedule_at(at, WorldEvent::Settle { proposal, outcome });
     }
 
     pub(super) fn node_index(&self, id: &NodeId) -> Option<usize> {

@@ -98,9 +98,9 @@ impl World {
 
     /// Delivers the messages that were stuck on restored paths, in order and before any later message.
     fn deliver_stuck(&mut self) {
-        for happening in std::mem::take(&mut self.stuck) {
+        for world_event in std::mem::take(&mut self.stuck) {
             // Messages on paths that are still cut get stuck again.
-            self.handle(happening);
+            self.handle(world_event);
         }
     }
 

@@ -140,8 +140,8 @@ impl World {
             }
             NodeInput::Overdue { server, id } => {
                 let local = self.local(node);
-                let wishes = self.nodes[node].shell.handle_deadline(local, server, id);
-                self.handle_shell_outputs(node, server, wishes);
+                let outputs = self.nodes[node].shell.handle_deadline(local, server, id);
+                self.handle_shell_outputs(node, server, outputs);
             }
             NodeInput::Unanswered { id } => {
                 let why = "the other node did not answer".to_owned();
@@ -299,9 +299,9 @@ impl World {
                     }
                 }
                 let local = self.local(node);
-                let mut wishes = std::mem::take(&mut self.spare_outputs);
-                self.nodes[node].shell.probe(local, server, seq, fresh, &mut wishes);
-                self.handle_shell_outputs(node, server, wishes);
+                let mut outputs = std::mem::take(&mut self.spare_outputs);
+                self.nodes[node].shell.probe(local, server, seq, fresh, &mut outputs);
+                self.handle_shell_outputs(node, server, outputs);
             }
             Action::Forget { addr } => {
                 if let Some(server) = self.index(&addr) {
@@ -364,10 +364,10 @@ impl World {
     }
 
     /// Carries out the shell's requests.
-    fn handle_shell_outputs(&mut self, node: usize, server: usize, mut wishes: Vec<ShellOutput>) {
+    fn handle_shell_outputs(&mut self, node: usize, server: usize, mut outputs: Vec<ShellOutput>) {
         let local = self.local(node);
-        for wish in wishes.drain(..) {
-            match wish {
+        for output in outputs.drain(..) {
+            match output {
                 ShellOutput::Send { conn, message } => {
                     if let Message::Command { id, .. } = &message {
                         let Some((token, command)) = self.command_if_allowed(node, server, *id)
@@ -410,7 +410,7 @@ impl World {
                 }
             }
         }
-        self.spare_outputs = wishes;
+        self.spare_outputs = outputs;
     }
 
     /// Returns when a node receives an event about a server. Urgent events have their own lane, and overtake routine ones.
@@ -439,10 +439,10 @@ impl World {
             facts.offset = 1_000_000_000 - facts.offset;
         }
         let local = self.local(node);
-        let mut wishes = std::mem::take(&mut self.spare_outputs);
-        self.nodes[node].shell.receive(local, server, reply, &mut wishes);
-        let last = wishes.pop_if(|wish| matches!(wish, ShellOutput::Event(_)));
-        self.handle_shell_outputs(node, server, wishes);
+        let mut outputs = std::mem::take(&mut self.spare_outputs);
+        self.nodes[node].shell.receive(local, server, reply, &mut outputs);
+        let last = outputs.pop_if(|output| matches!(output, ShellOutput::Event(_)));
+        self.handle_shell_outputs(node, server, outputs);
         if let Some(ShellOutput::Event(mut event)) = last {
             let at = self.prepare_delivery(node, server, &mut event);
             let life = self.nodes[node].life;

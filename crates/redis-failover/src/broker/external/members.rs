@@ -27,9 +27,9 @@ impl ExternalBroker {
     pub(crate) fn members(&self) -> Vec<MemberView> {
         let (own, now) = (&self.0.settings.own_node.node, self.0.clock.now());
         let leader = self.leader();
-        let standing = self.cluster_state();
+        let state = self.cluster_state();
         let view = |(id, member): (&NodeId, &MemberInfo)| {
-            let present = standing.node(id);
+            let present = state.node(id);
             let is_own = id == own;
             MemberView {
                 id: id.clone(),
@@ -41,14 +41,14 @@ impl ExternalBroker {
                     MemberRole::Follower
                 },
                 last_contact_ms: is_own
-                    .then(|| standing.last_contact().map(|contact| now.since(contact)))
+                    .then(|| state.last_contact().map(|contact| now.since(contact)))
                     .flatten()
                     .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
                 log_index: is_own.then(|| self.log_index()),
                 reachable: present.is_some(),
             }
         };
-        standing.members().iter().map(view).collect()
+        state.members().iter().map(view).collect()
     }
 
     /// The leader, which may be this node.
@@ -72,27 +72,27 @@ impl ExternalBroker {
     pub(crate) async fn add(&self, addr: &Addr, replaces: Option<&Addr>) -> Result<(), NotChanged> {
         let _alone = self.0.changing.try_lock().map_err(|_| busy())?;
         let (id, ops) = {
-            let standing = self.cluster_state();
-            if standing.leading_candidacy().is_none() {
+            let state = self.cluster_state();
+            if state.leading_candidacy().is_none() {
                 return Err(no_leader());
             }
             let mut out = BTreeSet::new();
             if let Some(replaced) = replaces {
-                out = standing.members_at(replaced);
+                out = state.members_at(replaced);
                 if out.is_empty() {
                     return Err(refused(format!("{replaced} is not a member")));
                 }
             }
-            let Some((id, node)) = standing.running_node_at(addr) else {
+            let Some((id, node)) = state.running_node_at(addr) else {
                 return Err(refused(format!(
                     "the node {addr} is not running: start it first, with the same {}",
                     self.name()
                 )));
             };
-            if standing.members().contains_key(id) {
+            if state.members().contains_key(id) {
                 return Err(refused(format!("{addr} is a member already")));
             }
-            if standing.members().len() - out.len() >= MEMBERS_MAX {
+            if state.members().len() - out.len() >= MEMBERS_MAX {
                 return Err(refused(format!("a cluster has at most {MEMBERS_MAX} nodes")));
             }
             let info = MemberInfo { addr: node.addr.clone() };
@@ -114,15 +114,15 @@ impl ExternalBroker {
     pub(crate) async fn remove(&self, addr: &Addr) -> Result<(), NotChanged> {
         let _alone = self.0.changing.try_lock().map_err(|_| busy())?;
         let out = {
-            let standing = self.cluster_state();
-            if standing.leading_candidacy().is_none() {
+            let state = self.cluster_state();
+            if state.leading_candidacy().is_none() {
                 return Err(no_leader());
             }
-            let out = standing.members_at(addr);
+            let out = state.members_at(addr);
             if out.is_empty() {
                 return Err(refused(format!("{addr} is not a member")));
             }
-            if out.len() == standing.members().len() {
+            if out.len() == state.members().len() {
                 return Err(refused(format!(
                     "{addr} is the only member: a cluster needs at least one"
                 )));
@@ -162,11 +162,11 @@ impl ExternalBroker {
     pub(super) fn own_member_op(&self) -> Option<Op> {
         let who = &self.0.settings.own_node;
         let info = MemberInfo { addr: who.addr.clone() };
-        let standing = self.cluster_state();
-        let expect = match standing.members().get(&who.node) {
+        let state = self.cluster_state();
+        let expect = match state.members().get(&who.node) {
             Some(known) if *known == info => return None,
             Some(_) => Expect::Anything,
-            None if standing.members().len() >= MEMBERS_MAX => return None,
+            None if state.members().len() >= MEMBERS_MAX => return None,
             None => Expect::Absent,
         };
         put(&layout::member(&who.node), &info, expect).ok()
@@ -175,8 +175,8 @@ impl ExternalBroker {
     /// The problem that another process uses the name of this node: a sentence.
     pub(super) fn duplicate_name_problem(&self) -> Option<String> {
         let who = &self.0.settings.own_node;
-        let standing = self.cluster_state();
-        let other = standing.node(&who.node).filter(|node| node.run != who.run)?;
+        let state = self.cluster_state();
+        let other = state.node(&who.node).filter(|node| node.run != who.run)?;
         Some(format!(
             "another process (pid {}, reached at {}) has the name {} too: give each node its own node_addr",
             other.pid, other.addr, who.node
@@ -186,9 +186,9 @@ impl ExternalBroker {
     /// Why this node cannot vote, if that is known: a sentence.
     pub(super) fn not_member_problem(&self) -> Option<String> {
         let who = &self.0.settings.own_node;
-        let standing = self.cluster_state();
-        let knows_others = !standing.members().is_empty();
-        (knows_others && !standing.members().contains_key(&who.node)).then(|| {
+        let state = self.cluster_state();
+        let knows_others = !state.members().is_empty();
+        (knows_others && !state.members().contains_key(&who.node)).then(|| {
             format!(
                 "this node is not a member of its cluster: POST /v1/cluster/members {{\"addr\":\"{}\"}} on a member adds it",
                 who.node

@@ -330,8 +330,8 @@ impl ExternalBroker {
         while tasks.try_join_next().is_some() {}
         let now = self.0.clock.now();
         let (leadership, is_first) = {
-            let standing = self.cluster_state();
-            (standing.leadership(now), standing.leading_candidacy().is_some())
+            let state = self.cluster_state();
+            (state.leadership(now), state.leading_candidacy().is_some())
         };
         self.announce(&leadership, served, tasks);
         if is_first && !std::mem::replace(&mut served.is_proving, is_first) {

@@ -61,7 +61,7 @@ const EVIDENCE = {
   loading: 'is loading its data',
   auth: 'refuses the login',
   misconf: 'refuses writes',
-  busy: 'serves nobody',
+  busy: 'serves no clients',
   garbage: 'does not speak its protocol',
   unresolved: 'its name cannot be resolved',
 };

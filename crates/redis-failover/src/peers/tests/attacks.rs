@@ -103,7 +103,7 @@ async fn with_a_secret_no_frame_can_be_altered_repeated_left_out_or_moved() {
                     peers.call(&name, Lane::NodeCalls, b"third".to_vec(), limit).await
                 }
             );
-            for (result, right) in [(&second, "Talk:second"), (&third, "Talk:third")] {
+            for (result, right) in [(&second, "NodeCalls:second"), (&third, "NodeCalls:third")] {
                 match result {
                     Ok(answer) => assert_eq!(answer, right.as_bytes(), "{deed:?} {to:?}"),
                     Err(CallError::Unknown(_)) => {}

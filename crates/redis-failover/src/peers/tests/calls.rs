@@ -10,7 +10,7 @@ async fn both_lanes_with_and_without_a_secret() {
         let peers = peers(secret);
         for (lane, body, expected) in [
             (Lane::Raft, "heartbeat", "Raft:heartbeat"),
-            (Lane::NodeCalls, "view", "Talk:view"),
+            (Lane::NodeCalls, "view", "NodeCalls:view"),
             (Lane::Raft, "", "Raft:"),
         ] {
             let answer = peers.call(&node.addr, lane, body.into(), PATIENCE).await;

@@ -166,7 +166,7 @@ async fn a_node_of_an_earlier_release_calls_this_one() {
         wire.writer.send(call.freeze()).await.expect("it reads");
         let mut answer = wire.reader.next().await.expect("an answer").expect("a frame");
         assert!(seals.incoming.open(&mut answer));
-        let expected = (number, wire::CallStatus::Answered, b"Talk:from before".to_vec());
+        let expected = (number, wire::CallStatus::Answered, b"NodeCalls:from before".to_vec());
         assert_eq!(wire::take_answer(answer), Some(expected));
     }
 }

@@ -64,8 +64,8 @@ impl World {
         let local = self.local(node);
         let wait = order.deadline.since(local);
         self.schedule_for_node(node, wait, NodeInput::Overdue { server, id: order.id });
-        let wishes = self.nodes[node].shell.send_command(local, server, order);
-        self.handle_shell_outputs(node, server, wishes);
+        let outputs = self.nodes[node].shell.send_command(local, server, order);
+        self.handle_shell_outputs(node, server, outputs);
     }
 
     /// Checks the lease right before the write. Returns the token and the command if the command may be sent.
