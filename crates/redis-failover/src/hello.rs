@@ -126,8 +126,15 @@ async fn announce_master(group: &GroupView, login: Login) {
     let mut heard = Announcements::default();
     let result =
         timeout(ANNOUNCE_TIMEOUT, announce_until_agreed(group, master, login, &mut heard)).await;
-    let Announcements { notified, stale, .. } = heard;
+    let Announcements { notified, stale, has_subscribers, .. } = heard;
     match result {
+        Ok(Err(why)) if notified.is_empty() && has_subscribers => {
+            tracing::warn!(group = %name, "running Sentinels may not know the new master {master}, because their announcements cannot be read: {why}");
+        }
+        // LedisDB and users with few rights refuse the question.
+        Ok(Err(why)) if notified.is_empty() => {
+            tracing::debug!(group = %name, "{master} cannot be asked for running Sentinels: {why}");
+        }
         _ if notified.is_empty() => {}
         _ if stale.is_empty() => {
             tracing::info!(group = %name, "{} running Sentinels were told about the new master {master}", notified.len());
@@ -144,6 +151,8 @@ async fn announce_master(group: &GroupView, login: Login) {
 /// The announcements of Sentinels, by id.
 #[derive(Default)]
 struct Announcements {
+    /// Whether any program listens for announcements on the master.
+    has_subscribers: bool,
     agreeing: BTreeSet<String>,
     /// Sentinels that have announced another master, and those that still do.
     notified: BTreeSet<String>,
@@ -163,6 +172,7 @@ async fn announce_until_agreed(
     let Frame::Array(counted) = counted else { return Ok(()) };
     let Some(Frame::Integer(count @ 1..)) = counted.get(1) else { return Ok(()) };
     let count = usize::try_from(*count).unwrap_or(usize::MAX);
+    heard.has_subscribers = true;
     let mut listener = Client::log_in(master, &mut login).await?;
     listener.ask(&["SUBSCRIBE", CHANNEL]).await?;
     // This node's own announcements come back to it, and must not count as the agreement of a Sentinel.

@@ -29,7 +29,7 @@ mod snapshot;
 pub(crate) mod tests;
 mod unannounced;
 
-pub(crate) use client::{Client, Unanswered};
+pub(crate) use client::{Client, ENDED, Unanswered};
 pub(crate) use context::ProbeContext;
 pub(crate) use flavor::{CommandSet, ErrorKind, SLAVEOF, Version, is_at_least};
 #[cfg(any(test, fuzzing))]

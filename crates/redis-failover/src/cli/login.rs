@@ -60,32 +60,44 @@ pub(super) fn args() -> [Arg; 4] {
     ]
 }
 
+/// The certificate files from the flags, else from the environment.
+pub(super) fn tls_files(matches: &ArgMatches, environment: Environment<'_>) -> TlsConfig {
+    let [ca_file, cert_file, key_file] =
+        [CA_FILE, CERT_FILE, KEY_FILE].map(|names| given_file(matches, environment, names));
+    TlsConfig { ca_file, cert_file, key_file, ..TlsConfig::default() }
+}
+
+fn given_file(
+    matches: &ArgMatches,
+    environment: Environment<'_>,
+    (flag, variable): (&str, &str),
+) -> Option<PathBuf> {
+    let given = matches.get_one::<PathBuf>(flag).cloned();
+    given
+        .or_else(|| environment(variable).map(PathBuf::from))
+        .filter(|path| !path.as_os_str().is_empty())
+}
+
 impl NodeLogin {
     /// From the flags, else from the environment. Files that are named must be usable.
     pub(super) fn read(
         matches: &ArgMatches,
         environment: Environment<'_>,
     ) -> Result<Self, ConfigError> {
-        let file = |(name, variable)| {
-            let given = matches.get_one::<PathBuf>(name).cloned();
-            given
-                .or_else(|| environment(variable).map(PathBuf::from))
-                .filter(|path| !path.as_os_str().is_empty())
-        };
-        let tls = TlsConfig {
-            ca_file: file(CA_FILE),
-            cert_file: file(CERT_FILE),
-            key_file: file(KEY_FILE),
-            ..TlsConfig::default()
-        };
+        let tls = tls_files(matches, environment);
         let is_given = tls != TlsConfig::default();
-        let token = file(TOKEN_FILE).map(|path| first_token(&path)).transpose();
+        let token =
+            given_file(matches, environment, TOKEN_FILE).map(|path| first_token(&path)).transpose();
         let token = token.map_err(ConfigError::Invalid)?;
         let this = Self(Rc::new(GivenLogin { token, tls, outgoing: OnceCell::new() }));
         if is_given {
             this.outgoing().map_err(ConfigError::Invalid)?;
         }
         Ok(this)
+    }
+
+    pub(super) fn has_token(&self) -> bool {
+        self.0.token.is_some()
     }
 
     /// The header with the token, if there is one.

@@ -2,17 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use clap::{Arg, ArgMatches};
+use clap::{Arg, ArgAction, ArgMatches};
 use failover_core::addr::Addr;
 
 use super::Environment;
+use super::login::tls_files;
 use crate::config::{
-    ConfigError, DISARMED, Origin, SecretString, parse_server, read_password, split_addresses,
+    ConfigError, DISARMED, Origin, SecretString, TlsConfig, parse_server, read_password,
+    split_addresses,
 };
-use crate::redis::{Client, Frame, Unanswered};
+use crate::redis::{Client, ENDED, Frame, Unanswered};
+use crate::tls::Tls;
 
 const FROM: &str = "from";
 const USER: &str = "sentinel-user";
+const TLS: &str = "sentinel-tls";
+const SERVER_NAME: &str = "sentinel-server-name";
 const PASSWORD_FILE: &str = "sentinel-password-file";
 const PASSWORD_ENVIRONMENT: &str = "REDIS_FAILOVER_SENTINEL_PASSWORD";
 /// Maximum number of Sentinels that know each other. Redis recommends three or five.
@@ -22,6 +27,7 @@ const SENTINELS_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub(super) struct SentinelAccess {
     pub(super) from: Vec<Addr>,
+    tls: Option<Tls>,
     user: Option<String>,
     password: Option<SecretString>,
 }
@@ -45,7 +51,7 @@ pub(super) struct Monitored {
 }
 
 /// The flags for Sentinels.
-pub(super) fn args() -> [Arg; 3] {
+pub(super) fn args() -> [Arg; 5] {
     [
         Arg::new(FROM)
             .long(FROM)
@@ -56,6 +62,15 @@ pub(super) fn args() -> [Arg; 3] {
         Arg::new(PASSWORD_FILE).long(PASSWORD_FILE).value_name("FILE").help(
             "file with the password of Sentinels [env: REDIS_FAILOVER_SENTINEL_PASSWORD has the password itself]",
         ),
+        Arg::new(TLS)
+            .long(TLS)
+            .action(ArgAction::SetTrue)
+            .help("connect to Sentinels with TLS, with --ca-file, --cert-file and --key-file"),
+        Arg::new(SERVER_NAME)
+            .long(SERVER_NAME)
+            .value_name("NAME")
+            .requires(TLS)
+            .help("the name in the certificates of Sentinels, or * for any [default: their host]"),
     ]
 }
 
@@ -76,13 +91,23 @@ impl SentinelAccess {
             ),
             None => in_environment.map(SecretString::from),
         };
-        Ok(Self { from, user: matches.get_one::<String>(USER).cloned(), password })
+        let server_name = matches.get_one::<String>(SERVER_NAME).cloned();
+        let files = TlsConfig { server_name, ..tls_files(matches, environment) };
+        let tls = matches.get_flag(TLS).then(|| Tls::to_sentinels(&files)).transpose();
+        let tls = tls.map_err(|fault| ConfigError::Invalid(fault.message))?;
+        Ok(Self { from, tls, user: matches.get_one::<String>(USER).cloned(), password })
     }
 
     /// Connects to one Sentinel.
     pub(super) async fn open(&self, addr: &Addr) -> Result<Sentinel, String> {
-        let opened = Client::open(addr, self.user.as_deref(), self.password.as_ref()).await;
-        let client = opened.map_err(|why| explain(addr, &why))?;
+        let opened =
+            Client::open(addr, self.tls.as_ref(), self.user.as_deref(), self.password.as_ref())
+                .await;
+        let client = opened.map_err(|why| {
+            let may_need_tls = self.tls.is_none() && why == Unanswered::Silent(ENDED.to_owned());
+            let advice = if may_need_tls { "; if it uses TLS, add --sentinel-tls" } else { "" };
+            explain(addr, &why) + advice
+        })?;
         Ok(Sentinel { addr: addr.clone(), client })
     }
 

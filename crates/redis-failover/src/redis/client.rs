@@ -2,22 +2,24 @@
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use failover_core::addr::Addr;
 use secrecy::{ExposeSecret as _, SecretString};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::login::{Login, OPTIONAL_TLS_TIMEOUT, OTHER_PASSWORDS_MAX};
+use super::flavor::sentence;
+use super::login::{Login, OTHER_PASSWORDS_MAX};
 use super::resp::{Decoder, Frame, ReplyLimits, encode_command};
-use crate::tls::TlsSession;
+use crate::tls::{Tls, TlsSession};
 
 /// Maximum time to connect, and for each answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of one read.
 const READ_BYTES: usize = 8192;
-const ENDED: &str = "the connection ended";
+/// Why there is no answer after the other side closed the connection.
+pub(crate) const ENDED: &str = "the connection ended";
 
 /// An open connection. It is closed when it is dropped.
 #[derive(Debug)]
@@ -40,44 +42,48 @@ pub(crate) enum Unanswered {
 }
 
 impl Client {
-    /// Connects without TLS, and logs in if there is a password.
+    /// Connects, and logs in if there is a password.
     pub(crate) async fn open(
         addr: &Addr,
+        tls: Option<&Tls>,
         user: Option<&str>,
         password: Option<&SecretString>,
     ) -> Result<Self, Unanswered> {
-        Self::connect(addr, None).await?.authenticate(user, password).await
+        let tls = tls.map(|tls| tls.begin(addr.host())).transpose().map_err(Unanswered::Silent)?;
+        let mut client = Self::connect(addr, tls).await?;
+        client.authenticate(user, password).await?;
+        Ok(client)
     }
 
-    /// Connects to a server as its probes do: with TLS if the login has it, and also with a password that was just changed.
+    /// Connects to a server as its probes do: with TLS if the login has it, and also with a password that was just changed or
+    /// that the server does not need.
     pub(crate) async fn log_in(addr: &Addr, login: &mut Login) -> Result<Self, Unanswered> {
+        let is_plain = login.is_tls_optional() && Self::is_plain_port(addr).await;
         let mut passwords_left = OTHER_PASSWORDS_MAX;
         loop {
-            let client = Self::connect_as(addr, login).await?;
+            let tls = login.encrypt(addr.host()).map_err(Unanswered::Silent)?;
+            let mut client = Self::connect(addr, tls.filter(|_| !is_plain)).await?;
             match client.authenticate(login.user.as_deref(), login.password.as_ref()).await {
+                Ok(()) => return Ok(client),
                 Err(Unanswered::Refused(_))
                     if passwords_left > 0 && login.switch_password().await =>
                 {
                     passwords_left -= 1;
                 }
-                opened => return opened,
+                Err(Unanswered::Refused(_)) if client.ask(&["PING"]).await.is_ok() => {
+                    return Ok(client);
+                }
+                Err(error) => return Err(error),
             }
         }
     }
 
-    /// If TLS is optional, a server that does not answer with it gets a plain connection.
-    async fn connect_as(addr: &Addr, login: &Login) -> Result<Self, Unanswered> {
-        let tls = login.encrypt(addr.host()).map_err(Unanswered::Silent)?;
-        let mut client = Self::connect(addr, tls).await?;
-        if !login.is_tls_optional() {
-            return Ok(client);
-        }
-        match timeout(OPTIONAL_TLS_TIMEOUT, client.ask(&["PING"])).await {
-            Ok(Ok(_) | Err(Unanswered::Refused(_))) => Ok(client),
-            Ok(Err(Unanswered::Silent(_))) | Err(_) => Self::connect(addr, None).await,
-        }
+    /// Whether a server answers without TLS. It is not sent a password.
+    pub(super) async fn is_plain_port(addr: &Addr) -> bool {
+        Self::connect(addr, None).await.is_ok()
     }
 
+    /// Connects and waits for any answer, so that no password is sent in plain text to a port that expects TLS.
     async fn connect(addr: &Addr, tls: Option<TlsSession>) -> Result<Self, Unanswered> {
         let silent = Unanswered::Silent;
         let connecting = timeout(TIMEOUT, TcpStream::connect((addr.host(), addr.port())));
@@ -87,21 +93,25 @@ impl Client {
             Err(_) => return Err(silent(format!("no connection within {} s", TIMEOUT.as_secs()))),
         };
         let _ = stream.set_nodelay(true);
-        Ok(Self { stream, tls, input: BytesMut::new(), decoder: Decoder::new() })
+        let mut client = Self { stream, tls, input: BytesMut::new(), decoder: Decoder::new() };
+        match client.ask(&["PING"]).await {
+            Ok(_) | Err(Unanswered::Refused(_)) => Ok(client),
+            Err(silent) => Err(silent),
+        }
     }
 
     async fn authenticate(
-        mut self,
+        &mut self,
         user: Option<&str>,
         password: Option<&SecretString>,
-    ) -> Result<Self, Unanswered> {
+    ) -> Result<(), Unanswered> {
         if let Some(password) = password {
             let mut words = vec!["AUTH"];
             words.extend(user);
             words.push(password.expose_secret());
             self.ask(&words).await?;
         }
-        Ok(self)
+        Ok(())
     }
 
     /// Sends a command and waits for its answer.
@@ -115,7 +125,7 @@ impl Client {
         }
         let answer = self.next(TIMEOUT).await?;
         if let Frame::Error(words) = &answer {
-            return Err(Unanswered::Refused(lossy(words)));
+            return Err(Unanswered::Refused(sentence(words).into()));
         }
         Ok(answer)
     }
@@ -150,36 +160,5 @@ impl Client {
     }
 }
 
-fn lossy(text: &Bytes) -> String {
-    String::from_utf8_lossy(text).into_owned()
-}
-
 #[cfg(all(test, feature = "tls"))]
-mod tests {
-    use tokio::net::TcpListener;
-
-    use super::*;
-    use crate::config::{Credentials, TlsConfig};
-
-    #[tokio::test]
-    async fn a_login_with_tls_sends_no_password_in_plain_text() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-        let addr = Addr::from(listener.local_addr().expect("it is bound"));
-        let ca = tempfile::NamedTempFile::new().expect("a file");
-        let made = rcgen::generate_simple_self_signed(["ca".to_owned()]).expect("a certificate");
-        std::fs::write(&ca, made.cert.pem()).expect("the file is ours");
-        let tls = TlsConfig { ca_file: Some(ca.path().to_owned()), ..TlsConfig::default() };
-        let (password, tls) = (Some("swordfish".into()), Some(tls));
-        let credentials = Credentials { password, tls, ..Credentials::default() };
-        let mut login = Login::try_from(&credentials).expect("the files are valid");
-        let server = async {
-            let (mut stream, _) = listener.accept().await.expect("it connects");
-            let mut received = Vec::new();
-            stream.read_to_end(&mut received).await.expect("it closes the connection");
-            received
-        };
-        let (opened, received) = tokio::join!(Client::log_in(&addr, &mut login), server);
-        assert!(matches!(opened, Err(Unanswered::Silent(_))), "{opened:?}");
-        assert!(!received.is_empty() && !String::from_utf8_lossy(&received).contains("swordfish"));
-    }
-}
+mod tests;

@@ -397,7 +397,8 @@ const PHRASES: [(&str, ErrorKind); 7] = [
 /// Servers repeat the arguments of an unknown command. If `AUTH` was renamed, these contain the password.
 const REPEATS_ARGUMENTS: &[u8] = b", with args beginning with";
 
-fn sentence(error: &[u8]) -> Box<str> {
+/// An error of a server as one line of limited length, without the arguments that it may repeat.
+pub(super) fn sentence(error: &[u8]) -> Box<str> {
     let looked_at = &error[..error.len().min(SENTENCE_BYTES_MAX)];
     let cut =
         looked_at.windows(REPEATS_ARGUMENTS.len()).position(|window| window == REPEATS_ARGUMENTS);

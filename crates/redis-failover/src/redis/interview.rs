@@ -8,13 +8,13 @@ use bytes::Bytes;
 use failover_core::addr::Addr;
 use failover_core::event::{Health, Probed};
 use failover_core::instance::Facts;
-use tokio::time::timeout;
 
+use super::client::Client;
 use super::connection::ServerConnection;
 use super::dial::{ConnectError, connect};
 use super::dialogue::{Broken, ReplyMeaning};
 use super::info::ServerInfo;
-use super::login::{Login, OPTIONAL_TLS_TIMEOUT, OTHER_PASSWORDS_MAX};
+use super::login::{Login, OTHER_PASSWORDS_MAX};
 use super::resp::Frame;
 use crate::clock::Clock;
 use crate::resolve::Resolver;
@@ -52,18 +52,10 @@ impl Interview {
         clock: Clock,
     ) -> Result<Self, InterviewError> {
         let mut login = login.clone();
-        let first = Self::begin_with(addr, &login, resolver, clock);
-        let mut begun = if login.is_tls_optional() {
-            match timeout(OPTIONAL_TLS_TIMEOUT, first).await {
-                Ok(Err(InterviewError::Broken(_))) | Err(_) => {
-                    login.record_attempt(false);
-                    Self::begin_with(addr, &login, resolver, clock).await?
-                }
-                Ok(begun) => begun?,
-            }
-        } else {
-            first.await?
-        };
+        if login.is_tls_optional() && Client::is_plain_port(addr).await {
+            login.skip_optional_tls();
+        }
+        let mut begun = Self::begin_with(addr, &login, resolver, clock).await?;
         for _ in 0..OTHER_PASSWORDS_MAX {
             if !matches!(begun.health, Health::Auth(_)) || !login.switch_password().await {
                 break;

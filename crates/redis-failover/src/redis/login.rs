@@ -17,8 +17,6 @@ use crate::tls::{Tls, TlsSession};
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many passwords a single connection tries after its first: the newest, the same without spaces, and the previous one.
 pub(super) const OTHER_PASSWORDS_MAX: usize = 3;
-/// If TLS is optional and the server has not answered with it by then, a single connection is opened again without it.
-pub(super) const OPTIONAL_TLS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The login for a server. Clones share the passwords.
 #[derive(Clone, Debug, Default)]
@@ -82,6 +80,11 @@ impl Login {
         self.last_worked = worked;
     }
 
+    /// Makes the next connection a plain one, if TLS is optional.
+    pub(super) fn skip_optional_tls(&mut self) {
+        self.is_plain = self.is_tls_optional();
+    }
+
     /// Whether TLS is optional for this server.
     pub(super) fn is_tls_optional(&self) -> bool {
         self.tls.as_ref().is_some_and(Tls::is_optional)
@@ -108,7 +111,10 @@ impl Login {
 
     /// Replaces an older login. The clones of the older login receive the new password.
     pub(super) fn take_over_from(&mut self, before: &Self) {
-        before.passwords.set_newest(self.password.clone());
+        // The file is read after each refusal, so the shared passwords may be newer than the one that was loaded.
+        if self.passwords.file.is_none() || self.passwords.file != before.passwords.file {
+            before.passwords.set_newest(self.password.clone());
+        }
         self.passwords = Arc::clone(&before.passwords);
     }
 }
@@ -248,5 +254,27 @@ mod tests {
             login.switch_password().await;
         }
         assert_eq!(tried, ["secret \n", "secret", "secret \n"]);
+    }
+
+    #[test]
+    fn a_reload_does_not_make_an_old_password_of_the_file_the_newest() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let loaded = |password: &str| {
+            let (password, password_file) = (Some(password.into()), Some(file.path().to_owned()));
+            let credentials = Credentials { password, password_file, ..Credentials::default() };
+            Login::try_from(&credentials).expect("it has no TLS")
+        };
+        let next_after = |login: &Login, in_file: &str, refused: &str| {
+            fs::write(&file, in_file).expect("the file is ours");
+            let next = login.passwords.next_after(Some(&refused.into()));
+            next.expect("a password").expose_secret().to_owned()
+        };
+        let first = loaded("a");
+        assert_eq!(next_after(&first, "b", "a"), "b");
+        // A reload that adds a group applies the settings of the last load first.
+        let (mut early, mut last) = (loaded("a"), loaded("c"));
+        early.take_over_from(&first);
+        last.take_over_from(&early);
+        assert_eq!(next_after(&last, "c", "c"), "b");
     }
 }

@@ -25,6 +25,16 @@ static SERVERS: SettingNames = SettingNames {
     if_other_name: "set redis_server_name to the name that it has, or to \"*\" for any",
 };
 
+static SENTINELS: SettingNames = SettingNames {
+    name: "certificates for connections to Sentinels",
+    tls: "--sentinel-tls",
+    ca_file: "--ca-file",
+    cert_file: "--cert-file",
+    key_file: "--key-file",
+    if_plain: "name its tls-port, or leave out --sentinel-tls",
+    if_other_name: "give the name that it has with --sentinel-server-name, or \"*\" for any",
+};
+
 /// How connections to servers are encrypted, and which servers are trusted. Clones share the files.
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
@@ -35,7 +45,16 @@ pub(crate) struct Tls {
 impl Tls {
     /// Reads the files.
     pub(crate) fn new(config: &TlsConfig) -> Result<Self, FileFault> {
-        let trust = WatchedFiles::new(Trust::of(config, &SERVERS))?;
+        Self::with_names(config, &SERVERS)
+    }
+
+    /// The same for the connections of commands to Sentinels.
+    pub(crate) fn to_sentinels(config: &TlsConfig) -> Result<Self, FileFault> {
+        Self::with_names(config, &SENTINELS)
+    }
+
+    fn with_names(config: &TlsConfig, names: &'static SettingNames) -> Result<Self, FileFault> {
+        let trust = WatchedFiles::new(Trust::of(config, names))?;
         Ok(Self { config: Arc::new(config.clone()), trust })
     }
 

@@ -45,6 +45,10 @@ impl Tls {
         Err(missing("redis_tls"))
     }
 
+    pub(crate) fn to_sentinels(_: &TlsConfig) -> Result<Self, FileFault> {
+        Err(missing("--sentinel-tls"))
+    }
+
     pub(crate) fn is_optional(&self) -> bool {
         match *self {}
     }

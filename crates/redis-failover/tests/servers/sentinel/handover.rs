@@ -261,12 +261,47 @@ fn a_sentinel_learns_the_new_master_of_servers_that_use_tls() {
 }
 
 #[test]
+fn groups_are_imported_and_taken_over_from_a_sentinel_that_uses_tls() {
+    let (group, authority, port) =
+        (Group::start(ServerKind::Redis, 1), Authority::new(), Port::take());
+    let (ca, (cert, key)) = (authority.file(), authority.sign("sentinel.example"));
+    let [ca, cert, key] = [&ca, &cert, &key].map(|file| text(file));
+    let tls = format!(
+        "tls-port {}\ntls-ca-cert-file {ca}\ntls-cert-file {cert}\ntls-key-file {key}\n",
+        port.number()
+    );
+    let sentinel = Sentinel::start(ServerKind::Redis, &group, 1, &tls);
+    let mut cluster = Cluster::plan(1);
+    cluster.start_all();
+    let from = format!("--from=127.0.0.1:{}", port.number());
+    let nodes = format!("--nodes={}", cluster.node(0).http());
+    let run = |args: &[&[&str]]| {
+        let common =
+            ["--yes", &from, &nodes, "--ca-file", ca, "--cert-file", cert, "--key-file", key];
+        Daemon::run(&[&args.concat()[..], &common].concat(), &[])
+    };
+    wait_until("the Sentinel knows the replica", PATIENCE, || {
+        sentinel.field("num-slaves").filter(|count| count == "1")
+    });
+    assert_ends(&run(&[&["import"]]), 1, "add --sentinel-tls");
+    assert_ends(&run(&[&["import", "--sentinel-tls"]]), 1, "with --sentinel-server-name");
+    let secure = ["--sentinel-tls", "--sentinel-server-name=sentinel.example"];
+    assert_ends(&run(&[&["import"], &secure]), 0, "cache: monitored and paused");
+    assert_ends(&run(&[&["takeover", "cache"], &secure]), 0, "cache");
+    assert_eq!(sentinel.field("quorum").as_deref(), Some("1000001"));
+}
+
+#[test]
 fn a_sentinel_learns_the_new_master_of_plain_servers_while_tls_is_preferred() {
     let (group, authority) = (Group::start(ServerKind::Redis, 1), Authority::new());
     let sentinel = Sentinel::start(ServerKind::Redis, &group, 1_000_001, "");
     let ca = format!("-redis_ca_file={}", text(&authority.file()));
     let masters = format!("-masters={}", group.master.addr());
-    let node = Daemon::start(&[&masters, "-redis_tls=prefer", &ca]);
+    // The password is for other groups: these servers have none.
+    let file = sentinel.file().with_file_name("password");
+    std::fs::write(&file, "unused").expect("the directory is ours");
+    let password = format!("-redis_password_file={}", file.display());
+    let node = Daemon::start(&[&masters, "-redis_tls=prefer", &ca, &password]);
     assert_sentinel_follows_a_switchover(&sentinel, &node, &group.addrs());
 }
 
@@ -321,7 +356,7 @@ fn users_of_the_file_do_not_lift_the_need_for_a_token() {
     let tokens = sentinel.file().with_file_name("tokens");
     std::fs::write(&tokens, "ops 0123456789abcdef0123456789abcdef\n")
         .expect("the directory is ours");
-    let _node = Daemon::start(&[
+    let node = Daemon::start(&[
         &format!("-sentinel={}", sentinel.file().display()),
         &format!("-operate_tokens_file={}", tokens.display()),
     ]);
@@ -331,6 +366,9 @@ fn users_of_the_file_do_not_lift_the_need_for_a_token() {
         let reply = format!("{:?}", talk.ask("SENTINEL REMOVE cache"));
         assert!(reply.contains("-NOPERM"), "{before}: {reply}");
     }
+    talk.ask("AUTH ops 0123456789abcdef0123456789abcdef");
+    talk.ask("SENTINEL REMOVE cache");
+    node.wait_for_log(r#"ops sends SENTINEL REMOVE "cache""#, PATIENCE);
 }
 
 /// The master dies during the takeover.
