@@ -41,7 +41,7 @@ pub(super) struct ShownGroup {
     pub(super) status: String,
     pub(super) status_reason: Option<String>,
     pub(super) diagnosis: ShownDiagnosis,
-    pub(super) quorum: u64,
+    pub(super) successor: Option<String>,
     pub(super) instances: Vec<ShownInstance>,
 }
 
@@ -88,7 +88,7 @@ impl ShownCluster {
     /// Reads the list of nodes and switches to the leader, because only the leader knows why no action is taken.
     pub(super) async fn find_leader(nodes: &Nodes) -> Result<ReadMetadata<Self>, Failure> {
         let cluster: ReadMetadata<Self> = nodes.get("/v1/cluster").await?.read()?;
-        if let Some(http) = cluster.content.leader_http() {
+        if let Some(http) = cluster.content.leader_http().filter(|http| nodes.may_ask(http)) {
             nodes.put_first(http);
         }
         Ok(cluster)

@@ -153,7 +153,9 @@ impl Nodes {
                 Ok(answer) => cut_off = cut_off.or(Some(answer)),
                 Err(NodeRefusal::Final(failure)) => return Err(failure),
                 Err(NodeRefusal::NotLeader(failure, leader)) => {
-                    leader.into_iter().for_each(|leader| next.push_front(leader));
+                    if let Some(leader) = leader.filter(|leader| self.may_ask(leader)) {
+                        next.push_front(leader);
+                    }
                     undecided = undecided.or(Some(failure));
                 }
                 Err(NodeRefusal::Silent(NoAnswer::Unknown(why))) if may_change => {
@@ -196,6 +198,14 @@ impl Nodes {
             }
         }
         Err(Failure::new(Exit::NotAsked, no_answer_message(&silent)))
+    }
+
+    /// Whether a node that another one names may be asked. If the user named only nodes with TLS, the token is not sent
+    /// without it.
+    pub(super) fn may_ask(&self, node: &HttpAddr) -> bool {
+        node.is_tls
+            || !self.login.has_token()
+            || self.addrs.borrow().iter().any(|known| !known.is_tls)
     }
 
     /// Asks this node first from now on.
@@ -329,5 +339,27 @@ mod tests {
         assert_eq!(segment("127.0.0.1:6379"), "127.0.0.1:6379");
         assert_eq!(segment("[::1]:6379"), "%5B::1%5D:6379");
         assert_eq!(segment("a%b?c#d\u{e9}"), "a%25b%3Fc%23d%C3%A9");
+    }
+
+    #[test]
+    fn a_token_for_nodes_with_tls_is_not_sent_to_a_leader_without_it() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, "ops 0123456789abcdef0123456789abcdef").expect("the file is ours");
+        let token = format!("--token-file={}", file.path().display());
+        for (flags, may_ask) in [
+            (&["--nodes=https://a:1", &token][..], false),
+            (&["--nodes=https://a:1,http://b:1", &token], true),
+            (&["--nodes=https://a:1"], true),
+        ] {
+            let command = clap::Command::new("status").no_binary_name(true).args(args());
+            let nodes = Nodes::read(&command.get_matches_from(flags), &|_| None).expect("valid");
+            let [plain, secure] =
+                ["c:1", "https://c:1"].map(|addr| addr.parse().expect("an address"));
+            assert_eq!(
+                (nodes.may_ask(&plain), nodes.may_ask(&secure)),
+                (may_ask, true),
+                "{flags:?}"
+            );
+        }
     }
 }

@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use failover_core::time::Time;
-use hyper::Method;
-use serde_json::json;
 
 use super::answers::{
     OneGroup, ReadMetadata, ShownCluster, ShownGroup, ShownGroups, ShownInstance,
@@ -14,16 +12,12 @@ use super::history::{self, ShownHistory};
 use super::nodes::{self, Nodes, segment};
 use super::output::{self, Output, Tone, age, bytes};
 use super::overview::{self, GroupHealth};
-use super::replace::ReplacementReport;
 use super::table::{Row, Table, Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::ConfigError;
 
 const GROUP: &str = "group";
 const WATCH: &str = "watch";
-
-/// A dry run is answered from what the leader knows.
-const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn command() -> Command {
     Command::new("status")
@@ -105,24 +99,15 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
         answer.read::<ReadMetadata<OneGroup>>()?;
     let cluster = ReadMetadata { node, leader, as_of, stale_ms, content: cluster.content };
     let group = content.group;
-    let next = next_master(nodes, &group.name).await;
     let history = nodes.get(&history::path(Some(&group.name), history::RECENT)).await?;
     let history: ReadMetadata<ShownHistory> = history.read()?;
     overview::title(&cluster).iter().for_each(&mut say);
-    let next = next.as_ref().map(|next| next.new_master.as_str());
-    lines.extend(group_details(&group, next, as_of, output));
+    lines.extend(group_details(&group, as_of, output));
     if let Some(last) = history.content.last_change() {
         lines.push(String::new());
         lines.extend(last.render_summary(as_of, output));
     }
     Ok(lines.join("\n"))
-}
-
-/// The replica that the leader would promote if the master failed now.
-async fn next_master(nodes: &Nodes, group: &str) -> Option<ReplacementReport> {
-    let path = format!("/v1/groups/{}/failover", segment(group));
-    let dry_run = json!({ "force": true, "dry_run": true });
-    nodes.ask(&Method::POST, &path, Some(&dry_run), DRY_RUN_TIMEOUT).await.ok()?.read().ok()
 }
 
 /// A row for each group, the worst first.
@@ -133,12 +118,7 @@ fn groups_table(mut groups: Vec<ShownGroup>, now: Time) -> Table {
 }
 
 /// One group: what is wrong, and its instances.
-fn group_details(
-    group: &ShownGroup,
-    next: Option<&str>,
-    now: Time,
-    output: &Output,
-) -> Vec<String> {
+fn group_details(group: &ShownGroup, now: Time, output: &Output) -> Vec<String> {
     let health = GroupHealth::of(group);
     let state = match overview::since(group, now) {
         since if since.is_empty() => health.name().to_owned(),
@@ -158,7 +138,7 @@ fn group_details(
     heading.extend(rules.then_some("RULE"));
     heading.extend(locations.then_some("LOCATION"));
     let row = |instance: &ShownInstance| {
-        let mut row = instance_row(group, instance, next, now);
+        let mut row = instance_row(group, instance, now);
         let more = [(rules, &instance.rule), (locations, &instance.location)];
         let more = more.into_iter().filter(|(is_shown, _)| *is_shown);
         row.cells.extend(more.map(|(_, text)| text.as_deref().unwrap_or_default().into()));
@@ -169,12 +149,7 @@ fn group_details(
     lines
 }
 
-fn instance_row(
-    group: &ShownGroup,
-    instance: &ShownInstance,
-    next: Option<&str>,
-    now: Time,
-) -> Row {
+fn instance_row(group: &ShownGroup, instance: &ShownInstance, now: Time) -> Row {
     let is_master = instance.addr == group.master;
     let state = match instance.state.as_str() {
         "up" if instance.how == "replied" => Text::new("up", Tone::Good),
@@ -187,9 +162,9 @@ fn instance_row(
         Some(entries) if group.flavor.as_deref() == Some("ledisdb") => format!("{entries} entries"),
         Some(lag) => bytes(lag),
     };
-    let takes_over = match next {
+    let takes_over = match &group.successor {
         _ if is_master => "",
-        Some(next) if next == instance.addr => "first",
+        Some(next) if *next == instance.addr => "first",
         _ if instance.eligible => "if needed",
         _ => "no",
     };
@@ -280,9 +255,10 @@ mod tests {
             instance("10.0.0.3:6379", "replica", "up", Some("its priority is 0")),
             instance("10.0.0.4:6379", "master", "down", Some("is down since 10 s")),
         ];
-        let group = group("shop", "Healthy", &instances);
+        let successor = Some("10.0.0.2:6379".to_owned());
+        let group = ShownGroup { successor, ..group("shop", "Healthy", &instances) };
         assert_eq!(
-            group_details(&group, Some("10.0.0.2:6379"), now(), &Output::for_tests(80)),
+            group_details(&group, now(), &Output::for_tests(80)),
             [
                 "shop: ok for 4 s",
                 "  this is why it is Healthy",

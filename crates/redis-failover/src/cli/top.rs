@@ -155,7 +155,7 @@ fn updates(nodes: &Nodes) -> impl Stream<Item = ScreenUpdate> {
         Some(match cluster {
             // Only the leader knows why nothing is done.
             Ok(cluster) => {
-                let leader = cluster.content.leader_http();
+                let leader = cluster.content.leader_http().filter(|http| nodes.may_ask(http));
                 let stays = leader.is_none_or(|leader| *leader == events.node);
                 (ScreenUpdate::Cluster(cluster), (stays.then_some(events), again_at))
             }

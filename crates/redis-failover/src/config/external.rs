@@ -201,8 +201,14 @@ fn problem<T>(keys: &[&'static str], message: String) -> Result<T, InvalidSettin
 }
 
 pub(super) fn check_servers(key: &'static str, servers: &[String]) -> Result<(), InvalidSetting> {
+    if servers.iter().any(|server| server.contains('@')) {
+        return problem(
+            &[key],
+            format!("{key} must not contain a login: user and password have settings of their own"),
+        );
+    }
     let bad = |server: &&String| {
-        server.is_empty() || server.contains(|c: char| c.is_whitespace() || "/,@".contains(c))
+        server.is_empty() || server.contains(|c: char| c.is_whitespace() || "/,".contains(c))
     };
     match servers.iter().find(bad) {
         Some(server) => {
@@ -313,5 +319,18 @@ mod tests {
         let addr = ["https://a", "b"].map(str::to_owned).to_vec();
         let problem = EtcdConfig { addr, ..EtcdConfig::default() }.check().expect_err("a mixture");
         assert!(problem.message.contains("before every address"), "{}", problem.message);
+    }
+
+    #[test]
+    fn a_login_in_an_address_is_refused_and_not_repeated() {
+        let etcd = EtcdConfig {
+            addr: vec!["https://root:s3cret@a:2379".to_owned()],
+            ..EtcdConfig::default()
+        };
+        let zk = ZkConfig { addr: vec!["root:s3cret@a:2181".to_owned()], ..ZkConfig::default() };
+        for result in [etcd.check(), zk.check()] {
+            let message = result.expect_err("it has a login").message;
+            assert!(message.contains("login") && !message.contains("s3cret"), "{message}");
+        }
     }
 }

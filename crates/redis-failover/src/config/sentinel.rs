@@ -146,6 +146,14 @@ impl SentinelFile {
         }
         config.script_limits.dir = self.dir;
         config.notes = self.node.notes;
+        if let Some(at) = self.node.clients_speak_tls
+            && !self.node.allows_no_certificate
+            && config.tls.client_ca_file.is_none()
+        {
+            config.notes.push(format!(
+                "{at}: Sentinel required a certificate from clients (tls-auth-clients), but this node does not: set -tls_client_ca_file"
+            ));
+        }
         if !self.node.not_applicable.is_empty() {
             let names: Vec<String> = self.node.not_applicable.into_iter().collect();
             config.notes.push(format!(

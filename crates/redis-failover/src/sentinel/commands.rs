@@ -86,6 +86,13 @@ pub(super) async fn answer(session: &mut Session, words: &[Bytes]) -> ClientRepl
 async fn sentinel(session: &Session, what: &str, args: &[Bytes]) -> ClientReply {
     let (context, proto) = (&session.context, session.proto);
     let first = || args.first().map(text).unwrap_or_default();
+    if let Some(caller) =
+        session.name().filter(|_| CHANGES.contains(&format!("sentinel|{what}").as_str()))
+    {
+        // The other arguments may have a password.
+        let group = args.first().map(shortened).unwrap_or_default();
+        tracing::info!("{caller} sends SENTINEL {} {group:?}", what.to_ascii_uppercase());
+    }
     match what {
         "masters" | "primaries" => lists::masters(context, proto).await,
         "master" | "primary" => groups::master(context, proto, &first()),

@@ -34,6 +34,8 @@ fn a_change_takes_a_token_and_the_history_has_its_name() {
     let refused = daemon.post(&format!("/v1/groups/{name}/switchover"), "");
     assert_eq!(refused.error_code(), Some("unauthorized"), "{}", refused.body);
     let url = format!("http://{}", daemon.http());
+    let status = Daemon::run(&["status", &name, "--nodes", &url], &[]).stdout;
+    assert!(status.contains("first"), "reading needs no right to change anything: {status}");
     let switchover = |args: &[&str]| {
         let mut all = vec!["switchover", &name, "--yes", "--nodes", &url];
         all.extend(args);

@@ -107,6 +107,10 @@ impl GroupDirectives {
         let [name, values @ ..] = args else {
             return Err(what.at.error(format!("sentinel {word} needs the name of a group")));
         };
+        // The only word may be the password, which the next error would repeat.
+        if word == "auth-pass" && values.is_empty() {
+            return Err(what.at.error("write sentinel auth-pass NAME PASSWORD"));
+        }
         let Some(group) = self.groups.get_mut(&name.text) else {
             return Err(name.at.error(format!(
                 "no line \"sentinel monitor {} …\" is in this file, which this line needs",

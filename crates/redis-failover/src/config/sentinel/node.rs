@@ -38,6 +38,8 @@ pub(super) struct NodeDirectives {
     pub(super) servers_speak_tls: Option<Origin>,
     /// Where the file says that clients use TLS.
     pub(super) clients_speak_tls: Option<Origin>,
+    /// Whether `tls-auth-clients` lets clients connect without a certificate.
+    pub(super) allows_no_certificate: bool,
     pub(super) users: Users,
     pub(super) log_level: Option<(&'static str, Origin)>,
     pub(super) log_file: Option<(PathBuf, Origin)>,
@@ -83,6 +85,9 @@ impl NodeDirectives {
             "tls-port" => {
                 self.clients_speak_tls =
                     (single_arg(line)?.text != "0").then(|| line.name.at.clone());
+            }
+            "tls-auth-clients" => {
+                self.allows_no_certificate = !single_arg(line)?.text.eq_ignore_ascii_case("yes");
             }
             "tls-replication" => {
                 self.servers_speak_tls = is_yes(single_arg(line)?)?.then(|| line.name.at.clone());

@@ -179,6 +179,7 @@ fn an_unusable_line_is_refused_with_its_position_and_advice() {
         ("sentinel monitor a 10.0.0.1 6379", "1:10: write sentinel monitor NAME HOST PORT QUORUM"),
         ("sentinel monitor a 10.0.0.1 6379 0", "1:34: the quorum must be at least 1"),
         ("sentinel auth-pass a b", "1:20: no line \"sentinel monitor a …\" is in this file"),
+        ("sentinel auth-pass s3cret", "1:10: write sentinel auth-pass NAME PASSWORD"),
         ("sentinel down-after a 1", "1:21: no line"),
         (
             "sentinel monitor a 10.0.0.1 6379 1\nsentinel rename-command a CONFIG x",
@@ -245,6 +246,39 @@ fn rules_that_remove_a_password_or_reset_a_user_are_applied() {
         assert_eq!(users(rules), users("on >b +@all"), "{rules}");
     }
     assert_eq!(users("on nopass +@all reset"), users("off"));
+}
+
+#[cfg(feature = "tls")]
+#[test]
+fn a_demand_for_client_certificates_that_is_not_met_is_named() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let made = rcgen::generate_simple_self_signed(["a".to_owned()]).expect("a certificate");
+    let [cert, key] = [("cert", made.cert.pem()), ("key", made.signing_key.serialize_pem())].map(
+        |(name, pem)| {
+            std::fs::write(dir.path().join(name), pem).expect("the directory is ours");
+            dir.path().join(name).display().to_string()
+        },
+    );
+    let flags = [
+        ("broker", "none"),
+        ("sentinel_addr", "tls://:26379"),
+        ("tls_cert_file", &cert),
+        ("tls_key_file", &key),
+        ("tls_client_ca_file", &cert),
+    ];
+    for (line, flags, is_named) in [
+        ("", &flags[..4], true),
+        ("tls-auth-clients yes", &flags[..4], true),
+        ("tls-auth-clients no", &flags[..4], false),
+        ("", &flags[..], false),
+    ] {
+        let notes = load(format!("tls-port 26379\n{line}"), flags).expect("it is valid").notes;
+        assert_eq!(
+            notes.iter().any(|note| note.contains("tls_client_ca_file")),
+            is_named,
+            "{notes:?}"
+        );
+    }
 }
 
 #[test]
