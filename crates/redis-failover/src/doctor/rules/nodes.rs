@@ -45,7 +45,7 @@ pub(super) fn quorum(case: &Case<'_>) -> Vec<Finding> {
             format!(
                 "quorum is {quorum} of {voters} nodes: if any of them is down, a dead master is not replaced"
             ),
-            "set quorum = 0, which is a majority, on every node and restart them one by one",
+            use_majority(case),
         )];
     }
     if voters > 2 && quorum < majority {
@@ -56,10 +56,22 @@ pub(super) fn quorum(case: &Case<'_>) -> Vec<Finding> {
             format!(
                 "quorum is {quorum} of {voters} nodes: a minority may replace a master that the other nodes can reach"
             ),
-            "set quorum = 0, which is a majority, on every node and restart them one by one",
+            use_majority(case),
         )];
     }
     Vec::new()
+}
+
+/// How to get a quorum that is a majority. One that was set at run time overrides the configuration.
+fn use_majority(case: &Case<'_>) -> String {
+    match case.group.settings.quorum {
+        Some(_) => format!(
+            "PATCH /v1/groups/{}/settings with {{\"quorum\":0}}, which is a majority",
+            case.group.name
+        ),
+        None => "set quorum = 0, which is a majority, on every node and reload their settings"
+            .to_owned(),
+    }
 }
 
 pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {

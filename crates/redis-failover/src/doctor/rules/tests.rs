@@ -194,6 +194,9 @@ fn the_nodes_are_counted() {
     ward.assert_only(Code::QuorumBelowMajority, FindingSeverity::Info, None);
     ward.group.quorum = 3;
     ward.assert_only(Code::QuorumOfAll, FindingSeverity::Warning, None);
+    ward.group.settings.quorum = Some(3);
+    let found = ward.assert_only(Code::QuorumOfAll, FindingSeverity::Warning, None);
+    assert!(found.fix.starts_with("PATCH /v1/groups/"), "{}", found.fix);
     ward.group.quorum = 2;
     // A learner decides nothing.
     ward.cluster.members[0].role = MemberRole::Learner;
