@@ -133,12 +133,13 @@ async fn run(config: FrontConfig, logins: &Logins, nodes: &Nodes) -> Result<Exit
 
 /// Tracks the servers of the group through the nodes. Never returns.
 async fn follow(updater: &mut RouteUpdater, group: &str, nodes: &Nodes) {
-    let path = format!("/v1/groups/{}", segment(group));
+    let mut group = group.to_owned();
     let mut events: Option<EventSource> = None;
     let mut trouble = None;
     loop {
         let mut is_told = false;
         let answer = {
+            let path = format!("/v1/groups/{}", segment(&group));
             let mut answer = pin!(nodes.ask(&Method::GET, &path, None, POLL_TIMEOUT));
             loop {
                 tokio::select! {
@@ -158,10 +159,13 @@ async fn follow(updater: &mut RouteUpdater, group: &str, nodes: &Nodes) {
                 false => Err(Failure::new(Exit::NotAsked, "no node knows a leader".to_owned())),
             });
         let node = answer.as_ref().ok().map(|answer| answer.node.clone());
-        match answer.and_then(|answer| answer.read::<ReadMetadata<OneGroup<RoutedGroup>>>()) {
+        match answer.and_then(|answer| answer.read::<ReadMetadata<OneGroup<NamedGroup>>>()) {
             Ok(answer) => {
+                let NamedGroup { name, routed } = answer.content.group;
+                // The address of the master finds the group only until a failover.
+                group = name.unwrap_or(group);
                 if !is_told {
-                    updater.update(answer.content.group);
+                    updater.update(routed);
                 }
                 if trouble.take().is_some() {
                     tracing::info!("a node answers again");
@@ -178,7 +182,7 @@ async fn follow(updater: &mut RouteUpdater, group: &str, nodes: &Nodes) {
         }
         if node.is_some() && events.as_ref().map(|events| &events.node) != node.as_ref() {
             // The node that answered is the first that is asked.
-            events = EventSource::of_group(nodes, group).await.ok();
+            events = EventSource::of_group(nodes, &group).await.ok();
         }
         let mut look_at = pin!(sleep(POLL_INTERVAL));
         loop {
@@ -207,6 +211,13 @@ async fn next_change(events: &mut Option<EventSource>) -> Option<RoutedGroup> {
             return Some(group);
         }
     }
+}
+
+#[derive(Deserialize)]
+struct NamedGroup {
+    name: Option<String>,
+    #[serde(flatten)]
+    routed: RoutedGroup,
 }
 
 /// An event of one group: the first has a list, the others what changed.

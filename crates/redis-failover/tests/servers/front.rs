@@ -309,3 +309,21 @@ fn the_command_does_not_return_to_the_master_of_a_node_that_is_cut_off() {
     });
     assert_eq!(increment(), Some(2));
 }
+
+#[test]
+fn the_command_follows_a_group_that_is_given_by_the_address_of_its_master() {
+    let (mut group, node, port) =
+        (Group::start(ServerKind::Redis, 1), Daemon::start(&[]), Port::take());
+    let master = group.master.addr();
+    let added = node.put(&format!("/v1/groups/{GROUP}"), &json!({"master": master}).to_string());
+    assert_eq!(added.status, 200, "{}", added.body);
+    node.wait_until_healthy(GROUP, &group.addrs());
+    let mut front = command(Daemon::binary());
+    front.args(["front", "--group", &master, "--listen", &format!("127.0.0.1:{}", port.number())]);
+    front.args(["--nodes", &format!("http://{}", node.http())]);
+    let _front = Owned::start(front).expect("the program can be started");
+    let write = || redis::cmd("INCR").arg("a").query::<i64>(&mut connect(port.number())).ok();
+    assert_eq!(write(), Some(1));
+    group.master.kill9();
+    wait_until("the new master takes writes through the front", PATIENCE, write);
+}
