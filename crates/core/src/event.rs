@@ -276,7 +276,7 @@ pub enum Request {
     },
     /// Guard these and no others; groups that overlap with one of them are kept.
     Replace(Vec<GroupSpec>),
-    /// Stop guarding; each is a group's name or the address of one of its instances. An unknown one is ignored.
+    /// Stop guarding; each is a group's name or the address of its master. An unknown one is ignored.
     Remove(Vec<String>),
     /// Act again on a halted or paused group.
     Resume(GroupName),

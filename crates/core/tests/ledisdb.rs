@@ -219,7 +219,9 @@ impl Desk {
             role: match server.follows {
                 // A real master often does not list its replicas, but this one lists up to two.
                 None => {
-                    let found = [2, 3].into_iter().filter(|of| self.servers[of].calls_it.is_none());
+                    let found = [2, 3]
+                        .into_iter()
+                        .filter(|of| self.servers.get(of).is_some_and(|it| it.calls_it.is_none()));
                     Role::Master { replicas: found.map(addr).collect() }
                 }
                 Some(of) => {
@@ -1032,4 +1034,23 @@ fn a_copy_from_before_the_master_lost_its_data_is_repeated() {
     desk.server(1).mood = Mood::Serves;
     desk.pass(60_000);
     assert_eq!((desk.master(), desk.told(1)), (2, vec!["copy"]));
+}
+
+#[test]
+fn data_that_all_servers_lost_is_in_the_history_once() {
+    for has_replica in [true, false] {
+        let mut desk = Desk::unguarded();
+        let late = desk.servers.remove(&3).expect("a server");
+        desk.servers.retain(|port, _| *port == 1 || has_replica);
+        desk.add(Vec::new());
+        desk.pass(3000);
+        desk.servers.values_mut().for_each(|server| server.offset = 0);
+        blinks(&mut desk, 1);
+        desk.pass(3000);
+        assert_eq!(desk.of_kind(Kind::Failover).len(), 1, "{has_replica}");
+        desk.servers.insert(3, Server { offset: 0, ..late });
+        desk.pass(30_000);
+        assert!(desk.entry().instances.contains_key(&addr(3)));
+        assert_eq!(desk.of_kind(Kind::Failover).len(), 1, "{has_replica}");
+    }
 }

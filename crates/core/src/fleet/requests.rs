@@ -139,6 +139,11 @@ impl Fleet {
                 ));
             }
             let mut entry = GroupEntry::new(spec.master.clone());
+            if let Some(replaced) = self.record.entry(&name) {
+                // The history stays with the name, and its ids and epochs are never used twice.
+                (entry.epoch, entry.history_next) = (replaced.epoch, replaced.history_next);
+                (entry.untold, entry.untold_next) = (replaced.untold.clone(), replaced.untold_next);
+            }
             taken.insert(spec.master.clone());
             for replica in &spec.replicas {
                 if self.owner_of(replica, going).is_none() && taken.insert(replica.clone()) {
@@ -230,7 +235,7 @@ impl Fleet {
             .cloned()
             .collect();
         let mut changes = self.removals(now, &going)?;
-        // A name that is removed and added in one request is a new group: its old entry is replaced.
+        // A name that is removed and added in one request gets a new entry in place of its old one.
         let added = self.add(specs, &going)?;
         let fenced = |name: &&GroupName| {
             self.group(name).is_some_and(|group| group.leaving_entry(now).is_some())

@@ -1,6 +1,7 @@
 //! Handles events from the broker: what was committed or not, and who leads.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Context, Group, notices};
 use crate::action::Action;
@@ -34,6 +35,12 @@ impl Group {
         let before = self.knowledge.record.commit(ctx, Arc::clone(&entry), revision);
         self.knowledge.failovers.note_commit(ctx.now, &before, &entry);
         self.knowledge.note_entry(ctx.now, &before);
+        if history.is_some_and(HistoryEntry::is_loss) {
+            // Another node may notice the restart later than the leader.
+            let margin =
+                if mine.is_some() { Duration::ZERO } else { self.knowledge.policy.max_down_time };
+            self.knowledge.reign.note_loss_recorded(ctx.now + margin);
+        }
         // During a rush the regular probe is soon enough, because the leader read the role at the promotion.
         if entry.master != before.master && !ctx.rushes {
             self.knowledge.watches.ask(&entry.master, ctx.now, ctx.now);

@@ -6,7 +6,7 @@ use super::{Context, Diagnosis, Group};
 use crate::addr::Addr;
 use crate::instance::{Link, Role};
 use crate::knowledge::See;
-use crate::knowledge::elect::elect;
+use crate::knowledge::elect::elect_successor;
 use crate::notice::What;
 use crate::record::{HistoryEntry, Kind, Rule, Status};
 use crate::time::whole_millis;
@@ -72,7 +72,7 @@ impl Group {
             flavor: see.record.flavor,
             epoch: see.record.epoch,
             master: see.record.master.clone(),
-            successor: elect(&see.contest_since_trouble()).chosen,
+            successor: elect_successor(&see.contest_since_trouble()).chosen,
             severity: severity(see, status),
             status,
             status_reason,

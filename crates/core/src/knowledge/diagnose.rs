@@ -89,7 +89,14 @@ impl See<'_> {
     /// Says so if too few voters are running to agree that a master is dead.
     fn too_few_voters(&self) -> Option<String> {
         let Context { voters, absent, .. } = *self.ctx;
-        let quorum = self.policy.quorum_of(voters.len()).ok().filter(|_| !absent.is_empty())?;
+        let quorum = match self.policy.quorum_of(voters.len()) {
+            Err(why) if !voters.is_empty() => {
+                return Some(format!(
+                    "{why}, so a dead master would not be replaced; lower the quorum, or add nodes"
+                ));
+            }
+            quorum => quorum.ok().filter(|_| !absent.is_empty())?,
+        };
         let there = voters.iter().filter(|node| !absent.contains(node)).count();
         let names: Vec<String> = absent.iter().map(ToString::to_string).collect();
         (there < quorum).then(|| {

@@ -31,6 +31,14 @@ impl See<'_> {
     }
 }
 
+/// The election for a failover. A server that left the group with a copy of its data has the same history, and is elected
+/// only when there is no other candidate.
+pub(crate) fn elect_successor(all: &Contest<'_>) -> Election {
+    let strangers: Vec<&Addr> = all.watches.keys().filter(|addr| !all.is_ours(addr)).collect();
+    let election = elect(&Contest { left_out: &strangers, ..*all });
+    if election.chosen.is_some() || strangers.is_empty() { election } else { elect(all) }
+}
+
 /// The outcome of an election.
 #[derive(Clone, Debug)]
 pub(crate) struct Election {

@@ -54,11 +54,19 @@ pub(crate) struct Reign {
     /// Set if the master came back empty. Until then instances that may have its data are awaited, even while the master is
     /// silent itself for a while.
     wait_ends_at: Option<Time>,
+    /// The history has the loss of data of any restart that was noticed up to this time.
+    loss_recorded_until: Option<Time>,
 }
 
 impl Reign {
     pub(crate) fn begin(now: Time) -> Self {
-        Self { since: now, restarted: None, kept_process: None, wait_ends_at: None }
+        Self {
+            since: now,
+            restarted: None,
+            kept_process: None,
+            wait_ends_at: None,
+            loss_recorded_until: None,
+        }
     }
 
     /// Another instance is the recorded master.
@@ -90,6 +98,15 @@ impl Reign {
     /// Whether this process of the master was found to have its data, or no instance has more.
     pub(crate) fn has_kept_data(&self, process: &Option<Arc<str>>) -> bool {
         self.kept_process == *process
+    }
+
+    pub(crate) fn note_loss_recorded(&mut self, until: Time) {
+        self.loss_recorded_until = Some(until);
+    }
+
+    /// Whether the history has the loss of the process that was first read at this time.
+    pub(crate) fn is_loss_recorded(&self, process_since: Time) -> bool {
+        Some(process_since) <= self.loss_recorded_until
     }
 
     /// Until when instances that may have its data are awaited.

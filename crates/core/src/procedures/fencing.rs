@@ -164,8 +164,12 @@ fn confirm_replicas_lost(plan: &mut Plan<'_>) -> Option<String> {
     }
     // An earlier report of the master may be about a replica that is only slow.
     plan.read(master, at)?;
-    let lost: Vec<Addr> =
-        see.others().map(|(addr, _)| addr).filter(|addr| see.is_ours(addr)).cloned().collect();
+    let lost: Vec<Addr> = see
+        .others()
+        .map(|(addr, _)| addr)
+        .filter(|addr| may_be_replica(see, addr))
+        .cloned()
+        .collect();
     if !plan.voters_see_lost(at, &lost) {
         return None;
     }
@@ -179,6 +183,11 @@ fn confirm_replicas_lost(plan: &mut Plan<'_>) -> Option<String> {
     ))
 }
 
+/// Whether an instance belongs to the group, and is not an old master that cannot copy the data of the new one.
+fn may_be_replica(see: &See<'_>, addr: &Addr) -> bool {
+    see.is_ours(addr) && !see.is_stranded(addr)
+}
+
 /// Since when no instance but the master could be promoted; `None` when one could, or may be able to.
 fn replicas_lost_since(see: &See<'_>) -> Option<Time> {
     let Role::Master { replicas } = &see.master_facts()?.role else { return None };
@@ -189,8 +198,10 @@ fn replicas_lost_since(see: &See<'_>) -> Option<Time> {
     for (addr, watch) in see.others() {
         since = since.max(match watch.state() {
             State::Down => watch.since(),
-            // A server that does not belong to the group is not a replica of this master.
-            State::Up if !see.is_ours(addr) || watch.current().is_some_and(Facts::has_no_data) => {
+            State::Up
+                if !may_be_replica(see, addr)
+                    || watch.current().is_some_and(Facts::has_no_data) =>
+            {
                 watch.standing_since()
             }
             State::Up | State::Unknown => return None,

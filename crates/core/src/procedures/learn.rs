@@ -39,10 +39,12 @@ impl Learning {
         learn_from_replicas(see, &mut entry);
         copies::learn_of_own_data(plan, &mut entry);
         self.copied_after_loss.learn(plan, &mut entry);
-        if entry == *see.record {
+        let history = see.record_of_loss();
+        // The restart of a server without a run id changes nothing in the entry.
+        let has_run_id = see.record.master_run_id.is_some();
+        if entry == *see.record && (history.is_none() || has_run_id) {
             return false;
         }
-        let history = see.record_of_loss();
         entry.history_next += u64::from(history.is_some());
         plan.propose(format!("what was learned about {}", see.name), entry, history);
         true

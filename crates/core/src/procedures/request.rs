@@ -168,7 +168,11 @@ impl OpenRequest {
         let Some(decided) = self.0.as_ref().and_then(|request| request.decided.as_ref()) else {
             return;
         };
-        let is_its = |history: &&HistoryEntry| decided.id.as_ref() == Some(&history.id);
+        // Another change that was drafted from the same revision has the same id.
+        let is_its = |history: &&HistoryEntry| {
+            decided.id.as_ref() == Some(&history.id)
+                && matches!(history.kind, Kind::Switchover | Kind::ManualFailover)
+        };
         if let Some(history) = history.filter(is_its) {
             let answer = Replacement {
                 old_master: history.old_master.clone(),

@@ -51,6 +51,13 @@ impl Switchover {
         orders.commands.forget(is_ours);
     }
 
+    /// This node was paused, and could not read any role meanwhile.
+    pub(crate) fn exclude_stall(&mut self, stalled: Duration) {
+        if let Some(state) = &mut self.open {
+            state.gives_up_at = state.gives_up_at + stalled;
+        }
+    }
+
     /// When it has to look again without an event; `None` if no switchover is open.
     pub(crate) fn timeout(&self) -> Option<Time> {
         self.open.as_ref().map(|state| state.wake_at)
@@ -112,6 +119,8 @@ struct SwitchoverState {
     since: Time,
     /// When the pause must be over.
     deadline: Time,
+    /// The end of the wait for a role that cannot be read.
+    gives_up_at: Time,
     /// Nothing is sent before this moment, after something did not work.
     retry_at: Time,
     /// The number of consecutive failed commands to put the old master back into service.
@@ -137,11 +146,13 @@ impl SwitchoverState {
     fn new(see: &See<'_>, saga: &Saga, is_decided_here: bool) -> Self {
         // The record's times may be from another leader's clock, so only their difference is used.
         let span = saga.deadline.map_or(Duration::ZERO, |at| at.since(saga.history.started_at));
+        let deadline = see.now + span.saturating_sub(see.record.saga_age(see.now));
         Self {
             epoch: see.record.epoch,
             is_decided_here,
             since: see.now,
-            deadline: see.now + span.saturating_sub(see.record.saga_age(see.now)),
+            deadline,
+            gives_up_at: deadline + see.policy.failover_timeout,
             may_promote: !is_decided_here,
             ..Self::default()
         }
@@ -202,7 +213,7 @@ impl SwitchoverState {
                         format!("{target} became unreachable before it reported to be the master");
                     return self.begin_undoing(plan, target, why);
                 }
-                None => return,
+                None => return self.give_up_when_due(plan, target),
             }
         }
         if self.confirm_demotion(plan) {
@@ -213,6 +224,16 @@ impl SwitchoverState {
                 Ok(true) => send_demotion(plan, target),
                 Err(why) => self.begin_undoing(plan, target, why),
             }
+        } else if self.demotion_unknown.is_some() {
+            self.give_up_when_due(plan, &see.record.master);
+        }
+    }
+
+    /// Ends the wait for the role of an instance. Either of the two may be the master, so a person has to look.
+    fn give_up_when_due(&mut self, plan: &mut Plan<'_>, unread: &Addr) {
+        if plan.see.now >= self.gives_up_at {
+            self.abort(format!("the role of {unread} could not be read"));
+            self.halt(plan);
         }
     }
 
@@ -236,7 +257,7 @@ impl SwitchoverState {
         let Some(since) = since.filter(|_| self.demoted.is_none()) else {
             return self.demoted.is_some();
         };
-        match plan.read(&see.record.master, since) {
+        match plan.read_anywhere(&see.record.master, since) {
             Some(facts) if !facts.takes_writes() => self.note_demoted(plan, facts.offset),
             Some(_) if self.demotion_unknown.take().is_some() => self.retry_soon(see),
             Some(_) => {}
@@ -308,7 +329,8 @@ fn command_old_master(plan: &mut Plan<'_>, step: SwitchStep, command: Command) {
 }
 
 fn send_demotion(plan: &mut Plan<'_>, target: &Addr) {
-    let (master, master_run_id) = (target.clone(), plan.see.run_id_of(target));
+    let (record, master_run_id) = (&plan.see.record, plan.see.run_id_of(target));
+    let master = record.address_for(&record.master, target).unwrap_or_else(|| target.clone());
     command_old_master(plan, SwitchStep::Demote, Command::Demote { master, master_run_id });
 }
 

@@ -327,6 +327,24 @@ fn an_old_master_that_cannot_read_a_copy_of_the_new_one_keeps_its_data_and_takes
 }
 
 #[test]
+fn an_old_master_that_cannot_follow_does_not_keep_the_new_one_fenced() {
+    let mut desk = Desk::new(2);
+    for port in [2, 3] {
+        desk.server(port).version = "7.2.4";
+    }
+    desk.configure(fenced());
+    desk.pass(5000);
+    desk.kill(1);
+    desk.pass(2000);
+    desk.start(1);
+    desk.pass(5000);
+    assert_eq!((desk.master(), desk.settings()[1]), (2, ON));
+    desk.kill(3);
+    desk.pass(20_000);
+    assert!(desk.takes_writes(2) && !desk.takes_writes(1), "{:?}", desk.settings());
+}
+
+#[test]
 fn removing_a_group_restores_the_settings_of_its_servers() {
     with_every_leader_change(
         || Desk::fenced(2),

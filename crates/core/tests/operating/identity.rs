@@ -197,3 +197,62 @@ fn replicas_are_repointed_when_the_masters_host_name_gets_a_new_address() {
     assert_eq!((desk.master(), &desk.entry().master), (4, &db));
     assert_eq!([2, 3].map(|port| desk.servers[&port].follows), [Some(4); 2], "{}", why(&desk));
 }
+
+#[test]
+fn a_manual_failover_and_the_view_leave_out_a_server_that_left_the_group() {
+    let mut desk = given_to_another(|other| {
+        (other.follows, other.second, other.second_offset) =
+            (None, Some("h0".to_owned()), Some(100));
+        (other.offset, other.keys) = (150, 12);
+    });
+    assert!(why(&desk).contains("has accepted writes"), "{}", why(&desk));
+    assert_eq!(desk.view().successor, Some(addr(3)));
+    let request =
+        Request::Failover { group: group(), to: None, force: true, dry_run: true, by: None };
+    let Answer::Replaced(plan) = desk.ask(request) else { panic!("it is refused") };
+    assert_eq!(plan.new_master, addr(3));
+}
+
+#[test]
+fn a_switchover_sends_no_loopback_address_to_another_host() {
+    let [far, other_name] =
+        ["far:1", "near:2"].map(|name| name.parse::<Addr>().expect("an address"));
+    let mut desk = Desk::new();
+    desk.names.extend([(far.clone(), 1), (other_name.clone(), 2)]);
+    desk.commit(|entry| {
+        let mut known = entry.instances.remove(&addr(1)).expect("the master");
+        known.aliases.insert(addr(1));
+        entry.instances.insert(far.clone(), known);
+        entry.master = far;
+        entry.instances.get_mut(&addr(2)).expect("a replica").aliases.insert(other_name.clone());
+    });
+    desk.pass(3_000);
+    let (to, timeout) = (Some(addr(2)), Duration::from_secs(2));
+    let request = Request::Switchover { group: group(), to, timeout, dry_run: false, by: None };
+    desk.handle(Event::Request { id: 2, request });
+    desk.pass(1_000);
+    let demotion =
+        desk.commands.iter().find(|(_, command)| matches!(command, Command::Demote { .. }));
+    assert!(
+        matches!(demotion, Some((1, Command::Demote { master, .. })) if *master == other_name),
+        "{demotion:?}"
+    );
+}
+
+#[test]
+fn a_group_that_replaces_one_of_the_same_name_reuses_no_id_and_no_epoch() {
+    let mut desk = Desk::new();
+    let others = [(4, None), (5, Some(4))].map(|(port, follows)| {
+        (port, Server { follows, history: "other".to_owned(), ..desk.servers[&1].clone() })
+    });
+    desk.servers.extend(others);
+    desk.kill(1);
+    desk.pass(2_000);
+    let spec = GroupSpec { name: Some(group()), master: addr(4), replicas: Vec::new() };
+    assert_eq!(desk.ask(Request::Replace(vec![spec])), Answer::Done);
+    desk.pass(5_000);
+    desk.kill(4);
+    desk.pass(2_000);
+    let [first, second] = desk.of_kind(Kind::Failover)[..] else { panic!("not two failovers") };
+    assert!(first.id != second.id && first.epoch < second.epoch, "{first:?} {second:?}");
+}

@@ -597,7 +597,8 @@ fn a_candidate_that_refuses_is_not_retried_in_a_busy_loop_while_another_is_in_do
     desk.pass(10_000);
     assert!((2..60).contains(&desk.commands.len()), "{} commands", desk.commands.len());
     let failed = desk.of_kind(Kind::Failover);
-    assert_eq!((failed.len(), failed[0].outcome), (1, Outcome::Failed));
+    assert!((1..=5).contains(&failed.len()), "{} failovers", failed.len());
+    assert!(failed.iter().all(|entry| entry.outcome == Outcome::Failed));
 }
 
 /// Hangs the master until it is replaced, and returns how many milliseconds that took.

@@ -2,6 +2,7 @@
 
 mod desk;
 mod overload;
+mod requested;
 mod resume;
 mod rush;
 mod slow;
@@ -636,4 +637,15 @@ fn a_replica_read_half_a_second_ago_is_read_again_before_its_promotion() {
     desk.testify("b", 1, desk.now, Some(Death::Refusing));
     desk.pass(5);
     assert_eq!(desk.promotions(), [OTHER], "{}", desk.view().diagnosis.reason);
+}
+
+#[test]
+fn a_quorum_above_the_number_of_voters_is_reported_while_the_master_lives() {
+    let mut desk = Desk::new();
+    let default = Policy { quorum: 3, ..Policy::default() };
+    desk.handle(Event::Configured(Box::new(Policies { default, ..Policies::default() })));
+    assert_eq!(desk.diagnosis(), "Healthy");
+    desk.handle(Event::Voters(vec![node("a"), node("b")]));
+    assert_eq!(desk.diagnosis(), "QuorumLost");
+    assert!(desk.view().diagnosis.reason.starts_with("quorum is 3, but the cluster has 2 voters"));
 }

@@ -36,6 +36,42 @@ fn a_promotion_that_did_not_happen_is_sent_when_the_voters_still_agree() {
 }
 
 #[test]
+fn a_resumed_failover_takes_the_replica_that_is_most_advanced_now() {
+    let mut desk = Desk::new();
+    let record = desk.decided_elsewhere();
+    desk.ahead.insert(OTHER, 50);
+    desk.pass(1);
+    desk.succeed(record);
+    for _ in 0..5 {
+        desk.pass(10);
+        desk.testify("c", 2, desk.now, Some(Death::Refusing));
+    }
+    assert_eq!(desk.promotions(), [OTHER]);
+}
+
+#[test]
+fn a_decision_is_undone_when_replicas_hear_from_the_unreachable_master_again() {
+    let mut desk = Desk::new();
+    desk.slow = true;
+    desk.servers.insert(MASTER, Server::Unreachable);
+    for port in [REPLICA, OTHER] {
+        desk.servers.insert(port, replica(down()));
+    }
+    desk.pass(3_000);
+    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+    desk.pass(10);
+    let (id, changes) = desk.proposed.pop().expect("a decision");
+    for port in [REPLICA, OTHER] {
+        desk.servers.insert(port, replica(up()));
+    }
+    desk.pass(4_000);
+    desk.slow = false;
+    desk.handle(Event::Committed { id: Some(id), changes });
+    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+    assert_eq!((desk.view().history[0].outcome, desk.promotions()), (Outcome::Undone, vec![]));
+}
+
+#[test]
 fn a_failover_whose_reason_is_gone_is_undone() {
     let mut desk = Desk::new();
     let record = desk.decided_elsewhere();

@@ -169,3 +169,22 @@ fn a_decided_failover_goes_on_when_the_master_comes_back_without_its_data() {
     desk.pass(50);
     assert_eq!((desk.promotions(), desk.epoch()), (vec![REPLICA], 1), "{:?}", desk.notices);
 }
+
+#[test]
+fn refused_promotions_do_not_halt_the_group_while_another_replica_is_silent() {
+    let mut desk = Desk::new();
+    desk.servers.insert(OTHER, Server::Silent);
+    desk.kill_master_alone();
+    desk.servers.insert(REPLICA, replica(down()));
+    for _ in 0..300 {
+        desk.testify("b", 1, desk.now, Some(Death::Refusing));
+        for (_, _, _, id) in std::mem::take(&mut desk.commands) {
+            let result = CommandResult::Refused("-BUSY".to_owned());
+            desk.handle(Event::Commanded { group: group(), id, result });
+        }
+        desk.pass(10);
+    }
+    let view = desk.view();
+    assert!(view.history.iter().any(|entry| entry.outcome == Outcome::Failed), "{view:?}");
+    assert_ne!(view.status, failover_core::view::StatusView::Halted, "{:?}", view.status_reason);
+}

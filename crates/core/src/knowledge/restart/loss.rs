@@ -18,12 +18,25 @@ struct Loss {
     bytes: Option<u64>,
 }
 
+impl HistoryEntry {
+    /// Whether this is an entry of [`See::record_of_loss`].
+    pub(crate) fn is_loss(&self) -> bool {
+        self.outcome == Outcome::Failed
+            && self.ranking.is_empty()
+            && self.cause == Diagnosis::MasterRestartedEmpty.name()
+    }
+}
+
 impl See<'_> {
     /// The loss of a master that stays the master although it lost data, for the history: only a backup can help.
     pub(crate) fn record_of_loss(&self) -> Option<HistoryEntry> {
         let master = &self.record.master;
         let watch = self.master().filter(|_| self.reign.restarted() == Some(&Restarted::Kept))?;
-        let loss = self.loss_of(watch, watch.facts()?)?;
+        // The run id in the record shows that a restart was dealt with. LedisDB has none.
+        let is_recorded = |facts: &&Facts| {
+            facts.run_id.is_none() && self.reign.is_loss_recorded(watch.process_since())
+        };
+        let loss = self.loss_of(watch, watch.facts().filter(|facts| !is_recorded(facts))?)?;
         let who = match self.watches.len() - 1 {
             0 => "it has no replica".to_owned(),
             others => format!(

@@ -1,15 +1,22 @@
 //! Whether a promotion that was decided is still due when it is about to be sent, and taking the decision back.
 
+use std::time::Duration;
+
 use super::Failover;
 use super::promote::note_attempt;
-use super::vet::elect_successor;
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
+use crate::knowledge::contest::Contest;
 use crate::knowledge::death::SeenDeath;
+use crate::knowledge::elect::elect_successor;
 use crate::knowledge::reign::Restarted;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Kind, Outcome, Saga};
-use crate::watch::Death;
+use crate::time::Time;
+use crate::watch::{Death, Watch};
 
 impl Failover {
     /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
@@ -20,7 +27,7 @@ impl Failover {
         if saga.forced || policy.has(Mutation::DecisionsKeep) {
             return true;
         }
-        let Some(SeenDeath { death, sign, .. }) = see.sees_dead() else {
+        let Some(seen @ SeenDeath { death, sign, .. }) = see.sees_dead() else {
             // First wait for the master's next answer, or for its timeout.
             self.doubt_until(now + policy.check_interval);
             self.undo_when_master_answers(plan);
@@ -35,12 +42,14 @@ impl Failover {
         let until = self.noticed_at(now) + policy.max_down_time + policy.corroboration_timeout;
         let Some(missing) = votes.why_no_quorum else {
             self.end_dissent();
-            let best = || elect_successor(see, sign, None, &saga.attempts).chosen;
-            if now >= until && best().as_ref() != Some(&saga.target) {
-                self.undo(
-                    plan,
-                    "the other nodes agreed late, and another replica is more advanced now",
-                );
+            // The master may have come back and accepted writes since another leader decided.
+            let is_resumed = self.candidate.may_be_promoted(see.record.epoch);
+            if is_resumed && !plan.read_all(see.term.since()) {
+                self.keep_doubting(plan, see.term.since() + policy.corroboration_timeout);
+                return false;
+            }
+            if let Some(why) = why_outdated(see, saga, seen, now >= until, is_resumed) {
+                self.undo(plan, &why);
                 return false;
             }
             let Some(again_at) = plan.renew_old_votes(death, sign) else { return true };
@@ -107,4 +116,44 @@ impl Failover {
         history.add_reason(&format!("but {why}"));
         plan.propose(format!("the failover of {name} is undone"), entry, Some(history));
     }
+}
+
+/// Why the replicas no longer support a decision. `is_late`: the votes took so long that any other choice counts.
+/// `is_resumed`: this leadership did not make it, and only a candidate with other data counts.
+fn why_outdated(
+    see: &See<'_>,
+    saga: &Saga,
+    seen: SeenDeath,
+    is_late: bool,
+    is_resumed: bool,
+) -> Option<String> {
+    if seen.death == Death::Unreachable {
+        let decided_at = decided_at(see, saga);
+        let hears_master = |(addr, watch): &(&Addr, &Watch)| {
+            let is_linked = |facts: &Facts| facts.link_up() && see.follows_recorded(addr, facts);
+            watch.current().is_some_and(is_linked) && watch.heard_master() > Some(decided_at)
+        };
+        if let Some((addr, _)) = see.others().find(hears_master) {
+            return Some(format!("its replica {addr} receives data from it again"));
+        }
+    }
+    if !is_late && !is_resumed {
+        return None;
+    }
+    let contest = Contest { tried: &saga.attempts, ..see.contest(Some(seen.sign)) };
+    let best = elect_successor(&contest).chosen;
+    if is_late && best.as_ref() != Some(&saga.target) {
+        let why = "the other nodes agreed late, and another replica is more advanced now";
+        return Some(why.to_owned());
+    }
+    let offset = |addr| see.facts_of(addr).map(|facts| facts.offset);
+    let best = best.as_ref().filter(|best| offset(best) > offset(&saga.target))?;
+    Some(format!("{best} is more advanced than {} now", saga.target))
+}
+
+/// When the death of the master was agreed, by this node's clock.
+fn decided_at(see: &See<'_>, saga: &Saga) -> Time {
+    let agreed = saga.history.steps.iter().find(|step| step.name == "dead_agreed");
+    let after = agreed.and_then(|step| Duration::try_from_secs_f64(step.at_ms / 1000.0).ok());
+    see.now - see.record.saga_age(see.now) + after.unwrap_or_default()
 }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use super::vet::elect_successor;
 use super::{Failover, Stage};
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::instance::Facts;
 use crate::knowledge::See;
+use crate::knowledge::contest::Contest;
+use crate::knowledge::elect::elect_successor;
 use crate::mutation::Mutation;
 use crate::plan::commands::Owner;
 use crate::plan::{Orders, Plan};
@@ -203,14 +204,19 @@ impl Failover {
         // By this node's own clock, because the record's times may be another leader's. If the master is not dead but has
         // become a replica, the time of the last probe is the earliest reference.
         let sign = see.sees_dead().map(|seen| seen.sign).or(self.found_at()).unwrap_or(see.now);
-        let election = elect_successor(see, sign, Some(sign), &saga.attempts);
+        let untried = Contest { tried: &saga.attempts, ..see.contest(Some(sign)) };
+        let election = elect_successor(&Contest { read_after: Some(sign), ..untried });
         let goes_on = !master_serves(see);
-        let has_unasked = || elect_successor(see, sign, None, &saga.attempts).chosen.is_some();
+        let has_unasked = || elect_successor(&untried).chosen.is_some();
         if goes_on && election.chosen.is_none() && has_unasked() {
             // Another replica may be able to take over, and was not asked since the master died, as far as this node knows:
-            // this node has just become the leader, or was paused. The candidate is asked once more meanwhile.
-            self.candidate.forget();
-            self.read_candidate_again(plan);
+            // this node has just become the leader, or was paused. The candidate is tried once more meanwhile.
+            if changed {
+                self.candidate.forget();
+                self.read_candidate_again(plan);
+            } else {
+                self.stop(plan);
+            }
             plan.ask_replicas(see.now);
             // A candidate that refuses does so at once, and would keep refusing until the others have answered.
             return plan.block_briefly(format!(

@@ -11,9 +11,9 @@ use crate::knowledge::See;
 use crate::knowledge::contest::Contest;
 use crate::knowledge::death::SeenDeath;
 use crate::knowledge::diagnosis::Diagnosis;
-use crate::knowledge::elect::{Election, elect};
+use crate::knowledge::elect::{Election, elect_successor};
 use crate::plan::Plan;
-use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Revision, Saga, Step};
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Revision, Saga, Step};
 use crate::time::{Time, millis};
 use crate::watch::Death;
 
@@ -50,7 +50,9 @@ impl Failover {
         asked_at: Time,
     ) -> Result<(), String> {
         let see = plan.see;
-        let election = elect_successor(see, seen.sign, Some(asked_at), self.hold.tried());
+        let (tried, read_after) = (self.hold.tried(), Some(asked_at));
+        let election =
+            elect_successor(&Contest { tried, read_after, ..see.contest(Some(seen.sign)) });
         if let Some(why) = self.hold.forbids(election.chosen.is_some()) {
             return Err(why.to_owned());
         }
@@ -131,21 +133,6 @@ impl Failover {
         let entry = GroupEntry { history_next: see.record.history_next + 1, ..see.record.draft() };
         plan.propose(format!("veto in {}", see.name), entry, Some(history));
     }
-}
-
-/// The election for a master that is dead since `sign`, among the answers since `read_after`.
-pub(super) fn elect_successor(
-    see: &See<'_>,
-    sign: Time,
-    read_after: Option<Time>,
-    tried: &[Attempt],
-) -> Election {
-    let all = Contest { tried, read_after, ..see.contest(Some(sign)) };
-    // A server that left the group with a copy of its data has the same history. It is elected only when there is no other
-    // candidate.
-    let strangers: Vec<&Addr> = see.watches.keys().filter(|addr| !see.is_ours(addr)).collect();
-    let election = elect(&Contest { left_out: &strangers, ..all });
-    if election.chosen.is_some() || strangers.is_empty() { election } else { elect(&all) }
 }
 
 /// Why no replica can be promoted, and what a person can do about it.

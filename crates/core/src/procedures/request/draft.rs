@@ -7,7 +7,9 @@ use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode, Replacement};
 use crate::knowledge::See;
 use crate::knowledge::contest::Contest;
-use crate::knowledge::elect::{Drawback, Election, drawbacks, elect, judge, less_memory, size};
+use crate::knowledge::elect::{
+    Drawback, Election, drawbacks, elect, elect_successor, judge, less_memory, size,
+};
 use crate::record::RankedCandidate;
 use crate::time::Time;
 
@@ -160,7 +162,7 @@ pub(super) fn draft_failover(
         }
     };
     let contest = Contest { read_after: Some(asked), ..see.contest_since_death() };
-    let election = elect(&contest);
+    let election = elect_successor(&contest);
     let target = match (&change.to, &election.chosen) {
         (Some(to), _) => successor_named(see, to)?,
         (None, Some(chosen)) => chosen,

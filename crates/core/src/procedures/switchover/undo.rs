@@ -49,8 +49,19 @@ impl SwitchoverState {
         }
     }
 
-    /// Closes the switchover with the old master still the recorded one.
+    /// Closes the switchover with the old master still the recorded one. A dead master is then replaced in the ordinary way.
+    /// If it is alive but not a master, an operator has to act.
     pub(super) fn close(&self, plan: &mut Plan<'_>, outcome: Outcome) {
+        let halts = outcome != Outcome::Undone && !is_down(plan.see, &plan.see.record.master);
+        self.propose_end(plan, outcome, halts);
+    }
+
+    /// Closes the switchover as failed, and halts the group.
+    pub(super) fn halt(&self, plan: &mut Plan<'_>) {
+        self.propose_end(plan, Outcome::Failed, true);
+    }
+
+    fn propose_end(&self, plan: &mut Plan<'_>, outcome: Outcome, halts: bool) {
         let see = plan.see;
         let (old, is_undone) = (&see.record.master, outcome == Outcome::Undone);
         plan.step(if is_undone { "undone" } else { "failed" }, old, self.abort_reason.clone());
@@ -61,8 +72,7 @@ impl SwitchoverState {
         }
         history.new_master = None;
         history.bytes_possibly_lost = is_undone.then_some(0);
-        // A dead master is replaced in the ordinary way. If it is alive but not a master, an operator has to act.
-        if !is_undone && !is_down(see, old) {
+        if halts {
             let reason = format!(
                 "a switchover failed half-way ({}); check which instance is master, then resume the group",
                 history.reason
