@@ -344,7 +344,7 @@ fn a_record_moves_from_broker_to_broker_while_groups_are_paused() {
         assert_eq!(paused.status, 200, "{}", paused.body);
         let history = old.node(0).history(&name);
         let (code, said) = migrate(&url(&old), &url(&new));
-        assert!(code == 0 && said.contains("1 groups"), "{said}");
+        assert!(code == 0 && said.contains("Copied 1 group from"), "{said}");
         let (code, said) = migrate(&url(&old), &url(&new));
         assert!(code == 1 && said.contains("already"), "{said}");
         for node in 0..3 {
