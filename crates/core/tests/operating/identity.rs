@@ -256,3 +256,25 @@ fn a_group_that_replaces_one_of_the_same_name_reuses_no_id_and_no_epoch() {
     let [first, second] = desk.of_kind(Kind::Failover)[..] else { panic!("not two failovers") };
     assert!(first.id != second.id && first.epoch < second.epoch, "{first:?} {second:?}");
 }
+
+#[test]
+fn a_switchover_is_refused_if_the_master_cannot_be_told_where_its_successor_is() {
+    let [far, tunnel] =
+        ["far:1", "127.0.0.2:2"].map(|name| name.parse::<Addr>().expect("an address"));
+    let mut desk = Desk::new();
+    desk.names.extend([(far.clone(), 1), (tunnel.clone(), 2)]);
+    desk.commit(|entry| {
+        for (old, new) in [(addr(1), &far), (addr(2), &tunnel)] {
+            let mut known = entry.instances.remove(&old).expect("an instance");
+            known.aliases.insert(old);
+            entry.instances.insert(new.clone(), known);
+        }
+        entry.master = far.clone();
+    });
+    desk.pass(3_000);
+    let (to, timeout) = (Some(tunnel), Duration::from_secs(2));
+    let request = Request::Switchover { group: group(), to, timeout, dry_run: true, by: None };
+    let answer = desk.ask(request);
+    let is_refused = matches!(&answer, Answer::Refused { message, .. } if message.contains("a different server"));
+    assert!(is_refused, "{answer:?}");
+}
