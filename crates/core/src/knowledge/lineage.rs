@@ -132,10 +132,10 @@ fn was_fed(watch: &Watch, facts: &Facts) -> bool {
 
 /// Whether the recorded master was another process when it was read last, and it is not known yet what that one had.
 pub(crate) fn has_unchecked_restart(contest: &Contest<'_>) -> bool {
-    let facts = contest.master_facts();
-    let run_id = facts.and_then(|facts| facts.run_id.as_ref());
-    let recorded = contest.record.master_run_id.as_ref();
-    recorded.is_some() && run_id.is_some() && run_id != recorded
+    let Some(Facts { run_id: run_id @ Some(_), .. }) = contest.master_facts() else { return false };
+    let recorded = &contest.record.master_run_id;
+    // The result of the check may not be in the record yet.
+    recorded.is_some() && run_id != recorded && !contest.reign.has_kept_data(run_id)
 }
 
 /// How many masters ago its history was the group's: 0 is the newest.

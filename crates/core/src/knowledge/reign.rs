@@ -123,7 +123,8 @@ impl Reign {
         match restarted {
             Some(Restarted::Kept) => self.kept_process = process.cloned(),
             Some(Restarted::Waiting { until, .. }) => self.wait_ends_at = Some(until),
-            Some(Restarted::Asking { .. } | Restarted::Held(_) | Restarted::Emptied) | None => {}
+            Some(Restarted::Held(_) | Restarted::Emptied) => self.kept_process = None,
+            Some(Restarted::Asking { .. }) | None => {}
         }
         let is_news = restarted != self.restarted;
         self.restarted = restarted;

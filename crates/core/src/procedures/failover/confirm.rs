@@ -84,10 +84,13 @@ impl Failover {
             }
             return;
         };
-        // Commands to the elected process have no effect on another one.
+        // Commands to the elected process have no effect on another one. But if its address was given to another server, it
+        // may still run.
         let has_restarted = see.facts_of(&saga.target).is_some_and(|facts| {
             let ids = facts.run_id.as_ref().zip(saga.target_run_id.as_ref());
-            !facts.is_master() && ids.is_some_and(|(found, elected)| found != elected)
+            !facts.is_master()
+                && see.is_ours(&saga.target)
+                && ids.is_some_and(|(found, elected)| found != elected)
         });
         let mut entry = see.record.draft();
         if self.candidate.may_be_promoted(entry.epoch) && !has_restarted {
