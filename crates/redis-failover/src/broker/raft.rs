@@ -34,7 +34,7 @@ use failover_core::node::Token;
 use failover_core::record::Change;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 pub(crate) use self::copy::{read as read_record, write as write_record};
@@ -120,7 +120,7 @@ struct RaftInner {
     invites: mpsc::Sender<Invited>,
     /// Held while the members are changed.
     changing: tokio::sync::Mutex<()>,
-    tasks: Mutex<Vec<AbortHandle>>,
+    tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
 /// This node's Raft.
@@ -369,8 +369,11 @@ impl RaftBroker {
 
     /// Shuts down cleanly: finishes pending writes and releases the store for the next process.
     pub(crate) async fn stop(&self) {
-        for task in lock(&self.0.tasks).drain(..) {
+        // An aborted task runs up to its next wait, and may start Raft and other tasks until then.
+        let next = || lock(&self.0.tasks).pop();
+        while let Some(task) = next() {
             task.abort();
+            let _ = task.await;
         }
         let open = lock(&self.0.open).take();
         let Some((store, thread)) = open else { return };
@@ -406,8 +409,7 @@ impl RaftBroker {
 
     /// Spawns a task that runs until it ends or this node stops.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let task = tokio::spawn(task).abort_handle();
-        lock(&self.0.tasks).push(task);
+        lock(&self.0.tasks).push(tokio::spawn(task));
     }
 }
 

@@ -458,6 +458,24 @@ async fn a_failed_start_releases_the_port_and_the_store_of_a_cluster_node() {
     Guard::builder(settings).start().await.expect("nothing is in use").stop().await;
 }
 
+/// A new node founds its cluster in the background, so these stops come at different moments of that.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_stopped_while_it_founds_its_cluster_releases_its_store() {
+    let port = common::ports::Port::take();
+    let me = addr(&format!("127.0.0.1:{}", port.number()));
+    for _ in 0..200 {
+        let dir = common::temporary_dir();
+        let mut settings = Config { broker: BrokerKind::Raft, ..config(&[]) };
+        (settings.raft.addr, settings.raft.cluster) = (Some(me.clone()), vec![me.clone()]);
+        settings.raft.data_dir = Some(dir.path().join("raft"));
+        settings.journal.file = Some(dir.path().to_owned());
+        for _ in 0..2 {
+            let error = Guard::builder(settings.clone()).start().await.expect_err("no journal");
+            assert!(error.to_string().contains("journal"), "{error}");
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_handler_is_retried_until_it_succeeds_and_its_status_is_shown() {
     let mut group = Group::start(ServerKind::Redis, 1);
