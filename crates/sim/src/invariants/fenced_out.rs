@@ -133,6 +133,7 @@ impl FencedOut {
             && truth.servers.iter().enumerate().all(gone)
             && truth.reachability.reached_by_all_for(recorded, truth.now).is_some()
             && !truth.changed_by_hand[recorded]
+            && !truth.may_be_held(recorded)
             && truth.entry.is_some_and(|entry| entry.status == Status::Active);
         if !waits {
             self.blocked_since = None;

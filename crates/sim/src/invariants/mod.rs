@@ -295,6 +295,12 @@ impl Reachability {
 }
 
 impl Truth<'_> {
+    /// Whether a master that restarted may be left to an operator: an unrelated server at the address of an old master could
+    /// be that master, with the data that the restart lost.
+    pub(crate) fn may_be_held(&self, master: usize) -> bool {
+        self.strangers.iter().any(Option::is_some) && self.servers[master].life() > 0
+    }
+
     /// Whether a server has been silent for long enough to count as dead, by the fastest possible
     /// clock.
     pub(crate) fn counts_as_dead(&self, server: usize) -> bool {

@@ -46,6 +46,8 @@ pub(crate) struct OneMaster {
     attached: Vec<bool>,
     /// Which servers were promoted manually, and were masters while the recorded master was away.
     was_substitute: Vec<bool>,
+    /// The last process of each server that was certainly read as a replica of the recorded master.
+    followed_in: Vec<u32>,
 }
 
 impl OneMaster {
@@ -90,8 +92,9 @@ impl OneMaster {
         };
         self.attached.resize(truth.servers.len(), false);
         self.was_substitute.resize(truth.servers.len(), false);
+        self.followed_in.resize(truth.servers.len(), 0);
         for (index, server) in truth.servers.iter().enumerate() {
-            if self.attached[index] {
+            if self.attached[index] && self.followed_in[index] == server.life() {
                 continue;
             }
             let since = match server.role() {
@@ -101,11 +104,15 @@ impl OneMaster {
                 }
             };
             let read = truth.reachability.reached_by_all_for(index, truth.now).unwrap_or_default();
-            self.attached[index] = read > ATTACHED_AFTER
+            let is_read = read > ATTACHED_AFTER
                 && since.is_some_and(|since| truth.now.since(since) > ATTACHED_AFTER)
                 && entry.status == Status::Active
                 // The nodes learn the members only after they have read the master's role.
                 && entry.confirmed;
+            self.attached[index] |= is_read;
+            if is_read && index != recorded {
+                self.followed_in[index] = server.life();
+            }
         }
         // A master that restarted without its data counts as dead, and no server is made to follow it.
         if truth.has_master_lost_data {
@@ -129,10 +136,7 @@ impl OneMaster {
                 let began = server.started_empty_at();
                 began.is_some_and(|at| truth.now.since(at) < EMPTY_WAIT + DEMOTED_WITHIN)
             });
-        // An unrelated server at the address of an old master could be that master, with the data that a restart lost.
-        let has_strangers = truth.strangers.iter().any(Option::is_some);
-        let compared = has_strangers && truth.servers[recorded].life() > 0;
-        let doubted = doubted || waited_for || took_over_nothing || compared;
+        let doubted = doubted || waited_for || took_over_nothing || truth.may_be_held(recorded);
         let acted_on = serves(recorded) && !doubted && entry.status == Status::Active;
         // The master of a server outside the group may belong to another group.
         let leads_forgotten = |index: usize| {
@@ -157,7 +161,10 @@ impl OneMaster {
                 truth.changed_by_hand[index] && truth.servers[index].role() == ModelRole::Master;
             self.was_substitute[index] =
                 by_hand && (self.was_substitute[index] || !serves(recorded) || !reached(recorded));
+            // If it was promoted right after a restart, it may be another server that began with a copy of the data.
+            let is_unproven = by_hand && self.followed_in[index] != truth.servers[index].life();
             if !acted_on
+                || is_unproven
                 || index == recorded
                 || self.was_substitute[index]
                 || !serves(index)
