@@ -267,15 +267,13 @@ impl Lead {
             return Some(why.to_owned());
         }
         if self.request.look(plan) {
-            match self.request.timeout() {
-                // The master is checked again when the request is decided.
-                Some(until) => self.failover.doubt_at_least_until(until),
-                None => self.failover.end_hold_and_dissent(),
+            if self.request.is_decided() {
+                self.failover.end_hold_and_dissent();
             }
             return None;
         }
         if see.master_needs_new_answer() {
-            self.failover.doubt_until(see.now + see.policy.check_interval);
+            plan.wake_at(see.now + see.policy.check_interval);
             return Some("this node was paused; checking the master again".to_owned());
         }
         match see.sees_dead() {

@@ -101,13 +101,14 @@ impl Orders {
         }
     }
 
-    /// Asks for another decision at `at` at the latest.
+    /// Asks for another decision at `at` at the latest. A procedure that waits calls this each time that it looks.
     pub(crate) fn wake_at(&mut self, at: Time) {
         self.alarm = first([self.alarm, Some(at)]);
     }
 
-    pub(crate) fn alarm(&self) -> Option<Time> {
-        self.alarm
+    /// When the next decision is due without an event. Nothing is due while the group is blocked.
+    pub(crate) fn timeout(&self) -> Option<Time> {
+        self.blocked.as_ref().map(|(until, _)| *until).or(self.alarm)
     }
 
     /// Blocks proposals and commands until `until`.

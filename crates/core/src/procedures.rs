@@ -7,7 +7,7 @@
 //! The state of a procedure is not in the record. The next leader finds there how far a change came, and does the rest again.
 //!
 //! A new procedure needs a field in `Lead`, a turn in `Lead::act`, and an `Owner` for its commands. `group/lead.rs` lists what
-//! else it may need: the results of commands, a timeout, expiry, a change of leader, and a stall of this node.
+//! else it may need: the results of commands, expiry, a change of leader, and a stall of this node.
 
 pub(crate) mod failover;
 pub(crate) mod fencing;

@@ -97,7 +97,7 @@ impl Group {
             }
         };
         // Clients wait meanwhile when there is a switchover.
-        let pause = match self.lead.switchover.timeout() {
+        let pause = match see.record.switched_from() {
             Some(_) => see.policy.corroboration_timeout / 4,
             None => see.policy.check_interval,
         };

@@ -1,14 +1,13 @@
-//! What all procedures need besides their turn: the results of their commands, their timeouts, and their end.
+//! What all procedures need besides their turn: the results of their commands, and their end.
 
 use std::time::Duration;
 
 use super::{Context, Group, Lead};
 use crate::action::Action;
 use crate::event::{CommandId, CommandResult};
-use crate::knowledge::{Knowledge, See};
+use crate::knowledge::See;
 use crate::plan::commands::{Owner, Sent};
 use crate::plan::{Orders, Plan};
-use crate::procedures::fencing::Fences;
 use crate::time::{Time, first};
 
 impl Lead {
@@ -111,21 +110,7 @@ impl Group {
 
     /// The next timeout of the group, apart from those of its instances.
     pub(super) fn work_timeout(&self) -> Option<Time> {
-        let Self { knowledge: Knowledge { policy, reign, .. }, lead, orders, .. } = self;
-        if let Some((until, _)) = orders.blocked() {
-            // Nothing else is done before, whatever is due.
-            return first([reign.timeout(), Some(*until)]);
-        }
-        first([
-            reign.timeout(),
-            orders.alarm(),
-            lead.failover.timeout(policy, orders),
-            lead.repoint.timeout(policy),
-            lead.repair.timeout(),
-            lead.switchover.timeout().filter(|_| lead.is_idle(orders)),
-            lead.request.timeout(),
-            Fences::timeout(policy, orders),
-        ])
+        first([self.knowledge.reign.timeout(), self.orders.timeout()])
     }
 
     /// Whether no operation is in progress, on this node or in the record.

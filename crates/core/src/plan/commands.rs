@@ -115,11 +115,14 @@ impl Plan<'_> {
         id
     }
 
-    /// Removes and returns a command of a matching owner whose result should have come by now.
+    /// Removes and returns the command of a matching owner if its result should have come by now. Else waits for that moment.
     pub(crate) fn take_overdue(&mut self, waits: impl Fn(Owner) -> bool) -> Option<Sent> {
-        let (now, patience) = (self.see.now, self.see.policy.command_timeout * 2);
-        let is_overdue = |sent: &Sent| waits(sent.owner) && now >= sent.at + patience;
-        let id = *self.commands.0.iter().find(|(_, sent)| is_overdue(sent))?.0;
+        let (id, sent) = self.commands.0.iter().find(|(_, sent)| waits(sent.owner))?;
+        let (id, due) = (*id, sent.at + self.see.policy.command_timeout * 2);
+        if self.see.now < due {
+            self.wake_at(due);
+            return None;
+        }
         self.commands.take(id)
     }
 

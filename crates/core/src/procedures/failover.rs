@@ -13,8 +13,7 @@ use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
 use crate::plan::Orders;
 use crate::plan::commands::Owner;
-use crate::policy::Policy;
-use crate::time::{Time, first};
+use crate::time::Time;
 
 mod candidate;
 mod confirm;
@@ -113,17 +112,6 @@ impl Failover {
     /// Whether it is on hold, or waits for nodes or replicas that see the master alive. Both may last long.
     pub(crate) fn is_stuck(&self) -> bool {
         self.is_doubting() && (self.hold.until().is_some() || self.dissent.is_some())
-    }
-
-    /// When it has to look again without an event.
-    pub(crate) fn timeout(&self, policy: &Policy, orders: &Orders) -> Option<Time> {
-        let stage = match &self.stage {
-            Stage::Idle => None,
-            Stage::Doubting(doubt) => Some(doubt.again_at()),
-            Stage::Vetting(vetting) => Some(vetting.deadline()),
-            Stage::Promoting(promotion) => Some(promotion.deadline(policy, orders)),
-        };
-        first([stage, self.hold.until()])
     }
 
     /// This node was paused: that time does not count.

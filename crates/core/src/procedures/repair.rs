@@ -89,11 +89,6 @@ impl Repair {
         self.sent.is_none()
     }
 
-    /// When it has to look again without an event.
-    pub(crate) fn timeout(&self) -> Option<Time> {
-        self.sent.map(|sent| sent.deadline)
-    }
-
     /// This node was paused: that time does not count.
     pub(crate) fn exclude_stall(&mut self, stalled: Duration) {
         if let Some(sent) = &mut self.sent {

@@ -35,7 +35,6 @@ struct Progress {
     failed: BTreeMap<Addr, Time>,
     /// Replicas that accepted the command, and whether they persisted it.
     accepted: BTreeMap<Addr, bool>,
-    again_at: Time,
 }
 
 /// One replica that is being repointed.
@@ -66,14 +65,17 @@ impl Repoint {
         progress.verify_links(plan);
         progress.demote_returned(plan);
         progress.start_next(plan);
-        progress.again_at = see.now + link_pause(&see.policy, see.now.since(progress.since));
-        let is_done = progress.waiting.is_empty() && progress.active.is_empty();
-        if see.now >= progress.since + see.policy.failover_timeout {
+        let deadline = progress.since + see.policy.failover_timeout;
+        if see.now >= deadline {
             self.finish(plan, Some("failover_timeout passed before every replica was verified"));
-        } else if is_done && see.ctx.rushes {
+        } else if !progress.waiting.is_empty() || !progress.active.is_empty() {
+            plan.wake_at(
+                deadline.min(see.now + link_pause(&see.policy, see.now.since(progress.since))),
+            );
+        } else if see.ctx.rushes {
             // The end of the failover is recorded after the other groups have their new masters.
-            progress.again_at = see.now + RUSH_REST;
-        } else if is_done {
+            plan.wake_at(see.now + RUSH_REST);
+        } else {
             self.finish(plan, None);
         }
     }
@@ -96,14 +98,12 @@ impl Repoint {
                 if see.copy_state(addr).is_none() {
                     progress.active.insert(addr.clone(), active);
                 }
-                progress.again_at = see.now;
                 report_repointed(plan, addr, &facts, &warnings);
             }
             CommandResult::Unknown(why) => {
                 progress
                     .active
                     .insert(addr.clone(), Active { since: see.now, unknown: Some(why), ..active });
-                progress.again_at = see.now;
             }
             CommandResult::NotSent(why) => {
                 progress.waiting.push(addr.clone());
@@ -121,13 +121,6 @@ impl Repoint {
 
     pub(crate) fn is_idle(&self) -> bool {
         self.0.is_none()
-    }
-
-    /// When it has to look again without an event.
-    pub(crate) fn timeout(&self, policy: &Policy) -> Option<Time> {
-        let progress = self.0.as_ref()?;
-        let overdue = progress.active.values().map(|active| active.since + policy.link_timeout);
-        overdue.chain([progress.again_at, progress.since + policy.failover_timeout]).min()
     }
 
     /// This node was paused: that time does not count.

@@ -46,8 +46,6 @@ struct PendingRequest {
     id: RequestId,
     change: RequestedChange,
     asked: Time,
-    /// The next timeout: the end of the wait for instances that do not answer, or of the wait for other work.
-    due_at: Time,
     /// Once it is decided: the answer so far, with the id of the history entry that will complete it.
     decided: Option<Replacement>,
 }
@@ -55,11 +53,6 @@ struct PendingRequest {
 impl OpenRequest {
     pub(crate) fn is_open(&self) -> bool {
         self.0.is_some()
-    }
-
-    /// When a request for which nothing was decided yet is checked again.
-    pub(crate) fn timeout(&self) -> Option<Time> {
-        self.0.as_ref().filter(|request| request.decided.is_none()).map(|request| request.due_at)
     }
 
     /// Takes a request, or refuses it at once. Returns whether it was taken.
@@ -74,13 +67,7 @@ impl OpenRequest {
             orders.push(Action::Answer { id, answer: Answer::Refused { code, message } });
             return false;
         }
-        self.0 = Some(Box::new(PendingRequest {
-            id,
-            change,
-            asked: see.now,
-            due_at: see.now,
-            decided: None,
-        }));
+        self.0 = Some(Box::new(PendingRequest { id, change, asked: see.now, decided: None }));
         true
     }
 
@@ -117,19 +104,13 @@ impl OpenRequest {
 
     /// Refuses a request when another change was begun first, or takes too long.
     pub(crate) fn expire(&mut self, see: &See<'_>, orders: &mut Orders) {
-        let Some(request) = self.0.as_mut().filter(|request| request.decided.is_none()) else {
-            return;
-        };
-        let [heard, end] =
-            [1, 5].map(|times| request.asked + see.policy.corroboration_timeout * times);
-        request.due_at = if see.now < heard { heard } else { end };
-        if see.record.saga.is_some() || see.now >= end {
-            self.refuse(
-                orders,
-                RefusalCode::Busy,
-                "another change of the group is in progress; nothing was done".to_owned(),
-            );
+        let Some(request) = self.0.as_ref().filter(|_| !self.is_decided()) else { return };
+        let end = request.asked + see.policy.corroboration_timeout * 5;
+        if see.record.saga.is_none() && see.now < end {
+            return orders.wake_at(end);
         }
+        let why = "another change of the group is in progress; nothing was done";
+        self.refuse(orders, RefusalCode::Busy, why.to_owned());
     }
 
     /// Decides on the request once all instances have had time to answer. Returns whether other work must wait.
@@ -140,8 +121,9 @@ impl OpenRequest {
         };
         let (change, asked) = (&request.change, request.asked);
         let is_heard = |watch: &Watch| watch.away() || watch.facts_since(asked).is_some();
-        if see.now < asked + see.policy.corroboration_timeout && !see.watches.values().all(is_heard)
-        {
+        let deadline = asked + see.policy.corroboration_timeout;
+        if see.now < deadline && !see.watches.values().all(is_heard) {
+            plan.wake_at(deadline);
             return true;
         }
         let draft = match change.kind {
@@ -242,7 +224,8 @@ impl OpenRequest {
         }
     }
 
-    fn is_decided(&self) -> bool {
+    /// Whether the change that the client asked for was proposed.
+    pub(crate) fn is_decided(&self) -> bool {
         self.0.as_ref().is_some_and(|request| request.decided.is_some())
     }
 }

@@ -58,11 +58,6 @@ impl Switchover {
         }
     }
 
-    /// When it has to look again without an event; `None` if no switchover is open.
-    pub(crate) fn timeout(&self) -> Option<Time> {
-        self.open.as_ref().map(|state| state.wake_at)
-    }
-
     /// Continues an open switchover, including one that another leader began.
     pub(crate) fn look(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
         let see = plan.see;
@@ -91,9 +86,10 @@ impl Switchover {
             // It is undone under a new epoch. If that proposal is lost, the results of the commands have to be read again.
             self.decided_here = None;
         }
-        let heartbeat = see.now + see.policy.promote_timeout / 10;
-        state.wake_at =
-            if state.retry_at > see.now { heartbeat.min(state.retry_at) } else { heartbeat };
+        plan.wake_at(see.now + see.policy.promote_timeout / 10);
+        if state.retry_at > see.now {
+            plan.wake_at(state.retry_at);
+        }
     }
 
     /// A command of the switchover ended.
@@ -125,8 +121,6 @@ struct SwitchoverState {
     retry_at: Time,
     /// The number of consecutive failed commands to put the old master back into service.
     failures: u32,
-    /// When to look again without a new event.
-    wake_at: Time,
     pause: WritePause,
     /// Why it is undone.
     abort_reason: Option<String>,

@@ -29,7 +29,7 @@ impl Failover {
         }
         let Some(seen @ SeenDeath { death, sign, .. }) = see.sees_dead() else {
             // First wait for the master's next answer, or for its timeout.
-            self.doubt_until(now + policy.check_interval);
+            plan.wake_at(now + policy.check_interval);
             self.undo_when_master_answers(plan);
             return false;
         };

@@ -18,14 +18,6 @@ pub(super) struct Doubt {
     noticed_at: Time,
     /// When the replicas were asked; what they said before does not count.
     asked_at: Time,
-    /// When to check again if no event arrives.
-    again_at: Time,
-}
-
-impl Doubt {
-    pub(super) fn again_at(self) -> Time {
-        self.again_at
-    }
 }
 
 impl Failover {
@@ -38,6 +30,7 @@ impl Failover {
         let noticed_at = self.noticed_at(now);
         let asked_at =
             reports_count_since(see, death, self.doubt().map_or(down, |doubt| doubt.asked_at));
+        self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at }));
         // Replicas that were not asked again yet, when the master's host was first heard to refuse, get the time to answer.
         // While something else delayed the group none was asked, however long ago the host refused.
         let refused = see.master().and_then(Watch::refused_since).unwrap_or(Time::ZERO);
@@ -76,14 +69,12 @@ impl Failover {
                 } else if death == Death::Emptied && recount_master(plan) {
                     "counting the keys of the master again".to_owned()
                 } else {
-                    let again_at = now + policy.check_interval;
-                    self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at, again_at }));
+                    plan.wake_at(now + policy.check_interval);
                     return self.elect_and_vet(plan, seen, asked_at).err();
                 }
             }
         };
-        let again_at = votes.again_at.map_or(again_at, |at| at.min(again_at));
-        self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at, again_at }));
+        plan.wake_at(votes.again_at.map_or(again_at, |at| at.min(again_at)));
         Some(because)
     }
 
@@ -95,19 +86,8 @@ impl Failover {
     /// Waits for votes until `again_at`, although the failover is decided.
     pub(super) fn keep_doubting(&mut self, plan: &mut Plan<'_>, again_at: Time) {
         let (noticed_at, asked_at) = (self.noticed_at(plan.see.now), plan.see.now);
-        self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at, again_at }));
-    }
-
-    /// Sets the next check of a master that is down for this node.
-    pub(crate) fn doubt_until(&mut self, at: Time) {
-        if let Stage::Doubting(doubt) = &mut self.stage {
-            doubt.again_at = at;
-        }
-    }
-
-    /// The same, unless the next check is later already.
-    pub(crate) fn doubt_at_least_until(&mut self, at: Time) {
-        self.doubt_until(self.doubt().map_or(at, |doubt| at.max(doubt.again_at)));
+        self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at }));
+        plan.wake_at(again_at);
     }
 }
 

@@ -48,9 +48,9 @@ impl Hold {
         &self.tried
     }
 
-    /// Why a failover is blocked, if it is. `has_candidate`: there is a candidate that was not tried yet.
-    pub(super) fn forbids(&self, has_candidate: bool) -> Option<&str> {
-        (self.until.is_some() && (!has_candidate || self.tried.is_empty())).then_some(&self.why)
+    /// Until when and why a failover is blocked, if it is. `has_candidate`: there is a candidate that was not tried yet.
+    pub(super) fn forbids(&self, has_candidate: bool) -> Option<(Time, &str)> {
+        self.until.filter(|_| !has_candidate || self.tried.is_empty()).zip(Some(&self.why))
     }
 
     /// How long a failover that failed is not tried again. Where nothing was changed, the candidate may only have been slow

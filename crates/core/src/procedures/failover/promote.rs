@@ -28,7 +28,7 @@ pub(super) enum Promotion {
 
 impl Promotion {
     /// The deadline for a candidate. A command in flight completes or times out shortly, and may still succeed until then.
-    pub(super) fn deadline(self, policy: &Policy, orders: &Orders) -> Time {
+    fn deadline(self, policy: &Policy, orders: &Orders) -> Time {
         let (Self::Found { since } | Self::Told { since, .. }) = self;
         let grace = if is_in_flight(orders) { policy.command_timeout * 2 } else { Duration::ZERO };
         since + policy.promote_timeout + grace
@@ -43,6 +43,14 @@ impl Promotion {
 impl Failover {
     /// The failover is committed: sends the promotion, reads its outcome, and sends it again while that is safe.
     pub(crate) fn promote(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
+        self.advance_promotion(plan, saga);
+        if let Stage::Promoting(promotion) = self.stage {
+            let deadline = promotion.deadline(&plan.see.policy, plan);
+            plan.wake_at(deadline);
+        }
+    }
+
+    fn advance_promotion(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
         let (see, target) = (plan.see, &saga.target);
         let Stage::Promoting(told @ Promotion::Told { since, unknown_at }) = self.stage else {
             if self.resolve_earlier_promotion(plan, target) && self.confirm_death(plan, saga) {

@@ -29,10 +29,6 @@ pub(super) struct Vetting {
 }
 
 impl Vetting {
-    pub(super) fn deadline(&self) -> Time {
-        self.deadline
-    }
-
     pub(super) fn exclude_stall(&mut self, stalled: Duration) {
         self.deadline = self.deadline + stalled;
     }
@@ -53,13 +49,14 @@ impl Failover {
         let (tried, read_after) = (self.hold.tried(), Some(asked_at));
         let election =
             elect_successor(&Contest { tried, read_after, ..see.contest(Some(seen.sign)) });
-        if let Some(why) = self.hold.forbids(election.chosen.is_some()) {
+        if let Some((until, why)) = self.hold.forbids(election.chosen.is_some()) {
+            plan.wake_at(until);
             return Err(why.to_owned());
         }
         let candidate =
             election.chosen.clone().ok_or_else(|| describe_no_candidate(see, &election))?;
         if let Some((again_at, why)) = recheck(plan, seen, &election) {
-            self.doubt_until(again_at);
+            plan.wake_at(again_at);
             return Err(why.to_owned());
         }
         self.hold.end();
@@ -75,6 +72,7 @@ impl Failover {
         plan.push(Action::Vet { group, id, old_master, candidate, reason, deadline });
         // The shell enforces the deadline. If it does not, the failover must not wait for ever.
         let deadline = deadline + see.policy.command_timeout;
+        plan.wake_at(deadline);
         let (decision, made_from) = (Box::new(decision), see.record.revision());
         self.enter(plan, Stage::Vetting(Vetting { id, decision, made_from, deadline }));
         Ok(())
@@ -83,7 +81,9 @@ impl Failover {
     /// Whether the hooks have to answer before anything else is done. Hooks that time out are ignored.
     pub(crate) fn poll_hooks(&mut self, plan: &mut Plan<'_>) -> bool {
         let Stage::Vetting(Vetting { id, deadline, .. }) = self.stage else { return false };
-        if plan.see.now >= deadline {
+        if plan.see.now < deadline {
+            plan.wake_at(deadline);
+        } else {
             self.vetted(plan, id, None);
         }
         true

@@ -9,10 +9,9 @@ use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::instance::MinReplicas;
 use crate::notice::What;
+use crate::plan::Plan;
 use crate::plan::backoff::Backoff;
 use crate::plan::commands::Owner;
-use crate::plan::{Orders, Plan};
-use crate::policy::Policy;
 use crate::record::Kept;
 use crate::time::Time;
 
@@ -110,11 +109,6 @@ impl Retries {
 }
 
 impl Fences {
-    /// The deadline of the command in flight.
-    pub(crate) fn timeout(policy: &Policy, orders: &Orders) -> Option<Time> {
-        orders.commands.sent_at(is_ours).map(|at| at + policy.command_timeout * 2)
-    }
-
     /// Whether a command is in flight. A command that times out has an unknown outcome.
     pub(crate) fn poll_command(&mut self, plan: &mut Plan<'_>) -> bool {
         if let Some(sent) = plan.take_overdue(is_ours) {
@@ -186,6 +180,8 @@ impl Fences {
 
 pub(super) fn send(plan: &mut Plan<'_>, addr: &Addr, set: MinReplicas) {
     plan.command(addr, Command::Fence { set }, Owner::Fence(set));
+    let overdue_at = plan.see.now + plan.see.policy.command_timeout * 2;
+    plan.wake_at(overdue_at);
 }
 
 fn is_ours(owner: Owner) -> bool {

@@ -25,8 +25,11 @@ impl Repair {
                 self.wait_until(plan.see.now + plan.see.policy.command_timeout * 2, None);
                 plan.command(target, command, Owner::Repair);
             }
-            Ok(Next::Done) => self.end(plan, target, Ok(None)),
-            Err(why) => self.end(plan, target, Err(why)),
+            Ok(Next::Done) => return self.end(plan, target, Ok(None)),
+            Err(why) => return self.end(plan, target, Err(why)),
+        }
+        if let Some(sent) = self.sent {
+            plan.wake_at(sent.deadline);
         }
     }
 
