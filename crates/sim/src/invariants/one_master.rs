@@ -171,7 +171,8 @@ impl OneMaster {
                 || !self.attached[index]
                 || is_missed()
                 || is_stranger()
-                || truth.is_forgotten(index)
+                // The record of a server that was forgotten does not say that it may restart as a master.
+                || truth.forgotten[index] && !known().is_some_and(|known| known.was_master)
                 || leads_forgotten(index)
                 || !reached(index)
                 || !reached(recorded)

@@ -3,6 +3,7 @@
 use failover_core::time::Time;
 
 use super::{Conn, Server};
+use crate::shell::opener;
 
 /// The connection limit. Each node has two connections, plus a few that it abandoned during a hang.
 const CONNS_MAX: usize = 256;
@@ -19,9 +20,10 @@ pub(super) struct OpenConnection {
 impl Server {
     /// Its host accepts a connection.
     pub(super) fn accept(&mut self, now: Time, conn: Conn, asked_at: Time) {
-        // Connections that a node abandoned while the server hung are never closed.
+        // Connections that a node abandoned while the server hung are never closed. They must not displace those of other nodes.
+        let of_node = self.conns.iter().filter(|(other, _)| opener(**other).0 == opener(conn).0);
         if self.conns.len() >= CONNS_MAX
-            && let Some((&oldest, _)) = self.conns.iter().min_by_key(|(_, open)| open.since)
+            && let Some((&oldest, _)) = of_node.min_by_key(|(_, open)| open.since)
         {
             self.conns.remove(&oldest);
         }
