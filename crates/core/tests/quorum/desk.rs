@@ -39,6 +39,7 @@ pub(crate) enum Server {
 pub(crate) struct Desk {
     pub(crate) fleet: Fleet,
     pub(crate) now: Time,
+    flavor: Flavor,
     pub(crate) servers: BTreeMap<u16, Server>,
     /// The master has restarted without its data.
     pub(crate) emptied: bool,
@@ -133,12 +134,18 @@ impl Desk {
 
     /// The same, with hooks that subscribe to these events.
     pub(crate) fn with_hooks(told: &[HookEvent]) -> Self {
+        Self::of(Flavor::Redis, told)
+    }
+
+    /// The same, with servers of this kind.
+    pub(crate) fn of(flavor: Flavor, told: &[HookEvent]) -> Self {
         let policy = Policy { max_down_time: Duration::from_secs(1), ..Policy::default() };
         let told = told.iter().copied().collect();
         let policies = Policies { default: policy, told, ..Policies::default() };
         let mut desk = Self {
             fleet: Fleet::new(node("a"), policies),
             now: Time::from_millis(1_000_000),
+            flavor,
             servers: BTreeMap::from([
                 (MASTER, master(&[REPLICA, OTHER])),
                 (REPLICA, replica(up())),
@@ -217,6 +224,15 @@ impl Desk {
         }
     }
 
+    /// What a server of this group reports now.
+    pub(crate) fn facts(&self, port: u16, role: Role) -> Facts {
+        let facts = Facts { flavor: self.flavor, ..facts(self.now, port, role) };
+        match self.flavor.manners().finds_common {
+            true => facts,
+            false => Facts { run_id: None, replication_id: None, keys: None, ..facts },
+        }
+    }
+
     pub(crate) fn probed(&mut self, port: u16, seq: u64) {
         let addr = addr(port);
         let outcome = match self.servers[&port].clone() {
@@ -228,7 +244,7 @@ impl Desk {
                 Probed::Replied { health, facts: None, socket: None }
             }
             Server::Is(role) => {
-                let mut facts = facts(self.now, port, role);
+                let mut facts = self.facts(port, role);
                 facts.offset += self.ahead.get(&port).unwrap_or(&0);
                 if let Some(history) = self.of_history.get(&port) {
                     facts.replication_id = Some(ReplicationId(history.as_str().into()));

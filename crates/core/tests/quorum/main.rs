@@ -436,6 +436,23 @@ fn a_leader_that_is_cut_off_learns_the_masters_new_history_from_the_replicas() {
 }
 
 #[test]
+fn a_leader_that_is_cut_off_from_the_master_stops_the_writes_on_a_second_ledisdb_master() {
+    let mut desk = Desk::of(Flavor::Ledisdb, &[]);
+    desk.servers.insert(MASTER, Server::Unreachable);
+    desk.servers.insert(OTHER, Server::Refuses);
+    desk.handle(Event::Ended { addr: addr(OTHER) });
+    desk.pass(3_000);
+    desk.servers.insert(OTHER, master(&[]));
+    desk.pass(1_000);
+    assert_eq!(desk.commands, [], "no node has confirmed that the recorded master is one");
+    let role = Role::Master { replicas: vec![addr(REPLICA)] };
+    let facts = Some((Box::new(desk.facts(MASTER, role.clone())), 0));
+    desk.testify_with("b", 1, desk.now, None, vec![Sight { facts, ..sight(MASTER, role) }]);
+    let told: Vec<_> = desk.commands.iter().map(|(port, command, ..)| (*port, command)).collect();
+    assert_eq!(told, [(OTHER, &Command::Part)]);
+}
+
+#[test]
 fn a_history_that_began_after_the_master_was_read_is_the_newest_also_before_it_falls_silent() {
     // The master restarted, began a new history when its first replica connected, and dies before
     // the next probe.

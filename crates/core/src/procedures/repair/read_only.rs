@@ -11,6 +11,7 @@ use super::defect::{Defect, Need};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
+use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
@@ -31,7 +32,7 @@ impl ReadOnlyOrders {
         let Some(seen_at) = see.watches.get(addr).map(Watch::standing_since) else { return };
         let (master, since) =
             (&see.record.master, seen_at.max(see.now - see.policy.testimony_age_max));
-        if see.watches.current_master(master).is_none() || plan.read(master, since).is_none() {
+        if !see.serves(master) || !plan.read_anywhere(master, since).is_some_and(Facts::is_master) {
             return;
         }
         if let Some(until) = self.0.get(addr).and_then(|last| last.pause_end(see.now)) {
