@@ -29,10 +29,14 @@ struct Server {
     of: Option<u16>,
     offset: u64,
     run_id: u16,
+    keys: u64,
+    history: &'static str,
     /// The history that it had before its promotion.
     former_history: Option<&'static str>,
     refuses: bool,
     silent: bool,
+    /// A script blocks it, so it answers without facts.
+    is_busy: bool,
     can_pause: bool,
     memory: Option<Memory>,
     is_clustered: bool,
@@ -94,9 +98,12 @@ impl Desk {
             of,
             offset: 100,
             run_id: 0,
+            keys: 10,
+            history: "h",
             former_history: None,
             refuses: false,
             silent: false,
+            is_busy: false,
             can_pause: true,
             memory: None,
             is_clustered: false,
@@ -231,14 +238,14 @@ impl Desk {
                 None => Role::Master { replicas: replicas.collect() },
                 Some(of) => Role::Replica { master: addr(of), link: Link::Up { last_io_secs: 0 } },
             },
-            replication_id: Some(ReplicationId("h".into())),
+            replication_id: Some(ReplicationId(server.history.into())),
             second_replication_id: server.former_history.map(|id| ReplicationId(id.into())),
             second_offset: None,
             offset: server.offset,
             priority: 100,
             ping_period_secs: Some(10),
             can_pause_writes: server.can_pause,
-            keys: None,
+            keys: Some(server.keys),
             fence: None,
             read_only: false,
             log_is_empty: false,
@@ -254,6 +261,8 @@ impl Desk {
             return;
         } else if server.refuses {
             Probed::Refused
+        } else if server.is_busy {
+            Probed::Replied { health: Health::Busy("BUSY".to_owned()), facts: None, socket: None }
         } else {
             let facts = Some(Box::new(self.facts(port % TLS)));
             Probed::Replied { health: Health::Fine, facts, socket: None }
@@ -798,6 +807,56 @@ fn the_next_leader_reads_the_roles_first() {
         assert_eq!(desk.told.contains(&("promote", REPLICA)), !promoted, "{:?}", desk.told);
         assert_eq!(desk.view().history[0].outcome, Outcome::Done);
     }
+}
+
+#[test]
+fn the_next_leader_leaves_another_server_at_the_old_masters_address_alone() {
+    const FOREIGN: u16 = 9;
+    for (phase, promoted, of) in [
+        (Phase::Decided, false, None),
+        (Phase::Decided, false, Some(FOREIGN)),
+        (Phase::Demoting, false, None),
+        (Phase::Demoting, true, None),
+        (Phase::Undoing, false, Some(FOREIGN)),
+        (Phase::Promoted, true, Some(FOREIGN)),
+        (Phase::Promoted, true, None),
+    ] {
+        let mut desk = Desk::new();
+        desk.dies_at = Some(phase);
+        if phase == Phase::Undoing {
+            desk.manners.insert(("promote", REPLICA), Manner::Refuse);
+        }
+        desk.switch_over(None, false);
+        desk.pass(20);
+        desk.server(REPLICA).of = (!promoted).then_some(MASTER);
+        let server = desk.server(MASTER);
+        (server.run_id, server.history, server.keys, server.of) = (1, "foreign", 1_000, of);
+        desk.handle(Event::Ended { addr: addr(MASTER) });
+        desk.pass(20);
+        desk.succeed();
+        desk.pass(3_000);
+        let told = desk.told.iter().find(|(_, port)| *port == MASTER);
+        assert_eq!(told, None, "{phase:?}, promoted: {promoted}, follows: {of:?}");
+        assert_eq!(desk.view().status, StatusView::Active, "{phase:?}");
+    }
+}
+
+#[test]
+fn a_switchover_halts_the_group_if_the_role_of_its_candidate_stays_unknown() {
+    let mut desk = Desk::new();
+    desk.dies_at = Some(Phase::Demoting);
+    desk.switch_over(None, false);
+    desk.server(REPLICA).is_busy = true;
+    desk.pass(20);
+    desk.succeed();
+    desk.pass(30_000);
+    assert_eq!(desk.view().status, StatusView::SwitchingOver);
+    desk.pass(40_000);
+    let view = desk.view();
+    assert_eq!(view.status, StatusView::Halted);
+    let why = view.status_reason.expect("a reason");
+    assert!(why.contains("the role of 127.0.0.1:2 could not be read"), "{why}");
+    assert_eq!(desk.told, []);
 }
 
 #[test]

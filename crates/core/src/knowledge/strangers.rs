@@ -96,6 +96,16 @@ impl See<'_> {
         }
     }
 
+    /// Whether a new process answers at an address, and neither its history nor its master connects it with the group.
+    pub(crate) fn is_unrelated(&self, addr: &Addr) -> bool {
+        self.facts_of(addr).is_some_and(|facts| {
+            facts.replication_id.is_some()
+                && facts.run_id != self.record.master_run_id
+                && !self.record.shares_history(facts)
+                && self.record.followed_by(facts).is_none()
+        })
+    }
+
     /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that
     /// loaded an append-only file cannot be identified in any other way.
     pub(crate) fn holds_more_than_ever(&self, addr: &Addr) -> Option<(u64, u64)> {

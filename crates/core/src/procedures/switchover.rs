@@ -332,6 +332,11 @@ fn ask_soon(plan: &mut Plan<'_>, addr: &Addr) {
     plan.ask_at(addr, plan.see.now + plan.see.policy.corroboration_interval, plan.see.now);
 }
 
+/// Whether the process of the old master has ended. The server that has its address now may belong to others.
+fn is_old_master_gone(see: &See<'_>) -> bool {
+    is_down(see, &see.record.master) || see.is_unrelated(&see.record.master)
+}
+
 /// Whether an instance is down for this node.
 fn is_down(see: &See<'_>, addr: &Addr) -> bool {
     see.watches.get(addr).is_none_or(|watch| watch.death().is_some())

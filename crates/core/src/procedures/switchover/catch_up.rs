@@ -1,6 +1,6 @@
 //! Pauses the writes on the old master until the candidate has caught up. Any doubt aborts the switchover.
 
-use super::{SwitchoverState, ask_soon, command_old_master, is_down};
+use super::{SwitchoverState, ask_soon, command_old_master, is_old_master_gone};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::event::CommandResult;
@@ -83,6 +83,9 @@ impl SwitchoverState {
             see.watches.current(addr).ok_or_else(|| format!("{addr} does not answer any more"))
         };
         let master = read(old)?;
+        if see.is_unrelated(old) {
+            return Err(format!("{old} restarted, or is another server now"));
+        }
         if !master.is_master() {
             return Err(format!("{old} is not a master any more"));
         }
@@ -125,7 +128,9 @@ impl SwitchoverState {
         // A pause that does not expire keeps the old master from acting as a second master. It ends when the old master
         // follows.
         let pauses = |facts: &Facts| facts.can_pause_writes && facts.flavor.manners().pause_ends;
-        if !self.pause.is_released && plan.see.watches.facts(old).is_some_and(pauses) {
+        let is_paused =
+            plan.see.watches.facts(old).is_some_and(pauses) && !plan.see.is_unrelated(old);
+        if is_paused && !self.pause.is_released {
             self.pause.is_released = true;
             plan.command(old, Command::Unpause, Owner::Switchover(SwitchStep::Unpause));
         }
@@ -140,7 +145,7 @@ impl SwitchoverState {
         };
         let is_paused = (self.pause.is_sent || !self.is_decided_here)
             && !self.pause.is_released
-            && !is_down(see, &see.record.master)
+            && !is_old_master_gone(see)
             && see.master_facts().is_some_and(may_be_paused);
         if is_paused && see.now >= self.retry_at {
             command_old_master(plan, SwitchStep::Unpause, Command::Unpause);

@@ -44,7 +44,7 @@ impl SwitchoverState {
             self.begin_undoing(plan, target, why);
         } else if !self.confirm_demotion(plan) && see.now < self.since + see.policy.promote_timeout
         {
-            if self.may_demote(see) {
+            if self.may_demote(see) && !see.is_unrelated(&see.record.master) {
                 send_demotion(plan, target);
             }
         } else if let Err(why) = plan.propose_new_master(target, facts) {

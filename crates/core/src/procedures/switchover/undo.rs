@@ -1,6 +1,6 @@
 //! Undoing a switchover: the old master is the master again, and accepts writes.
 
-use super::{SwitchoverState, command_old_master, is_down};
+use super::{SwitchoverState, command_old_master, is_old_master_gone};
 use crate::addr::Addr;
 use crate::plan::Plan;
 use crate::plan::commands::SwitchStep;
@@ -34,7 +34,7 @@ impl SwitchoverState {
         let old = &see.record.master;
         // A loading server accepts no commands. Its next answer shows whether it is still loading.
         let loads = see.master().is_some_and(|watch| watch.how() == How::Loading);
-        if is_down(see, old) {
+        if is_old_master_gone(see) {
             self.abort(format!("{old} died as well"));
             self.close(plan, Outcome::Failed);
         } else if self.restored {
@@ -52,7 +52,7 @@ impl SwitchoverState {
     /// Closes the switchover with the old master still the recorded one. A dead master is then replaced in the ordinary way.
     /// If it is alive but not a master, an operator has to act.
     pub(super) fn close(&self, plan: &mut Plan<'_>, outcome: Outcome) {
-        let halts = outcome != Outcome::Undone && !is_down(plan.see, &plan.see.record.master);
+        let halts = outcome != Outcome::Undone && !is_old_master_gone(plan.see);
         self.propose_end(plan, outcome, halts);
     }
 
