@@ -5,6 +5,7 @@
 //! LedisDB restarts in its initial role. A server that was away since the group was registered and returns as a master was
 //! never seen as a member, so an operator has to attach it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use failover_core::action::Command;
@@ -48,6 +49,10 @@ pub(crate) struct OneMaster {
     was_substitute: Vec<bool>,
     /// The last process of each server that was certainly read as a replica of the recorded master.
     followed_in: Vec<u32>,
+    /// The servers that were the recorded master once.
+    were_recorded: BTreeSet<usize>,
+    /// Those of them that left the record since, so that it does not say that they may restart as masters.
+    dropped: BTreeSet<usize>,
 }
 
 impl OneMaster {
@@ -57,6 +62,11 @@ impl OneMaster {
         truth: &Truth<'_>,
     ) -> Result<(), String> {
         self.second_master_since.resize(truth.servers.len(), None);
+        self.were_recorded.extend(truth.recorded);
+        let is_known = |index: usize| {
+            truth.entry.is_some_and(|entry| entry.instances.contains_key(&truth.addrs[index]))
+        };
+        self.dropped.extend(self.were_recorded.iter().filter(|index| !is_known(**index)));
         let Some(entry) = truth.entry else {
             self.attached.clear();
             return Ok(());
@@ -171,8 +181,8 @@ impl OneMaster {
                 || !self.attached[index]
                 || is_missed()
                 || is_stranger()
-                // The record of a server that was forgotten does not say that it may restart as a master.
-                || truth.forgotten[index] && !known().is_some_and(|known| known.was_master)
+                || truth.is_forgotten(index)
+                || self.dropped.contains(&index) && !known().is_some_and(|known| known.was_master)
                 || leads_forgotten(index)
                 || !reached(index)
                 || !reached(recorded)
