@@ -53,8 +53,8 @@ impl Group {
             self.lead.switchover.end(&mut self.orders);
         }
         if entry.epoch != before.epoch {
-            self.lead.failover.decided(entry.epoch, mine.is_some());
-            self.lead.switchover.decided(entry.epoch, mine.is_some());
+            self.lead.failover.decided(mine.is_some());
+            self.lead.switchover.decided(mine.is_some());
         }
         self.follow_record(ctx);
         // Hook events are handed out first, so that a program that stops after the other notices can rely on them.

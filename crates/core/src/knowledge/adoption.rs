@@ -72,7 +72,6 @@ impl See<'_> {
         let mut entry = self.record.draft();
         entry.make_master(master);
         entry.epoch += 1;
-        entry.history_next += 1;
         self.owe_copies_of(master, &mut entry);
         let facts = self.watches.facts(master);
         entry.master_run_id = facts.and_then(|facts| facts.run_id.clone());

@@ -58,6 +58,8 @@ impl Plan<'_> {
         mut entry: GroupEntry,
         history: Option<HistoryEntry>,
     ) {
+        // The history of a saga took its number when the saga was opened.
+        entry.history_next += u64::from(history.is_some() && self.see.record.saga.is_none());
         self.see.lower_candidate_fence(&mut entry);
         self.propose_change(what, Some(entry), history);
     }

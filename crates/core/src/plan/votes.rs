@@ -8,6 +8,7 @@ use super::Plan;
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::knowledge::See;
+use crate::knowledge::death::SeenDeath;
 use crate::knowledge::term::PeerReport;
 use crate::mutation::Mutation;
 use crate::node::NodeId;
@@ -102,22 +103,21 @@ impl Plan<'_> {
         Votes { why_no_quorum, silent: votes + denials < quorum, again_at }
     }
 
-    /// When votes against the master are too old to replace it: the voters are asked once more, and the answer is when to
-    /// look again. `None`: enough votes are young.
+    /// Whether the votes against the master are too old to replace it, so that the voters are asked once more.
     ///
     /// Votes that only explain why nothing is done may be older: a group that waits for a candidate for hours need not ask
     /// all voters all the time. Where this node's own connections are refused at this moment, the time that an answer took
     /// is not counted: on busy machines no vote would ever be young enough.
-    pub(crate) fn renew_old_votes(&mut self, death: Death, sign: Time) -> Option<Time> {
+    pub(crate) fn renews_old_votes(&mut self, SeenDeath { death, sign, .. }: SeenDeath) -> bool {
         let (see, policy) = (self.see, &self.see.policy);
-        let quorum = policy.quorum_of(see.ctx.voters.len()).ok()?;
+        let Ok(quorum) = policy.quorum_of(see.ctx.voters.len()) else { return false };
         let is_old = |vote: &PeerReport| {
             let since = if death == Death::Refusing { vote.answered_at } else { vote.asked_at };
             see.now.since(since) > policy.vote_age_max && !policy.has(Mutation::StaleVotes)
         };
         let votes = || see.other_voters().filter_map(|node| Some((node, see.vote_of(node, sign)?)));
         if see.own_vote() + votes().filter(|(_, vote)| !is_old(vote)).count() >= quorum {
-            return None;
+            return false;
         }
         for (node, _) in votes().filter(|(_, vote)| is_old(vote)) {
             if self
@@ -129,7 +129,8 @@ impl Plan<'_> {
                 self.ask_voter(node);
             }
         }
-        Some(see.now + policy.testimony_timeout)
+        self.wake_at(see.now + policy.testimony_timeout);
+        true
     }
 
     /// Whether a quorum of the voters, asked since `since`, sees these replicas lost, and no voter sees one that could be

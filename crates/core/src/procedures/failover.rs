@@ -25,7 +25,7 @@ mod recheck;
 mod relink;
 mod vet;
 
-use candidate::CandidateState;
+use candidate::Candidate;
 use doubt::Doubt;
 use hold::Hold;
 use promote::Promotion;
@@ -37,7 +37,7 @@ use vet::Vetting;
 pub(crate) struct Failover {
     stage: Stage,
     /// What is certain of the candidate that the record names.
-    candidate: CandidateState,
+    candidate: Candidate,
     /// The objection of other nodes or replicas to what this node sees of the master.
     dissent: Option<Dissent>,
     /// The wait after a failover that failed or was vetoed.
@@ -58,18 +58,17 @@ enum Stage {
 impl Failover {
     /// What outlives a change of leader.
     pub(crate) fn next_term(self) -> Self {
-        Self { stage: Stage::Idle, candidate: CandidateState::default(), ..self }
+        Self { stage: Stage::Idle, candidate: Candidate::Unknown, ..self }
     }
 
     /// Forgets what no longer applies.
     pub(crate) fn expire(&mut self, see: &See<'_>) {
         self.hold.expire(see);
-        self.relinks.expire(see);
     }
 
     /// The record has a new epoch. Either this leader decided that and has sent nothing yet, or another leader did.
-    pub(crate) fn decided(&mut self, epoch: u64, here: bool) {
-        self.candidate.decided(epoch, here);
+    pub(crate) fn decided(&mut self, here: bool) {
+        self.candidate = if here { Candidate::Untouched } else { Candidate::Unknown };
     }
 
     /// Stops, because a proposal was made or another procedure runs.

@@ -128,7 +128,7 @@ fn without_replica(
 }
 
 /// Proposes the settings. The history says when the fence of the master is lowered, because of `lost`, and raised again.
-fn propose(plan: &mut Plan<'_>, mut entry: GroupEntry, lost: Option<String>) {
+fn propose(plan: &mut Plan<'_>, entry: GroupEntry, lost: Option<String>) {
     let see = plan.see;
     let master = &see.record.master;
     let to_write = |entry: &GroupEntry| entry.fence_for(master).map(|set| set.to_write);
@@ -144,7 +144,6 @@ fn propose(plan: &mut Plan<'_>, mut entry: GroupEntry, lost: Option<String>) {
         reason.map(|reason| see.new_history(Kind::Repair, reason).ended(see.now, Outcome::Done));
     let history =
         history.map(|history| HistoryEntry { new_master: Some(master.clone()), ..history });
-    entry.history_next += u64::from(history.is_some());
     plan.propose(
         format!("what min-replicas-to-write of the instances of {} is", see.name),
         entry,

@@ -45,7 +45,6 @@ impl Learning {
         if entry == *see.record && (history.is_none() || has_run_id) {
             return false;
         }
-        entry.history_next += u64::from(history.is_some());
         plan.propose(format!("what was learned about {}", see.name), entry, history);
         true
     }

@@ -69,7 +69,6 @@ impl ReplicaReports {
         };
         let mut entry = see.record.draft();
         entry.edit(addr, |known| known.trouble = trouble);
-        entry.history_next += 1;
         plan.propose(what, entry, Some(history.ended(see.now, Outcome::Done)));
     }
 

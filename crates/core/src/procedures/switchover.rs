@@ -34,15 +34,15 @@ const UNDO_DOUBLINGS_MAX: u32 = 5;
 /// The replacement of a healthy master. Its state lasts through all its proposals.
 #[derive(Debug, Default)]
 pub(crate) struct Switchover {
-    /// The epoch that this leader decided, so that no other node has sent anything in it.
-    decided_here: Option<u64>,
+    /// This leader decided the present epoch, so no other node has sent anything in it.
+    decided_here: bool,
     open: Option<Box<SwitchoverState>>,
 }
 
 impl Switchover {
     /// The record has a new epoch, which this leader or another one decided.
-    pub(crate) fn decided(&mut self, epoch: u64, here: bool) {
-        self.decided_here = here.then_some(epoch);
+    pub(crate) fn decided(&mut self, here: bool) {
+        self.decided_here = here;
     }
 
     /// The record has no open change any more.
@@ -65,7 +65,7 @@ impl Switchover {
         self.open.take_if(|state| state.epoch != epoch);
         let state = self.open.get_or_insert_with(|| {
             plan.commands.forget(is_ours);
-            Box::new(SwitchoverState::new(see, saga, self.decided_here == Some(epoch)))
+            Box::new(SwitchoverState::new(see, saga, self.decided_here))
         });
         if let Some(sent) = plan.take_overdue(is_ours) {
             state.command_ended(
@@ -84,7 +84,7 @@ impl Switchover {
         }
         if state.epoch != epoch {
             // It is undone under a new epoch. If that proposal is lost, the results of the commands have to be read again.
-            self.decided_here = None;
+            self.decided_here = false;
         }
         plan.wake_at(see.now + see.policy.promote_timeout / 10);
         if state.retry_at > see.now {

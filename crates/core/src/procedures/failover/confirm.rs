@@ -40,21 +40,19 @@ impl Failover {
         let votes = plan.count_votes(sign);
         // A voter that sees it down only by its silence needs this long.
         let until = self.noticed_at(now) + policy.max_down_time + policy.corroboration_timeout;
+        self.keep_doubting(plan);
         let Some(missing) = votes.why_no_quorum else {
             self.end_dissent();
             // The master may have come back and accepted writes since another leader decided.
-            let is_resumed = self.candidate.may_be_promoted(see.record.epoch);
+            let is_resumed = self.candidate.may_be_promoted();
             if is_resumed && !plan.read_all(see.term.since()) {
-                self.keep_doubting(plan, see.term.since() + policy.corroboration_timeout);
                 return false;
             }
             if let Some(why) = why_outdated(see, saga, seen, now >= until, is_resumed) {
                 self.undo(plan, &why);
                 return false;
             }
-            let Some(again_at) = plan.renew_old_votes(death, sign) else { return true };
-            self.keep_doubting(plan, again_at);
-            return false;
+            return !plan.renews_old_votes(seen);
         };
         // Voters that do not answer are busy: this node would not lead if they were gone. A new decision would cost them
         // more work than this one.
@@ -66,7 +64,7 @@ impl Failover {
             return false;
         }
         let later = if may_wait { now + policy.check_interval } else { until };
-        self.keep_doubting(plan, votes.again_at.map_or(later, |at| at.min(later)));
+        plan.wake_at(votes.again_at.map_or(later, |at| at.min(later)));
         self.contradict(Dissent::of_voters(votes.silent, missing));
         false
     }
@@ -93,7 +91,7 @@ impl Failover {
                 && ids.is_some_and(|(found, elected)| found != elected)
         });
         let mut entry = see.record.draft();
-        if self.candidate.may_be_promoted(entry.epoch) && !has_restarted {
+        if self.candidate.may_be_promoted() && !has_restarted {
             let why =
                 "it may have received the promotion, but was still a replica when it was asked";
             note_attempt(&mut entry, &mut saga, true, why.to_owned());
@@ -111,9 +109,7 @@ impl Failover {
         let (record, name) = (&plan.see.record, &plan.see.name);
         let Some((mut entry, mut history)) = plan.close_saga(Outcome::Undone) else { return };
         // An earlier leader may have sent a promotion that is still to happen.
-        if let Some(target) =
-            record.target().filter(|_| self.candidate.may_be_promoted(record.epoch))
-        {
+        if let Some(target) = record.target().filter(|_| self.candidate.may_be_promoted()) {
             entry.edit(target, |known| known.abandoned = Some(record.epoch));
         }
         history.add_reason(&format!("but {why}"));

@@ -83,11 +83,10 @@ impl Failover {
         self.doubt().map_or(now, |doubt| doubt.noticed_at)
     }
 
-    /// Waits for votes until `again_at`, although the failover is decided.
-    pub(super) fn keep_doubting(&mut self, plan: &mut Plan<'_>, again_at: Time) {
+    /// Checks the death once more, although the failover is decided.
+    pub(super) fn keep_doubting(&mut self, plan: &mut Plan<'_>) {
         let (noticed_at, asked_at) = (self.noticed_at(plan.see.now), plan.see.now);
         self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at }));
-        plan.wake_at(again_at);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Failover, Stage};
+use super::{Candidate, Failover, Stage};
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::instance::Facts;
@@ -92,7 +92,7 @@ impl Failover {
     /// first, and recorded if it is the master, or given up if it stays silent. Returns whether it is certainly a replica.
     fn resolve_earlier_promotion(&mut self, plan: &mut Plan<'_>, target: &Addr) -> bool {
         let see = plan.see;
-        if self.candidate.is_known_replica(see.record.epoch) {
+        if self.candidate != Candidate::Unknown {
             return true;
         }
         let since = self.found_at().unwrap_or_else(|| {
@@ -105,7 +105,7 @@ impl Failover {
                 self.promoted(plan, target, facts);
             }
             Some(_) => {
-                self.candidate.note_reread(Some(see.record.epoch));
+                self.candidate.note_replica();
                 self.stop(plan);
                 return true;
             }
@@ -177,21 +177,21 @@ impl Failover {
             CommandResult::Unknown(_) => self.note_maybe_promoted(see.now),
             CommandResult::NotSent(why) => {
                 // The candidate is not at fault, so keep it: another candidate may have less data.
-                self.candidate.note_reread(None);
+                self.candidate.forget(Candidate::Replica);
                 plan.block_after_unsent(&why);
                 self.stop(plan);
             }
             // This command changed nothing, but an earlier command of the same promotion may have happened: unknown, or done
             // and not recorded, or sent by another leader.
             CommandResult::Refused(why) => {
-                self.abandon(plan, self.candidate.may_be_promoted(see.record.epoch), why);
+                self.abandon(plan, self.candidate.may_be_promoted(), why);
             }
         }
     }
 
     /// The candidate may be the master from now on: its role has to be read.
     fn note_maybe_promoted(&mut self, now: Time) {
-        self.candidate.note_told();
+        self.candidate.forget(Candidate::Untouched);
         self.change_told(|_, unknown_at| *unknown_at = Some(now));
     }
 
@@ -220,7 +220,7 @@ impl Failover {
             // Another replica may be able to take over, and was not asked since the master died, as far as this node knows:
             // this node has just become the leader, or was paused. The candidate is tried once more meanwhile.
             if changed {
-                self.candidate.forget();
+                self.candidate.forget(self.candidate);
                 self.read_candidate_again(plan);
             } else {
                 self.stop(plan);

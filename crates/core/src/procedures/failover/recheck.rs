@@ -11,23 +11,22 @@ use crate::watch::{Death, Watch};
 /// The offset that distinguishes a later probe from one sent at the moment the master was found dead.
 const LATER: Duration = Duration::from_micros(1);
 
-/// Which answers are still missing when there is a candidate: when to look again, and what is being asked.
+/// What is still being asked although there is a candidate.
 pub(super) fn recheck(
     plan: &mut Plan<'_>,
     seen: SeenDeath,
     election: &Election,
-) -> Option<(Time, &'static str)> {
+) -> Option<&'static str> {
     if seen.death == Death::Loading && recheck_loading(plan) {
-        let again_at = plan.see.now + plan.see.policy.corroboration_timeout;
-        return Some((again_at, "asking the master whether it is still loading its data"));
+        return Some("asking the master whether it is still loading its data");
     }
     if seen.death != Death::Emptied
-        && let Some(again_at) = recheck_copies(plan, election)
+        && let Some(until) = recheck_copies(plan, election)
     {
-        return Some((again_at, "asking the replicas of the master how much data they have"));
+        plan.wake_at(until);
+        return Some("asking the replicas of the master how much data they have");
     }
-    let again_at = plan.renew_old_votes(seen.death, seen.sign)?;
-    Some((again_at, "asking the other nodes whether the master is still down"))
+    plan.renews_old_votes(seen).then_some("asking the other nodes whether the master is still down")
 }
 
 /// Whether a master that last answered LOADING is probed again first, because it may have finished. If it does not answer,
@@ -40,6 +39,7 @@ fn recheck_loading(plan: &mut Plan<'_>) -> bool {
         .is_some_and(|watch| watch.trouble_since().is_none() && watch.last_reply() < Some(since));
     if is_old {
         plan.ask(&see.record.master, since);
+        plan.wake_at(see.now + see.policy.corroboration_timeout);
     }
     is_old
 }

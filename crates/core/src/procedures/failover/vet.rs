@@ -55,8 +55,7 @@ impl Failover {
         }
         let candidate =
             election.chosen.clone().ok_or_else(|| describe_no_candidate(see, &election))?;
-        if let Some((again_at, why)) = recheck(plan, seen, &election) {
-            plan.wake_at(again_at);
+        if let Some(why) = recheck(plan, seen, &election) {
             return Err(why.to_owned());
         }
         self.hold.end();
@@ -130,8 +129,7 @@ impl Failover {
             wait.as_secs_f64()
         );
         self.hold.begin(see.now + wait, why, Vec::new());
-        let entry = GroupEntry { history_next: see.record.history_next + 1, ..see.record.draft() };
-        plan.propose(format!("veto in {}", see.name), entry, Some(history));
+        plan.propose(format!("veto in {}", see.name), see.record.draft(), Some(history));
     }
 }
 
