@@ -1,6 +1,6 @@
 //! Undoing a switchover: the old master is the master again, and accepts writes.
 
-use super::{SwitchoverState, command_old_master, is_old_master_gone};
+use super::{SwitchoverState, command_old_master, is_down, is_old_master_gone};
 use crate::addr::Addr;
 use crate::plan::Plan;
 use crate::plan::commands::SwitchStep;
@@ -32,9 +32,9 @@ impl SwitchoverState {
     pub(super) fn undo(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         let old = &see.record.master;
-        // A loading server accepts no commands. Its next answer shows whether it is still loading.
+        // A loading server accepts no commands, and is awaited: it may be the old master with all its data.
         let loads = see.master().is_some_and(|watch| watch.how() == How::Loading);
-        if is_old_master_gone(see) {
+        if is_down(see, old) || see.is_unrelated(old) && !loads {
             self.abort(format!("{old} died as well"));
             self.close(plan, Outcome::Failed);
         } else if self.restored {
