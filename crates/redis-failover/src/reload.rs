@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -147,10 +148,9 @@ impl ReloaderInner {
         let mut in_force = self.config.lock().await;
         let read = Arc::clone(&source.read);
         // The files may be on a slow disk.
-        let new = match tokio::task::spawn_blocking(move || read()).await {
-            Ok(new) => new?,
-            Err(_) => return Err(ReloadError::NotPossible),
-        };
+        let panicked =
+            |_| ConfigError::Invalid("the function that reads the settings panicked".to_owned());
+        let new = tokio::task::spawn_blocking(move || read()).await.map_err(panicked)??;
         let mut next = in_force.clone();
         let needs_restart = next.apply_reload(new, &|name| self.published.named(name).is_some());
         let rules = self.rules(&next)?;
@@ -171,7 +171,11 @@ impl ReloaderInner {
             }
         }
         self.apply(rules).await;
-        (source.on_reloaded)(&next);
+        if catch_unwind(AssertUnwindSafe(|| (source.on_reloaded)(&next))).is_err() {
+            tracing::error!(
+                "the new settings are in force, but the host panicked when it received them"
+            );
+        }
         *in_force = next;
         Ok(Reloaded { added, needs_restart })
     }

@@ -685,3 +685,23 @@ async fn a_proxy_is_updated_again_after_a_panic_and_never_with_an_older_master()
     assert!(attempted.is_empty(), "the older change was dropped");
     guard.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reload_says_what_happened_when_a_function_of_the_host_panics() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (reads, with_group) = (AtomicUsize::new(0), config(&[&group.master]));
+    let read = move || {
+        assert!(reads.fetch_add(1, Ordering::Relaxed) > 0, "the first reading panics on purpose");
+        Ok(with_group.clone())
+    };
+    let builder = Guard::builder(config(&[])).reload_with(read, |_| panic!("on purpose"));
+    let guard = builder.start().await.expect("it starts");
+
+    let error = guard.reloader().reload().await.expect_err("nothing was read");
+    assert_eq!(error.to_string(), "the function that reads the settings panicked");
+    assert!(guard.groups().is_empty());
+
+    let reloaded = guard.reloader().reload().await.expect("the settings are in force");
+    assert_eq!(reloaded.added, [GroupName::from(&addr(&group.master.addr()))]);
+    guard.stop().await;
+}
