@@ -125,9 +125,9 @@ impl See<'_> {
             Some(Dissent::QuorumLost(_)) | None => {}
         }
         if !answering {
-            let why = match self.others().count() {
-                0 => format!("{died}; no other instance of the group is known"),
-                n => format!("{died}; none of the other {n} instances of the group answers either"),
+            let why = match self.others().next() {
+                None => format!("{died}; no other instance of the group is known"),
+                Some(_) => format!("{died}; no other instance of the group answers either"),
             };
             return (Diagnosis::WholeGroupUnreachable, why);
         }
@@ -298,8 +298,12 @@ impl See<'_> {
         }
         let up =
             self.others().filter_map(|(_, watch)| watch.current()).filter(|facts| facts.link_up());
+        let (count, follow) = match up.count() {
+            1 => (1, "follows"),
+            count => (count, "follow"),
+        };
         let mut reason =
-            format!("the master {master} answers and {} of its replicas follow it", up.count());
+            format!("the master {master} answers and {count} of its replicas {follow} it");
         let contest = self.contest_since_trouble();
         for (addr, _) in self.others() {
             let Ok(facts) = judge(&contest, addr) else { continue };

@@ -132,7 +132,7 @@ impl Diagnosis {
                 "a server that refuses the login is alive; whether it serves other clients is unknown",
             ),
             Self::MasterBecameReplica => {
-                Some("roles that were changed by hand are reported, not restored")
+                Some("its role is restored, or another master is adopted, when it answers again")
             }
             Self::ReplicationBroken => {
                 Some("the replica follows the right master, and reconnects by itself")

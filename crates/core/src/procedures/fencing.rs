@@ -145,7 +145,7 @@ fn propose(plan: &mut Plan<'_>, entry: GroupEntry, lost: Option<String>) {
     let history =
         history.map(|history| HistoryEntry { new_master: Some(master.clone()), ..history });
     plan.propose(
-        format!("what min-replicas-to-write of the instances of {} is", see.name),
+        format!("min-replicas-to-write is decided for the instances of {}", see.name),
         entry,
         history,
     );

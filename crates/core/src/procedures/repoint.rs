@@ -375,6 +375,9 @@ fn not_fenced_because(see: &See<'_>, old: &Addr) -> Option<String> {
     let left: Vec<String> =
         see.others().map(|(addr, _)| addr).filter(may_follow_old).map(Addr::to_string).collect();
     (!left.is_empty()).then(|| {
-        format!("the old master {old} is not fenced until {} no longer follow it", left.join(", "))
+        format!(
+            "the old master {old} is not fenced as long as it is followed by {}",
+            left.join(", ")
+        )
     })
 }

@@ -38,10 +38,10 @@ impl See<'_> {
         };
         let loss = self.loss_of(watch, watch.facts().filter(|facts| !is_recorded(facts))?)?;
         let who = match self.watches.len() - 1 {
-            0 => "it has no replica".to_owned(),
-            others => format!(
-                "none of the {others} other instances has more data: a replica that follows it has copied what is left"
-            ),
+            0 => "it has no replica",
+            _ => {
+                "no other instance has more data: a replica that follows it has copied what is left"
+            }
         };
         let reason = format!("{}, and {who}; only a backup can restore the data", loss.what);
         Some(HistoryEntry {
