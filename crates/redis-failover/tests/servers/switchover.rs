@@ -254,3 +254,44 @@ fn the_next_leader_goes_on_before_the_demotion() {
 fn the_next_leader_goes_on_after_the_promotion() {
     ends_at("switchover-promoted");
 }
+
+#[test]
+fn the_next_leader_does_not_demote_another_server_at_the_old_masters_address() {
+    play(leaves_another_server_alone);
+}
+
+/// Returns false when another node led by the time of the request, or finished the switchover too soon.
+fn leaves_another_server_alone() -> bool {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let name = group.master.addr();
+    let (mut cluster, broken) = guard_with_faulty_leader(&group, &[], "switchover-promoted=exit");
+    let others = [(broken + 1) % 3, (broken + 2) % 3];
+    let answer = cluster.node(others[0]).post(&format!("/v1/groups/{name}/switchover"), "{}");
+    if matches!(answer.status, 200 | 409 | 503) {
+        return false;
+    }
+    for node in others {
+        cluster.kill9(node);
+    }
+    cluster.wait_for_end(broken);
+    group.master.kill9();
+    // Another process with other data is, for the nodes, another server.
+    group.master.restart();
+    let foreign = &group.master;
+    if foreign.role() != "master" {
+        return false;
+    }
+    foreign.cmd(&["EVAL", "for key = 1, 1000 do redis.call('SET', key, 1) end", "0"]);
+    for node in others {
+        cluster.start(node);
+    }
+
+    wait_until("the next leader has finished, and leaves the server alone", PATIENCE, || {
+        let node = cluster.node(cluster.find_leader()?);
+        let is_done = newest(node, &name, "switchover")?["outcome"] == "done";
+        let why = node.group(&name)?["diagnosis"]["not_acting_because"].as_str()?.to_owned();
+        (is_done && why.contains("would delete its data")).then_some(())
+    });
+    assert_eq!((foreign.role(), foreign.cmd(&["DBSIZE"])), ("master".into(), "1000".into()));
+    true
+}
