@@ -349,6 +349,14 @@ impl Shell {
                 self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
             }
             ServerMessage::Lost { .. } if written.is_some() => {
+                // The daemon makes a snapshot on a connection of its own, so it also sees the main one end.
+                if line
+                    .in_flight
+                    .as_ref()
+                    .is_some_and(|busy| *busy.order.command == Command::Snapshot)
+                {
+                    outputs.push(ShellOutput::Event(Event::Ended { addr: line.addr.clone() }));
+                }
                 let why = "the connection ended after the command was sent";
                 self.finish_command(now, server, CommandResult::Unknown(why.to_owned()), outputs);
             }

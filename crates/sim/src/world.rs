@@ -273,7 +273,7 @@ impl World {
             journal: RunLog::new(started, options),
             trace: Vec::new(),
             invariants: Invariants::new(started, &policy, count),
-            reachability: Reachability::new(SERVERS, started),
+            reachability: Reachability::new(SERVERS, started, policy.max_down_time),
             violation: None,
             counts: Counts::default(),
             in_fault_phase: false,

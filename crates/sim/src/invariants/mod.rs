@@ -133,14 +133,14 @@ pub(crate) struct Truth<'a> {
 
 /// A server that is reachable for this long has been read, because this exceeds every `check_interval`.
 const READ_AFTER: Duration = Duration::from_millis(1_200);
-/// `max_down_time`, by the fastest clock.
-const DEAD_AFTER: Duration = Duration::from_millis(2_500);
 
 /// The true reachability: which running nodes reach which running servers, and since when.
 #[derive(Debug)]
 pub(crate) struct Reachability {
     /// For each server: which nodes reach it, since when, and since when a majority reaches it.
     servers: Vec<Reached>,
+    /// `max_down_time`, by the fastest clock and from the first unanswered probe.
+    dead_after: Duration,
     led_since: Time,
     /// Since when each node has run without a pause.
     awake_since: Vec<Option<Time>>,
@@ -166,7 +166,7 @@ struct Reached {
 }
 
 impl Reachability {
-    pub(crate) fn new(servers: usize, now: Time) -> Self {
+    pub(crate) fn new(servers: usize, now: Time, max_down_time: Duration) -> Self {
         let reached = Reached {
             by: Vec::new(),
             by_majority_since: Some(now),
@@ -176,6 +176,7 @@ impl Reachability {
         };
         Self {
             servers: vec![reached; servers],
+            dead_after: max_down_time * 5 / 6,
             led_since: now,
             awake_since: Vec::new(),
             stops: Vec::new(),
@@ -304,7 +305,7 @@ impl Truth<'_> {
     /// Whether a server has been silent for long enough to count as dead, by the fastest possible
     /// clock.
     pub(crate) fn counts_as_dead(&self, server: usize) -> bool {
-        self.reachability.lost_for(server, self.now) > DEAD_AFTER
+        self.reachability.lost_for(server, self.now) > self.reachability.dead_after
     }
 
     pub(crate) fn index(&self, addr: &Addr) -> Option<usize> {
