@@ -19,6 +19,8 @@ use failover_core::view::{GroupView, StatusView};
 const MASTER: u16 = 1;
 const REPLICA: u16 = 2;
 const OTHER: u16 = 3;
+/// A master that does not belong to the group.
+const FOREIGN: u16 = 9;
 /// Each server also answers at its port plus this.
 const TLS: u16 = 100;
 
@@ -272,6 +274,13 @@ impl Desk {
 
     fn kill(&mut self, port: u16) {
         self.servers.get_mut(&port).expect("a server").refuses = true;
+        self.handle(Event::Ended { addr: addr(port) });
+    }
+
+    /// Another server with other data, which follows `of`, has this address from now on.
+    fn give_away(&mut self, port: u16, of: Option<u16>) {
+        let server = self.server(port);
+        (server.run_id, server.history, server.keys, server.of) = (1, "foreign", 1_000, of);
         self.handle(Event::Ended { addr: addr(port) });
     }
 
@@ -811,7 +820,6 @@ fn the_next_leader_reads_the_roles_first() {
 
 #[test]
 fn the_next_leader_leaves_another_server_at_the_old_masters_address_alone() {
-    const FOREIGN: u16 = 9;
     for (phase, promoted, of) in [
         (Phase::Decided, false, None),
         (Phase::Decided, false, Some(FOREIGN)),
@@ -829,15 +837,33 @@ fn the_next_leader_leaves_another_server_at_the_old_masters_address_alone() {
         desk.switch_over(None, false);
         desk.pass(20);
         desk.server(REPLICA).of = (!promoted).then_some(MASTER);
-        let server = desk.server(MASTER);
-        (server.run_id, server.history, server.keys, server.of) = (1, "foreign", 1_000, of);
-        desk.handle(Event::Ended { addr: addr(MASTER) });
+        desk.give_away(MASTER, of);
         desk.pass(20);
         desk.succeed();
         desk.pass(3_000);
         let told = desk.told.iter().find(|(_, port)| *port == MASTER);
         assert_eq!(told, None, "{phase:?}, promoted: {promoted}, follows: {of:?}");
         assert_eq!(desk.view().status, StatusView::Active, "{phase:?}");
+    }
+}
+
+#[test]
+fn another_server_at_the_address_of_a_replica_that_waits_for_its_turn_is_not_repointed() {
+    for of in [None, Some(FOREIGN)] {
+        let mut desk = Desk::new();
+        desk.dies_at = Some(Phase::Promoted);
+        desk.switch_over(None, false);
+        // The old master goes first, and takes a second.
+        desk.server(MASTER).is_busy = true;
+        desk.manners.insert(("follow", MASTER), Manner::Ignore);
+        desk.pass(20);
+        desk.succeed();
+        desk.pass(100);
+        assert_eq!(desk.told, [("unpause", MASTER), ("follow", MASTER)]);
+        desk.give_away(OTHER, of);
+        desk.pass(70_000);
+        assert_eq!(desk.newest().outcome, Outcome::Done);
+        assert!(!desk.told.contains(&("follow", OTHER)), "{of:?}: {:?}", desk.told);
     }
 }
 

@@ -244,10 +244,14 @@ impl Progress {
         let waits_for_all =
             |addr: &Addr| !see.manners().finds_common && see.record.switched_from() == Some(addr);
         while self.active.len() < see.policy.parallel_syncs
-            && let Some(addr) =
-                self.waiting.pop_if(|next| self.active.is_empty() || !waits_for_all(next))
+            && let Some(addr) = self.waiting.pop_if(|next| {
+                (self.active.is_empty() || !waits_for_all(next)) && !plan.awaits_key_counts(next)
+            })
         {
-            self.send_follow(plan, addr);
+            // Another server may have got the address while it waited.
+            if see.is_ours(&addr) && see.data_at_risk(&addr).is_none() {
+                self.send_follow(plan, addr);
+            }
         }
     }
 

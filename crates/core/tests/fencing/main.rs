@@ -127,7 +127,11 @@ fn a_replica_that_missed_the_failover_leaves_it_unfenced_until_it_is_repointed()
     desk.pass(5000);
     assert_eq!(desk.master(), 2);
     let failover = desk.of_kind(Kind::Failover).pop().expect("it is done");
-    let why = format!("the old master {} is not fenced until {}", addr(1), addr(3));
+    let why = format!(
+        "the old master {} is not fenced as long as it is followed by {}",
+        addr(1),
+        addr(3)
+    );
     assert!(failover.reason.contains(&why), "{}", failover.reason);
     assert!(desk.takes_writes(2) && desk.view().fencing.min_replicas == Some(0));
     // The other servers return. One of them gets the first command, before the new master is
