@@ -37,6 +37,7 @@ mod writes;
 
 pub(crate) use commands::changes_role;
 use conns::OpenConnection;
+pub(crate) use conns::{conn_base, opener};
 pub use disk::Disk;
 pub use message::Denial;
 pub(crate) use message::{Effect, Message, ServerMessage, StreamPiece};

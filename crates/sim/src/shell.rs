@@ -48,18 +48,6 @@ pub(crate) struct SentCommand {
     pub(crate) deadline: Time,
 }
 
-/// The first connection number of one process of a node.
-pub(crate) fn conn_base(node: usize, life: u32) -> Conn {
-    let node = u64::try_from(node).unwrap_or(u64::MAX);
-    (node << 48) | (u64::from(life) << 32)
-}
-
-/// The node that opened a connection, and its process number.
-pub(crate) fn opener(conn: Conn) -> (usize, u32) {
-    let node = usize::try_from(conn >> 48).unwrap_or(usize::MAX);
-    (node, u32::try_from((conn >> 32) & 0xffff).unwrap_or(u32::MAX))
-}
-
 /// A request from the shell to the world.
 #[derive(Debug)]
 pub(crate) enum ShellOutput {

@@ -1,9 +1,8 @@
-//! The connections of nodes that a model server knows of.
+//! The numbers of the connections of nodes, and the connections that a model server knows of.
 
 use failover_core::time::Time;
 
 use super::{Conn, Server};
-use crate::shell::opener;
 
 /// The connection limit. Each node has two connections, plus a few that it abandoned during a hang.
 const CONNS_MAX: usize = 256;
@@ -15,6 +14,18 @@ pub(super) struct OpenConnection {
     since: Time,
     /// When the key count was last requested on this connection, by the node's clock.
     pub(super) keys_at: Time,
+}
+
+/// The first connection number of one process of a node.
+pub(crate) fn conn_base(node: usize, life: u32) -> Conn {
+    let node = u64::try_from(node).unwrap_or(u64::MAX);
+    (node << 48) | (u64::from(life) << 32)
+}
+
+/// The node that opened a connection, and its process number.
+pub(crate) fn opener(conn: Conn) -> (usize, u32) {
+    let node = usize::try_from(conn >> 48).unwrap_or(usize::MAX);
+    (node, u32::try_from((conn >> 32) & 0xffff).unwrap_or(u32::MAX))
 }
 
 impl Server {

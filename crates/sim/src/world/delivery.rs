@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use super::{NodeInput, World, WorldEvent};
 use crate::invariants::Observation;
-use crate::model_redis::{Effect, Message, Value};
+use crate::model_redis::{Effect, Message, Value, opener};
 use crate::network::{NetworkChannel, Place};
-use crate::shell::opener;
 
 impl World {
     /// Each client writes to the server that it considers the master.

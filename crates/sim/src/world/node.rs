@@ -16,9 +16,9 @@ use super::{NodeInput, WAKES_AT_ONCE_MAX, World, WorldEvent};
 use crate::faults::Clock;
 use crate::invariants::Observation;
 use crate::journal;
-use crate::model_redis::{Message, ProcessState, ServerMessage};
+use crate::model_redis::{Message, ProcessState, ServerMessage, conn_base};
 use crate::network::{NetworkChannel, Place};
-use crate::shell::{DriverMistake, SentCommand, Shell, ShellOutput, conn_base};
+use crate::shell::{DriverMistake, SentCommand, Shell, ShellOutput};
 use crate::twin::{divergence, twinned};
 
 mod commands;
