@@ -36,15 +36,17 @@ impl SwitchoverState {
         self.begin_undoing(plan, target, why);
     }
 
-    /// Records the candidate as master, as soon as the old master is no longer a master.
+    /// Records the candidate as master, as soon as the old master is no longer a master, or another server has its address.
     pub(super) fn take_over(&mut self, plan: &mut Plan<'_>, target: &Addr, facts: &Facts) {
         let see = plan.see;
         if facts.run_id.as_ref() != see.record.target_process() {
             let why = format!("{target} restarted as a master, and may have lost its data");
             self.begin_undoing(plan, target, why);
-        } else if !self.confirm_demotion(plan) && see.now < self.since + see.policy.promote_timeout
+        } else if !see.is_unrelated(&see.record.master)
+            && !self.confirm_demotion(plan)
+            && see.now < self.since + see.policy.promote_timeout
         {
-            if self.may_demote(see) && !see.is_unrelated(&see.record.master) {
+            if self.may_demote(see) {
                 send_demotion(plan, target);
             }
         } else if let Err(why) = plan.propose_new_master(target, facts) {
