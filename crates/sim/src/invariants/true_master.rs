@@ -27,6 +27,12 @@ impl TrueMaster {
         Self { answered_before: policy.check_interval * 3, policy, sent: Vec::new() }
     }
 
+    /// Whether the leader had time to notice a restart of this age. After a pause it relies on an answer for a little longer.
+    fn could_be_known(&self, age: Duration, truth: &Truth<'_>) -> bool {
+        let was_paused = truth.reachability.all_awake_for(truth.now) < age;
+        age > if was_paused { self.policy.testimony_age_max } else { RESTARTED_BEFORE }
+    }
+
     pub(crate) fn observe(
         &mut self,
         seen: &Observation<'_>,
@@ -52,7 +58,7 @@ impl TrueMaster {
             && truth.servers[new].role() != ModelRole::Master
             // Changes since the server was read do not count.
             && truth.servers[new].running() == ProcessState::Up
-            && truth.now.since(truth.servers[new].state_since()) > RESTARTED_BEFORE
+            && self.could_be_known(truth.now.since(truth.servers[new].state_since()), truth)
             && !truth.changed_by_hand[new]
         {
             return Err(format!("{} is recorded as the master, but is a replica", entry.master));
