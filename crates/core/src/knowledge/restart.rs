@@ -76,6 +76,15 @@ impl See<'_> {
 
     fn judge_new_process(&self, watch: &Watch, facts: &Facts, ask: &mut Vec<Addr>) -> Restarted {
         let (now, master, since) = (self.now, &self.record.master, watch.process_since());
+        // An answer that was held up on its way may be from a process before the recorded one.
+        let late = watch
+            .last_reply()
+            .filter(|at| at.since(facts.asked_at) > self.policy.testimony_age_max);
+        let until = late.map(|at| at + self.policy.corroboration_timeout);
+        if let Some(until) = until.filter(|until| now < *until) {
+            ask.push(master.clone());
+            return Restarted::Asking { until };
+        }
         // Another group's server behind the address has none of this group's data, however much it holds.
         let foreign = self.other_group_of(facts);
         let keys = if foreign.is_some() { Some(0) } else { watch.keys_since(since) };
