@@ -22,10 +22,15 @@ impl Candidate {
         *self = Self::Replica;
     }
 
-    /// What was known does not hold any more.
-    pub(super) fn forget(&mut self, known: Self) {
-        if *self == known {
-            *self = Self::Unknown;
+    /// A promotion was not sent. By the next attempt, an earlier one may have arrived.
+    pub(super) fn note_unsent(&mut self) {
+        if *self == Self::Replica {
+            self.forget();
         }
+    }
+
+    /// It may be the master from now on.
+    pub(super) fn forget(&mut self) {
+        *self = Self::Unknown;
     }
 }

@@ -177,7 +177,7 @@ impl Failover {
             CommandResult::Unknown(_) => self.note_maybe_promoted(see.now),
             CommandResult::NotSent(why) => {
                 // The candidate is not at fault, so keep it: another candidate may have less data.
-                self.candidate.forget(Candidate::Replica);
+                self.candidate.note_unsent();
                 plan.block_after_unsent(&why);
                 self.stop(plan);
             }
@@ -191,7 +191,7 @@ impl Failover {
 
     /// The candidate may be the master from now on: its role has to be read.
     fn note_maybe_promoted(&mut self, now: Time) {
-        self.candidate.forget(Candidate::Untouched);
+        self.candidate.forget();
         self.change_told(|_, unknown_at| *unknown_at = Some(now));
     }
 
@@ -220,7 +220,7 @@ impl Failover {
             // Another replica may be able to take over, and was not asked since the master died, as far as this node knows:
             // this node has just become the leader, or was paused. The candidate is tried once more meanwhile.
             if changed {
-                self.candidate.forget(self.candidate);
+                self.candidate.forget();
                 self.read_candidate_again(plan);
             } else {
                 self.stop(plan);
