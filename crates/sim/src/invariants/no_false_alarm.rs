@@ -18,6 +18,9 @@ const PEER_VIEW_AGE_MAX: Duration = Duration::from_secs(2);
 /// The transit time of probes and answers.
 const TRANSIT_MAX: Duration = Duration::from_millis(25);
 
+/// The nodes have compared a restarted master with the other servers by then.
+const RESTART_JUDGED_WITHIN: Duration = Duration::from_secs(5);
+
 #[derive(Debug)]
 pub(crate) struct NoFalseAlarm {
     policy: Policy,
@@ -59,10 +62,12 @@ impl NoFalseAlarm {
             return Ok(());
         }
         let master = &truth.servers[recorded];
-        // A master that restarted empty has only the data that it copied since. Promoting a server with more saves writes.
+        // A master that restarted empty, or as a replica, has only the data that it copied since. Promoting a server with more saves writes.
         let has_more = |candidate: &Server| candidate.data().len() > master.data().len();
         let saves = truth.index(candidate).is_some_and(|index| has_more(&truth.servers[index]));
-        if master.started_empty_at().is_some() && saves {
+        let has_restarted =
+            master.life() > 0 && truth.now.since(master.state_since()) < RESTART_JUDGED_WITHIN;
+        if (master.started_empty_at().is_some() || has_restarted) && saves {
             return Ok(());
         }
         let serves = master.role() == ModelRole::Master && master.is_serving();
