@@ -12,9 +12,11 @@ dir=$target/commits/$commit
 if [[ ! -x $dir/redis-failover ]]; then
     rm -rf "$dir"
     mkdir -p "$dir/source"
-    git archive "$commit" | tar -x -C "$dir/source"
-    # Use the same target directory, so that both builds share their dependencies.
-    cargo build --manifest-path "$dir/source/Cargo.toml" --target-dir "$target" -p redis-failover --bin redis-failover >&2
-    cp "$target/debug/redis-failover" "$dir/redis-failover"
+    # Cargo tells two versions of a workspace apart only by the times of their files. So these get the present time, and are
+    # not built in the target directory of the checkout: one program would be taken for the other.
+    git archive "$commit" | tar -x --touch -C "$dir/source"
+    build=$target/commits/build
+    cargo build --manifest-path "$dir/source/Cargo.toml" --target-dir "$build" -p redis-failover --bin redis-failover >&2
+    cp "$build/debug/redis-failover" "$dir/redis-failover"
 fi
 echo "$dir/redis-failover"
