@@ -314,8 +314,12 @@ impl Truth<'_> {
 
     /// Whether a server was removed from the group on request.
     pub(crate) fn is_forgotten(&self, server: usize) -> bool {
-        let known = |entry: &GroupEntry| entry.instances.contains_key(&self.addrs[server]);
-        self.forgotten[server] && !self.entry.is_some_and(known)
+        self.forgotten[server] && !self.is_in_record(server)
+    }
+
+    /// Whether the record names the address of a server.
+    pub(crate) fn is_in_record(&self, server: usize) -> bool {
+        self.entry.is_some_and(|entry| entry.instances.contains_key(&self.addrs[server]))
     }
 
     /// Whether a LedisDB master once lost its data unseen by some node. The program is not at fault for the consequences,

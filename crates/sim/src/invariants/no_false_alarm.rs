@@ -62,7 +62,8 @@ impl NoFalseAlarm {
             return Ok(());
         }
         let master = &truth.servers[recorded];
-        // A master that restarted empty, or as a replica, has only the data that it copied since. Promoting a server with more saves writes.
+        // A master that restarted empty, or as a replica, has only the data that it copied since. Promoting a server with
+        // more saves writes.
         let has_more = |candidate: &Server| candidate.data().len() > master.data().len();
         let saves = truth.index(candidate).is_some_and(|index| has_more(&truth.servers[index]));
         let has_restarted =

@@ -63,10 +63,7 @@ impl OneMaster {
     ) -> Result<(), String> {
         self.second_master_since.resize(truth.servers.len(), None);
         self.were_recorded.extend(truth.recorded);
-        let is_known = |index: usize| {
-            truth.entry.is_some_and(|entry| entry.instances.contains_key(&truth.addrs[index]))
-        };
-        self.dropped.extend(self.were_recorded.iter().filter(|index| !is_known(**index)));
+        self.dropped.extend(self.were_recorded.iter().filter(|index| !truth.is_in_record(**index)));
         let Some(entry) = truth.entry else {
             self.attached.clear();
             return Ok(());
