@@ -16,6 +16,7 @@
 //! | what happens | next probe | function |
 //! |---|---|---|
 //! | a decision needs fresh facts | when it asks for them, unless a probe is on its way | [`Schedule::ask`] |
+//! | a decision needs a key count | on a new connection; after 50 ms if the last one brought none | [`Schedule::ask_keys`] |
 //! | the connection ends | at once, on a new connection | [`Schedule::connection_ended`] |
 //! | a probe has no answer within [`reply_deadline`] | at once, on a new connection | [`Schedule::reconnect_now`] |
 //! | the new connection fails | after 1, 2, 4 … 25 ms; later once in `dead_interval` | [`Schedule::back_off`] |
@@ -61,7 +62,7 @@ pub(crate) const UNANSWERED_MAX: usize = 8;
 const RECONNECT_MIN: Duration = Duration::from_millis(1);
 /// The same after a refused connection: no server starts sooner, and its replacement needs the processors.
 const RESTART_MIN: Duration = Duration::from_millis(8);
-/// The pause after a probe that brought no facts. Without it the instance would be asked as fast as it answers.
+/// The pause after a probe that did not bring what was asked for. Without it the instance would be asked as fast as it answers.
 const NO_FACTS_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a probe may stay unanswered before the instance is in doubt.
@@ -98,6 +99,8 @@ pub(crate) struct Schedule {
     last_sent: ProbeSeq,
     /// The last probe that used a new connection.
     last_fresh: ProbeSeq,
+    /// When that probe was sent.
+    last_fresh_at: Time,
     /// The last probe before a connection ended. Replies up to this one are outdated.
     last_stale: ProbeSeq,
     /// Probes without an answer and when they were sent, the oldest first.
@@ -122,6 +125,7 @@ impl Schedule {
             next_is_fresh: true,
             last_sent: 0,
             last_fresh: 0,
+            last_fresh_at: Time::ZERO,
             last_stale: 0,
             unanswered: VecDeque::new(),
             awaited: None,
@@ -165,7 +169,7 @@ impl Schedule {
         let fresh = std::mem::take(&mut self.next_is_fresh) || in_trouble;
         self.last_sent += 1;
         if fresh {
-            self.last_fresh = self.last_sent;
+            (self.last_fresh, self.last_fresh_at) = (self.last_sent, now);
         }
         if self.unanswered.len() == UNANSWERED_MAX {
             // The oldest stays: silence is counted from it.
@@ -214,6 +218,15 @@ impl Schedule {
     /// Whether a decision waits for facts of this age. True once for each [`Self::ask`].
     pub(crate) fn take_awaited(&mut self, facts_of: Time) -> bool {
         self.awaited.take_if(|since| facts_of >= *since).is_some()
+    }
+
+    /// A decision waits for the key count, which only a probe on a new connection reads. `counted_at` is when the last probe
+    /// that brought one was sent.
+    pub(crate) fn ask_keys(&mut self, now: Time, counted_at: Option<Time>) {
+        let brought_none = counted_at < Some(self.last_fresh_at);
+        let at = if brought_none { now.max(self.last_fresh_at + NO_FACTS_PAUSE) } else { now };
+        self.next_at = self.next_at.min(at);
+        self.next_is_fresh = true;
     }
 
     /// The next probe is due now, on a new connection.

@@ -20,6 +20,8 @@ pub(crate) struct RecordedGroup {
     began: Option<Time>,
     /// When this node heard last that a promotion was given up.
     gave_up_at: Time,
+    /// When this node heard which process is the master.
+    process_known_at: Time,
 }
 
 impl Deref for RecordedGroup {
@@ -32,7 +34,7 @@ impl Deref for RecordedGroup {
 
 impl RecordedGroup {
     pub(crate) fn new(now: Time, entry: Arc<GroupEntry>, revision: Revision) -> Self {
-        Self { entry, revision, began: None, gave_up_at: now }
+        Self { entry, revision, began: None, gave_up_at: now, process_known_at: now }
     }
 
     /// The revision of the committed entry.
@@ -84,6 +86,11 @@ impl RecordedGroup {
         self.gave_up_at
     }
 
+    /// When this node heard which process is the master. The answer to an older probe may be from a process before that one.
+    pub(crate) fn process_known_at(&self) -> Time {
+        self.process_known_at
+    }
+
     /// Applies a committed change. Returns the entry before it.
     pub(crate) fn commit(
         &mut self,
@@ -111,6 +118,9 @@ impl RecordedGroup {
     ) -> Arc<GroupEntry> {
         let before = std::mem::replace(&mut self.entry, entry);
         self.revision = revision;
+        if self.master_run_id != before.master_run_id {
+            self.process_known_at = ctx.now;
+        }
         let Some(history) = self.entry.saga.as_ref().map(|saga| &saga.history) else {
             return before;
         };

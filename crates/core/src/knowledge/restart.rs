@@ -76,14 +76,12 @@ impl See<'_> {
 
     fn judge_new_process(&self, watch: &Watch, facts: &Facts, ask: &mut Vec<Addr>) -> Restarted {
         let (now, master, since) = (self.now, &self.record.master, watch.process_since());
-        // An answer that was held up on its way may be from a process before the recorded one.
-        let late = watch
-            .last_reply()
-            .filter(|at| at.since(facts.asked_at) > self.policy.testimony_age_max);
-        let until = late.map(|at| at + self.policy.corroboration_timeout);
-        if let Some(until) = until.filter(|until| now < *until) {
+        if facts.asked_at < self.record.process_known_at() {
+            // Only a newer answer shows a restart. A master that gives none soon counts as failing.
             ask.push(master.clone());
-            return Restarted::Asking { until };
+            let again = now + self.policy.corroboration_timeout;
+            let until = self.reign.timeout().filter(|until| now < *until && *until < again);
+            return Restarted::Asking { until: until.unwrap_or(again) };
         }
         // Another group's server behind the address has none of this group's data, however much it holds.
         let foreign = self.other_group_of(facts);

@@ -11,10 +11,14 @@ use crate::event::CommandId;
 use crate::instance::{Facts, MinReplicas};
 use crate::knowledge::{Note, See};
 use crate::mutation::Mutation;
+use crate::policy::Policy;
 use crate::time::Time;
 
 /// How long a master may take to write a snapshot of all its data.
 pub(crate) const SNAPSHOT_WITHIN: Duration = Duration::from_secs(60 * 60);
+
+/// What follows from a refused `CONFIG REWRITE` after a change of role.
+const ROLE_UNSAVED: &str = "; it forgets its new role when it restarts; start it with a configuration file that it may write";
 
 /// The procedure that waits for the result of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +64,13 @@ pub(crate) struct Sent {
     pub(crate) at: Time,
 }
 
+impl Sent {
+    /// When its result should have come, even if that is a time-out.
+    fn overdue_at(&self, policy: &Policy) -> Time {
+        self.at + policy.command_timeout * 2
+    }
+}
+
 /// All commands of the group whose result is awaited.
 #[derive(Debug, Default)]
 pub(crate) struct Commands(BTreeMap<CommandId, Sent>);
@@ -89,9 +100,11 @@ impl Commands {
 impl Plan<'_> {
     /// Sends a command. The owner receives the result; of two commands to one instance, only that of the newer.
     pub(crate) fn command(&mut self, addr: &Addr, command: Command, owner: Owner) {
-        let (id, at) = (self.command_untracked(addr, command), self.see.now);
+        let (id, see) = (self.command_untracked(addr, command), self.see);
         self.commands.0.retain(|_, older| older.owner != owner || older.to != *addr);
-        self.commands.0.insert(id, Sent { to: addr.clone(), owner, at });
+        let sent = Sent { to: addr.clone(), owner, at: see.now };
+        self.wake_at(sent.overdue_at(&see.policy));
+        self.commands.0.insert(id, sent);
     }
 
     /// Sends a command whose result is not awaited.
@@ -118,7 +131,7 @@ impl Plan<'_> {
     /// Removes and returns the command of a matching owner if its result should have come by now. Else waits for that moment.
     pub(crate) fn take_overdue(&mut self, waits: impl Fn(Owner) -> bool) -> Option<Sent> {
         let (id, sent) = self.commands.0.iter().find(|(_, sent)| waits(sent.owner))?;
-        let (id, due) = (*id, sent.at + self.see.policy.command_timeout * 2);
+        let (id, due) = (*id, sent.overdue_at(&self.see.policy));
         if self.see.now < due {
             self.wake_at(due);
             return None;
@@ -135,7 +148,8 @@ impl Plan<'_> {
     /// Publishes the warnings of a command.
     pub(crate) fn publish_warnings(&mut self, addr: &Addr, warnings: &[String]) {
         for warning in warnings {
-            self.warn(addr, format!("{addr}: {warning}"));
+            let consequence = if is_unsaved(warning) { ROLE_UNSAVED } else { "" };
+            self.warn(addr, format!("{addr}: {warning}{consequence}"));
         }
     }
 
@@ -176,7 +190,11 @@ impl See<'_> {
 
 /// Whether a server that was told to follow has that in its configuration file, judging by the warnings of the command.
 pub(crate) fn wrote_role(warnings: &[String]) -> bool {
-    !warnings.iter().any(|warning| warning.starts_with("CONFIG REWRITE"))
+    !warnings.iter().any(|warning| is_unsaved(warning))
+}
+
+fn is_unsaved(warning: &str) -> bool {
+    warning.starts_with("CONFIG REWRITE")
 }
 
 /// Whether a server that was told to follow disconnected its clients, so that they look up the master again.

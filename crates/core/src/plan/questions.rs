@@ -113,14 +113,11 @@ impl<'a> Plan<'a> {
         if master.keys_counted_at().is_none() && (master.serves() || has_our_history) {
             return false;
         }
-        // Do not probe in a tight loop if the instance answers without a key count.
-        let pause = see.policy.corroboration_timeout / 10;
-        let again_at = master.last_reply().map_or(see.now, |at| at + pause);
-        if master.serves() && again_at <= see.now {
+        if master.serves() {
             let since = see.watches.get(addr).and_then(Watch::keys_counted_at).unwrap_or(see.now);
             self.note(Note::CountKeys { addr: see.record.master.clone(), since });
         }
-        self.wake_at(again_at.max(see.now + pause));
+        self.wake_at(see.now + see.policy.corroboration_timeout / 10);
         true
     }
 
@@ -133,14 +130,7 @@ impl<'a> Plan<'a> {
             return false;
         }
         let since = watch.standing_since().max(watch.process_since());
-        // Do not probe in a tight loop if the instance answers without a key count.
-        let asked_at = watch.facts().map_or(Time::ZERO, |facts| facts.asked_at);
-        let again_at = asked_at + timeout / 10;
-        if now < again_at && asked_at >= since {
-            self.wake_at(again_at);
-        } else {
-            self.note(Note::CountKeys { addr: addr.clone(), since });
-        }
+        self.note(Note::CountKeys { addr: addr.clone(), since });
         self.wake_at(until);
         true
     }

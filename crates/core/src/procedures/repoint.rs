@@ -241,18 +241,26 @@ impl Progress {
 
     fn start_next(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
-        let waits_for_all =
-            |addr: &Addr| !see.manners().finds_common && see.record.switched_from() == Some(addr);
         while self.active.len() < see.policy.parallel_syncs
-            && let Some(addr) = self.waiting.pop_if(|next| {
-                (self.active.is_empty() || !waits_for_all(next)) && !plan.awaits_key_counts(next)
-            })
+            && let Some(addr) = self.take_next(plan)
         {
-            // Another server may have got the address while it waited.
+            // Another server may have got the address while it waited. And the new master may have copied, right before it
+            // was promoted, what a master without its data had.
             if see.is_ours(&addr) && see.data_at_risk(&addr).is_none() {
                 self.send_follow(plan, addr);
             }
         }
+    }
+
+    /// The first waiting replica whose key count is not awaited.
+    fn take_next(&mut self, plan: &mut Plan<'_>) -> Option<Addr> {
+        let see = plan.see;
+        let others_remain = self.active.len() + self.waiting.len() > 1;
+        let goes_last =
+            see.record.switched_from().filter(|_| others_remain && !see.manners().finds_common);
+        let is_ready = |addr: &Addr| Some(addr) != goes_last && !plan.awaits_key_counts(addr);
+        let next = self.waiting.iter().rposition(is_ready)?;
+        Some(self.waiting.remove(next))
     }
 
     fn send_follow(&mut self, plan: &mut Plan<'_>, addr: Addr) {
@@ -285,7 +293,7 @@ fn reason_to_stop(see: &See<'_>) -> Option<String> {
         .or_else(|| is_replica.then(|| "the new master became a replica".to_owned()))
 }
 
-/// The replicas to repoint, the first one last; `None` while answers are missing.
+/// The replicas to repoint, the first one last; `None` until the new master has answered as one.
 fn choose_replicas(plan: &mut Plan<'_>) -> Option<Vec<Addr>> {
     let see = plan.see;
     let master = &see.record.master;
@@ -314,11 +322,6 @@ fn choose_replicas(plan: &mut Plan<'_>) -> Option<Vec<Addr>> {
     };
     let mut replicas: Vec<Addr> =
         see.others().rev().filter(can_follow).map(|(addr, _)| addr.clone()).collect();
-    // The new master may have copied, right before it was promoted, what a master without its data had.
-    if replicas.iter().filter(|addr| plan.awaits_key_counts(addr)).count() > 0 {
-        return None;
-    }
-    replicas.retain(|addr| see.data_at_risk(addr).is_none());
     // The old master of a switchover goes first, because clients still use it; then the instances that answer, since the
     // others may delay everything. Where histories are not compared the old master goes last: it passes on new writes, and a
     // replica that gets them that way has more than the new master began with.

@@ -317,9 +317,12 @@ fn is_ours(owner: Owner) -> bool {
     matches!(owner, Owner::Switchover(_))
 }
 
-/// Sends a command to the old master.
+/// Sends a command to the old master, but never to another server that has got its address.
 fn command_old_master(plan: &mut Plan<'_>, step: SwitchStep, command: Command) {
-    plan.command(&plan.see.record.master, command, Owner::Switchover(step));
+    let see = plan.see;
+    if let Some(old) = see.record.switched_from().filter(|old| !see.is_unrelated(old)) {
+        plan.command(old, command, Owner::Switchover(step));
+    }
 }
 
 fn send_demotion(plan: &mut Plan<'_>, target: &Addr) {

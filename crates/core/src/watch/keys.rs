@@ -53,12 +53,11 @@ impl Watch {
         self.keys.most
     }
 
-    /// Probes at once on a new connection, which also reads the key count, unless a probe sent at `since` or later is in
-    /// flight.
+    /// Probes on a new connection, which also reads the key count, unless a probe sent at `since` or later is in flight.
     pub fn ask_keys(&mut self, now: Time, since: Time) {
         self.keys.asked.get_or_insert(now);
         if !self.schedule.is_asked(since) && self.trouble.is_none() {
-            self.schedule.reconnect_now(now);
+            self.schedule.ask_keys(now, self.keys_counted_at());
         }
     }
 

@@ -49,6 +49,8 @@ pub(crate) struct Server {
     pub(crate) counts: bool,
     /// How many keys it holds.
     pub(crate) keys: u64,
+    /// Whether it reports that number.
+    pub(crate) tells_keys: bool,
     /// How often it was started.
     pub(crate) life: u32,
     /// It refuses every command.
@@ -109,6 +111,7 @@ impl Desk {
             broken_secs: Some(0),
             counts: true,
             keys: 10,
+            tells_keys: true,
             life: 0,
             refuses_commands: false,
             copies_late: false,
@@ -305,7 +308,7 @@ impl Desk {
             is_clustered: false,
             backlog_from: server.counts.then_some(0),
             fence: None,
-            keys: Some(server.keys),
+            keys: server.tells_keys.then_some(server.keys),
         }
     }
 

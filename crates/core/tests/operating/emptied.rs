@@ -80,6 +80,55 @@ fn a_master_that_restarted_with_its_data_goes_on() {
 }
 
 #[test]
+fn a_restarted_master_without_a_key_count_is_asked_at_a_moderate_pace_and_goes_on() {
+    // The desk fails if a server is asked again and again while no time passes.
+    let mut desk = restarted(10, |desk| desk.server(1).tells_keys = false);
+    desk.pass(3000);
+    assert_eq!((desk.master(), desk.entry().master_run_id.as_deref()), (1, Some("1-1")));
+}
+
+#[test]
+fn a_late_answer_of_a_process_before_the_recorded_one_is_no_restart() {
+    for late_by in [300, 1_500] {
+        let mut desk = Desk::with(Policy {
+            check_interval: Duration::from_secs(1),
+            max_down_time: Duration::from_secs(5),
+            ..Policy::default()
+        });
+        desk.hang(1);
+        while !desk.unanswered.contains_key(&1) {
+            desk.pass(10);
+        }
+        let earlier = Facts { keys: Some(0), offset: 0, ..desk.facts(1) };
+        desk.pass(late_by);
+        // Meanwhile it has restarted with the data of the group, and another leader has recorded that.
+        desk.server(1).life += 1;
+        desk.commit(|entry| entry.master_run_id = Some("1-1".into()));
+        desk.answer_late(1, earlier);
+        desk.pass(900);
+        assert_eq!(desk.entry().master_run_id.as_deref(), Some("1-1"), "late by {late_by} ms");
+
+        desk.start(1);
+        assert_eq!(desk.of_kind(Kind::Failover).len(), 0, "late by {late_by} ms");
+        assert_eq!(desk.view().diagnosis.name, "Healthy");
+    }
+}
+
+#[test]
+fn a_replica_whose_key_count_is_awaited_does_not_delay_the_repointing_of_another() {
+    let mut desk = Desk::new();
+    let silent_on_keys = Server { tells_keys: false, priority: 0, ..desk.servers[&3].clone() };
+    desk.servers.insert(4, desk.servers[&3].clone());
+    desk.servers.insert(3, Server { life: 1, ..silent_on_keys });
+    desk.pass(5000);
+    desk.kill(1);
+    assert_eq!((desk.master(), desk.servers[&4].follows), (2, Some(2)));
+    assert_eq!(desk.servers[&3].follows, Some(1), "it may have more than the new master");
+    desk.pass(300);
+    assert_eq!(desk.servers[&3].follows, Some(2));
+}
+
+#[test]
 fn the_replica_with_the_newest_history_of_a_restarted_master_takes_over_from_it() {
     let mut desk = restarted(10, |_| {});
     desk.pass(20);

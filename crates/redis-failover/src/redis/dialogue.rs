@@ -394,8 +394,9 @@ impl Dialogue {
                 if let Frame::Error(text) = &frame {
                     let sentence = ServerError::new(text);
                     tracing::warn!(
-                        addr = %self.socket,
-                        "CONFIG REWRITE failed, {sentence}: after a restart the server will not remember its new role"
+                        "{}: CONFIG REWRITE was refused: {sentence}; it forgets its new role when it restarts; start it \
+                         with a configuration file that it may write",
+                        self.socket
                     );
                 }
                 Ok(ReplyMeaning::Partial)

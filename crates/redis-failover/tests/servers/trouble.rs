@@ -110,8 +110,13 @@ fn a_server_that_cannot_write_its_config_is_promoted_with_a_warning() {
         let entry = wait_for_failover(&daemon, &name);
         let new = entry["new_master"].as_str().expect("there is one").to_owned();
         assert_whole(&entry, (&name, &new, "MasterCrashed"), 1);
-        daemon.wait_for_log("CONFIG REWRITE failed", PATIENCE);
-        daemon.wait_for_log("CONFIG REWRITE was refused", PATIENCE);
+        for replica in &group.replicas {
+            let refused = format!("{}: CONFIG REWRITE was refused", replica.addr());
+            daemon.wait_for_log(&refused, PATIENCE);
+            let log = daemon.log();
+            let line = log.lines().find(|line| line.contains(&refused)).expect("it was logged");
+            assert!(line.contains("it forgets its new role when it restarts"), "{line}");
+        }
     });
 }
 

@@ -180,8 +180,6 @@ impl Fences {
 
 pub(super) fn send(plan: &mut Plan<'_>, addr: &Addr, set: MinReplicas) {
     plan.command(addr, Command::Fence { set }, Owner::Fence(set));
-    let overdue_at = plan.see.now + plan.see.policy.command_timeout * 2;
-    plan.wake_at(overdue_at);
 }
 
 fn is_ours(owner: Owner) -> bool {

@@ -8,7 +8,7 @@ use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
-use crate::plan::commands::{Owner, SwitchStep};
+use crate::plan::commands::SwitchStep;
 use crate::time::whole_millis;
 
 /// The pause of the writes on the old master.
@@ -128,11 +128,9 @@ impl SwitchoverState {
         // A pause that does not expire keeps the old master from acting as a second master. It ends when the old master
         // follows.
         let pauses = |facts: &Facts| facts.can_pause_writes && facts.flavor.manners().pause_ends;
-        let is_paused =
-            plan.see.watches.facts(old).is_some_and(pauses) && !plan.see.is_unrelated(old);
-        if is_paused && !self.pause.is_released {
+        if plan.see.watches.facts(old).is_some_and(pauses) && !self.pause.is_released {
             self.pause.is_released = true;
-            plan.command(old, Command::Unpause, Owner::Switchover(SwitchStep::Unpause));
+            command_old_master(plan, SwitchStep::Unpause, Command::Unpause);
         }
     }
 
