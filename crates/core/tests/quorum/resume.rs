@@ -36,6 +36,26 @@ fn a_promotion_that_did_not_happen_is_sent_when_the_voters_still_agree() {
 }
 
 #[test]
+fn a_promotion_that_was_not_recorded_is_completed_although_the_master_is_back() {
+    let mut desk = Desk::new();
+    let record = desk.decided_elsewhere();
+    desk.succeed(record);
+    desk.testify("c", 2, desk.now, Some(Death::Refusing));
+    let (_, _, _, id) = desk.commands.pop().expect("the candidate was read as a replica");
+    desk.slow = true;
+    desk.servers.insert(REPLICA, master(&[]));
+    let facts = Box::new(desk.facts(REPLICA, Role::Master { replicas: Vec::new() }));
+    let result = CommandResult::Done { facts, warnings: Vec::new() };
+    desk.handle(Event::Commanded { group: group(), id, result });
+    let (id, _) = desk.proposed.pop().expect("the new master is proposed");
+    desk.slow = false;
+    desk.servers.insert(MASTER, master(&[OTHER]));
+    desk.handle(Event::NotCommitted { id, why: "the disk is full".to_owned() });
+    desk.pass(1_000);
+    assert_eq!((desk.view().master, desk.epoch()), (addr(REPLICA), 1));
+}
+
+#[test]
 fn a_resumed_failover_takes_the_replica_that_is_most_advanced_now() {
     let mut desk = Desk::new();
     let record = desk.decided_elsewhere();
