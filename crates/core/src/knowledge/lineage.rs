@@ -23,16 +23,16 @@ pub(crate) fn lineage<'a>(contest: &'a Contest<'_>) -> Vec<&'a ReplicationId> {
         // If the record lists the id as an older one, the reading predates the last update of the record.
         .filter(|id| !contest.emptied && !contest.record.lineage.contains(id));
     let recorded = contest.record.lineage.iter();
-    match has_unchecked_restart(contest) {
+    if has_unchecked_restart(contest) {
         // The master may have lost everything, and so may its replicas, unless one of them shows otherwise.
-        true => history_of_complete_copy(contest).into_iter().chain(recorded).chain(own).collect(),
-        false => history_of_first_copy(contest)
-            .or_else(|| history_of_complete_copy(contest))
-            .into_iter()
-            .chain(own)
-            .chain(recorded)
-            .collect(),
+        return history_of_complete_copy(contest).into_iter().chain(recorded).chain(own).collect();
     }
+    let copy = history_of_first_copy(contest).or_else(|| history_of_complete_copy(contest));
+    // What the master reported after a copy was first seen is newer than that copy.
+    let after_copy = copy.and_then(|id| first_seen(&contest.watches, id)).and_then(|seen| {
+        contest.facts_as_master().filter(|facts| facts.asked_at > seen)?.replication_id.as_ref()
+    });
+    after_copy.into_iter().chain(copy).chain(own).chain(recorded).collect()
 }
 
 /// The history that the recorded master began for its first replica, when it died before it was read again: a replica that
@@ -92,9 +92,13 @@ fn history_of_complete_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replicat
 
 /// When any instance was first read on the newest history that the record knows.
 pub(crate) fn newest_since(entry: &GroupEntry, watches: &Watches) -> Option<Time> {
-    let newest = entry.lineage.first()?;
+    first_seen(watches, entry.lineage.first()?)
+}
+
+/// When any instance that has a history now was first read with it.
+fn first_seen(watches: &Watches, id: &ReplicationId) -> Option<Time> {
     let has_it = |watch: &&Watch| {
-        watch.facts().is_some_and(|facts| facts.replication_id.as_ref() == Some(newest))
+        watch.facts().is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
     };
     watches.values().filter(has_it).map(Watch::history_since).min()
 }

@@ -187,6 +187,31 @@ fn a_complete_copy_from_a_restarted_master_counts_as_its_newest_history() {
     }
 }
 
+/// The third server hung with the data of a process of the master that was never recorded, and answers only after the restart.
+#[test]
+fn a_copy_is_older_than_the_history_that_the_master_reported_after_it() {
+    for (master_read_at, chosen) in [(2, 3), (4, 2)] {
+        let mut case = Case::new();
+        case.hear(1, Facts { keys: Some(10), ..master(at(0)) });
+        case.replica(2, |facts| facts.keys = Some(10));
+        let up = Link::Up { last_io_secs: 0 };
+        let copy = Facts {
+            run_id: Some("run-3".into()),
+            replication_id: Some(id("unrecorded")),
+            keys: Some(10),
+            ..replica(at(3), &addr(1), up)
+        };
+        case.hear(3, copy.clone());
+        let mut read = |port, facts: Facts| {
+            case.watches.get_mut(&addr(port)).expect("it was heard").read(facts.asked_at, facts)
+        };
+        read(1, master(at(master_read_at)));
+        read(3, Facts { asked_at: at(10), ..copy });
+        assert_eq!(case.chosen(), Some(chosen), "the master was read at {master_read_at} ms");
+        assert_eq!(case.refusal(3), "", "it has data of the group in either case");
+    }
+}
+
 /// The record forgot that history by now; it is no newer one for that.
 #[test]
 fn a_replica_that_missed_several_masters_has_no_newer_history() {
