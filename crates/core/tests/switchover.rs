@@ -702,7 +702,7 @@ fn a_command_that_was_not_sent_is_retried_without_a_busy_loop() {
 }
 
 #[test]
-fn an_old_master_that_refuses_to_be_restored_is_retried_with_backoff() {
+fn an_old_master_that_refuses_to_be_restored_is_retried_with_backoff_until_the_group_halts() {
     let mut desk = Desk::new();
     desk.manners.insert(("promote", REPLICA), Manner::Refuse);
     desk.manners.insert(("promote", MASTER), Manner::Refuse);
@@ -713,6 +713,15 @@ fn an_old_master_that_refuses_to_be_restored_is_retried_with_backoff() {
     assert!(restores(&desk) >= 3, "writes wait, so it hurries at first: {:?}", desk.told);
     desk.pass(59_600);
     assert!(restores(&desk) < 60, "{} times in a minute", restores(&desk));
+
+    desk.pass(5_000);
+    let view = desk.view();
+    assert_eq!((view.status, desk.newest().outcome), (StatusView::Halted, Outcome::Failed));
+    let why = view.status_reason.expect("a reason");
+    assert!(why.contains("127.0.0.1:1 could not be made a master again"), "{why}");
+    desk.told.clear();
+    desk.pass(60_000);
+    assert_eq!(desk.told, []);
 }
 
 #[test]
@@ -755,6 +764,45 @@ fn the_old_master_is_restored_if_the_candidate_is_a_master_with_less_data() {
     let switchover = view.history.iter().find(|entry| entry.kind == Kind::Switchover);
     assert_eq!(switchover.map(|entry| entry.outcome), Some(Outcome::Undone));
     assert_eq!((desk.servers[&MASTER].of, desk.servers[&REPLICA].of), (None, Some(MASTER)));
+}
+
+#[test]
+fn the_old_master_is_restored_if_the_candidate_restarted_as_a_master() {
+    let mut desk = Desk::new();
+    desk.dies_at = Some(Phase::Demoting);
+    desk.switch_over(Some(REPLICA), false);
+    desk.pass(10);
+    desk.server(MASTER).of = Some(REPLICA);
+    let candidate = desk.server(REPLICA);
+    (candidate.of, candidate.run_id) = (None, 1);
+    desk.succeed();
+    desk.pass(3_000);
+    let view = desk.view();
+    let switchover = view.history.iter().find(|entry| entry.kind == Kind::Switchover);
+    let switchover = switchover.expect("it is in the history");
+    assert_eq!(switchover.outcome, Outcome::Undone);
+    assert!(switchover.reason.contains("restarted as a master"), "{}", switchover.reason);
+    assert_eq!((desk.servers[&MASTER].of, desk.servers[&REPLICA].of), (None, Some(MASTER)));
+}
+
+#[test]
+fn the_next_leader_demotes_the_old_master_before_it_records_a_candidate_that_is_a_master() {
+    for manner in [Manner::Obey, Manner::Ignore, Manner::Refuse] {
+        let mut desk = Desk::new();
+        desk.dies_at = Some(Phase::Demoting);
+        desk.switch_over(Some(REPLICA), false);
+        desk.pass(10);
+        // The old master restarted with its old role after the promotion.
+        desk.server(REPLICA).of = None;
+        desk.manners.insert(("demote", MASTER), manner);
+        desk.succeed();
+        desk.pass(5_000);
+        assert_eq!(desk.told.first(), Some(&("demote", MASTER)), "{manner:?}");
+        let masters = desk.servers.iter().filter(|(_, server)| server.of.is_none());
+        let masters: Vec<Addr> = masters.map(|(port, _)| addr(*port)).collect();
+        assert_eq!(masters, [desk.view().master], "{manner:?}: {:?}", desk.told);
+        assert_eq!(desk.view().status, StatusView::Active, "{manner:?}");
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::knowledge::See;
 use crate::mutation::Mutation;
 use crate::plan::commands::{Owner, Sent, SwitchStep};
 use crate::plan::{Orders, Plan};
-use crate::record::{GroupEntry, Outcome, Phase, Saga};
+use crate::record::{GroupEntry, Phase, Saga};
 use crate::time::Time;
 
 mod catch_up;
@@ -27,6 +27,7 @@ mod takeover;
 mod undo;
 
 use catch_up::WritePause;
+use undo::End;
 
 /// How often the pause between two attempts to give the old master its clients back doubles: 50 ms become 1.6 s.
 const UNDO_DOUBLINGS_MAX: u32 = 5;
@@ -178,7 +179,7 @@ impl SwitchoverState {
             Err(why) => {
                 self.abort(why);
                 if self.ensure_released(plan) {
-                    self.close(plan, Outcome::Undone);
+                    self.close(plan, End::Undone);
                 }
             }
         }
@@ -224,10 +225,9 @@ impl SwitchoverState {
     }
 
     /// Ends the wait for the role of an instance. Either of the two may be the master, so a person has to look.
-    fn give_up_when_due(&mut self, plan: &mut Plan<'_>, unread: &Addr) {
+    fn give_up_when_due(&self, plan: &mut Plan<'_>, unread: &Addr) {
         if plan.see.now >= self.gives_up_at {
-            self.abort(format!("the role of {unread} could not be read"));
-            self.halt(plan);
+            self.close(plan, End::Halted(format!("the role of {unread} could not be read")));
         }
     }
 

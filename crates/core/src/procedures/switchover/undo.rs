@@ -7,6 +7,16 @@ use crate::plan::commands::SwitchStep;
 use crate::record::{GroupEntry, Outcome, Phase, Status};
 use crate::view::How;
 
+/// How a switchover ends without a new master. A failure has its cause.
+pub(super) enum End {
+    /// The old master accepts writes again.
+    Undone,
+    /// The old master is gone, and is replaced in the ordinary way.
+    MasterGone(String),
+    /// It is unknown which server is the master, or none is, so an operator has to act.
+    Halted(String),
+}
+
 impl SwitchoverState {
     /// Decides that the old master is made a master again. The candidate has certainly not become one. If a promotion may
     /// still be queued in its socket, it is demoted as soon as it is seen.
@@ -29,50 +39,42 @@ impl SwitchoverState {
     }
 
     /// Makes the old master a master again, whatever its role: a demotion may still be in flight.
-    pub(super) fn undo(&mut self, plan: &mut Plan<'_>) {
+    pub(super) fn undo(&self, plan: &mut Plan<'_>) {
         let see = plan.see;
         let old = &see.record.master;
         // A loading server accepts no commands, and is awaited: it may be the old master with all its data.
         let loads = see.master().is_some_and(|watch| watch.how() == How::Loading);
         if is_down(see, old) || see.is_unrelated(old) && !loads {
-            self.abort(format!("{old} died as well"));
-            self.close(plan, Outcome::Failed);
+            self.close(plan, End::MasterGone(format!("{old} died as well")));
         } else if self.restored {
             if self.ensure_released(plan) {
-                self.close(plan, Outcome::Undone);
+                self.close(plan, End::Undone);
             }
         } else if see.now >= self.retry_at.max(self.deadline + see.policy.failover_timeout) {
-            self.abort(format!("{old} could not be made a master again"));
-            self.close(plan, Outcome::Failed);
+            let end = if is_old_master_gone(see) { End::MasterGone } else { End::Halted };
+            self.close(plan, end(format!("{old} could not be made a master again")));
         } else if see.now >= self.retry_at && !loads {
             command_old_master(plan, SwitchStep::Restore, see.promote_command(old, None, None));
         }
     }
 
-    /// Closes the switchover with the old master still the recorded one. A dead master is then replaced in the ordinary way.
-    /// If it is alive but not a master, an operator has to act.
-    pub(super) fn close(&self, plan: &mut Plan<'_>, outcome: Outcome) {
-        let halts = outcome != Outcome::Undone && !is_old_master_gone(plan.see);
-        self.propose_end(plan, outcome, halts);
-    }
-
-    /// Closes the switchover as failed, and halts the group.
-    pub(super) fn halt(&self, plan: &mut Plan<'_>) {
-        self.propose_end(plan, Outcome::Failed, true);
-    }
-
-    fn propose_end(&self, plan: &mut Plan<'_>, outcome: Outcome, halts: bool) {
+    /// Closes the switchover with the old master still the recorded one.
+    pub(super) fn close(&self, plan: &mut Plan<'_>, end: End) {
         let see = plan.see;
-        let (old, is_undone) = (&see.record.master, outcome == Outcome::Undone);
-        plan.step(if is_undone { "undone" } else { "failed" }, old, self.abort_reason.clone());
+        let (step, outcome, failure) = match &end {
+            End::Undone => ("undone", Outcome::Undone, None),
+            End::MasterGone(why) | End::Halted(why) => ("failed", Outcome::Failed, Some(why)),
+        };
+        plan.step(step, &see.record.master, failure.or(self.abort_reason.as_ref()).cloned());
         let Some((mut entry, mut history)) = plan.close_saga(outcome) else { return };
-        if let Some(why) = self.abort_reason.as_deref().filter(|why| !history.reason.contains(why))
-        {
-            history.add_reason(why);
+        for why in self.abort_reason.iter().chain(failure) {
+            if !history.reason.contains(why) {
+                history.add_reason(why);
+            }
         }
         history.new_master = None;
-        history.bytes_possibly_lost = is_undone.then_some(0);
-        if halts {
+        history.bytes_possibly_lost = failure.is_none().then_some(0);
+        if let End::Halted(_) = end {
             let reason = format!(
                 "a switchover failed half-way ({}); check which instance is master, then resume the group",
                 history.reason
