@@ -15,7 +15,7 @@ use failover_core::policy::{AcrossLocations, Policy};
 use failover_core::record::{Attempt, FullCopy, GroupEntry, Kind, Phase, Rule};
 use failover_core::time::Time;
 
-use super::{Observation, Truth, enough_memory};
+use super::{Observation, READ_AFTER, Truth, enough_memory};
 use crate::model_redis::{ModelRole, ProcessState, Server, Values};
 
 /// The core has had an answer from any replica that has been reachable for this long.
@@ -40,6 +40,8 @@ pub(crate) struct BestPromoted {
     last_read_replid: u64,
     /// The server that was elected last, and its process number.
     elected: Option<(usize, u32)>,
+    /// When the group was last absent from the record. The nodes forget what they read before that.
+    unmonitored_at: Time,
 }
 
 impl BestPromoted {
@@ -50,6 +52,7 @@ impl BestPromoted {
             last_replids: None,
             last_read_replid: 0,
             elected: None,
+            unmonitored_at: Time::ZERO,
         }
     }
 
@@ -59,6 +62,9 @@ impl BestPromoted {
         truth: &Truth<'_>,
     ) -> Result<(), String> {
         let recorded = truth.recorded;
+        if truth.entry.is_none() {
+            self.unmonitored_at = truth.now;
+        }
         // A master that restarted as a replica and took a full copy has the history of its source, and so do its replicas.
         let stands = |master: &&Server| {
             master.role() == ModelRole::Master || master.is_synced() && master.is_link_up()
@@ -175,6 +181,7 @@ impl BestPromoted {
         if unread {
             return Ok(());
         }
+        let was_monitored = truth.servers[master].state_since() > self.unmonitored_at + READ_AFTER;
         // The few writes that a master accepted after it lost its data are given up to save the rest.
         for (other, server) in truth.servers.iter().enumerate() {
             let given_up = tried.iter().any(|attempt| attempt.addr == truth.addrs[other]);
@@ -194,7 +201,10 @@ impl BestPromoted {
             {
                 continue;
             }
-            if !emptied && enough_memory::was_passed_over(truth, master, chosen, other) {
+            if !emptied
+                && was_monitored
+                && enough_memory::was_passed_over(truth, master, chosen, other)
+            {
                 return Err(format!(
                     "{candidate} was elected with too little memory, although {} has the same data",
                     truth.addrs[other]

@@ -7,7 +7,7 @@ use failover_core::time::Time;
 
 use super::{Observation, Truth};
 use crate::faults::CLOCK_DRIFT_PERCENT_MAX;
-use crate::model_redis::{ModelRole, ProcessState, Server};
+use crate::model_redis::{ModelRole, ProcessState, Server, Values};
 
 /// The nodes know that a master is healthy once it has served for this long.
 const HEALTHY_AFTER: Duration = Duration::from_secs(1);
@@ -63,8 +63,11 @@ impl NoFalseAlarm {
         }
         let master = &truth.servers[recorded];
         // A master that restarted empty, or as a replica, has only the data that it copied since. Promoting a server with
-        // more saves writes.
-        let has_more = |candidate: &Server| candidate.data().len() > master.data().len();
+        // more saves writes. If both have taken as many different writes since, either choice loses as many.
+        let has_more = |candidate: &Server| {
+            let (kept, its) = (Values::of(master), candidate.data());
+            its.len() >= master.data().len() && its.iter().any(|write| !kept.contains(write.value))
+        };
         let saves = truth.index(candidate).is_some_and(|index| has_more(&truth.servers[index]));
         let has_restarted =
             master.life() > 0 && truth.now.since(master.state_since()) < RESTART_JUDGED_WITHIN;
