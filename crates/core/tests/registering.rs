@@ -363,6 +363,24 @@ fn a_name_that_is_taken_by_other_instances_is_refused_and_changes_nothing() {
 }
 
 #[test]
+fn one_request_gives_an_address_to_one_group_and_a_name_to_one_master() {
+    let spec = |name, master, replicas: &[u16]| GroupSpec {
+        name: Some(GroupName::new(name).expect("a name")),
+        master: addr(master),
+        replicas: replicas.iter().copied().map(addr).collect(),
+    };
+    let mut desk = Desk::new(&[]);
+    let twice = desk.ask(Request::Add(vec![spec("a", 1, &[]), spec("a", 2, &[])]));
+    assert!(matches!(twice, Answer::Refused { .. }) && desk.groups().is_empty(), "{twice:?}");
+
+    let overlapping = vec![spec("a", 1, &[2]), spec("b", 1, &[]), spec("c", 3, &[2, 4])];
+    assert_eq!(desk.ask(Request::Add(overlapping)), Answer::Done);
+    assert_eq!(desk.ask(Request::Add(vec![spec("d", 5, &[4])])), Answer::Done);
+    let expected = [("a", 1, vec![1, 2]), ("c", 3, vec![3, 4]), ("d", 5, vec![5])];
+    assert_eq!(desk.groups(), expected.map(|(name, master, all)| (name.to_owned(), master, all)));
+}
+
+#[test]
 fn a_history_reported_only_by_a_connected_replica_is_added_to_the_lineage() {
     let mut desk = Desk::new(&[(1, master_of(&[2, 3])), (2, replica_of(1)), (3, replica_of(1))]);
     desk.histories.insert(addr(2), "of-the-restarted-master");

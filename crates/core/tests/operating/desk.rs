@@ -55,6 +55,8 @@ pub(crate) struct Server {
     pub(crate) life: u32,
     /// It refuses every command.
     pub(crate) refuses_commands: bool,
+    /// It accepts every command, and changes nothing.
+    pub(crate) ignores_commands: bool,
     /// It copies its master's data right before it is promoted.
     pub(crate) copies_late: bool,
     /// Another process takes its address right before it gets a command.
@@ -76,6 +78,8 @@ pub(crate) struct Desk {
     /// The notifications that hooks received. `hooks_answer` says whether they confirm them.
     pub(crate) hooks_told: Vec<Occurrence>,
     pub(crate) hooks_answer: bool,
+    /// If set, the hooks are slow: it collects the ids of the failovers that they were asked about.
+    pub(crate) unvetted: Option<Vec<u64>>,
     pub(crate) promotions: u32,
     /// Whether the broker commits proposals.
     pub(crate) committing: bool,
@@ -114,6 +118,7 @@ impl Desk {
             tells_keys: true,
             life: 0,
             refuses_commands: false,
+            ignores_commands: false,
             copies_late: false,
             replaced_when_told: false,
         };
@@ -133,6 +138,7 @@ impl Desk {
             told: Vec::new(),
             hooks_told: Vec::new(),
             hooks_answer: true,
+            unvetted: None,
             promotions: 0,
             committing: true,
             counting_always: true,
@@ -230,7 +236,13 @@ impl Desk {
                     self.commands.push((port, *command));
                     Event::Commanded { group, id, result }
                 }
-                Action::Vet { group, id, .. } => Event::Vetted { group, id, veto: None },
+                Action::Vet { group, id, .. } => {
+                    if let Some(unvetted) = &mut self.unvetted {
+                        unvetted.push(id);
+                        continue;
+                    }
+                    Event::Vetted { group, id, veto: None }
+                }
                 Action::Answer { answer, .. } => {
                     self.answers.push(answer);
                     continue;
@@ -334,6 +346,7 @@ impl Desk {
         let before = self.servers[&port].history.clone();
         let mut takes_over = false;
         match command {
+            _ if self.servers[&port].ignores_commands => {}
             Command::Promote { .. } => {
                 if self.servers[&port].copies_late {
                     self.server(port).broken = false;

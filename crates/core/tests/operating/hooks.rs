@@ -30,6 +30,25 @@ fn hooks_are_notified_of_a_failover_once_and_nothing_stays_in_the_record() {
 }
 
 #[test]
+fn the_consent_of_hooks_holds_only_for_the_candidate_process_that_they_were_asked_about() {
+    let mut desk = Desk::new();
+    desk.unvetted = Some(Vec::new());
+    desk.kill(1);
+    desk.server(2).life += 1;
+    desk.handle(Event::Ended { addr: addr(2) });
+    let asked = |desk: &Desk| desk.unvetted.clone().expect("they are slow");
+    let consent = |id| Event::Vetted { group: group(), id, veto: None };
+    let [first] = asked(&desk)[..] else { panic!("one question") };
+    desk.handle(consent(first));
+    desk.pass(100);
+    let [_, second] = asked(&desk)[..] else { panic!("they are asked again") };
+    desk.handle(consent(first));
+    assert_eq!(desk.entry().epoch, 0);
+    desk.handle(consent(second));
+    assert_eq!(desk.entry().epoch, 1);
+}
+
+#[test]
 fn the_next_leader_delivers_pending_notifications() {
     let mut desk = Desk::new();
     desk.hooks_answer = false;

@@ -184,6 +184,41 @@ fn the_old_master_is_remembered_when_its_host_name_moves_to_the_new_master() {
 }
 
 #[test]
+fn a_living_master_stays_the_master_when_its_host_name_moves_to_a_replica() {
+    for closes in [false, true] {
+        let (mut desk, db) = with_a_name();
+        for port in [2, 3, 1, 2] {
+            desk.names.insert(db.clone(), port);
+            if closes {
+                desk.handle(Event::Ended { addr: db.clone() });
+            }
+            desk.pass(60_000);
+            assert_eq!((desk.master(), told(&desk)), (1, vec![]), "{port}: {}", why(&desk));
+            assert_eq!((desk.view().diagnosis.name, desk.entry().instances.len()), ("Healthy", 3));
+        }
+    }
+}
+
+#[test]
+fn a_replica_is_remembered_when_its_host_name_moves_to_another_instance() {
+    for to in [1, 3] {
+        let mut desk = Desk::new();
+        let name = Addr::new("reads", 2).expect("an address");
+        desk.names.insert(name.clone(), 2);
+        desk.commit(|entry| {
+            let known = entry.instances.remove(&addr(2)).expect("it is a replica");
+            entry.instances.insert(name.clone(), known);
+        });
+        desk.pass(5_000);
+        desk.names.insert(name, to);
+        desk.pass(60_000);
+        let instances: Vec<&Addr> = desk.entry().instances.keys().collect();
+        assert_eq!(instances, [&addr(1), &addr(2), &addr(3)]);
+        assert_eq!((desk.view().diagnosis.name, told(&desk)), ("Healthy", vec![]));
+    }
+}
+
+#[test]
 fn replicas_are_repointed_when_the_masters_host_name_gets_a_new_address() {
     let (mut desk, db) = with_a_name();
     desk.pause(None);

@@ -6,6 +6,7 @@ mod drift;
 mod emptied;
 mod hooks;
 mod identity;
+mod stuck;
 
 use desk::*;
 use failover_core::view::Severity;

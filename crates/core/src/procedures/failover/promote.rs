@@ -64,8 +64,11 @@ impl Failover {
             return;
         };
         let may_repeat = !is_in_flight(plan) && see.now < since + see.policy.promote_timeout;
+        // A candidate that stays a replica would otherwise be told as fast as it answers.
+        let repeat_at = unknown_at.unwrap_or(since) + see.policy.corroboration_interval * 10;
         match unknown_at.and_then(|at| plan.read_anywhere(target, at)) {
             Some(facts) if facts.takes_writes() => self.promoted(plan, target, facts),
+            Some(_) if may_repeat && see.now < repeat_at => plan.wake_at(repeat_at),
             // The candidate was still a replica after the command, so resending is safe and necessary.
             Some(_) if may_repeat => {
                 self.send_promotion(

@@ -1,0 +1,113 @@
+//! A step that cannot succeed: it ends in time, says why, and holds up nothing else.
+
+use super::desk::*;
+
+#[test]
+fn a_replica_whose_link_does_not_come_up_makes_room_for_the_next_one() {
+    let mut desk =
+        Desk::with(Policy { failover_timeout: Duration::from_secs(300), ..Policy::default() });
+    desk.servers.insert(4, desk.servers[&3].clone());
+    desk.pass(3_000);
+    desk.server(3).broken = true;
+    desk.kill(1);
+    desk.pass(50_000);
+    assert_eq!([3, 4].map(|port| desk.servers[&port].follows), [Some(2), Some(1)]);
+    desk.pass(15_000);
+    assert_eq!(desk.servers[&4].follows, Some(2));
+    let [failover] = desk.of_kind(Kind::Failover)[..] else { panic!("one failover") };
+    assert_eq!(failover.outcome, Outcome::Done);
+    let mut notes = failover.steps.iter().filter_map(|step| step.note.as_ref());
+    assert!(notes.any(|note| note.contains("its link was not up within 60 s")), "{failover:?}");
+}
+
+#[test]
+fn a_replica_that_is_promoted_by_hand_while_another_is_repointed_is_not_demoted_at_once() {
+    let mut desk = Desk::new();
+    desk.servers.insert(4, desk.servers[&3].clone());
+    desk.pass(3_000);
+    desk.server(4).broken = true;
+    desk.kill(1);
+    desk.pass(5_000);
+    assert_eq!((desk.servers[&3].follows, desk.entry().saga.is_some()), (Some(2), true));
+    desk.promote_by_hand(3);
+    desk.pass(5_000);
+    assert_eq!(desk.servers[&3].follows, None);
+    desk.pass(70_000);
+    assert_eq!(desk.servers[&3].follows, Some(2));
+}
+
+#[test]
+fn a_quorum_above_the_number_of_voters_prevents_a_failover_and_is_named() {
+    let mut desk = Desk::new();
+    desk.policy.quorum = 2;
+    desk.restart();
+    desk.pass(3_000);
+    desk.kill(1);
+    desk.pass(60_000);
+    assert_eq!((desk.master(), desk.commands.len()), (1, 0));
+    let why = desk.view().diagnosis.not_acting_because.expect("a sentence");
+    assert!(why.contains("quorum is 2, but the cluster has 1 voter"), "{why}");
+}
+
+#[test]
+fn a_repair_fails_if_the_server_accepts_its_command_and_keeps_its_role() {
+    for (port, follows, why) in [(2, None, "still a master"), (1, Some(2), "still a replica")] {
+        let mut desk = Desk::new();
+        let server = desk.server(port);
+        (server.follows, server.ignores_commands) = (follows, true);
+        desk.pass(60_000);
+        let repairs = [Kind::Demotion, Kind::Repair].map(|kind| desk.of_kind(kind)).concat();
+        assert!(
+            !repairs.is_empty() && desk.commands.len() < 15,
+            "{} commands",
+            desk.commands.len()
+        );
+        for repair in repairs {
+            assert!(repair.outcome == Outcome::Failed && repair.reason.contains(why), "{repair:?}");
+        }
+    }
+}
+
+#[test]
+fn the_only_candidate_is_awaited_until_the_failover_times_out() {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    desk.server(2).ignores_commands = true;
+    desk.kill(1);
+    desk.pass(50_000);
+    assert_eq!(desk.view().status, StatusView::FailingOver);
+    assert!(desk.commands.len() < 6_000, "{} commands", desk.commands.len());
+    desk.pass(20_000);
+    assert_eq!((desk.view().status, desk.master()), (StatusView::Halted, 1));
+}
+
+#[test]
+fn a_master_that_was_only_listed_as_a_replica_is_left_alone() {
+    let mut desk = Desk::new();
+    assert_eq!(desk.ask(Request::Remove(vec![group().to_string()])), Answer::Done);
+    let own = Server { follows: None, history: "own".to_owned(), ..desk.servers[&3].clone() };
+    desk.servers.insert(4, own);
+    let spec = GroupSpec { name: None, master: addr(1), replicas: vec![addr(4)] };
+    assert_eq!(desk.ask(Request::Add(vec![spec])), Answer::Done);
+    desk.pass(60_000);
+    desk.kill(1);
+    desk.pass(60_000);
+    assert_eq!(desk.master(), 2);
+    assert!(desk.commands.iter().all(|(port, _)| *port != 4), "{:?}", desk.commands);
+}
+
+#[test]
+fn a_removal_is_refused_during_a_failover_and_when_the_broker_commits_nothing() {
+    let refusal = |desk: &mut Desk| match desk.ask(Request::Remove(vec![group().to_string()])) {
+        Answer::Refused { code, .. } => code,
+        other @ (Answer::Done | Answer::Replaced(_)) => panic!("{other:?}"),
+    };
+    let mut desk = Desk::new();
+    desk.committing = false;
+    assert_eq!(refusal(&mut desk), RefusalCode::NoQuorum);
+    desk.committing = true;
+    desk.server(3).broken = true;
+    desk.kill(1);
+    assert_eq!(refusal(&mut desk), RefusalCode::Busy);
+    assert_eq!(desk.master(), 2);
+}
