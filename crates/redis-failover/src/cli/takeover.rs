@@ -151,7 +151,7 @@ impl Takeover {
             () = interrupted(&mut signals) => Err("the command was interrupted".to_owned()),
         };
         if let Err(why) = disarmed {
-            return Err(self.rearm(&changed, &why).await);
+            return Err(self.rearm(&changed, &sentinel_groups, &why).await);
         }
         match group.resume(&self.nodes).await {
             Ok(()) => {}
@@ -163,7 +163,9 @@ impl Takeover {
                 );
                 return Err(Failure::new(Exit::Unknown, message));
             }
-            Err(failure) => return Err(self.rearm(&changed, &failure.message).await),
+            Err(failure) => {
+                return Err(self.rearm(&changed, &sentinel_groups, &failure.message).await);
+            }
         }
         Ok(format!(
             "The nodes act on {}, and the Sentinels do not. Now stop the Sentinels one by one.",
@@ -285,29 +287,50 @@ impl Takeover {
         }
     }
 
-    /// Restores the quorums of the Sentinels, unless the nodes were told to act in the meantime.
-    async fn rearm(&self, changed: &[ChangedQuorum], why: &str) -> Failure {
+    /// Restores the quorums of the Sentinels, unless the nodes were told to act in the meantime. `before` is what the Sentinels
+    /// reported at the start.
+    async fn rearm(
+        &self,
+        changed: &[ChangedQuorum],
+        before: &[SentinelGroup],
+        why: &str,
+    ) -> Failure {
         let group = OurGroup::get(&self.nodes, &self.group).await;
         if group.is_ok_and(|group| !group.is_paused()) {
             return refused(format!("{why}. The nodes act, so the Sentinels stay disabled"));
         }
         let mut left = Vec::new();
         for (addr, name, quorum) in changed {
-            let set = async { self.access.open(addr).await?.set_quorum(name, *quorum).await };
-            if let Err(why) = set.await {
+            if let Err(why) = self.restore_quorum(addr, name, *quorum).await {
                 left.push(format!("{addr} (group {name}, quorum {quorum}: {why})"));
             }
         }
-        if left.is_empty() {
+        if !left.is_empty() {
             return refused(format!(
-                "{why}. Everything was undone: the Sentinels act, and the nodes do not"
+                "{why}. These Sentinels could not be told to act again, and the nodes do not act: {}. Run on each: \
+                 redis-cli SENTINEL SET NAME quorum N",
+                left.join("; ")
             ));
         }
-        refused(format!(
-            "{why}. These Sentinels could not be told to act again, and the nodes do not act: {}. Run on each: redis-cli \
-             SENTINEL SET NAME quorum N",
-            left.join("; ")
-        ))
+        refused(match before.iter().find(|entry| !entry.monitored.is_armed()) {
+            None => {
+                format!("{why}. Everything was undone: the Sentinels act, and the nodes do not")
+            }
+            Some(stopped) => format!(
+                "{why}. The nodes do not act, and the Sentinel {} was stopped before and stays stopped, so a dead master may \
+                 not be replaced. Run the command again, in either direction",
+                stopped.sentinel.addr
+            ),
+        })
+    }
+
+    /// A Sentinel that refuses the change may have refused the earlier one too, and then has this quorum already.
+    async fn restore_quorum(&self, addr: &Addr, name: &str, quorum: u64) -> Result<(), String> {
+        let mut sentinel = self.access.open(addr).await?;
+        let Err(why) = sentinel.set_quorum(name, quorum).await else { return Ok(()) };
+        let monitored = sentinel.monitored().await.unwrap_or_default();
+        let is_armed = monitored.iter().any(|one| one.name == name && one.is_armed());
+        if is_armed { Ok(()) } else { Err(why) }
     }
 
     /// Pauses the group as soon as the present operation has ended. This replaces an ordinary pause, which may end by itself.
@@ -355,11 +378,17 @@ impl Takeover {
         Ok(())
     }
 
-    /// Stops the Sentinels again, waits for the end of their operations, and only then lets the nodes act.
+    /// Stops the Sentinels again, waits for the end of their operations, and only then lets the nodes act, if they did before.
     async fn roll_back_to_nodes(&self, group: &OurGroup, why: &str) -> Failure {
         if let Err(doubt) = self.disarm(&mut Vec::new()).await {
             return refused(format!(
                 "{why}. Some Sentinels may act, so the nodes do not ({doubt}). Run the command again, in either direction"
+            ));
+        }
+        if group.is_paused() {
+            return refused(format!(
+                "{why}. The Sentinels do not act, and the group was paused before and stays paused, so a dead master is not \
+                 replaced. Run the command again, in either direction"
             ));
         }
         match group.resume(&self.nodes).await {

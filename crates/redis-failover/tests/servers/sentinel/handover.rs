@@ -201,6 +201,47 @@ fn a_group_is_taken_over_from_sentinels_and_given_back() {
 }
 
 #[test]
+fn a_takeover_that_a_sentinel_refuses_is_undone_and_says_who_acts() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let sentinels = three(ServerKind::Redis, &group);
+    let mut cluster = Cluster::plan(1);
+    cluster.start_all();
+    let (node, run) = (cluster.node(0), |args: &[&str]| run(&sentinels[0], &cluster, args));
+    assert_ends(&run(&["import"]), 0, "monitored and paused");
+    wait_until_in_step(node, &group);
+    let tell = |index: usize, request: &str| {
+        assert_eq!(Talk::to(&sentinels[index].addr()).ask(request), Said::Line("+OK".to_owned()));
+    };
+    let (refuse, obey) = ("ACL SETUSER default -sentinel|set", "ACL SETUSER default +@all");
+    // How many Sentinels act, and the status of the group on the node.
+    let assert_acting = |count: usize, status: &str| {
+        let armed = sentinels.iter().filter(|one| one.field("quorum").as_deref() == Some("2"));
+        assert_eq!(armed.count(), count);
+        assert_eq!(node.group("cache").expect("it is known")["status"], status);
+    };
+
+    tell(2, refuse);
+    assert_ends(&run(&["takeover", "cache"]), 3, "Everything was undone: the Sentinels act");
+    assert_acting(3, "paused");
+
+    // An earlier run was killed after it had stopped one Sentinel.
+    tell(0, "SENTINEL SET cache quorum 1000002");
+    assert_ends(&run(&["takeover", "cache"]), 3, "was stopped before and stays stopped");
+    assert_acting(2, "paused");
+
+    tell(2, obey);
+    assert_ends(&run(&["takeover", "cache"]), 0, "The nodes act on cache, and the Sentinels do");
+    assert_ends(&run(&["takeover", "cache"]), 0, "already");
+    tell(2, refuse);
+    assert_ends(&run(&["takeover", "--back", "cache"]), 3, "Everything was undone: the nodes act");
+    assert_acting(0, "active");
+
+    assert_eq!(node.post("/v1/groups/cache/pause", "{}").status, 200);
+    assert_ends(&run(&["takeover", "--back", "cache"]), 3, "stays paused");
+    assert_acting(0, "paused");
+}
+
+#[test]
 fn nodes_do_not_begin_to_act_beside_sentinels_by_accident() {
     let group = Group::start(ServerKind::Redis, 1);
     let sentinel = Sentinel::start(ServerKind::Redis, &group, 1, "");
