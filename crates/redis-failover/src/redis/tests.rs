@@ -8,6 +8,7 @@
 
 #[path = "../../tests/common/mod.rs"]
 pub(crate) mod common;
+mod guards;
 mod lent;
 mod real;
 mod script;

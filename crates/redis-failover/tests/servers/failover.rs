@@ -378,3 +378,27 @@ fn a_second_failure_is_a_second_failover() {
         holds("there is no third", || failovers(&daemon, &name).len() == 2);
     });
 }
+
+/// Servers that are promoted in the same moment save their files one after the other, a little later.
+#[test]
+fn masters_that_die_together_are_replaced_and_each_successor_saves_its_role() {
+    let mut groups: Vec<Group> = (0..6).map(|_| Group::start(ServerKind::Redis, 1)).collect();
+    let names: Vec<String> = groups.iter().map(|group| group.master.addr()).collect();
+    let mut daemon = Daemon::start(&[&format!("-masters={}", names.join(","))]);
+    for (group, name) in groups.iter().zip(&names) {
+        daemon.wait_until_healthy(name, &group.addrs());
+        group.replicas[0].cmd(&["CONFIG", "REWRITE"]);
+        assert!(group.replicas[0].config_text().contains("replicaof"));
+    }
+    daemon.freeze();
+    for group in &mut groups {
+        group.master.kill9();
+    }
+    daemon.thaw();
+    for successor in groups.iter().map(|group| &group.replicas[0]) {
+        wait_until("the successor has saved its role", PATIENCE, || {
+            (!successor.config_text().contains("replicaof")).then_some(())
+        });
+        assert_eq!(successor.role(), "master");
+    }
+}

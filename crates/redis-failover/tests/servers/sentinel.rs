@@ -1,6 +1,7 @@
 //! Clients, tools and playbooks of Redis Sentinel. The same dialogue runs against a real Sentinel
 //! and a node, and a real client's master is killed.
 
+mod connections;
 mod handover;
 mod talk;
 mod trio;
@@ -56,6 +57,22 @@ const SAME: &[&str] = &[
     "CLIENT KILL ID 99999",
     "CLIENT KILL 1.1.1.1:1",
     "CLIENT KILL TYPE foo",
+    "CLIENT KILL TYPE master",
+    "CLIENT KILL ID 0",
+    "CLIENT KILL ADDR 1.1.1.1:1 SKIPME no",
+    "CLIENT KILL LADDR 1.1.1.1:1",
+    "CLIENT KILL USER somebody",
+    "CLIENT KILL ID 1 SKIPME",
+    "CLIENT KILL SKIPME perhaps",
+    "CLIENT LIST TYPE master",
+    "CLIENT LIST TYPE foo",
+    "CLIENT LIST ID 99999",
+    "CLIENT LIST ID x",
+    "CLIENT LIST foo",
+    "CLIENT REPLY ON",
+    "COMMAND COUNT",
+    "COMMAND INFO foo",
+    "ACL GETUSER somebody",
     "CLIENT MAINT_NOTIFICATIONS on",
     "CLIENT TRACKING ON OPTIN",
     "CLIENT",
@@ -81,6 +98,9 @@ const SAME: &[&str] = &[
     "SENTINEL CKQUORUM cache",
     "SENTINEL CKQUORUM x",
     "SENTINEL MYID",
+    "SENTINEL INFO-CACHE x",
+    "SENTINEL FAILOVER x",
+    "SENTINEL SENTINELS x",
     "SENTINEL RESET x",
     "SENTINEL MONITOR a b c d",
     "SENTINEL MONITOR a 127.0.0.1 x 1",
@@ -92,6 +112,8 @@ const SAME: &[&str] = &[
     "SENTINEL SET cache quorum",
     "SENTINEL SET cache foo 1",
     "SENTINEL SET cache quorum x",
+    "SENTINEL SET cache quorum 0",
+    "SENTINEL SET cache quorum 1 parallel-syncs",
     "SENTINEL SET cache quorum 1",
     "SENTINEL SET x quorum 1",
     "SENTINEL FLUSHCONFIG",
@@ -310,6 +332,31 @@ fn switch_master_is_published_only_when_every_answer_names_the_new_master() {
 }
 
 /// redis-py finds the master, and writes again after `kill -9` of it.
+#[test]
+fn a_dead_master_that_cannot_be_replaced_is_reported_as_down() {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    group.replicas[0].cmd(&["CONFIG", "SET", "replica-priority", "0"]);
+    let (_daemon, addr) = node(&group);
+    let mut talk = Talk::to(&addr);
+    let question = format!("SENTINEL IS-MASTER-DOWN-BY-ADDR 127.0.0.1 {} 1 *", group.master.port());
+    let answer = |down: &str| {
+        let number = |text: &str| Said::Number(text.to_owned());
+        Said::List('*', vec![number(down), Said::Text("*".to_owned()), number("0")])
+    };
+    assert_eq!(talk.ask(&question), answer("0"));
+    let cached = format!("{:?}", talk.ask("SENTINEL INFO-CACHE cache"));
+    for line in ["role:master", "role:slave", "master_link_status:up", "slave_priority:0"] {
+        assert!(cached.contains(line), "{line}: {cached}");
+    }
+
+    group.master.kill9();
+    wait_until("it is down", PATIENCE, || (talk.ask(&question) == answer("1")).then_some(()));
+    let flags = talk.ask("SENTINEL MASTER cache").fields().remove("flags").expect("it has flags");
+    assert!(flags.contains("s_down"), "{flags}");
+    let refusal = Said::Line("-NOGOODSLAVE No suitable replica to promote".to_owned());
+    assert_eq!(talk.ask("SENTINEL FAILOVER cache"), refusal);
+}
+
 #[test]
 fn a_real_client_writes_again_after_its_master_was_killed() {
     let mut group = Group::start(ServerKind::Redis, 2);

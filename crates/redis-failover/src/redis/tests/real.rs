@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
+use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::action::Command;
@@ -186,9 +187,27 @@ impl Real {
             self.lying.push(stream);
             return None;
         }
+        let result = self.send(who, None, command);
+        match result {
+            CommandResult::Done { warnings, .. } => {
+                assert_eq!(warnings, Vec::<String>::new());
+                Some(true)
+            }
+            CommandResult::Refused(_) => Some(false),
+            CommandResult::NotSent(why) | CommandResult::Unknown(why) => panic!("{why}"),
+        }
+    }
+
+    /// Sends a command that is meant for the process with this run id, on a new connection.
+    pub(super) fn send(
+        &self,
+        who: usize,
+        run_id: Option<&Arc<str>>,
+        command: &Command,
+    ) -> CommandResult {
         let addr = self.addrs()[who].clone();
         let (clock, resolver) = (self.clock, self.resolver.clone());
-        let result = self.runtime.block_on(async {
+        self.runtime.block_on(async {
             let Ok(mut connection) = connect(addr.clone(), resolver).await else {
                 panic!("it listens")
             };
@@ -202,24 +221,20 @@ impl Real {
                 }
             }
             let mut answered = ProbeReplies::new();
-            let command_and = (None, command, true);
+            let command_and = (run_id, command, true);
             let result =
                 run_command(&mut connection, command_and, &clock, &|| true, &mut answered).await;
-            if matches!(command, Command::Promote { .. }) {
+            if let (Command::Promote { .. }, CommandResult::Done { .. }) = (command, &result) {
                 // The reply that confirms that the configuration was saved.
                 let reply = connection.receive().await.expect("it answers");
                 connection.dialogue.handle_reply(reply, clock.now()).expect("it answers");
             }
             result
-        });
-        match result {
-            CommandResult::Done { warnings, .. } => {
-                assert_eq!(warnings, Vec::<String>::new());
-                Some(true)
-            }
-            CommandResult::Refused(_) => Some(false),
-            CommandResult::NotSent(why) | CommandResult::Unknown(why) => panic!("{why}"),
-        }
+        })
+    }
+
+    pub(super) fn server(&self, who: usize) -> &Server {
+        &self.servers[who]
     }
 
     fn connect(&self, who: usize) -> TcpStream {

@@ -1,7 +1,7 @@
 //! A raw connection to a Sentinel: it sends a line, and returns the reply unchanged.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ impl Talk {
         answers.map(|answer| answer.alike()).collect()
     }
 
-    fn send(&mut self, request: &str) {
+    pub(super) fn send(&mut self, request: &str) {
         self.stream.get_mut().write_all(format!("{request}\r\n").as_bytes()).expect("it listens");
     }
 
@@ -61,6 +61,14 @@ impl Talk {
         let stream = self.stream.get_mut();
         stream.set_write_timeout(Some(Duration::from_millis(10))).expect("it is no zero");
         let _ = stream.write(requests.as_bytes());
+    }
+
+    /// Whether the other side closes the connection without another word.
+    pub(super) fn is_closed(&mut self) -> bool {
+        match self.stream.read(&mut [0]) {
+            Ok(count) => count == 0,
+            Err(error) => error.kind() == ErrorKind::ConnectionReset,
+        }
     }
 
     /// The next reply or pushed message.
