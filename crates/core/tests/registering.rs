@@ -317,6 +317,24 @@ fn a_master_that_was_dead_from_the_start_is_replaced_by_a_listed_replica_that_fo
 }
 
 #[test]
+fn a_replica_of_a_master_that_never_answers_leads_to_the_master_that_it_has_later() {
+    let later = [
+        (vec![(2, master_of(&[]))], 2),
+        (vec![(2, replica_of(3)), (3, master_of(&[2]))], 3),
+        (vec![(1, master_of(&[2]))], 1),
+    ];
+    for (servers, master) in later {
+        let mut desk = Desk::new(&[(2, replica_of(1))]);
+        assert_eq!(desk.ask(Request::Add(specs(&[2]))), Answer::Done);
+        desk.pass(60_000);
+        desk.servers.extend(servers.into_iter().map(|(port, role)| (addr(port), role)));
+        desk.pass(5_000);
+        let (_, entry) = desk.fleet.record().entries().next().expect("one group");
+        assert_eq!((entry.master.port(), entry.confirmed), (master, true));
+    }
+}
+
+#[test]
 fn a_ring_of_replicas_is_not_followed_for_ever() {
     let mut desk = Desk::new(&[(1, replica_of(2)), (2, replica_of(1))]);
     desk.ask(Request::Add(specs(&[1])));

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use crate::plan::Plan;
-use crate::record::Known;
+use crate::record::{GroupEntry, Known};
 
 /// Confirms the recorded master of a new group, or records the server that it follows in its place.
 pub(crate) fn register(plan: &mut Plan<'_>) {
     let see = plan.see;
     let master = &see.record.master;
     if see.watches.is_down(master) {
-        return register_dead(plan);
+        register_dead(plan);
+        return start_again(plan);
     }
     // The server may belong to another group under another name. Its answer reveals that, and only a leader can merge two
     // groups.
@@ -70,4 +71,20 @@ fn register_dead(plan: &mut Plan<'_>) {
         entry,
         None,
     );
+}
+
+/// A replica that led to the dead master may have been promoted or repointed since. Then the search starts from it again.
+fn start_again(plan: &mut Plan<'_>) {
+    let see = plan.see;
+    let has_left = |of| match see.record.instance_called(of) {
+        Some(known) => see.watches.current_master(known).is_some(),
+        None => true,
+    };
+    let moved = see.record.instances.iter().filter(|(_, known)| !known.listed).find(|(addr, _)| {
+        see.watches.current(addr).is_some_and(|facts| facts.follows().is_none_or(has_left))
+    });
+    if let Some((addr, _)) = moved.filter(|_| !plan.is_proposing()) {
+        let what = format!("{addr} no longer leads to {}", see.record.master);
+        plan.propose(what, GroupEntry { master: addr.clone(), ..see.record.draft() }, None);
+    }
 }
