@@ -423,7 +423,7 @@ impl World {
 
     fn handle(&mut self, world_event: WorldEvent) {
         match world_event {
-            WorldEvent::AtNode { node, life, what } => self.at_node(node, life, what),
+            WorldEvent::AtNode { node, life, what } => self.at_host(node, life, what),
             WorldEvent::AtServer { from, server, message } => {
                 if self.network.is_cut(from, Place::Server(server)) {
                     self.stuck.push(WorldEvent::AtServer { from, server, message });

@@ -181,7 +181,8 @@ impl BestPromoted {
         if unread {
             return Ok(());
         }
-        let was_monitored = truth.servers[master].state_since() > self.unmonitored_at + READ_AFTER;
+        let was_monitored = truth.now.since(self.unmonitored_at)
+            > truth.reachability.lost_for(master, truth.now) + READ_AFTER;
         // The few writes that a master accepted after it lost its data are given up to save the rest.
         for (other, server) in truth.servers.iter().enumerate() {
             let given_up = tried.iter().any(|attempt| attempt.addr == truth.addrs[other]);

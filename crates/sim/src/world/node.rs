@@ -109,6 +109,16 @@ fn shell(
 }
 
 impl World {
+    /// An event reaches the host of a node, unless its path is cut. A later cut does not take it from a stopped node.
+    pub(super) fn at_host(&mut self, node: usize, life: u32, what: NodeInput) {
+        if let NodeInput::Reply { server, .. } = what
+            && self.network.is_cut(Place::Server(server), Place::Node(node))
+        {
+            return self.stuck.push(WorldEvent::AtNode { node, life, what });
+        }
+        self.at_node(node, life, what);
+    }
+
     /// Delivers an event to a node, unless the node has restarted since.
     pub(super) fn at_node(&mut self, node: usize, life: u32, what: NodeInput) {
         if self.nodes[node].life != life {
@@ -130,14 +140,7 @@ impl World {
         self.nodes[node].pace.mark_busy(self.now);
         match what {
             NodeInput::Event(event) => self.pass_to_core(node, event),
-            NodeInput::Reply { server, reply } => {
-                if self.network.is_cut(Place::Server(server), Place::Node(node)) {
-                    let what = NodeInput::Reply { server, reply };
-                    self.stuck.push(WorldEvent::AtNode { node, life, what });
-                } else {
-                    self.handle_reply(node, server, reply);
-                }
-            }
+            NodeInput::Reply { server, reply } => self.handle_reply(node, server, reply),
             NodeInput::Overdue { server, id } => {
                 let local = self.local(node);
                 let outputs = self.nodes[node].shell.handle_deadline(local, server, id);
