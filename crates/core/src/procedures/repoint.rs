@@ -35,6 +35,8 @@ struct Progress {
     failed: BTreeMap<Addr, Time>,
     /// Replicas that accepted the command, and whether they persisted it.
     accepted: BTreeMap<Addr, bool>,
+    /// What the old master had beyond the new one when it was told to follow, in bytes.
+    lost: Option<u64>,
 }
 
 /// One replica that is being repointed.
@@ -98,6 +100,7 @@ impl Repoint {
                 if see.copy_state(addr).is_none() {
                     progress.active.insert(addr.clone(), active);
                 }
+                progress.lost = progress.lost.max(lost_with_old_master(see, addr, &facts));
                 report_repointed(plan, addr, &facts, &warnings);
             }
             CommandResult::Unknown(why) => {
@@ -136,7 +139,8 @@ impl Repoint {
     fn finish(&self, plan: &mut Plan<'_>, note: Option<&str>) {
         let see = plan.see;
         let Some((mut entry, mut history)) = plan.close_saga(Outcome::Done) else { return };
-        if let Some(Progress { accepted, active, .. }) = &self.0 {
+        if let Some(Progress { accepted, active, lost, .. }) = &self.0 {
+            history.bytes_possibly_lost = history.bytes_possibly_lost.max(*lost);
             for (addr, wrote) in accepted {
                 entry.edit(addr, |known| known.role_written = *wrote);
                 plan.copies.note_followed(see.now, &mut entry, addr);
@@ -330,6 +334,15 @@ fn choose_replicas(plan: &mut Plan<'_>) -> Option<Vec<Addr>> {
         (was_master == see.manners().finds_common, see.watches.serving(addr).is_some())
     });
     Some(replicas)
+}
+
+/// How many bytes the old master of a failover loses, if these are its facts right after it was told to follow.
+fn lost_with_old_master(see: &See<'_>, addr: &Addr, facts: &Facts) -> Option<u64> {
+    let saga = see.record.saga.as_ref().filter(|_| see.record.switched_from().is_none())?;
+    // Only in the history that the new master left can the offsets be compared.
+    let left = see.record.lineage.get(1)?;
+    let is_it = *addr == saga.history.old_master && facts.replication_id.as_ref() == Some(left);
+    facts.offset.checked_sub(saga.promoted_at.filter(|_| is_it)?)
 }
 
 /// Notes the steps of a replica that accepted the command, and publishes them.

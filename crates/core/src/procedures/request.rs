@@ -241,9 +241,11 @@ fn propose(
         ChangeKind::Switchover { timeout } => (Kind::Switchover, Some(see.now + timeout), false),
         ChangeKind::Failover { force } => (Kind::ManualFailover, None, force),
     };
+    // A master that lives goes on accepting writes. Whether none is lost is only known when it follows.
+    let may_lose_more = forced && see.sees_dead().is_none();
     let history = HistoryEntry {
         epoch: see.record.epoch + 1,
-        bytes_possibly_lost: answer.bytes_possibly_lost,
+        bytes_possibly_lost: answer.bytes_possibly_lost.filter(|lost| *lost > 0 || !may_lose_more),
         ranking,
         ..see.new_history(kind, answer.reason.clone())
     };

@@ -61,6 +61,8 @@ pub(crate) struct Server {
     pub(crate) copies_late: bool,
     /// Another process takes its address right before it gets a command.
     pub(crate) replaced_when_told: bool,
+    /// How many bytes clients write to it right before it gets a command.
+    pub(crate) written_when_told: u64,
 }
 
 /// A single node that is the leader, with a group of three servers.
@@ -121,6 +123,7 @@ impl Desk {
             ignores_commands: false,
             copies_late: false,
             replaced_when_told: false,
+            written_when_told: 0,
         };
         let mut desk = Self {
             me: "me",
@@ -222,6 +225,7 @@ impl Desk {
                     let port = self.led_to(&addr);
                     let server = self.server(port);
                     server.life += u32::from(std::mem::take(&mut server.replaced_when_told));
+                    server.offset += std::mem::take(&mut server.written_when_told);
                     if run_id.is_some() && run_id != self.facts(port).run_id {
                         let result = CommandResult::Refused("it is another process".to_owned());
                         self.fleet.handle(self.now, Event::Commanded { group, id, result });
