@@ -265,6 +265,32 @@ fn a_second_installation_at_the_same_path_is_reported_and_can_be_removed() {
     });
 }
 
+/// A node becomes a member when it starts, before anybody can name it as a replacement.
+#[test]
+fn a_node_that_has_joined_by_itself_replaces_a_dead_member() {
+    on_each_outer(|agree| {
+        let mut cluster = Cluster::plan_by(agree, 2);
+        for node in 0..2 {
+            cluster.start(node);
+            let count = || cluster.member_addrs(0).len();
+            wait_until("it is a member", PATIENCE, || (count() == node + 1).then_some(()));
+        }
+        cluster.leader_of_all();
+        cluster.kill9(1);
+        let replace = |replaced: usize| {
+            let body =
+                format!(r#"{{"addr":"{}","replaces":"{}"}}"#, cluster.id(0), cluster.id(replaced));
+            cluster.node(0).post("/v1/cluster/members", &body)
+        };
+        assert_eq!(replace(0).status, 409, "it cannot replace itself");
+        let replaced = replace(1);
+        assert_eq!(replaced.status, 200, "{}", replaced.body);
+        assert_eq!(cluster.member_addrs(0), [cluster.id(0)]);
+        let last = cluster.node(0).delete(&format!("/v1/cluster/members/{}", cluster.id(0)));
+        assert!(last.body.contains("is the only member"), "{}", last.body);
+    });
+}
+
 /// After a disconnection, a node receives the changes since its last position. If etcd has
 /// compacted them, the node reads everything again. Its session continues all the time.
 #[test]

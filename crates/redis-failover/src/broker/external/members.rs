@@ -71,7 +71,7 @@ impl ExternalBroker {
     /// If the member was not added, or the outcome is unknown.
     pub(crate) async fn add(&self, addr: &Addr, replaces: Option<&Addr>) -> Result<(), NotChanged> {
         let _alone = self.0.changing.try_lock().map_err(|_| busy())?;
-        let (id, ops) = {
+        let (id, out, ops) = {
             let state = self.cluster_state();
             if state.leading_candidacy().is_none() {
                 return Err(no_leader());
@@ -89,7 +89,9 @@ impl ExternalBroker {
                     self.name()
                 )));
             };
-            if state.members().contains_key(id) {
+            // A node becomes a member when it starts, so the one that replaces another usually is one by now.
+            let is_member = state.members().contains_key(id);
+            if is_member && (out.is_empty() || out.contains(id)) {
                 return Err(refused(format!("{addr} is a member already")));
             }
             if state.members().len() - out.len() >= MEMBERS_MAX {
@@ -99,10 +101,13 @@ impl ExternalBroker {
             let put = put(&layout::member(id), &info, Expect::Absent).map_err(refused)?;
             let mut ops: Vec<Op> =
                 out.iter().map(|id| Op::Delete { path: layout::member(id) }).collect();
-            ops.push(put);
-            (id.clone(), ops)
+            ops.extend((!is_member).then_some(put));
+            (id.clone(), out, ops)
         };
-        self.change(ops, |members| members.contains(&id)).await?;
+        let is_done = |members: &[NodeId]| {
+            members.contains(&id) && out.iter().all(|id| !members.contains(id))
+        };
+        self.change(ops, is_done).await?;
         tracing::info!("{addr} is a member now");
         Ok(())
     }
