@@ -103,8 +103,8 @@ async fn run(config: Config, level: log::Level) -> Result<ExitCode, StartError> 
     }
     if alone {
         tracing::warn!(
-            "this node is alone (broker none) and stores nothing on disk: after a restart it only knows the {groups} \
-             configured groups, and asks their servers for the master; an unfinished failover is not resumed"
+            "this node is alone (broker none) and stores nothing on disk: after a restart it only knows the configured \
+             groups ({groups}), and asks their servers for the master; an unfinished failover is not resumed"
         );
     }
     tokio::select! {

@@ -8,7 +8,7 @@ use crate::addr::Addr;
 use crate::event::{Answer, GroupSpec, Refusal, RefusalCode, Request, RequestId, Tunable};
 use crate::group::Group;
 use crate::limits::{GROUPS_MAX, INSTANCES_PER_GROUP_MIN};
-use crate::node::GroupName;
+use crate::node::{GroupName, Leadership};
 use crate::plan::proposals::Uncommitted;
 use crate::procedures::request::{ChangeKind, RequestedChange};
 use crate::record::{Change, GivenRule, GroupEntry, Known, Status};
@@ -20,7 +20,11 @@ const TRIES_MAX: u32 = 5;
 impl Fleet {
     pub(super) fn try_request(&mut self, now: Time, id: RequestId, request: Request, tries: u32) {
         let Some(token) = self.leadership.token() else {
-            let message = "this node is not the leader; nothing was done".to_owned();
+            let why = match self.leadership == Leadership::None {
+                true => "no leader is known",
+                false => "this node is not the leader",
+            };
+            let message = format!("{why}; nothing was done");
             self.answer(id, Answer::Refused { code: RefusalCode::NoLeader, message });
             return;
         };

@@ -62,7 +62,11 @@ fn read(login: &Login, option: &str, value: &str) -> Result<Option<(Tunable, u64
             return Ok(None);
         }
         "auth-user" if is_so(login.user.as_deref()) => return Ok(None),
-        "auth-pass" => return elsewhere("redis_password_file"),
+        "auth-pass" => {
+            return Err(refused(&format!(
+                "{option} cannot be changed with SENTINEL SET: write the password into the redis_password_file of every node"
+            )));
+        }
         "auth-user" => return elsewhere("redis_user"),
         "notification-script" => return elsewhere("notification_script"),
         "client-reconfig-script" => return elsewhere("client_reconfig_script"),
