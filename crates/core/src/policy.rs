@@ -303,6 +303,16 @@ impl Policy {
         }
     }
 
+    /// How long after a command its result should have come, even if that is a time-out.
+    pub(crate) fn result_timeout(&self) -> Duration {
+        self.command_timeout * 2
+    }
+
+    /// The pause before a change of role is sent again to a server that still has its old role.
+    pub(crate) fn resend_pause(&self) -> Duration {
+        self.corroboration_interval * 10
+    }
+
     /// How many voters must agree, of `voters` in the committed membership.
     ///
     /// # Errors

@@ -11,7 +11,6 @@ use crate::event::CommandId;
 use crate::instance::{Facts, MinReplicas};
 use crate::knowledge::{Note, See};
 use crate::mutation::Mutation;
-use crate::policy::Policy;
 use crate::time::Time;
 
 /// How long a master may take to write a snapshot of all its data.
@@ -64,13 +63,6 @@ pub(crate) struct Sent {
     pub(crate) at: Time,
 }
 
-impl Sent {
-    /// When its result should have come, even if that is a time-out.
-    fn overdue_at(&self, policy: &Policy) -> Time {
-        self.at + policy.command_timeout * 2
-    }
-}
-
 /// All commands of the group whose result is awaited.
 #[derive(Debug, Default)]
 pub(crate) struct Commands(BTreeMap<CommandId, Sent>);
@@ -102,9 +94,8 @@ impl Plan<'_> {
     pub(crate) fn command(&mut self, addr: &Addr, command: Command, owner: Owner) {
         let (id, see) = (self.command_untracked(addr, command), self.see);
         self.commands.0.retain(|_, older| older.owner != owner || older.to != *addr);
-        let sent = Sent { to: addr.clone(), owner, at: see.now };
-        self.wake_at(sent.overdue_at(&see.policy));
-        self.commands.0.insert(id, sent);
+        self.commands.0.insert(id, Sent { to: addr.clone(), owner, at: see.now });
+        self.wake_at(see.now + see.policy.result_timeout());
     }
 
     /// Sends a command whose result is not awaited.
@@ -131,7 +122,7 @@ impl Plan<'_> {
     /// Removes and returns the command of a matching owner if its result should have come by now. Else waits for that moment.
     pub(crate) fn take_overdue(&mut self, waits: impl Fn(Owner) -> bool) -> Option<Sent> {
         let (id, sent) = self.commands.0.iter().find(|(_, sent)| waits(sent.owner))?;
-        let (id, due) = (*id, sent.overdue_at(&self.see.policy));
+        let (id, due) = (*id, sent.at + self.see.policy.result_timeout());
         if self.see.now < due {
             self.wake_at(due);
             return None;

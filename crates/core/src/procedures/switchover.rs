@@ -237,7 +237,7 @@ impl SwitchoverState {
     }
 
     fn retry_soon(&mut self, see: &See<'_>) {
-        self.retry_at = see.now + see.policy.corroboration_interval * 10;
+        self.retry_at = see.now + see.policy.resend_pause();
     }
 
     /// Whether the old master has certainly stopped accepting writes. Reads its role after a demotion with an unknown

@@ -145,24 +145,26 @@ fn a_leader_that_finds_another_server_at_the_address_of_the_master_promotes_nobo
     assert!(why(&desk).contains("another server"), "{}", why(&desk));
 }
 
-/// The first server is known by a host name.
-fn with_a_name() -> (Desk, Addr) {
+/// One server is known by a host name.
+fn with_a_name(port: u16) -> (Desk, Addr) {
     let mut desk = Desk::new();
-    let db = Addr::new("db", 1).expect("an address");
-    desk.names.insert(db.clone(), 1);
+    let db = Addr::new("db", port).expect("an address");
+    desk.names.insert(db.clone(), port);
     desk.commit(|entry| {
-        let known = entry.instances.remove(&addr(1)).expect("it is the master");
+        let known = entry.instances.remove(&addr(port)).expect("it is an instance");
         entry.instances.insert(db.clone(), known);
-        entry.master = db.clone();
+        if entry.master == addr(port) {
+            entry.master = db.clone();
+        }
     });
     desk.pass(5_000);
-    assert!(desk.entry().instances[&db].aliases.contains(&addr(1)));
+    assert!(desk.entry().instances[&db].aliases.contains(&addr(port)));
     (desk, db)
 }
 
 #[test]
 fn the_old_master_is_remembered_when_its_host_name_moves_to_the_new_master() {
-    let (mut desk, db) = with_a_name();
+    let (mut desk, db) = with_a_name(1);
     // Three failovers in a row. Each time, the name moves to the new master and the old master returns.
     for _ in 0..3 {
         desk.pass(120_000);
@@ -186,7 +188,7 @@ fn the_old_master_is_remembered_when_its_host_name_moves_to_the_new_master() {
 #[test]
 fn a_living_master_stays_the_master_when_its_host_name_moves_to_a_replica() {
     for closes in [false, true] {
-        let (mut desk, db) = with_a_name();
+        let (mut desk, db) = with_a_name(1);
         for port in [2, 3, 1, 2] {
             desk.names.insert(db.clone(), port);
             if closes {
@@ -202,14 +204,7 @@ fn a_living_master_stays_the_master_when_its_host_name_moves_to_a_replica() {
 #[test]
 fn a_replica_is_remembered_when_its_host_name_moves_to_another_instance() {
     for to in [1, 3] {
-        let mut desk = Desk::new();
-        let name = Addr::new("reads", 2).expect("an address");
-        desk.names.insert(name.clone(), 2);
-        desk.commit(|entry| {
-            let known = entry.instances.remove(&addr(2)).expect("it is a replica");
-            entry.instances.insert(name.clone(), known);
-        });
-        desk.pass(5_000);
+        let (mut desk, name) = with_a_name(2);
         desk.names.insert(name, to);
         desk.pass(60_000);
         let instances: Vec<&Addr> = desk.entry().instances.keys().collect();
@@ -220,7 +215,7 @@ fn a_replica_is_remembered_when_its_host_name_moves_to_another_instance() {
 
 #[test]
 fn replicas_are_repointed_when_the_masters_host_name_gets_a_new_address() {
-    let (mut desk, db) = with_a_name();
+    let (mut desk, db) = with_a_name(1);
     desk.pause(None);
     desk.kill(1);
     let moved = desk.servers[&1].clone();

@@ -30,7 +30,7 @@ impl Promotion {
     /// The deadline for a candidate. A command in flight completes or times out shortly, and may still succeed until then.
     fn deadline(self, policy: &Policy, orders: &Orders) -> Time {
         let (Self::Found { since } | Self::Told { since, .. }) = self;
-        let grace = if is_in_flight(orders) { policy.command_timeout * 2 } else { Duration::ZERO };
+        let grace = if is_in_flight(orders) { policy.result_timeout() } else { Duration::ZERO };
         since + policy.promote_timeout + grace
     }
 
@@ -65,7 +65,7 @@ impl Failover {
         };
         let may_repeat = !is_in_flight(plan) && see.now < since + see.policy.promote_timeout;
         // A candidate that stays a replica would otherwise be told as fast as it answers.
-        let repeat_at = unknown_at.unwrap_or(since) + see.policy.corroboration_interval * 10;
+        let repeat_at = unknown_at.unwrap_or(since) + see.policy.resend_pause();
         match unknown_at.and_then(|at| plan.read_anywhere(target, at)) {
             Some(facts) if facts.takes_writes() => self.promoted(plan, target, facts),
             Some(_) if may_repeat && see.now < repeat_at => plan.wake_at(repeat_at),

@@ -22,7 +22,7 @@ impl Repair {
         match self.next(plan, target) {
             Ok(Next::Wait) => {}
             Ok(Next::Command(command)) => {
-                self.wait_until(plan.see.now + plan.see.policy.command_timeout * 2, None);
+                self.wait_until(plan.see.now + plan.see.policy.result_timeout(), None);
                 plan.command(target, command, Owner::Repair);
             }
             Ok(Next::Done) => return self.end(plan, target, Ok(None)),

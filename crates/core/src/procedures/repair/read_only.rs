@@ -39,7 +39,7 @@ impl ReadOnlyOrders {
             plan.wake_at(until);
         } else if !is_told {
             plan.command(addr, Command::Part, Owner::ReadOnly);
-            self.0.entry(addr.clone()).or_default().hold(see.now + see.policy.command_timeout * 2);
+            self.0.entry(addr.clone()).or_default().hold(see.now + see.policy.result_timeout());
         }
     }
 }
