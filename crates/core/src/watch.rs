@@ -329,6 +329,7 @@ impl Watch {
             self.keys.begin_process(now);
             self.past.ended(before, &facts);
         }
+        self.past.note_role(&facts);
         if self.keys.update(before, &facts, self.how == How::Loading, self.flushed_at().is_some()) {
             // A probe on a new connection reads the count.
             self.schedule.reconnect_now(now);

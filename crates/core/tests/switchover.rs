@@ -45,6 +45,8 @@ struct Server {
     version: &'static str,
     /// It announces its second port to its master.
     replicates_with_tls: bool,
+    /// What it says of its link while it is a replica.
+    link: Link,
 }
 
 /// What a server does with a command of this kind.
@@ -111,6 +113,7 @@ impl Desk {
             is_clustered: false,
             version: "7.0.15",
             replicates_with_tls: false,
+            link: Link::Up { last_io_secs: 0 },
         };
         let mut desk = Self {
             fleet: Fleet::new(NodeId::new("a"), Policies::default()),
@@ -238,7 +241,7 @@ impl Desk {
             run_id: Some(format!("{port}-{}", server.run_id).into()),
             role: match server.of {
                 None => Role::Master { replicas: replicas.collect() },
-                Some(of) => Role::Replica { master: addr(of), link: Link::Up { last_io_secs: 0 } },
+                Some(of) => Role::Replica { master: addr(of), link: server.link.clone() },
             },
             replication_id: Some(ReplicationId(server.history.into())),
             second_replication_id: server.former_history.map(|id| ReplicationId(id.into())),
@@ -966,4 +969,26 @@ fn a_healthy_master_is_replaced_by_force_alone() {
     assert_eq!(answer.warnings.len(), 2, "{:?}", answer.warnings);
     assert_eq!(desk.told[..2], [("promote", REPLICA), ("follow", MASTER)]);
     assert_eq!(desk.view().master, addr(REPLICA));
+}
+
+#[test]
+fn an_old_master_is_eligible_before_its_first_link_like_a_replica_that_just_lost_its_link() {
+    // (milliseconds until the new master dies, the old one restarts meanwhile, who is elected)
+    for (after, restarts, elected) in [(5, false, MASTER), (5, true, OTHER), (35_000, false, OTHER)]
+    {
+        let mut desk = Desk::new();
+        desk.server(MASTER).link = Link::Down { since_secs: None };
+        desk.server(OTHER).offset = 60;
+        desk.switch_over(Some(REPLICA), false);
+        desk.pass(after);
+        assert_eq!(desk.view().master, addr(REPLICA));
+        if restarts {
+            desk.server(MASTER).run_id = 1;
+            desk.handle(Event::Ended { addr: addr(MASTER) });
+        }
+        desk.server(OTHER).link = Link::Down { since_secs: Some(0) };
+        desk.kill(REPLICA);
+        desk.pass(1_000);
+        assert_eq!(desk.view().master, addr(elected), "{:#?}", desk.newest().ranking);
+    }
 }

@@ -41,6 +41,8 @@ pub(super) struct Past {
     previous_position: Option<Box<Position>>,
     /// Whether the present process was a master when it was first read.
     began_as_master: bool,
+    /// When the present process was last read as a master.
+    was_master_at: Option<Time>,
     /// The offset that the instance had before it lost writes.
     lost_writes: Option<u64>,
     /// When the same process was first seen with fewer writes than before, which means that a client flushed it.
@@ -51,6 +53,7 @@ impl Past {
     /// The process that reported `last` has ended, and the next one reports `first`.
     pub(super) fn ended(&mut self, last: Option<&Facts>, first: &Facts) {
         self.began_as_master = first.is_master();
+        self.was_master_at = None;
         self.previous_position = last.map(|facts| {
             Box::new(Position {
                 history: facts.replication_id.clone(),
@@ -59,6 +62,13 @@ impl Past {
                 read_at: facts.asked_at,
             })
         });
+    }
+
+    /// The present process reported these facts.
+    pub(super) fn note_role(&mut self, facts: &Facts) {
+        if facts.is_master() {
+            self.was_master_at = Some(facts.asked_at);
+        }
     }
 }
 
@@ -71,6 +81,13 @@ impl Watch {
     /// Whether its process was a master when it was first read.
     pub(crate) fn began_as_master(&self) -> bool {
         self.past.began_as_master
+    }
+
+    /// When the process with these facts was last read as a master.
+    pub(crate) fn was_master_at(&self, process: &Facts) -> Option<Time> {
+        self.past
+            .was_master_at
+            .filter(|_| self.facts().is_some_and(|of| of.run_id == process.run_id))
     }
 
     /// Whether the instance already had its current role when it came back.

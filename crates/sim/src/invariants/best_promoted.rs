@@ -34,6 +34,8 @@ pub(crate) struct BestPromoted {
     policy: Policy,
     /// Every replication id of a recorded master, or of a server that was promoted to succeed it.
     lineage: BTreeSet<u64>,
+    /// The processes that were the recorded master. Their data are the group's without a sync.
+    masters: BTreeSet<(Addr, u32)>,
     /// The ids of the recorded master at the last check. They rarely change.
     last_replids: Option<(u64, Option<u64>)>,
     /// The id of the recorded master when the nodes could last read it.
@@ -49,6 +51,7 @@ impl BestPromoted {
         Self {
             policy,
             lineage: BTreeSet::new(),
+            masters: BTreeSet::new(),
             last_replids: None,
             last_read_replid: 0,
             elected: None,
@@ -75,6 +78,7 @@ impl BestPromoted {
             if self.last_replids.replace(ids) != Some(ids) {
                 self.lineage.insert(ids.0);
                 self.lineage.extend(ids.1);
+                self.masters.insert((master.addr().clone(), master.life()));
             }
             // Nodes cannot read a state that lasted only a moment between two faults. A leader relies on its own readings,
             // so every node must have had the chance.
@@ -252,7 +256,7 @@ impl BestPromoted {
         if server.priority() == 0 && known {
             return Err("its priority is 0".to_owned());
         }
-        if !server.is_synced() {
+        if !server.is_synced() && !self.masters.contains(&(server.addr().clone(), server.life())) {
             return Err("it never finished a sync since its start".to_owned());
         }
         let of_group = self.lineage.contains(&server.replid())

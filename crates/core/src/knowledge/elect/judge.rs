@@ -39,7 +39,7 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
         return Ok(facts);
     }
     // Check the link first: while it copies its master's data, a replica reports a self-generated replication id.
-    judge_link(contest, facts)?;
+    judge_link(contest, addr, facts)?;
     if !contest.is_parted(addr, facts) && !is_being_promoted(contest, addr, facts) {
         judge_history(contest, facts)?;
     }
@@ -232,24 +232,36 @@ fn judge_history(contest: &Contest<'_>, facts: &Facts) -> Result<(), String> {
     Err(format!("{what} another replication history ({own}…) than the group ({newest}…)"))
 }
 
-fn judge_link(contest: &Contest<'_>, facts: &Facts) -> Result<(), String> {
+fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
     let Role::Replica { link, .. } = &facts.role else { return Ok(()) };
-    let dead = contest.now.since(contest.dead_since);
-    match *link {
+    let (what, secs) = match *link {
+        Link::Up { .. } => return Ok(()),
         Link::Syncing => {
-            Err("is in the middle of a full synchronisation: its data is old or partial".into())
+            return Err(
+                "is in the middle of a full synchronisation: its data is old or partial".into()
+            );
         }
-        Link::Down { since_secs: None } => {
-            Err("has not completed a synchronisation since its start".into())
-        }
-        Link::Down { since_secs: Some(secs) }
-            if secs > (dead + contest.policy.max_link_down).as_secs() =>
-        {
-            let dead = dead.as_secs();
-            Err(format!("lost its link {secs} s ago, long before the master died ({dead} s ago)"))
-        }
-        Link::Up { .. } | Link::Down { .. } => Ok(()),
+        Link::Down { since_secs: Some(secs) } => ("lost its link", secs),
+        Link::Down { since_secs: None } => match replaced_at(contest, addr, facts) {
+            Some(at) => ("has had no link since it was replaced", contest.now.since(at).as_secs()),
+            None => return Err("has not completed a synchronisation since its start".into()),
+        },
+    };
+    let dead = contest.now.since(contest.dead_since);
+    if secs > (dead + contest.policy.max_link_down).as_secs() {
+        let dead = dead.as_secs();
+        return Err(format!("{what} {secs} s ago, long before the master died ({dead} s ago)"));
     }
+    Ok(())
+}
+
+/// When the recorded master took over from this process. Until its first link, a demoted master reports the same as a server
+/// that restarted with an old dump, but its data are as new as those of a replica that lost its link at that time.
+fn replaced_at(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Option<Time> {
+    let was_master_at = contest.watches.get(addr)?.was_master_at(facts)?;
+    let id = facts.replication_id.as_ref()?;
+    let is_predecessor = contest.record.lineage.iter().take(2).any(|recent| recent == id);
+    is_predecessor.then(|| was_master_at.min(contest.reign.since()))
 }
 
 /// The first digits of an id, enough for people to compare.
