@@ -35,6 +35,8 @@ struct Server {
     history: &'static str,
     /// The history that it had before its promotion.
     former_history: Option<&'static str>,
+    /// The history that it begins when it is promoted, if it begins one.
+    next_history: Option<&'static str>,
     refuses: bool,
     silent: bool,
     /// A script blocks it, so it answers without facts.
@@ -105,6 +107,7 @@ impl Desk {
             keys: 10,
             history: "h",
             former_history: None,
+            next_history: None,
             refuses: false,
             silent: false,
             is_busy: false,
@@ -210,7 +213,12 @@ impl Desk {
         }
         let server = self.servers.get_mut(&port).expect("a server");
         match command {
-            Command::Promote { .. } => server.of = None,
+            Command::Promote { .. } => {
+                server.of = None;
+                if let Some(next) = server.next_history.take() {
+                    (server.former_history, server.history) = (Some(server.history), next);
+                }
+            }
             Command::Follow { master, .. } | Command::Demote { master, .. } => {
                 server.of = Some(master.port());
             }
@@ -991,4 +999,20 @@ fn an_old_master_is_eligible_before_its_first_link_like_a_replica_that_just_lost
         desk.pass(1_000);
         assert_eq!(desk.view().master, addr(elected), "{:#?}", desk.newest().ranking);
     }
+}
+
+#[test]
+fn a_history_stays_older_than_its_continuation_when_a_replica_that_missed_that_is_promoted() {
+    let mut desk = Desk::new();
+    desk.server(REPLICA).next_history = Some("second");
+    desk.server(OTHER).next_history = Some("third");
+    desk.switch_over(Some(REPLICA), false);
+    desk.pass(3_000);
+    desk.kill(MASTER);
+    desk.server(OTHER).link = Link::Down { since_secs: Some(3) };
+    desk.kill(REPLICA);
+    desk.pass(1_000);
+    let entry = desk.fleet.record().entry(&group()).expect("it is in the record");
+    let lineage: Vec<&str> = entry.lineage.iter().map(|id| &*id.0).collect();
+    assert_eq!((&entry.master, lineage), (&addr(OTHER), vec!["third", "second", "h"]));
 }

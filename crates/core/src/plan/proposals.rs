@@ -120,7 +120,11 @@ impl Plan<'_> {
         // A master that was already dead at the first probe never reported its flavor.
         entry.flavor = Some(facts.flavor);
         see.note_owed_copies(&mut entry, facts);
-        for id in [&facts.second_replication_id, &facts.replication_id].into_iter().flatten() {
+        // The history that it left comes next, but stays behind one that continued it and so has more.
+        let continued = see.master_facts().and_then(|old| old.second_replication_id.as_ref());
+        let is_in_place = |id| continued == Some(id) && see.record.lineage.contains(id);
+        let left = facts.second_replication_id.as_ref().filter(|id| !is_in_place(id));
+        for id in left.into_iter().chain(&facts.replication_id) {
             entry.begin_history(id);
         }
         entry.master_run_id.clone_from(&facts.run_id);
