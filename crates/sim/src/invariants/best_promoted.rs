@@ -35,7 +35,7 @@ pub(crate) struct BestPromoted {
     /// Every replication id of a recorded master, or of a server that was promoted to succeed it.
     lineage: BTreeSet<u64>,
     /// The processes that were the recorded master. Their data are the group's without a sync.
-    masters: BTreeSet<(Addr, u32)>,
+    masters: BTreeSet<(usize, u32)>,
     /// The ids of the recorded master at the last check. They rarely change.
     last_replids: Option<(u64, Option<u64>)>,
     /// The id of the recorded master when the nodes could last read it.
@@ -78,8 +78,8 @@ impl BestPromoted {
             if self.last_replids.replace(ids) != Some(ids) {
                 self.lineage.insert(ids.0);
                 self.lineage.extend(ids.1);
-                self.masters.insert((master.addr().clone(), master.life()));
             }
+            self.masters.extend(recorded.map(|index| (index, master.life())));
             // Nodes cannot read a state that lasted only a moment between two faults. A leader relies on its own readings,
             // so every node must have had the chance.
             let read =
@@ -159,7 +159,7 @@ impl BestPromoted {
         let rescues = emptied && kept > 0 && truth.servers[chosen].priority() > 0;
         if settled
             && !rescues
-            && let Err(why) = self.check_eligible(&truth.servers[chosen], master, truth)
+            && let Err(why) = self.check_eligible(chosen, master, truth)
         {
             return Err(format!("{candidate} was elected, but {why}"));
         }
@@ -244,19 +244,15 @@ impl BestPromoted {
             })
     }
 
-    fn check_eligible(
-        &self,
-        server: &Server,
-        master: usize,
-        truth: &Truth<'_>,
-    ) -> Result<(), String> {
+    fn check_eligible(&self, index: usize, master: usize, truth: &Truth<'_>) -> Result<(), String> {
+        let server = &truth.servers[index];
         // Nodes are not notified when a priority changes, and a master does not report its priority.
         let known = server.role() != ModelRole::Master
             && truth.now.since(server.prioritised_at()) > ANSWERED_AFTER;
         if server.priority() == 0 && known {
             return Err("its priority is 0".to_owned());
         }
-        if !server.is_synced() && !self.masters.contains(&(server.addr().clone(), server.life())) {
+        if !server.is_synced() && !self.masters.contains(&(index, server.life())) {
             return Err("it never finished a sync since its start".to_owned());
         }
         let of_group = self.lineage.contains(&server.replid())
