@@ -26,6 +26,8 @@ use super::{Environment, Exit, Failure, Job, Parsed, consent};
 use crate::config::ConfigError;
 use crate::hello::Hello;
 
+mod undo;
+
 const GROUP: &str = "group";
 const BACK: &str = "back";
 const GONE: &str = "gone";
@@ -287,58 +289,11 @@ impl Takeover {
         }
     }
 
-    /// Restores the quorums of the Sentinels, unless the nodes were told to act in the meantime. `before` is what the Sentinels
-    /// reported at the start.
-    async fn rearm(
-        &self,
-        changed: &[ChangedQuorum],
-        before: &[SentinelGroup],
-        why: &str,
-    ) -> Failure {
-        let group = OurGroup::get(&self.nodes, &self.group).await;
-        if group.is_ok_and(|group| !group.is_paused()) {
-            return refused(format!("{why}. The nodes act, so the Sentinels stay disabled"));
-        }
-        let mut left = Vec::new();
-        for (addr, name, quorum) in changed {
-            if let Err(why) = self.restore_quorum(addr, name, *quorum).await {
-                left.push(format!("{addr} (group {name}, quorum {quorum}: {why})"));
-            }
-        }
-        if !left.is_empty() {
-            return refused(format!(
-                "{why}. These Sentinels could not be told to act again, and the nodes do not act: {}. Run on each: \
-                 redis-cli SENTINEL SET NAME quorum N",
-                left.join("; ")
-            ));
-        }
-        refused(match before.iter().find(|entry| !entry.monitored.is_armed()) {
-            None => {
-                format!("{why}. Everything was undone: the Sentinels act, and the nodes do not")
-            }
-            Some(stopped) => format!(
-                "{why}. The nodes do not act, and the Sentinel {} was stopped before and stays stopped, so a dead master may \
-                 not be replaced. Run the command again, in either direction",
-                stopped.sentinel.addr
-            ),
-        })
-    }
-
-    /// A Sentinel that refuses the change may have refused the earlier one too, and then has this quorum already.
-    async fn restore_quorum(&self, addr: &Addr, name: &str, quorum: u64) -> Result<(), String> {
-        let mut sentinel = self.access.open(addr).await?;
-        let Err(why) = sentinel.set_quorum(name, quorum).await else { return Ok(()) };
-        let monitored = sentinel.monitored().await.unwrap_or_default();
-        let is_armed = monitored.iter().any(|one| one.name == name && one.is_armed());
-        if is_armed { Ok(()) } else { Err(why) }
-    }
-
     /// Pauses the group as soon as the present operation has ended. This replaces an ordinary pause, which may end by itself.
     async fn pause(&self, group: &OurGroup) -> Result<(), Failure> {
         let until = Instant::now() + SETTLE_TIMEOUT;
         loop {
             let now = OurGroup::get(&self.nodes, &group.name).await?;
-
             let is_busy = matches!(now.status.as_str(), "failing_over" | "switching_over");
             match now
                 .pause_for_others(&self.nodes, "Sentinels act on it; see redis-failover takeover")
@@ -376,30 +331,6 @@ impl Takeover {
             }
         }
         Ok(())
-    }
-
-    /// Stops the Sentinels again, waits for the end of their operations, and only then lets the nodes act, if they did before.
-    async fn roll_back_to_nodes(&self, group: &OurGroup, why: &str) -> Failure {
-        if let Err(doubt) = self.disarm(&mut Vec::new()).await {
-            return refused(format!(
-                "{why}. Some Sentinels may act, so the nodes do not ({doubt}). Run the command again, in either direction"
-            ));
-        }
-        if group.is_paused() {
-            return refused(format!(
-                "{why}. The Sentinels do not act, and the group was paused before and stays paused, so a dead master is not \
-                 replaced. Run the command again, in either direction"
-            ));
-        }
-        match group.resume(&self.nodes).await {
-            Ok(()) => refused(format!(
-                "{why}. Everything was undone: the nodes act, and the Sentinels do not"
-            )),
-            Err(failure) => refused(format!(
-                "{why}. The Sentinels do not act, and the nodes could not be told to: {}. Run redis-failover takeover",
-                failure.message
-            )),
-        }
     }
 }
 
