@@ -241,6 +241,7 @@ impl Lead {
                     self.switchover.look(plan, saga);
                 }
                 self.repoint.look(plan);
+                self.request.answer_without_replicas(plan);
             }
             (Kind::Failover | Kind::ManualFailover | Kind::Switchover, _) => {
                 self.stop_exclusive(plan);

@@ -1016,3 +1016,52 @@ fn a_history_stays_older_than_its_continuation_when_a_replica_that_missed_that_i
     let lineage: Vec<&str> = entry.lineage.iter().map(|id| &*id.0).collect();
     assert_eq!((&entry.master, lineage), (&addr(OTHER), vec!["third", "second", "h"]));
 }
+
+#[test]
+fn a_change_is_answered_while_a_replica_takes_long_to_copy_the_new_master() {
+    let mut desk = Desk::new();
+    desk.switch_over(Some(REPLICA), false);
+    desk.pass(1_000);
+    assert_eq!(desk.replaced().warnings, [""; 0]);
+    desk.server(OTHER).link = Link::Syncing;
+    desk.fail_over(Some(MASTER), true, false);
+    desk.pass(6_000);
+    let answer = desk.replaced();
+    assert_eq!((answer.outcome, answer.new_master), (Some(Outcome::Done), addr(MASTER)));
+    let waiting = "127.0.0.1:3 has no link to the new master yet";
+    assert!(answer.warnings.iter().any(|one| one.contains(waiting)), "{:?}", answer.warnings);
+    let view = desk.view();
+    assert_eq!(view.status, StatusView::FailingOver);
+    assert!(view.diagnosis.reason.contains(waiting), "{}", view.diagnosis.reason);
+}
+
+#[test]
+fn the_answer_says_when_the_new_master_died_before_the_change_ended() {
+    let mut desk = Desk::new();
+    desk.server(MASTER).link = Link::Down { since_secs: None };
+    desk.switch_over(Some(REPLICA), false);
+    desk.pass(100);
+    desk.kill(REPLICA);
+    desk.pass(100);
+    let warnings = desk.replaced().warnings;
+    assert_eq!(warnings, ["the new master died while its replicas were repointed"]);
+}
+
+#[test]
+fn a_replica_that_gets_no_link_does_not_hold_up_the_others_but_a_full_copy_does() {
+    let never = Link::Down { since_secs: None };
+    // (the link of the old master, whether it needs a full copy, milliseconds until the other replica is told)
+    let cases =
+        [(never.clone(), false, 2_000), (never, true, 10_000), (Link::Syncing, true, 60_000)];
+    for (link, needs_copy, after) in cases {
+        let mut desk = Desk::new();
+        desk.server(MASTER).link = link;
+        desk.switch_over(Some(REPLICA), false);
+        desk.pass(100);
+        desk.server(MASTER).offset += u64::from(needs_copy);
+        desk.pass(after - 500);
+        assert_eq!(desk.servers[&OTHER].of, Some(MASTER), "before {after} ms");
+        desk.pass(2_000);
+        assert_eq!(desk.servers[&OTHER].of, Some(REPLICA), "after {after} ms");
+    }
+}

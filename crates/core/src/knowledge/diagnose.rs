@@ -11,7 +11,7 @@ use super::elect::{IN_CLUSTER_MODE, describe_drawbacks, judge, size};
 use super::identity::same_process;
 use super::reign::Restarted;
 use crate::addr::Addr;
-use crate::instance::{Link, Role};
+use crate::instance::{Facts, Link, Role};
 use crate::record::Phase;
 use crate::time::ago;
 use crate::view::{How, State};
@@ -166,9 +166,12 @@ impl See<'_> {
         }
         if let Some(saga) = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted) {
             let epoch = saga.history.epoch;
-            let why = format!(
+            let mut why = format!(
                 "{master} is the master since epoch {epoch}, and the change is being completed"
             );
+            if self.now >= self.reign.since() + self.policy.promote_timeout {
+                why.extend(self.describe_unlinked().map(|unlinked| format!(": {unlinked}")));
+            }
             return Some((Diagnosis::Healthy, why));
         }
         if !watch.facts()?.is_master() {
@@ -263,6 +266,21 @@ impl See<'_> {
         let why =
             format!("the master {master} answers, but no replica could replace it: {reasons}");
         Some((Diagnosis::NoEligibleReplica, why))
+    }
+
+    /// Names the replicas that answer and do not receive the writes of a new master that serves; `None` if all do.
+    pub(crate) fn describe_unlinked(&self) -> Option<String> {
+        self.watches.serving(&self.record.master)?;
+        let is_unlinked = |addr: &&Addr| {
+            let is_linked = |facts| self.record.follows_master(facts) && Facts::link_up(facts);
+            let is_replica = self.record.is_attached(addr) && self.is_ours(addr);
+            is_replica && self.watches.current(addr).is_some_and(|facts| !is_linked(facts))
+        };
+        let addrs = self.others().map(|(addr, _)| addr).filter(is_unlinked);
+        let addrs: Vec<String> = addrs.map(Addr::to_string).collect();
+        let verb = if addrs.len() == 1 { "has" } else { "have" };
+        (!addrs.is_empty())
+            .then(|| format!("{} {verb} no link to the new master yet", addrs.join(", ")))
     }
 
     /// A replica whose link has been down for a while, and the duration in seconds that it reports.

@@ -10,7 +10,11 @@ use crate::time::millis;
 
 /// The steps that are not in the record yet. They stay until they are: the proposal that carries them may be lost.
 #[derive(Debug, Default)]
-pub(crate) struct Steps(Vec<Step>);
+pub(crate) struct Steps {
+    noted: Vec<Step>,
+    /// What the old master had beyond the new one when it was told to follow, in bytes.
+    lost: Option<u64>,
+}
 
 impl Steps {
     /// Follows a commit, on every node. If the leader dies before its next proposal, the next leader has these steps.
@@ -19,7 +23,7 @@ impl Steps {
         // Another node may have noted a step too: one that names no instance happens once.
         let is_same =
             |a: &Step, b: &Step| a == b || a.addr.is_none() && b.addr.is_none() && a.name == b.name;
-        self.0.retain(|step| !saga.history.steps.iter().any(|known| is_same(known, step)));
+        self.noted.retain(|step| !saga.history.steps.iter().any(|known| is_same(known, step)));
         if before.saga.is_none() {
             self.note(see, &saga.history.leader, "committed", None, None);
         }
@@ -34,13 +38,14 @@ impl Steps {
     }
 
     pub(crate) fn clear(&mut self) {
-        self.0.clear();
+        *self = Self::default();
     }
 
     /// The open change with all its steps.
     pub(crate) fn added_to(&self, record: &GroupEntry) -> Option<Saga> {
         let mut saga = record.saga.clone()?;
-        saga.history.steps.extend(self.0.iter().cloned());
+        saga.history.steps.extend(self.noted.iter().cloned());
+        saga.history.bytes_possibly_lost = saga.history.bytes_possibly_lost.max(self.lost);
         Some(saga)
     }
 
@@ -53,10 +58,10 @@ impl Steps {
         note: Option<String>,
     ) {
         let Some(saga) = &see.record.saga else { return };
-        if saga.history.steps.len() + self.0.len() < STEPS_MAX {
+        if saga.history.steps.len() + self.noted.len() < STEPS_MAX {
             let (name, addr, at_ms) =
                 (name.to_owned(), addr.cloned(), millis(see.record.saga_age(see.now)));
-            self.0.push(Step { name, addr, at_ms, node: by.clone(), note });
+            self.noted.push(Step { name, addr, at_ms, node: by.clone(), note });
         }
     }
 }
@@ -65,6 +70,11 @@ impl Plan<'_> {
     /// Notes a step of the open change.
     pub(crate) fn step(&mut self, name: &str, addr: &Addr, note: Option<String>) {
         self.orders.steps.note(self.see, self.see.ctx.me, name, Some(addr), note);
+    }
+
+    /// Notes how many bytes the open change loses, if that is known.
+    pub(crate) fn note_lost(&mut self, bytes: Option<u64>) {
+        self.orders.steps.lost = self.orders.steps.lost.max(bytes);
     }
 
     /// The open change with all its steps.

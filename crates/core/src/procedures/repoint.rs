@@ -21,6 +21,11 @@ use crate::watch::Watch;
 /// The delay before a completed failover is checked again during a rush (many failures at once).
 const RUSH_REST: Duration = Duration::from_millis(250);
 
+/// How long a replica without a link delays the next one. It tries to connect once a second.
+const LINK_PATIENCE: Duration = Duration::from_secs(2);
+/// The same for a replica that needs a full copy, which its master may wait some seconds to begin.
+const COPY_PATIENCE: Duration = Duration::from_secs(10);
+
 /// The repointing of the replicas, if it has begun.
 #[derive(Debug, Default)]
 pub(crate) struct Repoint(Option<Progress>);
@@ -35,8 +40,6 @@ struct Progress {
     failed: BTreeMap<Addr, Time>,
     /// Replicas that accepted the command, and whether they persisted it.
     accepted: BTreeMap<Addr, bool>,
-    /// What the old master had beyond the new one when it was told to follow, in bytes.
-    lost: Option<u64>,
 }
 
 /// One replica that is being repointed.
@@ -100,7 +103,7 @@ impl Repoint {
                 if see.copy_state(addr).is_none() {
                     progress.active.insert(addr.clone(), active);
                 }
-                progress.lost = progress.lost.max(lost_with_old_master(see, addr, &facts));
+                plan.note_lost(lost_with_old_master(see, addr, &facts));
                 report_repointed(plan, addr, &facts, &warnings);
             }
             CommandResult::Unknown(why) => {
@@ -139,8 +142,7 @@ impl Repoint {
     fn finish(&self, plan: &mut Plan<'_>, note: Option<&str>) {
         let see = plan.see;
         let Some((mut entry, mut history)) = plan.close_saga(Outcome::Done) else { return };
-        if let Some(Progress { accepted, active, lost, .. }) = &self.0 {
-            history.bytes_possibly_lost = history.bytes_possibly_lost.max(*lost);
+        if let Some(Progress { accepted, active, .. }) = &self.0 {
             for (addr, wrote) in accepted {
                 entry.edit(addr, |known| known.role_written = *wrote);
                 plan.copies.note_followed(see.now, &mut entry, addr);
@@ -245,7 +247,7 @@ impl Progress {
 
     fn start_next(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
-        while self.active.len() < see.policy.parallel_syncs
+        while self.count_syncs(see) < see.policy.parallel_syncs
             && let Some(addr) = self.take_next(plan)
         {
             // Another server may have got the address while it waited. And the new master may have copied, right before it
@@ -254,6 +256,18 @@ impl Progress {
                 self.send_follow(plan, addr);
             }
         }
+    }
+
+    /// How many replicas are copying data, or about to. One that cannot connect must not leave the new master without replicas.
+    fn count_syncs(&self, see: &See<'_>) -> usize {
+        let syncs = |(addr, active): &(&Addr, &Active)| {
+            let facts = see.watches.facts(addr);
+            let needs_copy =
+                facts.zip(see.master_facts()).is_some_and(|(facts, of)| facts.needs_full_copy(of));
+            let patience = if needs_copy { COPY_PATIENCE } else { LINK_PATIENCE };
+            see.now < active.since + patience || facts.is_some_and(Facts::is_syncing)
+        };
+        self.active.iter().filter(syncs).count()
     }
 
     /// The first waiting replica whose key count is not awaited.

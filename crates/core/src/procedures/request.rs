@@ -1,5 +1,5 @@
 //! A change of master on request. All instances are asked first; then it is refused or decided, and answered when it has
-//! ended. Once decided it goes on even if the client is gone: only the answer is for the client.
+//! ended, or only slow replicas remain. Once decided it goes on even if the client is gone: only the answer is for the client.
 
 use std::time::Duration;
 
@@ -9,13 +9,16 @@ use crate::event::{Answer, Refusal, RefusalCode, Replacement, RequestId, SWITCHO
 use crate::knowledge::See;
 use crate::plan::proposals::Uncommitted;
 use crate::plan::{Orders, Plan};
-use crate::record::{HistoryEntry, Kind};
+use crate::record::{HistoryEntry, Kind, Outcome};
 use crate::time::Time;
 use crate::watch::Watch;
 
 mod draft;
 
 use draft::{ChangeDraft, draft_failover, draft_switchover};
+
+/// How long after the promotion the answer waits for the replicas. A full copy takes longer than a client waits.
+const REPLICAS_AWAITED: Duration = Duration::from_secs(5);
 
 /// The requested operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,29 +150,29 @@ impl OpenRequest {
         orders: &mut Orders,
         history: Option<&HistoryEntry>,
     ) {
-        let Some(decided) = self.0.as_ref().and_then(|request| request.decided.as_ref()) else {
-            return;
-        };
+        let Some(decided) = self.decided() else { return };
         // Another change that was drafted from the same revision has the same id.
         let is_its = |history: &&HistoryEntry| {
             decided.id.as_ref() == Some(&history.id)
                 && matches!(history.kind, Kind::Switchover | Kind::ManualFailover)
         };
         if let Some(history) = history.filter(is_its) {
-            let answer = Replacement {
-                old_master: history.old_master.clone(),
-                new_master: history.new_master.as_ref().unwrap_or(&see.record.master).clone(),
-                epoch: history.epoch,
-                outcome: Some(history.outcome),
-                reason: history.reason.clone(),
-                write_gap_ms: history.write_gap_ms,
-                bytes_possibly_lost: history.bytes_possibly_lost,
-                ..decided.clone()
-            };
-            self.answer(orders, Answer::Replaced(Box::new(answer)));
+            self.answer(orders, result(see, decided, history));
         } else if !see.record.saga.as_ref().is_some_and(|saga| is_its(&&saga.history)) {
             let why = "another change of the group came first, and nothing was done; try again";
             self.refuse(orders, RefusalCode::Busy, why.to_owned());
+        }
+    }
+
+    /// The new master is committed. Answers the request if its replicas take long: the promotion holds in any case.
+    pub(crate) fn answer_without_replicas(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        let Some(decided) = self.decided().filter(|_| !plan.is_proposing()) else { return };
+        let until = see.reign.since() + REPLICAS_AWAITED;
+        if see.now < until {
+            plan.wake_at(until);
+        } else if let Some((_, history)) = plan.close_saga(Outcome::Done) {
+            self.answer(plan, result(see, decided, &history));
         }
     }
 
@@ -226,8 +229,34 @@ impl OpenRequest {
 
     /// Whether the change that the client asked for was proposed.
     pub(crate) fn is_decided(&self) -> bool {
-        self.0.as_ref().is_some_and(|request| request.decided.is_some())
+        self.decided().is_some()
     }
+
+    fn decided(&self) -> Option<&Replacement> {
+        self.0.as_ref()?.decided.as_ref()
+    }
+}
+
+/// The answer to a change that was decided so, and has this history.
+fn result(see: &See<'_>, decided: &Replacement, history: &HistoryEntry) -> Answer {
+    let mut warnings = decided.warnings.clone();
+    if history.outcome == Outcome::Done {
+        // Clients show the reason only if the change did not succeed.
+        let added = history.reason.strip_prefix(&format!("{}; ", decided.reason));
+        warnings.extend(added.map(str::to_owned));
+        warnings.extend(see.describe_unlinked());
+    }
+    Answer::Replaced(Box::new(Replacement {
+        old_master: history.old_master.clone(),
+        new_master: history.new_master.as_ref().unwrap_or(&see.record.master).clone(),
+        epoch: history.epoch,
+        outcome: Some(history.outcome),
+        reason: history.reason.clone(),
+        write_gap_ms: history.write_gap_ms,
+        bytes_possibly_lost: history.bytes_possibly_lost,
+        warnings,
+        ..decided.clone()
+    }))
 }
 
 /// Proposes the change. Returns the answer so far.

@@ -378,15 +378,22 @@ fn writes_to_a_master_that_was_only_silent_are_recorded_at_its_demotion() {
 
 #[test]
 fn a_forced_failover_counts_what_the_old_master_accepted_until_it_followed() {
-    for (written, obeys, lost) in [(0, true, Some(0)), (60, true, Some(60)), (60, false, None)] {
+    // (what it accepted, whether it follows, whether the answer comes before another replica has its link, the count)
+    for (written, obeys, is_early, lost) in [
+        (0, true, false, Some(0)),
+        (60, true, false, Some(60)),
+        (60, true, true, Some(60)),
+        (60, false, false, None),
+    ] {
         let mut desk = Desk::new();
+        desk.server(3).broken = is_early;
         desk.server(2).second_offset = Some(100);
         let old = desk.server(1);
         (old.written_when_told, old.refuses_commands) = (written, !obeys);
         let (to, by) = (Some(addr(2)), None);
         let request = Request::Failover { group: group(), to, force: true, dry_run: false, by };
         desk.handle(Event::Request { id: 2, request });
-        desk.pass(1_000);
+        desk.pass(6_000);
         let Some(Answer::Replaced(answer)) = desk.answers.pop() else { panic!("it is refused") };
         assert_eq!((answer.outcome, answer.bytes_possibly_lost), (Some(Outcome::Done), lost));
     }

@@ -10,10 +10,11 @@ fn a_replica_whose_link_does_not_come_up_makes_room_for_the_next_one() {
     desk.pass(3_000);
     desk.server(3).broken = true;
     desk.kill(1);
-    desk.pass(50_000);
+    desk.pass(1_500);
     assert_eq!([3, 4].map(|port| desk.servers[&port].follows), [Some(2), Some(1)]);
-    desk.pass(15_000);
+    desk.pass(10_000);
     assert_eq!(desk.servers[&4].follows, Some(2));
+    desk.pass(55_000);
     let [failover] = desk.of_kind(Kind::Failover)[..] else { panic!("one failover") };
     assert_eq!(failover.outcome, Outcome::Done);
     let mut notes = failover.steps.iter().filter_map(|step| step.note.as_ref());

@@ -38,13 +38,14 @@ async function prepare(group, kind, wish, verb) {
     warnings: draft.warnings,
     verb: `${verb} to ${to}`,
     // Use the replica that was shown, even if another one is the best now.
-    act: async () => ended(await send('POST', path, { ...wish, to }), group),
+    act: async () => ended(await send('POST', path, { ...wish, to }), group, draft.warnings),
   };
 }
 
-function ended({ outcome, reason, old_master, new_master, write_gap_ms, bytes_possibly_lost }, group) {
+function ended({ outcome, reason, old_master, new_master, write_gap_ms, bytes_possibly_lost, warnings }, group, shown) {
   if (outcome !== 'done') return { sentence: `${new_master} is the master: the change was ${outcome}.`, warnings: [reason] };
   const gap = write_gap_ms === null ? '' : ` Clients could not write for ${exact(write_gap_ms)} ms.`;
   const lost = bytes_possibly_lost ? [`at least ${size(bytes_possibly_lost, group.flavor)} of writes are lost`] : [];
-  return { sentence: `Done: ${new_master} is the master in place of ${old_master}.${gap}`, warnings: lost };
+  const news = warnings.filter((warning) => !shown.includes(warning));
+  return { sentence: `Done: ${new_master} is the master in place of ${old_master}.${gap}`, warnings: [...lost, ...news] };
 }
