@@ -160,10 +160,15 @@ pub(super) fn row(group: &ShownGroup, now: Time) -> Row {
 
 /// How long a group has been in its state, if that is known.
 pub(super) fn since(group: &ShownGroup, now: Time) -> String {
-    if let GroupHealth::Paused | GroupHealth::Halted = GroupHealth::of(group) {
-        return String::new();
-    }
-    age(now.since(group.diagnosis.since_at))
+    // A node only says since when the diagnosis holds, and a healthy group may have been healthy long before.
+    let is_diagnosis = match GroupHealth::of(group) {
+        GroupHealth::Fine => true,
+        GroupHealth::NoWrites | GroupHealth::FailingOver | GroupHealth::Warning => {
+            group.diagnosis.name != "Healthy"
+        }
+        GroupHealth::SwitchingOver | GroupHealth::Halted | GroupHealth::Paused => false,
+    };
+    if is_diagnosis { age(now.since(group.diagnosis.since_at)) } else { String::new() }
 }
 
 /// The problems of a group, and why nothing is done about them.
@@ -176,6 +181,8 @@ pub(super) fn problems(group: &ShownGroup) -> Vec<Text> {
     let diagnosis = &group.diagnosis;
     if diagnosis.name != "Healthy" || GroupHealth::of(group) == GroupHealth::Warning {
         problems.push(Text::from(format!("{}: {}", diagnosis.name, diagnosis.reason)));
+    } else if let GroupHealth::FailingOver | GroupHealth::SwitchingOver = GroupHealth::of(group) {
+        problems.push(diagnosis.reason.as_str().into());
     }
     // The reasons of a pause and a halt are already shown above.
     if let Some(why) = &diagnosis.not_acting_because

@@ -248,6 +248,19 @@ mod tests {
     }
 
     #[test]
+    fn a_change_that_is_being_completed_has_a_reason_and_not_the_age_of_the_healthy_group() {
+        let healthy = group("a", "Healthy", &[instance("10.0.0.1:6379", "master", "up", None)]);
+        let changing = ShownGroup { status: "switching_over".to_owned(), ..healthy };
+        assert_eq!(
+            groups_table(vec![changing], now()).lines(&Output::for_tests(60))[1..],
+            [
+                "SWITCHOVER       a      10.0.0.1:6379  none",
+                "            this is why it is Healthy"
+            ]
+        );
+    }
+
+    #[test]
     fn a_group_says_who_would_take_over_and_why_others_would_not() {
         let instances = [
             instance("10.0.0.1:6379", "master", "up", Some("is the master")),
