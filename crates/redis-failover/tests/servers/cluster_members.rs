@@ -194,6 +194,12 @@ fn changes_of_the_members_that_make_no_sense_are_refused() {
     let known = format!(r#"{{"addr":"{}"}}"#, cluster.id(leader));
     let answer = node.post("/v1/cluster/members", &known);
     assert!([200, 409].contains(&answer.status), "{}", answer.body);
+    // Under another name it would take the place of a member without adding one.
+    let others: Vec<&str> = (0..3).filter(|n| *n != leader).map(|n| cluster.id(n)).collect();
+    let alias = others[0].replace("127.0.0.1", "localhost");
+    let body = format!(r#"{{"addr":"{alias}","replaces":"{}"}}"#, others[1]);
+    let answer = node.post("/v1/cluster/members", &body);
+    assert!(answer.status == 409 && answer.body.contains("a member already"), "{}", answer.body);
     for body in ["", "{}", "[]", r#"{"addr":"nonsense"}"#, r#"{"addr":7}"#] {
         let answer = node.post("/v1/cluster/members", body);
         assert_eq!(answer.status, 400, "{body}: {}", answer.body);

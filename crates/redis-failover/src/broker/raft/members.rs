@@ -228,6 +228,9 @@ impl RaftBroker {
                 )));
             }
         };
+        if running.is_voter(id) {
+            return Err(refused(format!("{addr} is a member already, under another address")));
+        }
         running.add_as_voter(id, addr, out).await
     }
 
