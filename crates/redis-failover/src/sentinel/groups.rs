@@ -16,6 +16,11 @@ pub(super) fn role(context: &SentinelState) -> ClientReply {
 
 pub(super) fn master(context: &SentinelState, proto: Proto, name: &str) -> ClientReply {
     let Some(group) = context.group(name) else { return no_such_master() };
+    if maps::may_be_replaced(&group) {
+        return ClientReply::error(
+            "ERR This node has no quorum and has missed a change of master: ask another node",
+        );
+    }
     let mut out = BytesMut::new();
     let policies = context.policies.load();
     maps::master(shared_fields(context, proto), &group, &policies.in_force(&group), &mut out);
@@ -52,7 +57,8 @@ pub(super) fn sentinels(context: &SentinelState, proto: Proto, name: &str) -> Cl
 
 /// An unknown name is not an error, but a null array. Clients then ask the next Sentinel.
 pub(super) fn address(context: &SentinelState, name: &str) -> ClientReply {
-    context.group(name).map_or(ClientReply::NullArray, |group| {
+    let group = context.group(name).filter(|group| !maps::may_be_replaced(group));
+    group.map_or(ClientReply::NullArray, |group| {
         ClientReply::texts([group.master.host().to_owned(), group.master.port().to_string()])
     })
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use failover_core::addr::Addr;
+use failover_core::group::Diagnosis;
 use failover_core::policy::Policy;
 use failover_core::record::Outcome;
 use failover_core::time::Time;
@@ -155,6 +156,9 @@ fn role(
 pub(super) fn master_flags(group: &GroupView) -> String {
     let Some(master) = group.instances.first() else { return "master".to_owned() };
     let mut flags = flags(master, is_objectively_down(group), "master");
+    if master.state != State::Down && may_be_replaced(group) {
+        flags.insert_str(0, "s_down,");
+    }
     if is_being_replaced(group) {
         flags.push_str(",failover_in_progress");
     }
@@ -186,6 +190,15 @@ pub(super) fn is_objectively_down(group: &GroupView) -> bool {
     }
     let agree = master.views.iter().filter(|view| view.state == State::Down).count();
     agree >= group.quorum.max(1) || is_being_replaced(group)
+}
+
+/// Whether this node is without a quorum, and the servers show a change of master that it was not told of. Clients stay with
+/// the first node that names a master, so this one must send them on.
+pub(super) fn may_be_replaced(group: &GroupView) -> bool {
+    let Some((master, others)) = group.instances.split_first() else { return false };
+    let serves = |other: &InstanceView| other.state == State::Up && other.role == "master";
+    group.diagnosis.name == Diagnosis::QuorumLost.name()
+        && (master.role == "replica" || master.state == State::Down && others.iter().any(serves))
 }
 
 /// Whether the master is being replaced. This ends with the promotion, not when the last replica follows: node-redis waits

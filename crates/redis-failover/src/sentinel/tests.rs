@@ -97,6 +97,26 @@ fn master_flags_reflect_the_state_of_the_master() {
     assert_eq!(maps::master_flags(&replaced), "s_down,o_down,master,failover_in_progress");
 }
 
+#[test]
+fn only_a_node_without_quorum_that_sees_other_roles_has_missed_a_change() {
+    // (the diagnosis, state and role of the recorded master, role of the other server, whether it was missed)
+    for (diagnosis, state, role, other, is_missed) in [
+        (Diagnosis::QuorumLost, State::Up, "replica", "master", true),
+        (Diagnosis::QuorumLost, State::Down, "master", "master", true),
+        (Diagnosis::QuorumLost, State::Down, "master", "replica", false),
+        // A replica may have restarted with an old role.
+        (Diagnosis::QuorumLost, State::Up, "master", "master", false),
+        (Diagnosis::MasterBecameReplica, State::Up, "replica", "master", false),
+    ] {
+        let mut group = group("a", state, How::Replied);
+        group.diagnosis.name = diagnosis.name();
+        (group.instances[0].role, group.instances[1].role) = (role, other);
+        assert_eq!(maps::may_be_replaced(&group), is_missed, "{group:?}");
+        let is_down = maps::master_flags(&group).starts_with("s_down,");
+        assert_eq!(is_down, is_missed || state == State::Down);
+    }
+}
+
 /// Clients ask for all masters at every connection, thousands of them after a failover.
 #[tokio::test]
 async fn the_list_of_masters_is_written_once_and_again_only_where_it_changed() {

@@ -357,19 +357,25 @@ fn a_dead_master_that_cannot_be_replaced_is_reported_as_down() {
     assert_eq!(talk.ask("SENTINEL FAILOVER cache"), refusal);
 }
 
-#[test]
-fn a_real_client_writes_again_after_its_master_was_killed() {
-    let mut group = Group::start(ServerKind::Redis, 2);
-    let (_daemon, addr) = node(&group);
+/// A redis-py client that writes to the group `cache`, and the lines that it prints from now on.
+fn writing_client(nodes: &[&str]) -> (Owned, impl Iterator<Item = String> + use<>) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/servers/sentinel/client.py");
     // Use Debian's Python, which has the package. Another one may come first in the path.
     let mut command = child::command("/usr/bin/python3");
-    command.arg(script).args(["cache", &addr]).stdout(Stdio::piped());
+    command.arg(script).arg("cache").args(nodes).stdout(Stdio::piped());
     let mut client = Owned::start(command).expect("python3 can be started");
     let stdout = client.child().stdout.take().expect("it is piped");
     let mut lines = BufReader::new(stdout).lines().map(|line| line.expect("it is text"));
     let first = lines.next();
     assert_eq!(first.as_deref(), Some("writes"), "python3-redis: run scripts/install-deps.sh");
+    (client, lines)
+}
+
+#[test]
+fn a_real_client_writes_again_after_its_master_was_killed() {
+    let mut group = Group::start(ServerKind::Redis, 2);
+    let (_daemon, addr) = node(&group);
+    let (_client, mut lines) = writing_client(&[&addr]);
     group.master.kill9();
     let again = lines.next().expect("it goes on");
     let gap = again.strip_prefix("again ").and_then(|ms| ms.parse::<f64>().ok());
@@ -585,4 +591,33 @@ fn a_node_that_missed_a_failover_never_names_the_old_master() {
             assert!(!named.contains(&old), "{agree:?}: {named} instead of another than {old}");
         });
     }
+}
+
+/// A node that was removed and keeps running is like one that is cut off from the others and still reaches the servers.
+#[test]
+fn a_node_that_is_not_told_of_a_change_sends_clients_to_the_next_node() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let (mut cluster, addrs, _ports) = three_nodes(Agree::Raft);
+    let monitor = format!("SENTINEL MONITOR cache 127.0.0.1 {} 2", group.master.port());
+    assert_eq!(Talk::to(&addrs[0]).ask(&monitor), Said::Line("+OK".to_owned()));
+    cluster.wait_until_guarded("cache", &group.addrs());
+    let (leader, away) = (cluster.leader(), cluster.follower());
+    let removed = cluster.node(leader).delete(&format!("/v1/cluster/members/{}", cluster.id(away)));
+    assert_eq!(removed.status, 200, "{}", removed.body);
+    cluster.set_member(away, false);
+    let _client = writing_client(&[&addrs[away], &addrs[leader]]);
+    let switched = cluster.node(leader).post("/v1/groups/cache/switchover", "{}");
+    assert_eq!(switched.status, 200, "{}", switched.body);
+
+    let written = || Talk::to(&group.replicas[0].addr()).ask("GET written").text();
+    let before = written();
+    wait_until("the client writes to the new master", PATIENCE, || {
+        (written() != before).then_some(())
+    });
+    let mut talk = Talk::to(&addrs[away]);
+    wait_until("the node names no master", PATIENCE, || {
+        (talk.ask("SENTINEL GET-MASTER-ADDR-BY-NAME cache") == Said::Nothing).then_some(())
+    });
+    let refusal = talk.ask("SENTINEL MASTER cache");
+    assert!(matches!(&refusal, Said::Line(why) if why.contains("ask another node")), "{refusal:?}");
 }
