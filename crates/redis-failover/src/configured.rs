@@ -36,30 +36,39 @@ pub(crate) fn registration_request(config: &Config) -> Result<Option<Request>, S
     }))
 }
 
-/// Warns of each `[[group]]` whose servers are registered under another name, because its settings then apply to nothing.
-/// Returns when all groups were found, which needs a leader in a cluster, or after an hour.
-pub(crate) async fn warn_of_other_names(mut groups: Vec<GroupConfig>, published: Arc<Published>) {
+/// Calls [`warn_of_other_names`] until all groups were found, which needs a leader in a cluster, or for an hour.
+pub(crate) async fn watch_names(mut groups: Vec<GroupConfig>, published: Arc<Published>) {
     for doublings in 0..12 {
         if groups.is_empty() {
             return;
         }
         tokio::time::sleep(Duration::from_secs(1 << doublings)).await;
-        let registered = published.groups();
-        let owners: BTreeMap<_, _> = registered
-            .iter()
-            .flat_map(|group| group.instances.iter().map(|one| (&one.addr, &group.name)))
-            .collect();
-        groups.retain(|GroupConfig { name, master, .. }| {
-            if published.named(name).is_some() {
-                return false;
-            }
-            let Some(owner) = owners.get(master) else { return true };
-            tracing::warn!(
-                "the settings of the group {name} are not used, because {master} is monitored as {owner}: use that name, or remove that group first"
-            );
-            false
-        });
+        groups = warn_of_other_names(groups, &published);
     }
+}
+
+/// Warns of each `[[group]]` whose servers are registered under another name, because its settings then apply to nothing.
+/// Returns those that are not registered under any name.
+pub(crate) fn warn_of_other_names(
+    mut groups: Vec<GroupConfig>,
+    published: &Published,
+) -> Vec<GroupConfig> {
+    let registered = published.groups();
+    let owners: BTreeMap<_, _> = registered
+        .iter()
+        .flat_map(|group| group.instances.iter().map(|one| (&one.addr, &group.name)))
+        .collect();
+    groups.retain(|GroupConfig { name, master, .. }| {
+        if published.named(name).is_some() {
+            return false;
+        }
+        let Some(owner) = owners.get(master) else { return true };
+        tracing::warn!(
+            "the settings of the group {name} are not used, because {master} is monitored as {owner}: use that name, or remove that group first"
+        );
+        false
+    });
+    groups
 }
 
 fn specs(config: &Config) -> Result<Vec<GroupSpec>, StartError> {

@@ -15,7 +15,7 @@ use serde::Serialize;
 use tokio::sync::Mutex;
 
 use crate::config::{Config, ConfigError, GroupConfig, SavedState};
-use crate::configured::{logins, policies, registration_request};
+use crate::configured::{logins, policies, registration_request, warn_of_other_names};
 use crate::events::Events;
 use crate::published::Published;
 use crate::redis::{Logins, LoginsByGroup};
@@ -176,6 +176,7 @@ impl ReloaderInner {
                 "the new settings are in force, but the host panicked when it received them"
             );
         }
+        warn_of_other_names(next.groups.clone(), &self.published);
         *in_force = next;
         Ok(Reloaded { added, needs_restart })
     }

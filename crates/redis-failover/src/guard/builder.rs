@@ -15,7 +15,7 @@ use tokio::sync::{broadcast, oneshot, watch};
 use crate::auth::{self, Access};
 use crate::clock::Clock;
 use crate::config::{BrokerKind, Config, ConfigError, ListenAddr};
-use crate::configured::{logins, policies, registration_request, warn_of_other_names};
+use crate::configured::{logins, policies, registration_request, watch_names};
 use crate::doctor::{Examiner, Rounds};
 use crate::driver::{Driver, FIRST_REQUEST};
 use crate::events::Events;
@@ -304,7 +304,7 @@ impl Builder {
         }
         let feed = Feed::open(Arc::clone(&published), &notices);
         tasks.spawn_until_stopped(hello::follow(feed, Arc::clone(&published), rules.1.clone()));
-        let names = warn_of_other_names(config.groups.clone(), Arc::clone(&published));
+        let names = watch_names(config.groups.clone(), Arc::clone(&published));
         tasks.spawn_until_stopped(names);
         let rounds = Rounds::new(doctor.clone(), Arc::clone(&published), cluster.clone());
         tasks.spawn_until_stopped(rounds.run());

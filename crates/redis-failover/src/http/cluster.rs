@@ -34,7 +34,13 @@ pub(super) async fn show(State(context): State<ApiState>) -> Response<Body> {
 }
 
 pub(super) async fn members(State(context): State<ApiState>) -> Response<Body> {
-    let members = context.cluster.view().members;
+    members_without(&context, None)
+}
+
+/// A node is not told of its own removal, and would go on listing itself.
+fn members_without(context: &ApiState, removed: Option<&Addr>) -> Response<Body> {
+    let mut members = context.cluster.view().members;
+    members.retain(|member| removed.is_none() || member.addr.as_ref() != removed);
     reply::read(&context.published, MembersAnswer { members })
 }
 
@@ -49,9 +55,10 @@ pub(super) async fn add(
             "{addr} is not an address of one host: give the address that the node has for the others; nothing was changed"
         )));
     }
+    let removed = replaces.clone().filter(|replaced| *replaced != addr);
     let cluster = context.cluster.clone();
     change(&context, async move { cluster.add(addr, replaces).await }).await?;
-    Ok(members(State(context)).await)
+    Ok(members_without(&context, removed.as_ref()))
 }
 
 /// Removes a member, and shows the remaining ones.
@@ -63,9 +70,9 @@ pub(super) async fn remove(
     let member: Addr = member
         .parse()
         .map_err(|error| Problem::bad_request(format!("{error}; nothing was changed")))?;
-    let cluster = context.cluster.clone();
+    let (cluster, removed) = (context.cluster.clone(), member.clone());
     change(&context, async move { cluster.remove(member).await }).await?;
-    Ok(members(State(context)).await)
+    Ok(members_without(&context, Some(&removed)))
 }
 
 /// Waits for a change. It continues if the client disconnects, so that it is never left incomplete.

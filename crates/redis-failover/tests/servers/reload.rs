@@ -81,6 +81,7 @@ fn a_group_that_stays_registered_keeps_its_rules() {
         assert_eq!(answer.json["needs_restart"], kept, "{}", answer.body);
         assert_eq!(node.max_down_time("one"), 7000);
     }
+    node.program.wait_for_log("the settings of the group renamed are not used", PATIENCE);
 }
 
 #[test]

@@ -602,8 +602,8 @@ fn a_node_that_is_not_told_of_a_change_sends_clients_to_the_next_node() {
     assert_eq!(Talk::to(&addrs[0]).ask(&monitor), Said::Line("+OK".to_owned()));
     cluster.wait_until_guarded("cache", &group.addrs());
     let (leader, away) = (cluster.leader(), cluster.follower());
-    let removed = cluster.node(leader).delete(&format!("/v1/cluster/members/{}", cluster.id(away)));
-    assert_eq!(removed.status, 200, "{}", removed.body);
+    let removed = cluster.node(away).delete(&format!("/v1/cluster/members/{}", cluster.id(away)));
+    assert_eq!(removed.json["members"].as_array().map(Vec::len), Some(2), "{}", removed.body);
     cluster.set_member(away, false);
     let _client = writing_client(&[&addrs[away], &addrs[leader]]);
     let switched = cluster.node(leader).post("/v1/groups/cache/switchover", "{}");

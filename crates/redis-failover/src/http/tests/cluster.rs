@@ -100,15 +100,18 @@ async fn a_node_that_is_alone_is_its_only_member_and_stays_so() {
 async fn members_are_added_replaced_and_removed() {
     let (rig, fake) = member(Ok(()));
     let uri = "/v1/cluster/members";
-    for (method, uri, body) in [
-        ("POST", uri, r#"{"addr":"127.0.0.1:12003"}"#),
-        ("POST", uri, r#"{"addr":"Node-D:1","replaces":null}"#),
-        ("POST", uri, r#"{"addr":"[::1]:1","replaces":"[::1]:12002"}"#),
-        ("DELETE", "/v1/cluster/members/127.0.0.1:12001", ""),
-        ("DELETE", "/v1/cluster/members/%5B%3A%3A1%5D%3A12002", ""),
+    // This cluster goes on listing a member that was removed, like a node that was not told.
+    for (method, uri, body, removed) in [
+        ("POST", uri, r#"{"addr":"127.0.0.1:12003"}"#, ""),
+        ("POST", uri, r#"{"addr":"Node-D:1","replaces":null}"#, ""),
+        ("POST", uri, r#"{"addr":"[::1]:1","replaces":"[::1]:12002"}"#, "[::1]:12002"),
+        ("DELETE", "/v1/cluster/members/127.0.0.1:12001", "", "127.0.0.1:12001"),
+        ("DELETE", "/v1/cluster/members/%5B%3A%3A1%5D%3A12002", "", "[::1]:12002"),
     ] {
         let reply = rig.send(method, uri, JSON, body).await;
-        assert_eq!(reply.read(), json!({"members": members_json()}), "{method} {uri} {body}");
+        let mut members = members_json();
+        members.as_array_mut().expect("a list").retain(|member| member["addr"] != removed);
+        assert_eq!(reply.read(), json!({"members": members}), "{method} {uri} {body}");
     }
     assert_eq!(
         asked(&fake),
