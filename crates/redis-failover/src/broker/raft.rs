@@ -13,6 +13,7 @@ mod machine;
 mod members;
 pub(crate) mod message;
 mod network;
+mod other_cluster;
 mod propose;
 mod recover;
 mod runtime;
@@ -32,6 +33,7 @@ use failover_core::addr::Addr;
 use failover_core::event::{Event, ProposalId};
 use failover_core::node::Token;
 use failover_core::record::Change;
+use failover_core::time::Time;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -109,6 +111,8 @@ struct RaftInner {
     clock: Clock,
     lease: Lease,
     contacts: Contacts,
+    /// Says that configured nodes belong to another cluster, and when that was found.
+    other_cluster: Mutex<Option<(String, Time)>>,
     to_driver: mpsc::Sender<Event>,
     /// The stored identity of this node.
     meta: Mutex<Meta>,
@@ -167,6 +171,7 @@ impl RaftBroker {
             peers,
             clock,
             contacts: Contacts::default(),
+            other_cluster: Mutex::default(),
             to_driver,
             meta: Mutex::new(meta),
             open: Mutex::new(Some((store, thread))),

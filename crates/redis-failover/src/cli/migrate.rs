@@ -106,6 +106,11 @@ impl Migrate {
              Next: stop the nodes that use {from}, start those that use {to}, and resume the groups (POST /v1/resume).",
             counted(record.len(), "group")
         ));
+        if let BrokerUrl::Raft { .. } = to {
+            say(
+                "Start this node before the other new ones: without it, they would found a second cluster.",
+            );
+        }
         Ok(())
     }
 }

@@ -14,6 +14,7 @@ use openraft::{ChangeMembers, ServerState};
 use tokio::sync::MutexGuard;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
+use super::bootstrap::RepeatedMessage;
 use super::message::{MemberAnswer, MemberCall};
 use super::types::{MemberId, RaftMember, name};
 use super::{RaftBroker, RunningRaft};
@@ -154,9 +155,11 @@ impl RaftBroker {
     pub(super) async fn reconcile_members(&self) {
         let mut look = interval(RECONCILE_INTERVAL);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut said = RepeatedMessage::default();
         loop {
             look.tick().await;
             let Ok(running) = self.leading() else { continue };
+            self.look_for_other_cluster(&running, &mut said).await;
             let newcomers = self.newcomers(&running).await;
             let Ok(_alone) = self.lock_member_changes() else { continue };
             if let Err(error) = self.reconcile_once(&running, newcomers).await {
@@ -278,7 +281,7 @@ impl RunningRaft {
     }
 
     /// The members at this address.
-    fn members_at(&self, addr: &Addr) -> BTreeSet<MemberId> {
+    pub(super) fn members_at(&self, addr: &Addr) -> BTreeSet<MemberId> {
         let metrics = self.raft.metrics();
         let seen = metrics.borrow();
         let at = seen.membership_config.nodes().filter(|(_, member)| member.addr == *addr);

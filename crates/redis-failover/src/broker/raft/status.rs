@@ -50,10 +50,10 @@ impl RaftBroker {
         self.0.contacts.last_leader_contact().map(|at| self.0.clock.now().since(at))
     }
 
-    /// Why the others do not accept this node as a member, if they recently said so: a sentence.
+    /// Why this node and the others are not one cluster, if they recently said so: a sentence.
     pub(crate) fn problem(&self) -> Option<String> {
         if self.age().is_some_and(|age| age < REFUSED_AGE_MAX) {
-            return None;
+            return self.other_cluster_problem();
         }
         let Some(running) = self.running() else {
             return Some(

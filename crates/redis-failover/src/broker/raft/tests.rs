@@ -374,6 +374,41 @@ async fn a_configured_node_is_added_automatically() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_nodes_that_start_before_the_one_with_the_record_are_reported_as_another_cluster() {
+    let dir = TempDir::new().expect("directory");
+    let addrs = addrs(3);
+    let mut old = vec![start(settings(&addrs[0], &addrs[..1], &dir)).await];
+    until("it leads alone", &mut old, |nodes| whole(nodes, 0)).await;
+    old.remove(0).end().await;
+    let mut nodes = Vec::new();
+    for addr in &addrs[1..] {
+        nodes.push(start(settings(addr, &addrs, &dir)).await);
+    }
+    let leads = |node: &RaftNode| matches!(node.leadership, Leadership::Leader(_));
+    until("the new nodes have a leader", &mut nodes, |nodes| nodes.iter().any(leads)).await;
+    nodes.push(start(settings(&addrs[0], &addrs, &dir)).await);
+    until("both leaders report it", &mut nodes, |nodes| {
+        let problems = nodes.iter().filter_map(|node| node.broker.problem());
+        problems.filter(|why| why.contains("both clusters may act")).count() == 2
+    })
+    .await;
+
+    let old = nodes.remove(2);
+    for node in std::mem::replace(&mut nodes, vec![old]) {
+        node.end().await;
+    }
+    for addr in &addrs[1..] {
+        let settings = settings(addr, &addrs, &dir);
+        std::fs::remove_dir_all(&settings.data_dir).expect("it is ours");
+        nodes.push(start(settings).await);
+    }
+    until("the advice makes one cluster", &mut nodes, |nodes| {
+        whole(nodes, 0) && nodes.iter().all(|node| node.broker.problem().is_none())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_survivor_goes_on_with_the_record_and_without_the_others() {
     let dir = TempDir::new().expect("directory");
     let addrs = addrs(5);
