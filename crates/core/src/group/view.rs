@@ -24,7 +24,11 @@ impl Group {
             && !see.master_needs_new_answer()
         {
             let (diagnosis, reason) = see.diagnose(self.lead.failover.dissent());
-            if diagnosis != see.conclusion.diagnosis() {
+            // A master that answers late would end a problem with every probe, and bring it back with every answer.
+            let is_open = matches!(diagnosis, Diagnosis::Healthy | Diagnosis::NotYetSeen)
+                && see.conclusion.diagnosis() != Diagnosis::QuorumLost
+                && see.master().is_some_and(|master| master.trouble_since().is_some());
+            if diagnosis != see.conclusion.diagnosis() && !is_open {
                 let name = diagnosis.name();
                 let what = What::Diagnosed {
                     name: name.to_owned(),

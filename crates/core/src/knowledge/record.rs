@@ -141,6 +141,14 @@ impl RecordedGroup {
         self.began.map_or(Duration::ZERO, |began| now.since(began))
     }
 
+    /// How long ago the open change was decided. A failover begins with the first sign of death, which may be hours earlier.
+    pub(crate) fn decision_age(&self, now: Time) -> Duration {
+        let mut steps = self.saga.iter().flat_map(|saga| &saga.history.steps);
+        let agreed = steps.find(|step| step.name == "dead_agreed");
+        let after = agreed.and_then(|step| Duration::try_from_secs_f64(step.at_ms / 1000.0).ok());
+        self.saga_age(now).saturating_sub(after.unwrap_or_default())
+    }
+
     /// The offset of a candidate when it was elected.
     pub(crate) fn offset_elected(&self, target: &Addr) -> Option<u64> {
         let ranking = &self.saga.as_ref()?.history.ranking;

@@ -112,8 +112,11 @@ impl Plan<'_> {
         let Some(mut saga) = self.saga() else { return Ok(()) };
         saga.phase = Phase::Promoted;
         saga.history.new_master = Some(target.clone());
-        saga.history.write_gap_ms =
-            Some(millis(see.record.saga_age(see.now)) - writable_until_ms(&saga));
+        // A failover on request may begin long after the master died.
+        let seen = see.sees_dead().filter(|_| saga.history.kind == Kind::ManualFailover);
+        let dead_for = seen.map(|seen| see.now.since(seen.sign)).unwrap_or_default();
+        let age = see.record.saga_age(see.now).max(dead_for);
+        saga.history.write_gap_ms = Some(millis(age) - writable_until_ms(&saga));
         saga.promoted_at = facts.second_offset;
         let mut entry = GroupEntry { saga: Some(saga), ..see.record.draft() };
         entry.make_master(target);

@@ -83,6 +83,37 @@ fn the_only_candidate_is_awaited_until_the_failover_times_out() {
 }
 
 #[test]
+fn the_only_candidate_is_also_awaited_when_the_master_died_long_before_the_decision() {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    desk.server(2).priority = 0;
+    desk.pass(3_000);
+    desk.kill(1);
+    desk.pass(100_000);
+    (desk.server(2).priority, desk.server(2).ignores_commands) = (100, true);
+    desk.pass(10_000);
+    assert_eq!(desk.view().status, StatusView::FailingOver);
+    desk.server(2).ignores_commands = false;
+    desk.pass(3_000);
+    assert_eq!((desk.view().status, desk.master()), (StatusView::Active, 2));
+}
+
+#[test]
+fn the_write_gap_of_a_requested_failover_counts_from_the_death_of_the_master() {
+    let mut desk = Desk::new();
+    (desk.server(2).priority, desk.server(3).priority) = (0, 0);
+    desk.pass(3_000);
+    desk.kill(1);
+    desk.pass(20_000);
+    let (to, by) = (Some(addr(2)), None);
+    let request = Request::Failover { group: group(), to, force: true, dry_run: false, by };
+    desk.handle(Event::Request { id: 2, request });
+    desk.pass(1_000);
+    let gap = desk.of_kind(Kind::ManualFailover)[0].write_gap_ms.expect("it is known");
+    assert!((20_000.0..21_000.0).contains(&gap), "{gap}");
+}
+
+#[test]
 fn a_master_that_was_only_listed_as_a_replica_is_left_alone() {
     let mut desk = Desk::new();
     assert_eq!(desk.ask(Request::Remove(vec![group().to_string()])), Answer::Done);

@@ -30,6 +30,41 @@ fn a_leader_alone_does_not_replace_a_master() {
     assert_eq!((desk.epoch(), desk.promotions()), (1, vec![REPLICA]));
 }
 
+#[test]
+fn the_diagnosis_stays_the_same_while_a_dead_master_cannot_be_replaced() {
+    let mut desk = Desk::new();
+    for port in [REPLICA, OTHER] {
+        desk.servers.insert(port, replica(Link::Down { since_secs: None }));
+    }
+    desk.kill_master_alone();
+    for round in 0..1_000 {
+        let asked_at = desk.now;
+        desk.pass(10);
+        for voter in std::mem::take(&mut desk.asked) {
+            desk.testify(&voter.to_string(), 1, asked_at, Some(Death::Refusing));
+        }
+        if round == 50 {
+            desk.notices.clear();
+        }
+    }
+    let lines: Vec<&str> = desk.notices.iter().map(|notice| notice.sentence.as_str()).collect();
+    assert_eq!((desk.diagnosis(), lines), ("NoEligibleReplica", vec![]));
+}
+
+#[test]
+fn a_late_answer_of_the_master_does_not_end_a_problem() {
+    let mut desk = Desk::new();
+    let serves = desk.servers.insert(MASTER, Server::Denies).expect("it is there");
+    desk.pass(3_000);
+    desk.servers.insert(MASTER, Server::Silent);
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    desk.pass(700);
+    assert_eq!(desk.diagnosis(), "AuthenticationFailed");
+    desk.servers.insert(MASTER, serves);
+    desk.pass(3_000);
+    assert_eq!(desk.diagnosis(), "Healthy");
+}
+
 /// etcd and ZooKeeper provide a leader even when most nodes are stopped.
 #[test]
 fn nodes_that_are_missing_are_named_before_a_master_dies() {

@@ -1,4 +1,4 @@
-//! No probe storm and no repair loop: the core's actions per second and per minute are bounded.
+//! No probe storm, no repair loop and no flood in the log: the core's actions per second and per minute are bounded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,6 +19,10 @@ const COMMANDS_PER_MINUTE_MAX: u32 = 120;
 const VETS_PER_MINUTE_MAX: u32 = 100;
 /// Proposals for one group in one minute.
 const PROPOSALS_PER_MINUTE_MAX: u32 = 240;
+/// Lines that one node logs in one minute in which no fault happens and no operator acts.
+const CALM_NOTICES_PER_MINUTE_MAX: u32 = 24;
+/// How long after a fault or an operation the log still reports its consequences.
+const CALM_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct BoundedWork {
@@ -33,6 +37,10 @@ pub(crate) struct BoundedWork {
     commands: u32,
     proposals: u32,
     vets: u32,
+    /// When a fault happened or an operator acted last.
+    disturbed_at: Time,
+    /// The lines since then, by node.
+    notices: BTreeMap<usize, u32>,
 }
 
 impl BoundedWork {
@@ -48,6 +56,8 @@ impl BoundedWork {
             commands: 0,
             proposals: 0,
             vets: 0,
+            disturbed_at: started,
+            notices: BTreeMap::new(),
         }
     }
 
@@ -63,7 +73,25 @@ impl BoundedWork {
             self.commands = 0;
             self.proposals = 0;
             self.vets = 0;
+            self.notices.clear();
         }
+    }
+
+    /// A fault happens, or an operator acts.
+    pub(crate) fn note_deed(&mut self, now: Time) {
+        self.disturbed_at = now;
+        self.notices.clear();
+    }
+
+    /// A node logs a line.
+    pub(crate) fn observe_notice(&mut self, now: Time, node: usize) -> Result<(), String> {
+        self.advance_to(now);
+        let notices = self.notices.entry(node).or_default();
+        *notices += u32::from(now.since(self.disturbed_at) > CALM_AFTER);
+        if *notices > CALM_NOTICES_PER_MINUTE_MAX {
+            return Err(format!("node {node} logged {notices} lines in a minute without a fault"));
+        }
+        Ok(())
     }
 
     /// A node probes a server.

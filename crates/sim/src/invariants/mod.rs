@@ -63,7 +63,10 @@ pub const ALL: [(&str, &str); 19] = [
         "fenced-out",
         "with fencing, a replaced master acknowledges no write after the bound, and a healthy one accepts writes",
     ),
-    ("bounded-work", "no probe storm, no repair loop, no timer that is always due"),
+    (
+        "bounded-work",
+        "no probe storm, no repair loop, no flood in the log, no timer that is always due",
+    ),
     ("bounded-state", "stored lists, histories and actions per event stay within their limits"),
     ("true-copies", "in the end every replica has what its master has, in the same order"),
     ("replayed", "replaying the journal of a node gives the same actions"),
@@ -415,6 +418,16 @@ impl Invariants {
         self.bounded_work
             .observe_probe(now, node, server)
             .map_err(|sentence| ("bounded-work", sentence))
+    }
+
+    /// A node logs a line.
+    pub(crate) fn observe_notice(&mut self, now: Time, node: usize) -> CheckResult {
+        self.bounded_work.observe_notice(now, node).map_err(|sentence| ("bounded-work", sentence))
+    }
+
+    /// A fault happens, or an operator acts.
+    pub(crate) fn note_deed(&mut self, now: Time) {
+        self.bounded_work.note_deed(now);
     }
 
     /// Whether the operator's rules forbid every successor of the recorded master.

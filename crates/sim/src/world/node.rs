@@ -23,6 +23,9 @@ use crate::twin::{divergence, twinned};
 
 mod commands;
 
+/// A server whose answers take longer is in doubt again and again.
+const SLOW: Duration = Duration::from_millis(200);
+
 /// One node: the core under test and the shell around it.
 #[derive(Debug)]
 pub(super) struct ModelNode {
@@ -357,7 +360,14 @@ impl World {
                     self.schedule_for_node(node, Duration::from_millis(ms), NodeInput::Event(told));
                 }
             }
-            Action::Publish(_) | Action::Answer { .. } => {}
+            // What is known of a slow server really changes with every answer.
+            Action::Publish(_) if self.servers.iter().any(|one| one.slow_by() > SLOW) => {}
+            Action::Publish(_) => {
+                if let Err((invariant, sentence)) = self.invariants.observe_notice(self.now, node) {
+                    self.record_violation(invariant, sentence);
+                }
+            }
+            Action::Answer { .. } => {}
         }
     }
 

@@ -1,7 +1,5 @@
 //! Whether a promotion that was decided is still due when it is about to be sent, and taking the decision back.
 
-use std::time::Duration;
-
 use super::Failover;
 use super::promote::note_attempt;
 use crate::addr::Addr;
@@ -15,7 +13,6 @@ use crate::knowledge::reign::Restarted;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Kind, Outcome, Saga};
-use crate::time::Time;
 use crate::watch::{Death, Watch};
 
 impl Failover {
@@ -57,7 +54,7 @@ impl Failover {
         // Voters that do not answer are busy: this node would not lead if they were gone. A new decision would cost them
         // more work than this one.
         let are_busy = votes.silent && death == Death::Refusing;
-        let may_wait = are_busy && see.record.saga_age(now) < policy.failover_timeout;
+        let may_wait = are_busy && see.record.decision_age(now) < policy.failover_timeout;
         if now >= until && !may_wait {
             // If the other nodes see the master alive, it accepts writes, and the most advanced replica may change.
             self.undo(plan, &missing);
@@ -127,7 +124,7 @@ fn why_outdated(
     is_resumed: bool,
 ) -> Option<String> {
     if seen.death == Death::Unreachable {
-        let decided_at = decided_at(see, saga);
+        let decided_at = see.now - see.record.decision_age(see.now);
         let hears_master = |(addr, watch): &(&Addr, &Watch)| {
             let is_linked = |facts: &Facts| facts.link_up() && see.follows_recorded(addr, facts);
             watch.current().is_some_and(is_linked) && watch.heard_master() > Some(decided_at)
@@ -148,11 +145,4 @@ fn why_outdated(
     let offset = |addr| see.facts_of(addr).map(|facts| facts.offset);
     let best = best.as_ref().filter(|best| offset(best) > offset(&saga.target))?;
     Some(format!("{best} is more advanced than {} now", saga.target))
-}
-
-/// When the death of the master was agreed, by this node's clock.
-fn decided_at(see: &See<'_>, saga: &Saga) -> Time {
-    let agreed = saga.history.steps.iter().find(|step| step.name == "dead_agreed");
-    let after = agreed.and_then(|step| Duration::try_from_secs_f64(step.at_ms / 1000.0).ok());
-    see.now - see.record.saga_age(see.now) + after.unwrap_or_default()
 }

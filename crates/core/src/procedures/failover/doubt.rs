@@ -69,8 +69,8 @@ impl Failover {
                 } else if death == Death::Emptied && recount_master(plan) {
                     "counting the keys of the master again".to_owned()
                 } else {
-                    plan.wake_at(now + policy.check_interval);
-                    return self.elect_and_vet(plan, seen, asked_at).err();
+                    again_at = now + policy.check_interval;
+                    self.elect_and_vet(plan, seen, asked_at).err()?
                 }
             }
         };

@@ -303,7 +303,7 @@ fn is_in_flight(orders: &Orders) -> bool {
 fn is_only_candidate(see: &See<'_>, target: &Addr) -> bool {
     let up = see.others().filter(|(_, watch)| watch.state() == State::Up);
     up.map(|(addr, _)| addr).eq([target])
-        && see.record.saga_age(see.now) < see.policy.failover_timeout
+        && see.record.decision_age(see.now) < see.policy.failover_timeout
 }
 
 /// Whether the recorded master came back with its data while its candidates failed. Then no other instance is promoted, and
