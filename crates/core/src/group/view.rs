@@ -24,11 +24,7 @@ impl Group {
             && !see.master_needs_new_answer()
         {
             let (diagnosis, reason) = see.diagnose(self.lead.failover.dissent());
-            // A master that answers late would end a problem with every probe, and bring it back with every answer.
-            let is_open = matches!(diagnosis, Diagnosis::Healthy | Diagnosis::NotYetSeen)
-                && see.conclusion.diagnosis() != Diagnosis::QuorumLost
-                && see.master().is_some_and(|master| master.trouble_since().is_some());
-            if diagnosis != see.conclusion.diagnosis() && !is_open {
+            if diagnosis != see.conclusion.diagnosis() && !awaits_master(&see, diagnosis) {
                 let name = diagnosis.name();
                 let what = What::Diagnosed {
                     name: name.to_owned(),
@@ -114,6 +110,16 @@ impl Group {
             (_, _) => (StatusView::Active, None),
         }
     }
+}
+
+/// Whether the present problem stands until the master answers or is down. A master that answers late would otherwise end
+/// it with every probe, and bring it back with every answer.
+fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
+    let is_doubted = |master: &Watch| master.trouble_since().is_some() && master.death().is_none();
+    let present = see.conclusion.diagnosis();
+    see.master().is_some_and(is_doubted)
+        && !matches!(present, Diagnosis::Healthy | Diagnosis::NotYetSeen)
+        && ![present, next].contains(&Diagnosis::QuorumLost)
 }
 
 fn instance_view(
