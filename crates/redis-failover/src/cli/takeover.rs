@@ -25,6 +25,7 @@ use super::sentinels::{self, Monitored, Sentinel, SentinelAccess};
 use super::{Environment, Exit, Failure, Job, Parsed, consent};
 use crate::config::ConfigError;
 use crate::hello::Hello;
+use crate::plural::counted;
 
 mod undo;
 
@@ -116,7 +117,8 @@ impl Takeover {
     async fn to_nodes(&self) -> Result<String, Failure> {
         let group = OurGroup::get(&self.nodes, &self.group).await?;
         self.check_stores_record().await?;
-        let sentinel_groups = self.sentinel_groups(&group).await.map_err(refused_without_change)?;
+        let mut sentinel_groups =
+            self.sentinel_groups(&group).await.map_err(refused_without_change)?;
         let armed = sentinel_groups.iter().filter(|entry| entry.monitored.is_armed()).count();
         if armed == 0 && group.status == "active" {
             return Ok(format!("The nodes act on {} already, and no Sentinel does.", group.name));
@@ -169,10 +171,8 @@ impl Takeover {
                 return Err(self.rearm(&changed, &sentinel_groups, &failure.message).await);
             }
         }
-        Ok(format!(
-            "The nodes act on {}, and the Sentinels do not. Now stop the Sentinels one by one.",
-            group.name
-        ))
+        let next = next_step(&mut sentinel_groups).await;
+        Ok(format!("The nodes act on {}, and the Sentinels do not. {next}", group.name))
     }
 
     /// From the nodes to the Sentinels. Returns the message.
@@ -331,6 +331,24 @@ impl Takeover {
             }
         }
         Ok(())
+    }
+}
+
+/// What to do after a group was taken over. Other groups may still depend on the same Sentinels.
+async fn next_step(sentinel_groups: &mut [SentinelGroup]) -> String {
+    let mut others = BTreeSet::new();
+    for SentinelGroup { sentinel, .. } in sentinel_groups {
+        let Ok(monitored) = sentinel.monitored().await else {
+            return "Stop the Sentinels one by one when they act on no other group.".to_owned();
+        };
+        others.extend(monitored.into_iter().filter(Monitored::is_armed).map(|one| one.name));
+    }
+    match others.first() {
+        None => "Now stop the Sentinels one by one.".to_owned(),
+        Some(first) => format!(
+            "Do not stop them yet: they still act on {}, such as {first}.",
+            counted(others.len(), "other group")
+        ),
     }
 }
 

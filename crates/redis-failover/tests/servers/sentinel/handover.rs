@@ -1,15 +1,12 @@
 //! Moving from Sentinels to nodes and back: with a Sentinel's file, and with `import` and
 //! `takeover`.
 
-use std::io::{BufRead as _, BufReader};
-use std::path::Path;
-use std::process::Stdio;
 use std::time::Duration;
 
 use super::talk::{Said, Talk};
 use super::trio::{DOWN_AFTER_MS, Numbers, Sentinel, three};
+use super::writing_client;
 use crate::common::certificates::{Authority, text};
-use crate::common::child::{self, Owned};
 use crate::common::daemon::{Ended, instance};
 use crate::common::encrypted::Encrypted;
 use crate::common::ports::Port;
@@ -38,29 +35,12 @@ fn a_node_starts_from_the_file_of_a_sentinel_and_its_clients_follow() {
         let settings = daemon.get("/v1/groups/cache/settings").json;
         assert_eq!(settings["settings"]["max_down_time_ms"]["value"], DOWN_AFTER_MS);
 
-        let mut lines = client(&sentinel.addr());
-        assert_eq!(lines.next().as_deref(), Some("writes"), "run scripts/install-deps.sh redis-py");
+        let (_client, mut lines) = writing_client(&[&sentinel.addr()]);
         group.master.kill9();
         let again = lines.next().expect("it goes on");
         assert!(again.starts_with("again "), "{again}");
         assert_eq!(sentinel.text(), before, "the file is never written to");
     }
-}
-
-/// A redis-py client that reports its writes.
-fn client(addr: &str) -> impl Iterator<Item = String> + use<> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/servers/sentinel/client.py");
-    // Use Debian's Python, which has the package. Another one may come first in the path.
-    let mut command = child::command("/usr/bin/python3");
-    command.arg(script).args(["cache", addr]).stdout(Stdio::piped());
-    let mut client = Owned::start(command).expect("python3 can be started");
-    let stdout = client.child().stdout.take().expect("it is piped");
-    let mut lines = BufReader::new(stdout).lines();
-    std::iter::from_fn(move || {
-        // The client lives as long as its output is read.
-        let _client = &client;
-        lines.next()?.ok()
-    })
 }
 
 /// Each node takes over the file and the port of a Sentinel. Sentinels act while two of the three
@@ -265,6 +245,21 @@ fn nodes_do_not_begin_to_act_beside_sentinels_by_accident() {
     let resumed =
         Daemon::run(&["resume", "--yes", &format!("--nodes=http://{}", node.http())], &[]);
     assert_ends(&resumed, 0, "Resumed all but cache:");
+}
+
+#[test]
+fn a_takeover_says_to_stop_the_sentinels_only_when_no_other_group_needs_them() {
+    let (cache, other) = (Group::start(ServerKind::Redis, 1), Group::start(ServerKind::Redis, 1));
+    let more = format!("sentinel monitor other 127.0.0.1 {} 1\n", other.master.port());
+    let sentinel = Sentinel::start(ServerKind::Redis, &cache, 1, &more);
+    wait_until("the Sentinel answers", PATIENCE, || sentinel.master());
+    let mut cluster = Cluster::plan(1);
+    cluster.start_all();
+    assert_ends(&run(&sentinel, &cluster, &["import"]), 0, "monitored and paused");
+    for (name, advice) in [("cache", "on 1 other group, such as other"), ("other", "Now stop")] {
+        cluster.node(0).wait_for(name, PATIENCE, |view| view["diagnosis"]["name"] == "Healthy");
+        assert_ends(&run(&sentinel, &cluster, &["takeover", name]), 0, advice);
+    }
 }
 
 #[test]
