@@ -5,7 +5,7 @@ import { writeFile } from 'node:fs/promises';
 import { after, before, test } from 'node:test';
 
 import { masters } from './crowd.js';
-import { Rig, api, until } from './rig.js';
+import { Rig, api, ask, until } from './rig.js';
 
 /** A name that would run as markup if it were not escaped. */
 const NASTY = `<script>document.title='taken'</script>"'><img src=x onerror="document.title='taken'">`;
@@ -64,6 +64,19 @@ test('a new master is shown within a second', async () => {
   await page.keyboard.press('Escape');
   await page.locator('.groups li').first().getByText('one replica down').waitFor();
   assert.deepEqual(page.faults, []);
+});
+
+test('the result of a switchover names a replica that gets no link', async () => {
+  const { master, replicas } = await rig.group(1);
+  const node = await guard({ cache: { master } });
+  await ask(master.port, 'CONFIG SET masteruser nobody masterauth wrong');
+  const page = await rig.window();
+  await page.goto(node.url);
+  await row(page, 'cache').getByRole('link').click();
+  await page.getByRole('button', { name: 'Switch over…' }).click();
+  await dialog(page).getByRole('button', { name: `Switch over to ${replicas[0].addr}` }).click();
+  await dialog(page).getByText(`${master.addr} has no link to the new master yet`).waitFor();
+  assert.equal(await masterOf(node, 'cache'), replicas[0].addr);
 });
 
 test('a switchover by mouse, and one by keyboard alone', async () => {
