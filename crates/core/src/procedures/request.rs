@@ -17,8 +17,8 @@ mod draft;
 
 use draft::{ChangeDraft, draft_failover, draft_switchover};
 
-/// How long after the promotion the answer waits for the replicas. A full copy takes longer than a client waits.
-const REPLICAS_AWAITED: Duration = Duration::from_secs(5);
+/// How long the answer waits for slow replicas, plus the timeout of a switchover. The request times out 2 s later.
+const REPLICAS_AWAITED: Duration = Duration::from_secs(18);
 
 /// The requested operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,8 +167,12 @@ impl OpenRequest {
     /// The new master is committed. Answers the request if its replicas take long: the promotion holds in any case.
     pub(crate) fn answer_without_replicas(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
-        let Some(decided) = self.decided().filter(|_| !plan.is_proposing()) else { return };
-        let until = see.reign.since() + REPLICAS_AWAITED;
+        let Some(request) = self.0.as_ref().filter(|_| !plan.is_proposing()) else { return };
+        let Some(decided) = &request.decided else { return };
+        let until = match request.change.kind {
+            ChangeKind::Switchover { timeout } => request.asked + REPLICAS_AWAITED + timeout,
+            ChangeKind::Failover { .. } => request.asked + REPLICAS_AWAITED,
+        };
         if see.now < until {
             plan.wake_at(until);
         } else if let Some((_, history)) = plan.close_saga(Outcome::Done) {

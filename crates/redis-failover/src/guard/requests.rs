@@ -54,7 +54,7 @@ impl Guard {
     }
 
     /// Replaces a healthy master with `to` or the best replica, without losing a write. Returns when the switchover has
-    /// ended or was undone; replicas are awaited for 5 s. Writes are paused until the old master is demoted, for at most
+    /// ended or was undone, or only slow replicas remain. Writes are paused until the old master is demoted, for at most
     /// `timeout` (half a second to a minute). With `dry_run` it only returns the plan.
     ///
     /// # Errors
@@ -80,7 +80,7 @@ impl Guard {
     }
 
     /// Immediately replaces a dead master with `to` or the best replica. With `force` the master need not be down. Returns
-    /// when the failover has ended; replicas are awaited for 5 s. With `dry_run` it only returns the plan.
+    /// when the failover has ended, or only slow replicas remain. With `dry_run` it only returns the plan.
     ///
     /// # Errors
     /// If the request was refused; nothing was changed, unless the code is [`RefusalCode::UnknownOutcome`].

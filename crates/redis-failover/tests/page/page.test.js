@@ -67,15 +67,16 @@ test('a new master is shown within a second', async () => {
 });
 
 test('the result of a switchover names a replica that gets no link', async () => {
-  const { master, replicas } = await rig.group(1);
+  const { master, replicas } = await rig.group(2);
   const node = await guard({ cache: { master } });
-  await ask(master.port, 'CONFIG SET masteruser nobody masterauth wrong');
+  await ask(replicas[1].port, 'CONFIG SET replica-priority 0');
+  await ask(replicas[1].port, 'ACL SETUSER default -replicaof -slaveof');
   const page = await rig.window();
   await page.goto(node.url);
   await row(page, 'cache').getByRole('link').click();
   await page.getByRole('button', { name: 'Switch over…' }).click();
   await dialog(page).getByRole('button', { name: `Switch over to ${replicas[0].addr}` }).click();
-  await dialog(page).getByText(`${master.addr} has no link to the new master yet`).waitFor();
+  await dialog(page).getByText(`${replicas[1].addr} has no link to the new master yet`).waitFor();
   assert.equal(await masterOf(node, 'cache'), replicas[0].addr);
 });
 
