@@ -1025,7 +1025,7 @@ fn a_change_is_answered_while_a_replica_takes_long_to_copy_the_new_master() {
     assert_eq!(desk.replaced().warnings, [""; 0]);
     desk.server(OTHER).link = Link::Syncing;
     desk.fail_over(Some(MASTER), true, false);
-    desk.pass(17_000);
+    desk.pass(15_000);
     assert_eq!(desk.answers, [], "a script can go on with the next change if the copy is short");
     desk.pass(2_000);
     let answer = desk.replaced();

@@ -17,8 +17,8 @@ mod draft;
 
 use draft::{ChangeDraft, draft_failover, draft_switchover};
 
-/// How long the answer waits for slow replicas, plus the timeout of a switchover. The request times out 2 s later.
-const REPLICAS_AWAITED: Duration = Duration::from_secs(18);
+/// How long the answer waits for slow replicas, plus the timeout of a switchover. A forwarded request times out 2 s later.
+const REPLICAS_AWAITED: Duration = Duration::from_secs(16);
 
 /// The requested operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -295,3 +295,18 @@ fn shout(addr: &str, talk: &[u8], stop: &AtomicBool) {
         }
     }
 }
+
+/// The answer has to come before the follower gives up waiting for the leader.
+#[test]
+fn a_requested_failover_is_answered_through_a_follower_while_a_replica_gets_no_link() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let name = group.master.addr();
+    let cluster = guard(&group, &[]);
+    group.master.cmd(&["CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong"]);
+    let follower = cluster.node(cluster.follower()).http();
+    let mut client = common::http::Client::new(follower).with_limit(PATIENCE * 2);
+    let path = format!("/v1/groups/{name}/failover");
+    let answer = client.request("POST", &path, r#"{"force":true}"#).expect("it answers");
+    assert_eq!(answer.json["outcome"], "done", "{}", answer.body);
+    assert!(answer.body.contains(&format!("{name} has no link")), "{}", answer.body);
+}
