@@ -160,15 +160,17 @@ pub(super) fn row(group: &ShownGroup, now: Time) -> Row {
 
 /// How long a group has been in its state, if that is known.
 pub(super) fn since(group: &ShownGroup, now: Time) -> String {
-    // A node only says since when the diagnosis holds, and a healthy group may have been healthy long before.
-    let is_diagnosis = match GroupHealth::of(group) {
-        GroupHealth::Fine => true,
-        GroupHealth::NoWrites | GroupHealth::FailingOver | GroupHealth::Warning => {
-            group.diagnosis.name != "Healthy"
-        }
-        GroupHealth::SwitchingOver | GroupHealth::Halted | GroupHealth::Paused => false,
+    // `Healthy` may be much older than a change of master, and `NoEligibleReplica` than the death of the master.
+    let problem = Some(group.diagnosis.since_at).filter(|_| group.diagnosis.name != "Healthy");
+    let master = group.instances.iter().find(|instance| instance.addr == group.master);
+    let death = master.filter(|master| master.state == "down").map(|master| master.since_at);
+    let since = match GroupHealth::of(group) {
+        GroupHealth::Fine => Some(group.diagnosis.since_at),
+        GroupHealth::Warning => problem,
+        GroupHealth::NoWrites | GroupHealth::FailingOver => death.or(problem),
+        GroupHealth::SwitchingOver | GroupHealth::Halted | GroupHealth::Paused => None,
     };
-    if is_diagnosis { age(now.since(group.diagnosis.since_at)) } else { String::new() }
+    since.map(|since| age(now.since(since))).unwrap_or_default()
 }
 
 /// The problems of a group, and why nothing is done about them.

@@ -235,14 +235,14 @@ mod tests {
         assert_eq!(
             groups_table(groups, now()).lines(&Output::for_tests(60)),
             [
-                "STATE      FOR  GROUP  MASTER         REPLICAS",
-                "NO WRITES  4 s  c      10.0.0.1:6379  1 of 1 ready",
+                "STATE      FOR   GROUP  MASTER         REPLICAS",
+                "NO WRITES  10 s  c      10.0.0.1:6379  1 of 1 ready",
                 "           MasterCrashed: this is why it is MasterCrashed",
                 "           nothing is done: a second node has to agree",
-                "warning    4 s  b      10.0.0.1:6379  none",
+                "warning    4 s   b      10.0.0.1:6379  none",
                 "           NoReplicas: this is why it is NoReplicas",
                 "           nothing is done: a second node has to agree",
-                "ok         4 s  a      10.0.0.1:6379  1 of 1 ready",
+                "ok         4 s   a      10.0.0.1:6379  1 of 1 ready",
             ]
         );
     }
