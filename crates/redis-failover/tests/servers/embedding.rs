@@ -367,6 +367,15 @@ fn this_process_listens(port: u16) -> bool {
     })
 }
 
+/// Requires that this process has released a port, and waits for such a child to release it too.
+fn wait_until_released(port: u16) {
+    let is_free = || std::net::TcpStream::connect(("127.0.0.1", port)).is_err();
+    if !is_free() {
+        assert!(!this_process_listens(port));
+        wait_until("no child holds the port", PATIENCE, || is_free().then_some(()));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stop_leaves_no_connection_and_the_servers_as_they_are() {
     let group = Group::start(ServerKind::Redis, 1);
@@ -455,6 +464,7 @@ async fn a_failed_start_releases_the_port_and_the_store_of_a_cluster_node() {
     wrong.journal.file = Some(dir.path().to_owned());
     let error = Guard::builder(wrong).start().await.expect_err("the journal is a directory");
     assert!(matches!(&error, StartError::Store(why) if why.contains("journal")), "{error}");
+    wait_until_released(port.number());
     Guard::builder(settings).start().await.expect("nothing is in use").stop().await;
 }
 
@@ -472,6 +482,7 @@ async fn a_node_that_is_stopped_while_it_founds_its_cluster_releases_its_store()
         for _ in 0..2 {
             let error = Guard::builder(settings.clone()).start().await.expect_err("no journal");
             assert!(error.to_string().contains("journal"), "{error}");
+            wait_until_released(port.number());
         }
     }
 }
