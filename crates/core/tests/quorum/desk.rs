@@ -47,6 +47,8 @@ pub(crate) struct Desk {
     pub(crate) keys_left: u64,
     /// A replica that has copied the data of the restarted master.
     pub(crate) wiped: Option<u16>,
+    /// A server whose address has another process now.
+    pub(crate) restarted: Option<u16>,
     /// Servers that are on another history than the others.
     pub(crate) of_history: BTreeMap<u16, String>,
     /// Servers whose offset is ahead of the others.
@@ -156,6 +158,7 @@ impl Desk {
             ahead: BTreeMap::new(),
             keys_left: 0,
             wiped: None,
+            restarted: None,
             slow: false,
             proposed: Vec::new(),
             asked: Vec::new(),
@@ -253,6 +256,9 @@ impl Desk {
                     facts.run_id = Some("again".into());
                     facts.replication_id = Some(ReplicationId("new".into()));
                     facts.keys = Some(self.keys_left);
+                }
+                if self.restarted == Some(port) {
+                    facts.run_id = Some("another".into());
                 }
                 if self.wiped == Some(port) {
                     facts.replication_id = Some(ReplicationId("new".into()));

@@ -128,6 +128,28 @@ fn an_old_master_returning_as_a_replica_halts_a_resumed_failover() {
     }
 }
 
+/// A candidate that restarted is no master. One whose address went to another server may still run as one.
+#[test]
+fn a_candidate_whose_address_was_given_away_halts_a_resumed_failover() {
+    for (history, follows, outcome) in
+        [("h", MASTER, Outcome::Undone), ("foreign", 9, Outcome::Failed)]
+    {
+        let mut desk = Desk::new();
+        let record = desk.decided_elsewhere();
+        desk.handle(Event::Leadership(Leadership::None));
+        let replica_of = |port| Server::Is(Role::Replica { master: addr(port), link: down() });
+        desk.servers.extend([(MASTER, replica_of(OTHER)), (REPLICA, replica_of(follows))]);
+        desk.restarted = Some(REPLICA);
+        desk.of_history.insert(REPLICA, history.to_owned());
+        desk.pass(2_000);
+        desk.succeed(record);
+        desk.pass(1_000);
+        let view = desk.view();
+        let failover = view.history.iter().find(|entry| entry.kind == Kind::Failover);
+        assert_eq!(failover.map(|failover| failover.outcome), Some(outcome), "{failover:?}");
+    }
+}
+
 #[test]
 fn a_candidate_that_another_leader_may_have_promoted_and_that_is_silent_is_abandoned() {
     let mut desk = Desk::new();
