@@ -45,6 +45,13 @@ pub(super) struct ShownGroup {
     pub(super) instances: Vec<ShownInstance>,
 }
 
+impl ShownGroup {
+    /// What the node shows of the recorded master.
+    pub(super) fn master_instance(&self) -> Option<&ShownInstance> {
+        self.instances.iter().find(|instance| instance.addr == self.master)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub(super) struct ShownDiagnosis {
     pub(super) name: String,

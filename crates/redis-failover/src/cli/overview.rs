@@ -42,8 +42,7 @@ impl GroupHealth {
 
     pub(super) fn of(group: &ShownGroup) -> Self {
         let diagnosis = group.diagnosis.name.as_str();
-        let master = group.instances.iter().find(|instance| instance.addr == group.master);
-        let takes_writes = master.is_some_and(|master| {
+        let takes_writes = group.master_instance().is_some_and(|master| {
             master.state == "up" && master.role == "master" && master.how == "replied"
         });
         // This node does not know whether clients of other nodes can write.
@@ -162,7 +161,7 @@ pub(super) fn row(group: &ShownGroup, now: Time) -> Row {
 pub(super) fn since(group: &ShownGroup, now: Time) -> String {
     // `Healthy` may be much older than a change of master, and `NoEligibleReplica` than the death of the master.
     let problem = Some(group.diagnosis.since_at).filter(|_| group.diagnosis.name != "Healthy");
-    let master = group.instances.iter().find(|instance| instance.addr == group.master);
+    let master = group.master_instance();
     let death = master.filter(|master| master.state == "down").map(|master| master.since_at);
     let since = match GroupHealth::of(group) {
         GroupHealth::Fine => Some(group.diagnosis.since_at),

@@ -78,7 +78,7 @@ impl BoundedWork {
     }
 
     /// A fault happens, or an operator acts.
-    pub(crate) fn note_deed(&mut self, now: Time) {
+    pub(crate) fn note_disturbance(&mut self, now: Time) {
         self.disturbed_at = now;
         self.notices.clear();
     }

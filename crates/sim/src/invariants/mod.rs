@@ -426,8 +426,8 @@ impl Invariants {
     }
 
     /// A fault happens, or an operator acts.
-    pub(crate) fn note_deed(&mut self, now: Time) {
-        self.bounded_work.note_deed(now);
+    pub(crate) fn note_disturbance(&mut self, now: Time) {
+        self.bounded_work.note_disturbance(now);
     }
 
     /// Whether the operator's rules forbid every successor of the recorded master.

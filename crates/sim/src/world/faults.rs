@@ -40,7 +40,7 @@ impl World {
         self.counts.faults += 1;
         self.note_deed(Deed::Fault(fault));
         self.journal.note(self.now, || format!("!! {fault:?}"));
-        self.invariants.note_deed(self.now);
+        self.invariants.note_disturbance(self.now);
         match fault {
             Fault::Kill(server) => {
                 let mut out = Vec::new();

@@ -226,7 +226,7 @@ impl World {
         self.counts.operations += 1;
         self.note_deed(Deed::Operation(operation.clone()));
         self.journal.note(self.now, || format!("!! {operation:?}"));
-        self.invariants.note_deed(self.now);
+        self.invariants.note_disturbance(self.now);
     }
 
     fn send_request(&mut self, request: Request) {
