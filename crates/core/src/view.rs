@@ -50,6 +50,21 @@ pub struct GroupView {
     pub history: Vec<Arc<HistoryEntry>>,
 }
 
+impl GroupView {
+    /// The master, if this node sees it down.
+    pub fn master_if_down(&self) -> Option<&InstanceView> {
+        self.instances.first().filter(|one| one.addr == self.master && one.state == State::Down)
+    }
+
+    /// Whether this node and enough others see the master down. Only the leader knows what the others see.
+    pub fn quorum_sees_master_down(&self) -> bool {
+        self.master_if_down().is_some_and(|master| {
+            let agree = master.views.iter().filter(|view| view.state == State::Down);
+            agree.count() >= self.quorum.max(1)
+        })
+    }
+}
+
 /// Whether something is being done with a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -186,6 +186,7 @@ impl Driver {
             }
         }
         self.local_events.report_quorum(&self.hooks, &self.fleet);
+        self.local_events.report_outages(&self.hooks, &self.fleet);
         // Clients that receive an answer or a notice must find the change published. The actions for it have already
         // been started.
         self.publish_changed();

@@ -261,10 +261,15 @@ impl Hook {
             }
     }
 
-    /// Whether it runs on every node that sees a new master, and not only on the leader. Sentinel does that with this
-    /// kind of script.
-    fn runs_on_every_node(&self) -> bool {
-        matches!(&self.target, Target::Script(script) if script.kind == ScriptKind::ClientReconfig)
+    /// Whether it wants this event, and belongs to its audience.
+    fn receives(&self, call: &HookCall, audience: queue::Audience) -> bool {
+        let is = |kind| matches!(&self.target, Target::Script(script) if script.kind == kind);
+        self.wants(call.event, call.group.as_ref())
+            && match audience {
+                queue::Audience::All => true,
+                queue::Audience::Observers => is(ScriptKind::ClientReconfig),
+                queue::Audience::Notified(_) => is(ScriptKind::Notification),
+            }
     }
 
     /// Looks for problems that would stop this hook at the next failover, so that people can solve them before. `None`

@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 
 use super::context::HookContext;
 use super::proxy::{ProxyError, ProxyUpdate, UPDATE_TIMEOUT};
-use super::queue::{AttemptResult, Delivery};
+use super::queue::{AttemptResult, Audience, Delivery};
 use super::script::{ScriptEnd, ScriptHook, ScriptKind};
 use super::{Hook, HookCall, Target, printable, sentinel};
 
@@ -64,9 +64,12 @@ async fn run_script(script: &ScriptHook, job: &Delivery) -> AttemptResult {
     let args = match script.kind {
         ScriptKind::Notification => {
             let (kind, message) = sentinel::notification(&job.call);
+            let kind = if let Audience::Notified(kind) = job.audience { kind } else { kind };
             Some(vec![kind.to_owned(), message])
         }
-        ScriptKind::ClientReconfig => sentinel::reconfiguration(&job.call, job.observer),
+        ScriptKind::ClientReconfig => {
+            sentinel::reconfiguration(&job.call, job.audience == Audience::Observers)
+        }
         // This kind is only asked before a failover.
         ScriptKind::BeforeFailover => None,
     };

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::ask::{self, AskResult};
 use super::context::HookContext;
-use super::queue::{AttemptResult, Delivery, FollowUp, HookQueue};
+use super::queue::{AttemptResult, Audience, Delivery, FollowUp, HookQueue};
 use super::views::HookViews;
 use super::{FailoverPlan, Hook, HookCall, Hooks, deliver};
 use crate::clock::Clock;
@@ -52,8 +52,7 @@ pub(crate) struct Dispatcher {
 enum DispatcherMessage {
     LeaderToken(Option<Token>),
     Recorded { group: GroupName, token: Token, occurrence: Box<Occurrence> },
-    Local { call: Box<HookCall>, token: Option<Token> },
-    Observed(Box<HookCall>),
+    Local { call: Box<HookCall>, token: Option<Token>, audience: Audience },
     Asked(AskResult),
     Finish(oneshot::Sender<()>),
 }
@@ -118,16 +117,19 @@ impl Dispatcher {
 
     /// Sends an event that this node sees, as the leader with this token or for itself.
     pub(crate) fn send_local(&self, call: HookCall, token: Option<Token>) {
-        if self.hooks.iter().any(|hook| hook.wants(call.event, call.group.as_ref())) {
-            self.send(DispatcherMessage::Local { call: Box::new(call), token });
-        }
+        self.send_to(Audience::All, call, token);
     }
 
     /// Sends a change that another leader made, to those hooks that run on every node.
     pub(crate) fn send_observed(&self, call: HookCall) {
-        if self.hooks.iter().any(|hook| hook.runs_on_every_node()) {
-            self.send(DispatcherMessage::Observed(Box::new(call)));
-        }
+        self.send_to(Audience::Observers, call, None);
+    }
+
+    /// Calls the notification scripts with a type of Sentinel for which other hooks have no event, as the leader with this
+    /// token.
+    pub(super) fn notify_scripts(&self, kind: &'static str, call: HookCall, token: Option<Token>) {
+        let call = HookCall { id: format!("{}{kind}", call.id), ..call };
+        self.send_to(Audience::Notified(kind), call, token);
     }
 
     /// Whether no hook wants to be asked before a failover.
@@ -152,6 +154,12 @@ impl Dispatcher {
                 "hooks are still running after {} s and are stopped: the next leader may run them again",
                 limit.as_secs_f64()
             );
+        }
+    }
+
+    fn send_to(&self, audience: Audience, call: HookCall, token: Option<Token>) {
+        if self.hooks.iter().any(|hook| hook.receives(&call, audience)) {
+            self.send(DispatcherMessage::Local { call: Box::new(call), token, audience });
         }
     }
 
@@ -243,8 +251,9 @@ impl DispatcherTask {
             DispatcherMessage::Recorded { group, token, occurrence } => {
                 self.add_recorded(group, token, &occurrence).await;
             }
-            DispatcherMessage::Local { call, token } => self.add_local(*call, token, false),
-            DispatcherMessage::Observed(call) => self.add_local(*call, None, true),
+            DispatcherMessage::Local { call, token, audience } => {
+                self.add_local(*call, token, audience);
+            }
             DispatcherMessage::Asked(AskResult { index, error }) => {
                 let now = self.hook_context.clock.now();
                 if let Some(queue) = self.queues.get_mut(index) {
@@ -256,19 +265,16 @@ impl DispatcherTask {
     }
 
     /// Adds an event that is not in the record. If the queue is full, the oldest one is dropped.
-    fn add_local(&mut self, call: HookCall, token: Option<Token>, observer: bool) {
+    fn add_local(&mut self, call: HookCall, token: Option<Token>, audience: Audience) {
         let call = Arc::new(call);
-        for index in self.queues_for(&call) {
-            let queue = &mut self.queues[index];
-            if !observer || queue.hook.runs_on_every_node() {
-                let call = Arc::clone(&call);
-                let _ = queue.push(Delivery { call, token, number: None, observer, tries: 0 });
-            }
+        for index in self.queues_for(&call, audience) {
+            let job = Delivery { call: Arc::clone(&call), token, number: None, audience, tries: 0 };
+            let _ = self.queues[index].push(job);
         }
     }
 
-    fn queues_for(&self, call: &HookCall) -> Vec<usize> {
-        let wants = |queue: &HookQueue| queue.hook.wants(call.event, call.group.as_ref());
+    fn queues_for(&self, call: &HookCall, audience: Audience) -> Vec<usize> {
+        let wants = |queue: &HookQueue| queue.hook.receives(call, audience);
         (0..self.queues.len()).filter(|index| wants(&self.queues[*index])).collect()
     }
 
@@ -278,14 +284,15 @@ impl DispatcherTask {
             return;
         }
         let call = Arc::new(HookCall::of_record(&key.0, occurrence));
-        let mut wanting = self.queues_for(&call);
+        let audience = Audience::All;
+        let mut wanting = self.queues_for(&call, audience);
         wanting.retain(|index| !occurrence.told.contains(&self.queues[*index].hook.name));
         let queues = wanting.iter().copied().collect();
         self.outstanding.insert(key.clone(), Outstanding { token, queues });
         for index in &wanting {
             let number = Some(occurrence.number);
             let call = Arc::clone(&call);
-            let job = Delivery { call, token: Some(token), number, observer: false, tries: 0 };
+            let job = Delivery { call, token: Some(token), number, audience, tries: 0 };
             if let Some(gone) = self.queues[*index].push(job) {
                 self.finish_delivery(*index, &gone).await;
             }

@@ -2,24 +2,42 @@
 //!
 //! The leader reports that a master is down or up again. A new leader reports all masters that are already down,
 //! because the old leader may have died before it could. Each node reports for itself that it knows no leader, or that
-//! most other nodes are missing.
+//! most other nodes are missing. A master that stays down is also reported to notification scripts as Sentinel does it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::fleet::Fleet;
+use failover_core::group::Diagnosis;
 use failover_core::node::{GroupName, Leadership};
 use failover_core::notice::{Notice, What};
 use failover_core::record::HookEvent;
+use failover_core::time::Time;
+use failover_core::view::GroupView;
 
 use super::{Dispatcher, HookCall};
+
+/// How often outages are looked at, and how long one must have lasted. By then the other nodes have answered, and a normal
+/// failover has begun.
+const OUTAGE_CHECK: Duration = Duration::from_millis(500);
 
 /// What was reported to the hooks of this node.
 #[derive(Debug, Default)]
 pub(crate) struct LocalEvents {
     contact: LeaderContact,
     /// The masters that are down, while this node leads.
-    down: BTreeMap<GroupName, Addr>,
+    down: BTreeMap<GroupName, Outage>,
+    outages_checked_at: Option<Time>,
+}
+
+/// A master that is down, and what notification scripts were told of it after `+sdown`.
+#[derive(Debug)]
+struct Outage {
+    master: Addr,
+    since: Time,
+    told_odown: bool,
+    told_no_candidate: bool,
 }
 
 #[derive(Debug, Default)]
@@ -72,9 +90,9 @@ impl LocalEvents {
         {
             self.report_down(dispatcher, fleet, (group, addr), sentence);
         } else if let What::InstanceUp { addr } = what
-            && self.down.get(group) == Some(addr)
+            && self.is_reported(group, addr)
         {
-            self.down.remove(group);
+            let outage = self.down.remove(group);
             let call = HookCall::local(
                 HookEvent::MasterUp,
                 dispatcher.now(),
@@ -82,8 +100,15 @@ impl LocalEvents {
                 sentence.clone(),
             );
             let call = HookCall { addr: Some(addr.clone()), epoch: Some(entry.epoch), ..call };
-            dispatcher.send_local(call, leads);
+            dispatcher.send_local(call.clone(), leads);
+            if outage.is_some_and(|outage| outage.told_odown) {
+                dispatcher.notify_scripts("-odown", call, leads);
+            }
         }
+    }
+
+    fn is_reported(&self, group: &GroupName, master: &Addr) -> bool {
+        self.down.get(group).is_some_and(|outage| outage.master == *master)
     }
 
     fn report_down(
@@ -93,18 +118,49 @@ impl LocalEvents {
         (group, master): (&GroupName, &Addr),
         reason: &str,
     ) {
-        if self.down.insert(group.clone(), master.clone()).as_ref() == Some(master) {
+        if self.is_reported(group, master) {
             return;
         }
-        let epoch = fleet.record().entry(group).map(|entry| entry.epoch);
-        let call = HookCall::local(
-            HookEvent::MasterDown,
-            dispatcher.now(),
-            Some(group),
-            reason.to_owned(),
-        );
-        let call = HookCall { addr: Some(master.clone()), epoch, ..call };
+        let call = master_down(dispatcher, fleet, (group, master), reason);
+        let (master, since) = (master.clone(), call.happened_at);
+        let outage = Outage { master, since, told_odown: false, told_no_candidate: false };
+        self.down.insert(group.clone(), outage);
         dispatcher.send_local(call, fleet.leadership().token());
+    }
+
+    /// Tells notification scripts of masters that a quorum sees down and that are not being replaced. Scripts that were
+    /// written for Sentinel page on `+odown`, which otherwise comes only with a failover.
+    pub(crate) fn report_outages(&mut self, dispatcher: &Dispatcher, fleet: &Fleet) {
+        if self.down.is_empty() {
+            return;
+        }
+        let now = dispatcher.now().0;
+        if self.outages_checked_at.is_some_and(|at| now < at + OUTAGE_CHECK) {
+            return;
+        }
+        self.outages_checked_at = Some(now);
+        self.down.retain(|group, _| fleet.record().entry(group).is_some());
+        for (group, outage) in &mut self.down {
+            let is_idle = fleet.record().entry(group).is_some_and(|entry| entry.saga.is_none());
+            if outage.told_no_candidate || now < outage.since + OUTAGE_CHECK || !is_idle {
+                continue;
+            }
+            let view = fleet.view(now, group).filter(GroupView::quorum_sees_master_down);
+            let Some(view) = view else { continue };
+            let notify = |kind| {
+                let reason = &view.diagnosis.reason;
+                let call = master_down(dispatcher, fleet, (group, &view.master), reason);
+                dispatcher.notify_scripts(kind, call, fleet.leadership().token());
+            };
+            if !std::mem::replace(&mut outage.told_odown, true) {
+                notify("+odown");
+            }
+            let hopeless = [Diagnosis::NoEligibleReplica, Diagnosis::WholeGroupUnreachable];
+            if hopeless.iter().any(|diagnosis| view.diagnosis.name == diagnosis.name()) {
+                outage.told_no_candidate = true;
+                notify("-failover-abort-no-good-slave");
+            }
+        }
     }
 
     /// Reports that there is no leader any more, or that there is one again.
@@ -137,4 +193,16 @@ impl LocalEvents {
         };
         dispatcher.send_local(HookCall::local(event, dispatcher.now(), None, reason), None);
     }
+}
+
+fn master_down(
+    dispatcher: &Dispatcher,
+    fleet: &Fleet,
+    (group, master): (&GroupName, &Addr),
+    reason: &str,
+) -> HookCall {
+    let epoch = fleet.record().entry(group).map(|entry| entry.epoch);
+    let call =
+        HookCall::local(HookEvent::MasterDown, dispatcher.now(), Some(group), reason.to_owned());
+    HookCall { addr: Some(master.clone()), epoch, ..call }
 }

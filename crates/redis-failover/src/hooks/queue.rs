@@ -36,10 +36,19 @@ pub(super) struct Delivery {
     pub(super) token: Option<Token>,
     /// Its number in the record of the group.
     pub(super) number: Option<u64>,
-    /// Another node leads, and runs all other hooks.
-    pub(super) observer: bool,
+    pub(super) audience: Audience,
     /// The number of attempts so far.
     pub(super) tries: u32,
+}
+
+/// Which of the hooks that want an event receive it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Audience {
+    All,
+    /// Client-reconfig scripts. Another node leads, and runs all other hooks.
+    Observers,
+    /// Notification scripts, with this type of Sentinel, for which other hooks have no event.
+    Notified(&'static str),
 }
 
 /// The result of an attempt.

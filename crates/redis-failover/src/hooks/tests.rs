@@ -10,7 +10,7 @@ use failover_core::time::Time;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::queue::{AttemptResult, Delivery, FollowUp, HookQueue};
+use super::queue::{AttemptResult, Audience, Delivery, FollowUp, HookQueue};
 use super::script::{ScriptHook, ScriptKind};
 use super::*;
 use crate::broker::Broker;
@@ -36,7 +36,13 @@ fn call(group: &str, number: u64) -> HookCall {
 
 fn job(group: &str, number: u64) -> Delivery {
     let call = Arc::new(call(group, number));
-    Delivery { call, token: Some(Token(1)), number: Some(number), observer: false, tries: 0 }
+    Delivery {
+        call,
+        token: Some(Token(1)),
+        number: Some(number),
+        audience: Audience::All,
+        tries: 0,
+    }
 }
 
 fn script(path: &Path) -> Hook {

@@ -190,9 +190,8 @@ impl EventTranslator {
             What::InstanceDown { addr } => self.set_down(name, known, addr, true),
             What::InstanceUp { addr } => self.set_down(name, known, addr, false),
             What::FailoverDecided { old_master, candidate, epoch } => {
-                if known.down.contains(old_master) && !known.is_objectively_down {
-                    known.is_objectively_down = true;
-                    self.emit("+odown", master(name, old_master) + &quorum(group, old_master));
+                if known.down.contains(old_master) {
+                    self.set_objectively_down(name, known, group);
                 }
                 self.begin_failover(name, known, candidate, *epoch, leader);
             }
@@ -232,6 +231,7 @@ impl EventTranslator {
             What::Diagnosed { name: diagnosis, .. } => {
                 let nobody = diagnosis == Diagnosis::NoEligibleReplica.name();
                 if nobody && known.down.contains(&known.master) {
+                    self.set_objectively_down(name, known, group);
                     self.emit("-failover-abort-no-good-slave", master(name, &known.master));
                 }
             }
@@ -326,6 +326,17 @@ impl EventTranslator {
         self.emit(if is_down { "+sdown" } else { "-sdown" }, instance(name, known, addr));
         if *addr == known.master && !is_down && std::mem::take(&mut known.is_objectively_down) {
             self.emit("-odown", master(name, addr));
+        }
+    }
+
+    fn set_objectively_down(
+        &mut self,
+        name: &GroupName,
+        known: &mut AnnouncedGroup,
+        group: Option<&GroupView>,
+    ) {
+        if !std::mem::replace(&mut known.is_objectively_down, true) {
+            self.emit("+odown", master(name, &known.master) + &quorum(group, &known.master));
         }
     }
 

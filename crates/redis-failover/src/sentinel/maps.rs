@@ -184,12 +184,7 @@ fn flags(instance: &InstanceView, is_objectively_down: bool, kind: &str) -> Stri
 /// Whether this node and enough other nodes see the master down. Only the leader knows the views of the others, so a failover
 /// that was started counts as agreement.
 pub(super) fn is_objectively_down(group: &GroupView) -> bool {
-    let Some(master) = group.instances.first() else { return false };
-    if master.addr != group.master || master.state != State::Down {
-        return false;
-    }
-    let agree = master.views.iter().filter(|view| view.state == State::Down).count();
-    agree >= group.quorum.max(1) || is_being_replaced(group)
+    group.quorum_sees_master_down() || group.master_if_down().is_some() && is_being_replaced(group)
 }
 
 /// Whether this node is without a quorum, and the servers show a change of master that it was not told of. Clients stay with

@@ -189,12 +189,14 @@ fn a_new_leader_reports_a_master_that_is_down() {
     let mut group = Group::start(ServerKind::Redis, 0);
     let name = group.master.addr();
     let pager = Webhook::start(OK);
+    let notify = Script::new("");
     let (_dir, config) = config_with(&pager);
-    let mut cluster = guard(&group, &[&config]);
+    let mut cluster = guard(&group, &[&config, &notify.flag("notification_script")]);
     let leader = cluster.leader_of_all();
     let node = cluster.node_mut(leader).process();
     common::child::kill9_together(&mut [node, group.master.process()]);
     cluster.bury(leader);
+    notify.wait_for(&format!("+odown master {name} {}", name.replace(':', " ")));
     let told = pager.wait_for("master_down", 1).remove(0);
     assert_eq!((&told.json["group"], &told.json["addr"]), (&name.clone().into(), &name.into()));
     assert_ne!(told.json["node"], cluster.id(leader));

@@ -366,13 +366,16 @@ fn hooks_are_notified_when_a_master_without_replicas_goes_down_and_returns() {
         (&Value::from(name.clone()), &Value::from(name.clone()))
     );
     assert!(down["history_id"].is_null() && down["old_master"].is_null(), "{down}");
+    let master = format!("master {name} {}", apart(&name));
+    notify.wait_for(&format!("-failover-abort-no-good-slave {master}"));
     group.master.restart();
-    notify.wait_for(&format!("-sdown master {name} {}", apart(&name)));
+    notify.wait_for(&format!("-odown {master}"));
     // The master returned without its data, which causes a separate notification.
     notify.wait_for_event("failover_failed", 1);
     drop(daemon);
-    let kinds: Vec<Value> =
-        notify.events().into_iter().map(|event| event["event"].clone()).collect();
-    let seen: Vec<&Value> = kinds.iter().filter(|kind| **kind != "failover_failed").collect();
-    assert_eq!(seen, ["master_down", "master_up"], "its first answer was no return");
+    let mut seen = notify.args();
+    seen.retain(|args| !args.starts_with("-failover-abort-slave-timeout"));
+    seen.sort();
+    let kinds = ["+odown", "+sdown", "-failover-abort-no-good-slave", "-odown", "-sdown"];
+    assert_eq!(seen, kinds.map(|kind| format!("{kind} {master}")), "each is sent once");
 }

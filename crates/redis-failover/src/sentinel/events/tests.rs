@@ -75,3 +75,15 @@ fn events_that_subscribers_already_know_are_not_repeated() {
     assert_eq!(told(&twice), ["+sdown master cache 10.0.0.1 1"]);
     assert_eq!(told(&[What::MasterFound { master: old }]), [""; 0]);
 }
+
+#[test]
+fn a_dead_master_without_a_candidate_is_objectively_down_until_it_returns() {
+    let master = addr("10.0.0.1:1");
+    let said = told(&[
+        What::InstanceDown { addr: master.clone() },
+        What::Diagnosed { name: "NoEligibleReplica".to_owned(), healthy: false },
+        What::InstanceUp { addr: master },
+    ]);
+    let channels = ["+sdown", "+odown", "-failover-abort-no-good-slave", "-sdown", "-odown"];
+    assert_eq!(said, channels.map(|channel| format!("{channel} master cache 10.0.0.1 1")));
+}
