@@ -69,7 +69,7 @@ pub(super) fn of_commit(
         }
     }
     notices.extend(of_master(see, before, history));
-    notices.extend(history.and_then(|history| of_end(see, history)));
+    notices.extend(history.and_then(|history| of_end(see, before, history)));
     notices.extend(of_status(see, &before.status));
     notices
 }
@@ -138,10 +138,13 @@ pub(super) fn of_master(
     ))
 }
 
-fn of_end(see: &See<'_>, history: &HistoryEntry) -> Option<NoticeText> {
+fn of_end(see: &See<'_>, before: &GroupEntry, history: &HistoryEntry) -> Option<NoticeText> {
     use Kind::{Adoption, Demotion, Failover, ManualFailover, Repair, ReplicaEvent, Switchover};
     use Outcome::{Done, Failed, Running, Undone, Vetoed};
-    let (took, reason) = (millis(see.record.saga_age(see.now)), &history.reason);
+    // A node that was behind has missed the beginning.
+    let begun = before.saga.as_ref().filter(|saga| saga.history.id == history.id);
+    let took = begun.map(|_| format!(" after {:.1} ms", millis(see.record.saga_age(see.now))));
+    let (took, reason) = (took.unwrap_or_default(), &history.reason);
     let addr = history.old_master.clone();
     let target = history.new_master.as_ref().unwrap_or(&history.old_master);
     Some(match (history.kind, history.outcome) {
@@ -150,7 +153,7 @@ fn of_end(see: &See<'_>, history: &HistoryEntry) -> Option<NoticeText> {
         (Adoption, _) => return None,
         (Failover | ManualFailover, Done | Running) => (
             What::FailoverDone { new_master: target.clone() },
-            format!("the failover to {target} finished after {took:.1} ms"),
+            format!("the failover to {target} finished{took}"),
         ),
         (Failover | ManualFailover, Failed) => {
             (What::FailoverFailed, format!("the failover failed: {reason}"))
@@ -164,7 +167,7 @@ fn of_end(see: &See<'_>, history: &HistoryEntry) -> Option<NoticeText> {
         ),
         (Switchover, Done | Running) => (
             What::SwitchoverDone { new_master: target.clone() },
-            format!("the switchover to {target} finished after {took:.1} ms"),
+            format!("the switchover to {target} finished{took}"),
         ),
         (Switchover, Undone | Vetoed) => (
             What::SwitchoverUndone,
@@ -176,7 +179,7 @@ fn of_end(see: &See<'_>, history: &HistoryEntry) -> Option<NoticeText> {
         // A change of a master's fence, which is complete as soon as it is decided.
         (Repair, Done) if history.steps.is_empty() => (What::Repaired { addr }, reason.clone()),
         (Demotion | Repair, Done | Running) => {
-            (What::Repaired { addr }, format!("{reason}; the repair finished after {took:.1} ms"))
+            (What::Repaired { addr }, format!("{reason}; the repair finished{took}"))
         }
         (Demotion | Repair, Failed | Vetoed | Undone) => {
             (What::RepairFailed { addr }, format!("repair failed: {reason}"))

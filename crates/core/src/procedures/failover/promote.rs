@@ -272,14 +272,15 @@ impl Failover {
             entry.status = Status::Halted { reason, at: see.now };
         } else {
             let wait = self.hold.wait_after_failure(changed, see);
-            let next = format!("next attempt in {} s", wait.as_secs_f64());
             if !master_serves(see) {
-                history.add_reason(&next);
+                history.add_reason(&format!("next attempt in {} s", wait.as_secs_f64()));
             }
+            let next = see.now + wait;
             let why = format!(
-                "the last failover failed ({why}); {next}, or when another replica can be promoted"
+                "the last failover failed ({why}); the next attempt is at {next}, when another replica can be promoted, or \
+                 when a failover is requested"
             );
-            self.hold.begin(see.now + wait, why, saga.attempts);
+            self.hold.begin(next, why, saga.attempts);
         }
         plan.propose(format!("the failover of {} failed", see.name), entry, Some(history));
     }
