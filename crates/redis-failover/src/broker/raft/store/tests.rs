@@ -120,6 +120,25 @@ async fn acknowledged_writes_survive_a_kill() {
 }
 
 #[tokio::test]
+async fn the_last_commit_survives_a_kill_although_nothing_is_written_after_it() {
+    let dir = TempDir::new().expect("directory");
+    let Opened { mut store, .. } = open(dir.path());
+    store.blocking_append([entry(0), entry(1)]).await.expect("append");
+    store.save_committed(Some(log_id(1))).await.expect("committed");
+    for _ in 0..300 {
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        let after = TempDir::new().expect("directory");
+        fs::copy(file(&dir), file(&after)).expect("copy");
+        // A copy that is made during a write may be torn in a way that a kill cannot cause.
+        let copy = Store::open(after.path(), &addr());
+        if copy.is_ok_and(|copy| copy.store.committed() == Some(log_id(1))) {
+            return;
+        }
+    }
+    panic!("the commit is not on disk");
+}
+
+#[tokio::test]
 async fn an_older_snapshot_never_follows_a_newer_one() {
     let dir = TempDir::new().expect("directory");
     let Opened { store, .. } = open(dir.path());

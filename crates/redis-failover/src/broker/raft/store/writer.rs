@@ -4,9 +4,11 @@
 
 use std::io;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use openraft::storage::LogFlushed;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::timeout;
 
 use super::disk::StoreLock;
 use super::file::{StoreChange, StoreFile, ValueName};
@@ -14,6 +16,10 @@ use crate::broker::raft::types::{LogId, Types};
 
 /// Maximum number of waiting jobs. There are usually only a few, because Raft waits for its writes.
 pub(super) const JOBS_MAX: usize = 256;
+
+/// After this time without a job, the last committed entry is noted on disk. Otherwise a node that is killed days later would
+/// show the record without its last change, until a leader is elected.
+const QUIET: Duration = Duration::from_millis(500);
 
 /// Receives the result when a job is on disk.
 pub(super) type OnWritten = oneshot::Sender<Result<(), String>>;
@@ -36,7 +42,7 @@ pub(super) enum WriteJob {
         upto: u64,
         purged: Vec<u8>,
     },
-    /// Not urgent: it is written with the next other job.
+    /// Not urgent: it is written with the next other job, or when none comes.
     Committed(Vec<u8>),
     Vote(Vec<u8>, OnWritten),
     Meta(Vec<u8>, OnWritten),
@@ -79,9 +85,21 @@ pub(super) struct DiskWriter {
 impl DiskWriter {
     /// Writes until all senders are dropped.
     pub(super) fn run(mut self) {
-        let mut committed = None;
+        let mut committed: Option<Vec<u8>> = None;
         let mut jobs = Vec::with_capacity(JOBS_MAX);
-        while self.jobs.blocking_recv_many(&mut jobs, JOBS_MAX) > 0 {
+        let timer = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        loop {
+            if let (Some(bytes), Ok(timer)) = (&committed, &timer) {
+                let next = async { timeout(QUIET, self.jobs.recv_many(&mut jobs, JOBS_MAX)).await };
+                // Nothing came in time, or the store is closed.
+                if timer.block_on(next).unwrap_or(0) == 0 {
+                    let _ = self.write(&[], Some(bytes));
+                    committed = None;
+                    continue;
+                }
+            } else if self.jobs.blocking_recv_many(&mut jobs, JOBS_MAX) == 0 {
+                break;
+            }
             // Only the last value is needed.
             jobs.retain_mut(|job| {
                 let WriteJob::Committed(bytes) = job else { return true };
