@@ -40,6 +40,9 @@ pub(crate) struct ClusterView {
     /// The fencing token's number, when the broker has terms and knows one.
     pub(crate) term: Option<u64>,
     pub(crate) members: Vec<MemberView>,
+    /// Why this node cannot work as a member, or what is wrong with etcd or ZooKeeper. Missing if all is well.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) problem: Option<String>,
 }
 
 /// Another member that answers Sentinel clients.
@@ -68,6 +71,7 @@ impl Cluster {
                     log_index: None,
                     reachable: true,
                 }],
+                problem: None,
             },
             Self::MultiNode(several) => several.view(),
             #[cfg(test)]

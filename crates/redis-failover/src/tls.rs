@@ -4,6 +4,8 @@
 mod client;
 mod config;
 #[cfg(feature = "tls")]
+mod expiry;
+#[cfg(feature = "tls")]
 mod outgoing;
 #[cfg(feature = "tls")]
 mod pem;
@@ -27,3 +29,10 @@ pub(crate) use trust::trusted_by_system;
 pub(crate) use without::has_certificate;
 #[cfg(not(feature = "tls"))]
 pub(crate) use without::{Accepted, Certificates, Outgoing, OutgoingStream, Tls, TlsSession};
+
+/// The ends of the certificates of a session with a server, each only if it is near or has passed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct NearEnds {
+    pub(crate) of_server: Option<failover_core::time::Time>,
+    pub(crate) of_node: Option<failover_core::time::Time>,
+}

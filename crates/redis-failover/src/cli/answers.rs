@@ -5,6 +5,8 @@ use serde::{Deserialize, Deserializer};
 
 use super::Failure;
 use super::nodes::Nodes;
+use super::output::Tone;
+use super::table::Text;
 use crate::http_addr::HttpAddr;
 
 /// The metadata in every answer to a read request.
@@ -80,6 +82,7 @@ pub(super) struct ShownInstance {
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct ShownCluster {
     pub(super) members: Vec<ShownMember>,
+    pub(super) problem: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -99,6 +102,11 @@ impl ShownCluster {
             nodes.put_first(http);
         }
         Ok(cluster)
+    }
+
+    /// A line about the problem of the node that answers, if it has one.
+    pub(super) fn describe_problem(&self) -> Option<Text> {
+        self.problem.as_ref().map(|problem| Text::new(format!("Problem: {problem}"), Tone::Bad))
     }
 
     /// The HTTP address of the leader, if known.

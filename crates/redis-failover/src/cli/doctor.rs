@@ -95,6 +95,7 @@ struct ListedGroup {
 #[derive(Deserialize)]
 struct ListedGroups {
     node: String,
+    leader: Option<String>,
     groups: Vec<ListedGroup>,
 }
 
@@ -137,8 +138,13 @@ impl Doctor {
             None => {
                 let answer =
                     self.nodes.get("/v1/groups").await.map_err(|failure| failure.message)?;
-                let ListedGroups { node, groups } =
+                let ListedGroups { node, leader, groups } =
                     answer.read().map_err(|failure| failure.message)?;
+                if groups.is_empty() && leader.is_none() {
+                    return Err(clean(&format!(
+                        "the node {node} knows no leader and no group, so nothing was examined; see redis-failover status"
+                    )));
+                }
                 if groups.is_empty() && !self.json {
                     say(&format!("the node {node} guards no group"));
                 }

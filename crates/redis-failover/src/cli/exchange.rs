@@ -16,6 +16,8 @@ use tokio::time::timeout;
 use super::login::NodeLogin;
 use crate::http_addr::HttpAddr;
 
+/// The reason if nothing listens at the address of a node.
+pub(super) const REFUSED: &str = "connection refused";
 /// Maximum time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time to read the body of an answer.
@@ -73,7 +75,7 @@ pub(super) async fn send(
         let addr = (node.addr.host(), node.addr.port());
         let stream = TcpStream::connect(addr).await.map_err(|error| {
             let refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
-            if refused { "connection refused".to_owned() } else { error.to_string() }
+            if refused { REFUSED.to_owned() } else { error.to_string() }
         })?;
         login.handshake(node, stream).await
     };

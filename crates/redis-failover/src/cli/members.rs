@@ -12,7 +12,7 @@ use super::node_answer::NodeAnswer;
 use super::nodes::{self, Nodes, segment};
 use super::operate::{self, ChangeRequest, Operator};
 use super::output::{self, Output, Tone, age};
-use super::table::{Row, Table, Text};
+use super::table::{Row, Table, Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::ConfigError;
 
@@ -57,8 +57,12 @@ pub(super) fn read(
             Some((is_removal, matches)) => change(nodes, is_removal, &matches, output).await?,
             None => nodes.get("/v1/cluster").await?,
         };
-        let ShownCluster { members } = answer.read()?;
-        answer.print(output, || table(&members).lines(output).join("\n"));
+        let cluster: ShownCluster = answer.read()?;
+        answer.print(output, || {
+            let mut lines = table(&cluster.members).lines(output);
+            lines.extend(cluster.describe_problem().iter().flat_map(|why| wrapped(why, 0, output)));
+            lines.join("\n")
+        });
         Ok(Exit::Done)
     })))
 }

@@ -16,7 +16,7 @@ use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::exchange::{NoAnswer, exchange, send, until_ctrl_c};
+use super::exchange::{NoAnswer, REFUSED, exchange, send, until_ctrl_c};
 use super::login::{self, NodeLogin};
 use super::node_answer::NodeAnswer;
 use super::output::clean;
@@ -249,11 +249,14 @@ fn classify_response(
 /// The message if no node could be asked.
 fn no_answer_message(silent: &[(HttpAddr, String)]) -> String {
     let each = silent.iter().map(|(node, why)| format!("{node} ({why})"));
-    format!(
-        "no node can be asked at {}: start one with redis-failover -masters=HOST:PORT, or name one that runs with \
-         --nodes",
-        each.collect::<Vec<_>>().join(", ")
-    )
+    // A node that hangs or has another certificate still runs. A second one must not be started beside it.
+    let advice = match silent.iter().all(|(_, why)| why == REFUSED) {
+        true => {
+            ": start one with redis-failover -masters=HOST:PORT, or name one that runs with --nodes"
+        }
+        false => "; --nodes can name others",
+    };
+    format!("no node can be asked at {}{advice}", each.collect::<Vec<_>>().join(", "))
 }
 
 /// The node for a URL, or for an address to listen on.

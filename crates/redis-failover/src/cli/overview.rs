@@ -106,13 +106,15 @@ pub(super) fn title(cluster: &ReadMetadata<ShownCluster>) -> Vec<Text> {
         Tone::Plain
     };
     let nodes = match voters.len() {
-        0 | 1 => "the only node".to_owned(),
+        0 => "it knows no members".to_owned(),
+        1 => "the only node".to_owned(),
         all => format!("{reachable} of {all} nodes answer, {needed} are needed"),
     };
     let mut lines = vec![Text::new(format!("{who}; {nodes}"), tone)];
     if leader.is_none() {
         lines.push(Text::new("No master is replaced while no node leads.", Tone::Bad));
     }
+    lines.extend(content.describe_problem());
     if let Some(ms) = stale_ms.filter(|ms| *ms > STALE_MS_MAX) {
         let ago = age(std::time::Duration::from_millis(ms));
         let old =

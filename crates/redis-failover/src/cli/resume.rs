@@ -47,6 +47,7 @@ async fn resume(
         let why = status_reason.as_deref().unwrap_or("the reason is not known");
         format!("{name} is {status}: {why}")
     };
+    let is_needless = !groups.iter().any(|group| rests(&group));
     let mut steps: Vec<String> =
         groups.iter().filter(rests).take(operate::NAMED_MAX).map(why).collect();
     steps.push("a dead master is replaced again, at once if it is dead now".to_owned());
@@ -56,6 +57,7 @@ async fn resume(
     let mut left = if named.is_none() { answer.read::<ShownGroups>()?.groups } else { Vec::new() };
     left.retain(|group| group.status == "paused");
     answer.print(output, || match left.is_empty() {
+        true if is_needless => "Nothing was paused or halted.".to_owned(),
         true => clean(&format!("Resumed {which}.")),
         false => clean(&format!(
             "Resumed all but {}: a group that another program acts on is resumed only by its name.",

@@ -80,6 +80,10 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
             answer.read::<ReadMetadata<ShownGroups>>()?;
         let cluster = ReadMetadata { node, leader, as_of, stale_ms, content: cluster.content };
         overview::title(&cluster).iter().for_each(&mut say);
+        if content.groups.is_empty() && cluster.leader.is_none() {
+            say(&"This node knows no group: it gets them from the leader.".into());
+            return Ok(lines.join("\n"));
+        }
         if content.groups.is_empty() {
             say(&format!(
                 "No group is monitored yet. Add one by the address of its master: curl -X POST \

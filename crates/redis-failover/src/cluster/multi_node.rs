@@ -113,7 +113,8 @@ impl MultiNodeCluster {
         for member in &mut members {
             self.fill_in_status(member, now);
         }
-        ClusterView { broker: self.broker.name(), term: self.broker.term(), members }
+        let (term, problem) = (self.broker.term(), self.broker.problem());
+        ClusterView { broker: self.broker.name(), term, members, problem }
     }
 
     fn fill_in_status(&self, member: &mut MemberView, now: Time) {

@@ -36,6 +36,16 @@ impl Config {
         http.chain(sentinel.map(|addr| ("sentinel_addr", addr))).chain(fronts)
     }
 
+    /// A warning if a certificate is configured, and still no connection of a client is encrypted.
+    pub(crate) fn unused_certificate_warning(&self) -> Option<String> {
+        let is_unused =
+            self.tls.cert_file.is_some() && !self.listeners().any(|(_, addr)| addr.is_tls());
+        is_unused.then(|| {
+            "tls_cert_file is not used, and clients connect without TLS: write tls:// before addr or sentinel_addr"
+                .to_owned()
+        })
+    }
+
     /// Whether all files can be used.
     pub(super) fn check_tls(&self) -> Result<(), InvalidSetting> {
         self.certificates()?;

@@ -12,6 +12,7 @@ use secrecy::{ExposeSecret, SecretString};
 use sha2::{Digest as _, Sha256};
 
 use crate::redis::{self, CommandSet, ErrorKind, Frame, ServerInfo, Version, fields};
+use crate::tls::NearEnds;
 
 /// Maximum stored length of a setting. The longest that a rule reads has about a hundred characters.
 const SETTING_CHARS_MAX: usize = 1000;
@@ -288,6 +289,7 @@ pub(super) struct Answers {
     pub(super) server: Option<ServerInfo>,
     /// Whether the server was reached over loopback.
     pub(super) by_loopback: bool,
+    pub(super) near_ends: NearEnds,
     pub(super) info: BTreeMap<String, String>,
     pub(super) settings: BTreeMap<Parameter, String>,
     pub(super) passwords: BTreeMap<Parameter, SecretString>,
@@ -309,6 +311,7 @@ impl Answers {
             facts,
             server,
             by_loopback: false,
+            near_ends: NearEnds::default(),
             info: BTreeMap::new(),
             settings: BTreeMap::new(),
             passwords: BTreeMap::new(),

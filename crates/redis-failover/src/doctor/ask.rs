@@ -85,6 +85,7 @@ impl Asker<'_> {
             interview.server().cloned(),
         );
         answers.by_loopback = interview.socket().ip().is_loopback();
+        answers.near_ends = interview.near_ends();
         let questions = self.questions(&answers);
         let words: Vec<Vec<String>> =
             questions.iter().map(|question| question.words(self, &answers)).collect();

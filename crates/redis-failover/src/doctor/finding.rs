@@ -46,6 +46,7 @@ pub(crate) enum Code {
     ProtectedMode,
     PasswordMismatch,
     TlsMismatch,
+    CertificateExpires,
     MissingRights,
     MissingCommand,
     OtherMonitor,

@@ -36,7 +36,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 33] = [
+const RULES: [DoctorRule; 34] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -52,6 +52,7 @@ const RULES: [DoctorRule; 33] = [
     data::config_file,
     data::persistence,
     data::saving,
+    encryption::certificates,
     encryption::tls_mismatch,
     nodes::loopback,
     nodes::number,

@@ -198,7 +198,8 @@ impl Builder {
             None => None,
         };
         let sentinel_port = endpoint.as_ref().map(Endpoint::port);
-        if let Some(warning) = auth::warning(&config) {
+        for warning in auth::warning(&config).into_iter().chain(config.unused_certificate_warning())
+        {
             tracing::warn!("{warning}");
         }
         let access = Access::new(&config);

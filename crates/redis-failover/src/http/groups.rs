@@ -69,5 +69,5 @@ pub(super) fn path_param(which: Result<Path<String>, PathRejection>) -> Result<S
 }
 
 pub(super) fn find(context: &ApiState, which: &str) -> Result<Arc<GroupView>, Problem> {
-    context.published.group(which).ok_or_else(|| Problem::unknown_group(which))
+    context.published.group(which).ok_or_else(|| Problem::unknown_group(&context.published, which))
 }

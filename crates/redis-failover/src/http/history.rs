@@ -59,7 +59,7 @@ pub(super) async fn list(
         })
         .await;
     };
-    let group = context.published.group(&which).ok_or_else(|| Problem::unknown_group(&which))?;
+    let group = super::groups::find(&context, &which)?;
     Ok(reply::read(&context.published, newest(std::slice::from_ref(&group), limit)))
 }
 

@@ -117,7 +117,17 @@ impl Problem {
         Self::new(ErrorCode::BadRequest, message)
     }
 
-    pub(super) fn unknown_group(which: &str) -> Self {
+    /// A node that has never heard from a leader may lack the record, so it cannot say that a group does not exist.
+    pub(super) fn unknown_group(published: &Published, which: &str) -> Self {
+        if published.age().is_none() && published.leader().is_none() {
+            let why = published.problem().map_or_else(String::new, |why| format!(" ({why})"));
+            return Self::new(
+                ErrorCode::NoLeader,
+                format!(
+                    "this node does not know the group {which:?}, because it has not heard from a leader since its start{why}"
+                ),
+            );
+        }
         Self::new(
             ErrorCode::UnknownGroup,
             format!("no group is named {which:?}, and none has it as its master's address"),

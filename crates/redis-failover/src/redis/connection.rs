@@ -23,7 +23,7 @@ use super::dialogue::{Broken, Dialogue};
 use super::login::Login;
 use super::resp::Frame;
 use crate::clock::Clock;
-use crate::tls::TlsSession;
+use crate::tls::{NearEnds, TlsSession};
 
 /// A write of a few hundred bytes that takes longer will not succeed.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -69,6 +69,11 @@ impl ServerConnection {
         // Closing the connection discards unsent data. A late command must not arrive after a newer one.
         let _ = raw.set_linger(Some(Duration::ZERO));
         Self { stream, tls: None, dialogue: Box::new(Dialogue::new(socket)) }
+    }
+
+    /// Which certificates of the connection need to be renewed.
+    pub(super) fn near_ends(&self) -> NearEnds {
+        self.tls.as_ref().map(TlsSession::near_ends).unwrap_or_default()
     }
 
     /// Logs in and sends the first question, in one write. With TLS the rest follows after the handshake.

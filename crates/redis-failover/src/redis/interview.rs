@@ -18,6 +18,7 @@ use super::login::{Login, OTHER_PASSWORDS_MAX};
 use super::resp::Frame;
 use crate::clock::Clock;
 use crate::resolve::Resolver;
+use crate::tls::NearEnds;
 
 /// Why a server did not answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,6 +88,11 @@ impl Interview {
     /// The address of the connection.
     pub(crate) fn socket(&self) -> SocketAddr {
         self.connection.dialogue.socket()
+    }
+
+    /// Which certificates of the connection need to be renewed.
+    pub(crate) fn near_ends(&self) -> NearEnds {
+        self.connection.near_ends()
     }
 
     /// The server's data about itself, if it gives any.

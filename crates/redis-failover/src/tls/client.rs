@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use rustls::ClientConnection;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 
-use super::Outgoing;
 use super::config::TlsConfig;
+use super::expiry::end_if_near;
 use super::trust::{ANY_NAME, SettingNames, Trust};
+use super::{NearEnds, Outgoing};
 use crate::watched_files::{FileFault, WatchedFiles};
 
 static SERVERS: SettingNames = SettingNames {
@@ -133,6 +134,18 @@ impl TlsSession {
     pub(crate) fn why_ended(&self) -> Option<String> {
         let was_refused = !self.has_received && !self.tls.is_handshaking();
         self.trust.source().why_ended().filter(|_| was_refused)
+    }
+
+    /// Which certificates of this session need to be renewed.
+    pub(crate) fn near_ends(&self) -> NearEnds {
+        let now = UnixTime::now();
+        let trust = self.trust.recent();
+        let schemes = trust.crypto_provider().signature_verification_algorithms.supported_schemes();
+        let own = trust.client_auth_cert_resolver.resolve(&[], &schemes);
+        NearEnds {
+            of_server: self.tls.peer_certificates().and_then(|chain| end_if_near(chain, now)),
+            of_node: own.and_then(|own| end_if_near(&own.cert, now)),
+        }
     }
 
     fn take_outgoing(&mut self) -> Vec<u8> {

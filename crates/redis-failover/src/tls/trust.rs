@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use failover_core::time::Time;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -58,6 +59,13 @@ impl Trust {
 
     /// Why the connection to the server at `name` cannot be encrypted.
     pub(super) fn explain(&self, error: &Error, name: &str) -> String {
+        let is_unknown = *error == Error::InvalidCertificate(CertificateError::UnknownIssuer);
+        if is_unknown && self.ca_file.is_none() {
+            let setting = self.setting_names.ca_file;
+            return format!(
+                "its certificate is not signed by an authority that this system trusts: name its authority in {setting}"
+            );
+        }
         self.setting_names.explain(error, name, self.cert_file.is_none())
     }
 
@@ -141,6 +149,10 @@ impl SettingNames {
             Error::InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
             ) => format!("its certificate is not signed by an authority in {}", self.ca_file),
+            Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
+                let end = Time::from_millis(not_after.as_secs().saturating_mul(1000));
+                format!("its certificate expired at {end}: renew it")
+            }
             Error::InvalidCertificate(why) => format!("its certificate cannot be trusted: {why}"),
             Error::AlertReceived(AlertDescription::CertificateRequired) => self.if_anonymous(),
             // Servers written in Go use this alert.

@@ -75,6 +75,10 @@ impl TlsSession {
         match *self {}
     }
 
+    pub(crate) fn near_ends(&self) -> super::NearEnds {
+        match *self {}
+    }
+
     pub(crate) fn decrypt(&mut self, _: &[u8], _: &mut BytesMut) -> Result<Vec<u8>, String> {
         match *self {}
     }

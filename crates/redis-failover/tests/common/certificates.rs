@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
@@ -9,6 +10,8 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 pub struct Authority {
     dir: tempfile::TempDir,
     issuer: Issuer<'static, KeyPair>,
+    /// How long its certificates are valid from now on; `None`: for centuries.
+    pub time_left: Option<Duration>,
 }
 
 impl Authority {
@@ -21,7 +24,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, "authority");
         let own = params.self_signed(&key).expect("a certificate");
         fs::write(dir.path().join("ca.pem"), own.pem()).expect("the directory is ours");
-        Self { dir, issuer: Issuer::new(params, key) }
+        Self { dir, issuer: Issuer::new(params, key), time_left: None }
     }
 
     pub fn file(&self) -> PathBuf {
@@ -43,6 +46,9 @@ impl Authority {
         let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
         params.distinguished_name.remove(DnType::CommonName);
         params.distinguished_name.push(subject, name);
+        if let Some(left) = self.time_left {
+            params.not_after = (SystemTime::now() + left).into();
+        }
         let signed = params.signed_by(&key, &self.issuer).expect("a certificate");
         let file = |end: &str, text: String| {
             let path = self.dir.path().join(format!("{name}.{end}"));

@@ -64,6 +64,26 @@ fn commands_explain_that_no_node_runs_or_no_group_is_monitored() {
     assert!(said.contains("No group is monitored yet") && said.contains(&words), "{said}");
 }
 
+/// Such a node must not look like a healthy one without groups.
+#[test]
+fn commands_explain_that_a_node_has_never_reached_its_cluster() {
+    let mut cluster = Cluster::plan(3);
+    cluster.start(0);
+    let lonely = cluster.node(0).http().to_string();
+    let said = ends(&lonely, &["status"], 0).stdout;
+    assert!(said.contains("Problem: this node has no record"), "{said}");
+    assert!(said.contains("knows no group") && !said.contains("the only node"), "{said}");
+    assert!(ends(&lonely, &["members"], 0).stdout.contains("Problem: this node has no record"));
+    assert!(ends(&lonely, &["doctor"], 1).stderr.contains("nothing was examined"));
+    assert!(ends(&lonely, &["status", "a"], 1).stderr.contains("has not heard from a leader"));
+
+    let group = Group::start(ServerKind::Redis, 0);
+    let daemon = guard(&group, &[]);
+    let both = format!("{lonely},{}", daemon.http());
+    let said = ends(&both, &["resume", &group.master.addr(), "--yes"], 0).stdout;
+    assert!(said.contains("Nothing was paused or halted"), "{said}");
+}
+
 #[test]
 fn commands_work_through_any_node_that_answers() {
     let group = Group::start(ServerKind::Redis, 2);

@@ -107,14 +107,23 @@ fn commands_reach_nodes_that_want_a_certificate() {
     for (args, why) in [
         (&["--ca-file", text(&ca)][..], "requires a client certificate"),
         (&["--ca-file", text(&stranger.file())], "not signed by an authority in --ca-file"),
+        (&[], "name its authority in --ca-file"),
         (&["--ca-file", "missing"], "missing cannot be read"),
         (&["--ca-file", text(&ca), "--cert-file", cert], "--cert-file needs --key-file"),
     ] {
         let ended = run(args);
         assert!(ended.code() > 0 && ended.stderr.contains(why), "{why}: {}", ended.stderr);
+        assert!(!ended.stderr.contains("start one"), "it runs: {}", ended.stderr);
     }
     let plain = Daemon::run(&["status", &format!("--nodes=http://{}", daemon.http())], &[]);
     assert!(plain.stderr.contains("https://"), "{}", plain.stderr);
+}
+
+#[test]
+fn a_certificate_that_no_listener_uses_is_reported() {
+    let authority = Authority::new();
+    let [cert, key] = shown(&authority.sign(HERE));
+    Daemon::start(&[&cert, &key]).wait_for_log("tls_cert_file is not used", PATIENCE);
 }
 
 #[test]

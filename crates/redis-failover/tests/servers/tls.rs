@@ -66,6 +66,24 @@ fn a_master_that_speaks_tls_is_replaced_and_brought_back() {
     });
 }
 
+#[test]
+fn the_doctor_warns_of_certificates_that_expire_soon() {
+    let mut authority = Authority::new();
+    for (days, expected) in [(100, 0), (2, 3)] {
+        authority.time_left = Some(std::time::Duration::from_secs(days * 24 * 3600));
+        let group = Encrypted::start(ServerKind::Redis, &authority, "127.0.0.1", 1);
+        let (cert, key) = authority.sign("node");
+        let [cert, key] = own_certificate(&cert, &key);
+        let addrs = group.addrs();
+        let daemon = guard(&addrs[0], &authority, &[&cert, &key]);
+        wait_until_guarded(&daemon, &addrs[0], &addrs);
+        let report = daemon.get(&format!("/v1/groups/{}/doctor", addrs[0]));
+        let findings = report.json["findings"].as_array().expect("a list").iter();
+        let expiring = findings.filter(|finding| finding["code"] == "certificate_expires");
+        assert_eq!(expiring.count(), expected, "two servers and the node: {}", report.body);
+    }
+}
+
 /// A TLS mistake neither lets a connection through nor makes a server count as dead.
 #[test]
 fn a_tls_mistake_is_reported_and_no_server_counts_as_dead() {

@@ -1,9 +1,9 @@
-//! Whether every instance could replicate from every other instance at its registered port.
+//! Whether every instance could replicate from every other instance at its registered port, and for how long.
 
 use failover_core::addr::Addr;
 
 use super::super::answers::{Answers, Parameter};
-use super::super::finding::{Code, Finding};
+use super::super::finding::{Code, Finding, FindingSeverity};
 use super::{Case, listed};
 
 /// Whether the port of this address is the one for TLS; `None` when it is neither of the two, as behind a forwarder.
@@ -44,4 +44,34 @@ pub(super) fn tls_mismatch(case: &Case<'_>) -> Vec<Finding> {
              after a switchover",
         ))
     })
+}
+
+/// Open connections outlast a certificate, so its end may go unnoticed until a failover needs new ones.
+pub(super) fn certificates(case: &Case<'_>) -> Vec<Finding> {
+    let mut findings = case.each(|addr, answers| {
+        let end = answers.near_ends.of_server?;
+        Some(Finding::warning(
+            Code::CertificateExpires,
+            addr,
+            format!(
+                "the certificate of {addr} is valid only until {end}: after that, no node, replica or client can open a \
+                 connection to it"
+            ),
+            "renew the certificate, and let the server read it again with CONFIG SET tls-cert-file FILE tls-key-file FILE",
+        ))
+    });
+    let own = case.answered().find_map(|(_, answers)| answers.near_ends.of_node);
+    findings.extend(own.map(|end| {
+        Finding::new(
+            FindingSeverity::Warning,
+            Code::CertificateExpires,
+            None,
+            format!(
+                "the certificate in redis_cert_file is valid only until {end}: after that, the servers refuse new \
+                 connections of this node"
+            ),
+            "renew the files on every node; they are read again without a restart",
+        )
+    }));
+    findings
 }

@@ -64,7 +64,8 @@ impl TestGroup {
             log_index: None,
             reachable: true,
         });
-        let cluster = ClusterView { broker: "raft", term: Some(1), members: members.into() };
+        let cluster =
+            ClusterView { broker: "raft", term: Some(1), members: members.into(), problem: None };
         let examined = addrs
             .iter()
             .map(|addr| Examined { addr: addr.clone(), result: Ok(answers(addr, &addrs[0])) })

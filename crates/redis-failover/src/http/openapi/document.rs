@@ -60,7 +60,7 @@ impl Document {
             errors.push(ErrorCode::BadRequest);
         }
         if path.contains("{group}") {
-            errors.push(ErrorCode::UnknownGroup);
+            errors.extend([ErrorCode::UnknownGroup, ErrorCode::NoLeader]);
         }
         if !matches!(method, "get" | "options") {
             errors.extend([

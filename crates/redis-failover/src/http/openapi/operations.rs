@@ -75,6 +75,7 @@ fn groups(document: &mut Document) {
         .query("limit", "How many entries", limit)
         .gives::<Read<'_, history::History<'_>>>()
         .fails(ErrorCode::UnknownGroup)
+        .fails(ErrorCode::NoLeader)
         .end();
     document
         .on("get", "/v1/events", "All groups, and then every change, as server-sent events")

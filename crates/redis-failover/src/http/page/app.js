@@ -95,6 +95,7 @@ async function readCluster() {
     const cluster = await get('v1/cluster', CLUSTER_MS);
     learn(cluster);
     state.members = cluster.members;
+    state.problem = cluster.problem ?? null;
     if (isListening) state.lostAt = null;
     draw([]);
   } catch (error) {

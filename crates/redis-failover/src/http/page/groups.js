@@ -49,7 +49,8 @@ export class Groups {
 
   /** Shows these groups as they are now; all of them with `null`. */
   update(names) {
-    if (names?.size === 0) return;
+    // Without groups, the headline depends on the leader.
+    if (names?.size === 0 && this.#rows.size > 0) return;
     const wanted = names ?? new Set([...state.groups.keys(), ...this.#rows.keys()]);
     for (const name of wanted) this.#show(name);
     this.#sort();
@@ -121,7 +122,7 @@ export class Groups {
 function row(group) {
   const recent = state.recent.get(group.name);
   const kind = look(group);
-    const at = conditionSince(group);
+  const at = conditionSince(group);
   const said = group.severity === 'error' ? sentence(group) : (recent?.sentence ?? group.status_reason ?? group.diagnosis.reason);
   return el(
     'li',
@@ -146,6 +147,9 @@ function searched(group) {
 function headline() {
   const groups = [...state.groups.values()];
   const all = groups.length;
+  if (all === 0 && state.node && !state.leader) {
+    return [el('h1', {}, 'No group is known'), el('p', {}, 'This node gets the groups from the leader.')];
+  }
   if (all === 0) return welcome();
   const count = (kind) => groups.filter((group) => look(group) === kind).length;
   const [errors, warnings, paused] = ['error', 'warning', 'paused'].map(count);

@@ -32,7 +32,9 @@ function leader() {
 
 function notice() {
   if (state.lostAt) return lost();
-  if (!state.leader) return warning('error', 'No leader is known: no node acts on any group.');
+  const problem = state.problem && `Problem: ${state.problem}`;
+  if (!state.leader) return warning('error', `No leader is known: no node acts on any group. ${problem ?? ''}`.trim());
+  if (problem) return warning('error', problem);
   if (state.staleMs > STALE_MS) {
     return warning('warning', `This node has not heard from the others for ${duration(state.staleMs)}, and what it shows may be old.`);
   }

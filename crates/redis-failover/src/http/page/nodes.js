@@ -66,6 +66,7 @@ function headline() {
 
 function quorum() {
   const voters = state.members.filter((member) => member.role !== 'learner').length;
+  if (voters === 0) return 'This node knows no members yet.';
   if (voters < 2) return 'A single node is a single point of failure: three can lose one and go on.';
   const majority = Math.floor(voters / 2) + 1;
   return `Decisions need ${majority} of ${voters} nodes, so ${voters - majority} can be lost.`;

@@ -13,6 +13,8 @@ export const state = {
   node: null,
   leader: null,
   members: [],
+  /** Why the node cannot work as a member, or `null`. */
+  problem: null,
   /** How long ago the node heard from the leader, or `null`. */
   staleMs: 0,
   /** How far the clock of the node is ahead of this one. */

@@ -32,7 +32,7 @@ fn view() -> ClusterView {
         reachable: false,
     };
     let members = vec![member(0, MemberRole::Leader), member(1, MemberRole::Follower), unknown];
-    ClusterView { broker: "raft", term: Some(3), members }
+    ClusterView { broker: "raft", term: Some(3), members, problem: None }
 }
 
 fn members_json() -> Value {
