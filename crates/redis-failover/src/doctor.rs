@@ -7,6 +7,7 @@
 mod answers;
 mod ask;
 mod finding;
+mod parameter;
 mod rounds;
 mod rules;
 

@@ -16,6 +16,8 @@ mod trust;
 #[cfg(not(feature = "tls"))]
 mod without;
 
+use failover_core::time::Time;
+
 #[cfg(feature = "tls")]
 pub(crate) use client::{Tls, TlsSession};
 pub use config::{ListenTlsConfig, TlsConfig};
@@ -33,6 +35,6 @@ pub(crate) use without::{Accepted, Certificates, Outgoing, OutgoingStream, Tls, 
 /// The ends of the certificates of a session with a server, each only if it is near or has passed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct NearEnds {
-    pub(crate) of_server: Option<failover_core::time::Time>,
-    pub(crate) of_node: Option<failover_core::time::Time>,
+    pub(crate) of_server: Option<Time>,
+    pub(crate) of_node: Option<Time>,
 }

@@ -203,7 +203,22 @@ impl See<'_> {
                 "refuses writes: it uses {used} of memory and may use {max} (maxmemory)"
             ));
         }
+        // With fencing, this program lifts the limit by itself.
+        if let Some(fence) = facts.fence.filter(|_| self.policy.fence().is_none()) {
+            // `online` leaves out replicas that are a little late, and still count for the master.
+            let (needs, has) = (fence.set.to_write, self.linked().max(fence.online as usize));
+            if fence.set.is_on() && has < needs as usize {
+                return Some(format!(
+                    "refuses writes: min-replicas-to-write is {needs}, and the number of its working replicas is {has}"
+                ));
+            }
+        }
         facts.flavor.unfit_port(self.record.master.port())
+    }
+
+    /// The number of replicas that answer and have a link.
+    fn linked(&self) -> usize {
+        self.others().filter(|(_, watch)| watch.current().is_some_and(Facts::link_up)).count()
     }
 
     /// An instance that is a second master, or follows another server than the recorded master.
@@ -314,9 +329,7 @@ impl See<'_> {
         if let Some(since) = watch.trouble_since() {
             return format!("the master {master} has been in doubt for {}", ago(self.now, since));
         }
-        let up =
-            self.others().filter_map(|(_, watch)| watch.current()).filter(|facts| facts.link_up());
-        let (count, follow) = match up.count() {
+        let (count, follow) = match self.linked() {
             1 => (1, "follows"),
             count => (count, "follow"),
         };

@@ -613,3 +613,20 @@ fn an_unanswered_fence_command_causes_no_busy_loop() {
     desk.pass(20_000);
     assert_fenced(&desk, 1, "it is resumed");
 }
+
+#[test]
+fn a_master_that_refuses_writes_by_a_limit_of_the_user_is_not_healthy() {
+    let mut desk = Desk::new(2);
+    desk.server(1).set = Some(MinReplicas { to_write: 2, max_lag_secs: 10 });
+    desk.pass(5000);
+    assert_eq!(desk.view().diagnosis.name, "Healthy");
+    desk.kill(3);
+    desk.pass(5000);
+    let diagnosis = desk.view().diagnosis;
+    assert!(!desk.takes_writes(1));
+    assert_eq!(diagnosis.name, "MasterMisconfigured");
+    assert!(diagnosis.reason.contains("min-replicas-to-write is 2"), "{}", diagnosis.reason);
+    desk.start(3);
+    desk.pass(5000);
+    assert_eq!(desk.view().diagnosis.name, "Healthy");
+}

@@ -8,7 +8,8 @@ use failover_core::time::Time;
 use futures_util::future::join_all;
 use tokio::time::timeout_at;
 
-use super::answers::{Allowed, Answers, Growth, Parameter, Right, Topic, has_users, is_at_least};
+use super::answers::{Allowed, Answers, Growth, Right, Topic, has_users, is_at_least};
+use super::parameter::Parameter;
 use crate::clock::Clock;
 use crate::redis::{Frame, Interview, InterviewError, Login, SLAVEOF, Version, fields};
 use crate::resolve::Resolver;
@@ -267,6 +268,11 @@ fn question(words: &[&str]) -> Vec<String> {
 
 fn timeout_error(limit: Duration) -> InterviewError {
     InterviewError::Broken(format!("it did not answer completely within {} ms", limit.as_millis()))
+}
+
+/// Whether an instance was silent, as one is that has just begun to hang.
+pub(super) fn is_timeout(why: &InterviewError) -> bool {
+    *why == timeout_error(FIRST_TIMEOUT)
 }
 
 /// Why an instance did not answer, or not completely.

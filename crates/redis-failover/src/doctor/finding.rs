@@ -41,6 +41,7 @@ pub(crate) enum Code {
     InstancesOnOneHost,
     ChainedReplica,
     NoAnswer,
+    NoNewConnections,
     AnnouncedAddressUnreachable,
     LoginRefused,
     ProtectedMode,

@@ -13,6 +13,7 @@ use failover_core::time::Time;
 use failover_core::view::{GroupView, StatusView};
 
 use super::Examiner;
+use super::finding::{Code, Finding};
 use crate::cluster::Cluster;
 use crate::published::Published;
 
@@ -22,6 +23,9 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// Regular interval, because somebody may change the servers directly.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The interval while a group has a problem, so that its warning ends soon after the problem.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Examines one group after the other.
 #[derive(Clone, Debug)]
@@ -36,6 +40,8 @@ struct LastExamination {
     master: Addr,
     instances: usize,
     due_at: Time,
+    /// Whether a server that answered the probes accepted no new connection.
+    was_refused: bool,
 }
 
 impl Rounds {
@@ -48,9 +54,12 @@ impl Rounds {
         let mut seen: BTreeMap<GroupName, LastExamination> = BTreeMap::new();
         loop {
             tokio::time::sleep(TICK_INTERVAL).await;
-            if let Some(group) = next_due(&mut seen, &self.published.groups(), self.published.now())
-            {
-                self.examine(&group).await;
+            let due = next_due(&mut seen, &self.published.groups(), self.published.now());
+            let Some(group) = due else { continue };
+            let Some(last) = seen.get_mut(&group.name) else { continue };
+            let errors = self.examine_after(&group, &mut last.was_refused).await;
+            if last.was_refused || !errors.is_empty() {
+                last.due_at = self.published.now() + RECHECK_INTERVAL;
             }
         }
     }
@@ -58,8 +67,17 @@ impl Rounds {
     /// The reasons why the next failover of a group would fail, a sentence each. They are shown with the group, and
     /// logged when they are new.
     pub(crate) async fn examine(&self, group: &GroupView) -> Vec<String> {
+        self.examine_after(group, &mut false).await
+    }
+
+    /// A server that died a moment ago also accepts no connection, so that counts only the second time in a row.
+    async fn examine_after(&self, group: &GroupView, was_refused: &mut bool) -> Vec<String> {
         let found = self.doctor.run_rules(group, &self.cluster.view(), false).await;
-        let Some(found) = found else { return Vec::new() };
+        let Some(mut found) = found else { return self.published.errors(&group.name) };
+        let is_refusal = |finding: &Finding| finding.code == Code::NoNewConnections;
+        if !std::mem::replace(was_refused, found.iter().any(is_refusal)) {
+            found.retain(|finding| !is_refusal(finding));
+        }
         let errors = found.iter().filter(|finding| finding.is_hidden_error());
         let errors: Vec<String> =
             errors.map(|error| format!("{}. To fix it: {}.", error.message, error.fix)).collect();
@@ -88,7 +106,8 @@ fn next_due(
             Some(_) | None => {
                 let due_at = now + SETTLE_TIME;
                 let (master, instances) = (group.master.clone(), group.instances.len());
-                seen.insert(group.name.clone(), LastExamination { master, instances, due_at });
+                let last = LastExamination { master, instances, due_at, was_refused: false };
+                seen.insert(group.name.clone(), last);
                 due_at
             }
         };

@@ -72,8 +72,8 @@ impl ServerConnection {
     }
 
     /// Which certificates of the connection need to be renewed.
-    pub(super) fn near_ends(&self) -> NearEnds {
-        self.tls.as_ref().map(TlsSession::near_ends).unwrap_or_default()
+    pub(super) fn near_ends(&self, now: Time) -> NearEnds {
+        self.tls.as_ref().map(|tls| tls.near_ends(now)).unwrap_or_default()
     }
 
     /// Logs in and sends the first question, in one write. With TLS the rest follows after the handshake.

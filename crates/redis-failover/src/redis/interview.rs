@@ -92,7 +92,7 @@ impl Interview {
 
     /// Which certificates of the connection need to be renewed.
     pub(crate) fn near_ends(&self) -> NearEnds {
-        self.connection.near_ends()
+        self.connection.near_ends(self.clock.now())
     }
 
     /// The server's data about itself, if it gives any.

@@ -7,8 +7,9 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use failover_core::time::Time;
 use rustls::ClientConnection;
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::pki_types::ServerName;
 
 use super::config::TlsConfig;
 use super::expiry::end_if_near;
@@ -137,8 +138,7 @@ impl TlsSession {
     }
 
     /// Which certificates of this session need to be renewed.
-    pub(crate) fn near_ends(&self) -> NearEnds {
-        let now = UnixTime::now();
+    pub(crate) fn near_ends(&self, now: Time) -> NearEnds {
         let trust = self.trust.recent();
         let schemes = trust.crypto_provider().signature_verification_algorithms.supported_schemes();
         let own = trust.client_auth_cert_resolver.resolve(&[], &schemes);

@@ -13,11 +13,11 @@ const WARNING_MAX: Duration = Duration::from_secs(21 * 24 * 3600);
 const LIFETIME_PARTS: u64 = 5;
 
 /// The end of the first of these certificates to expire, if it is near or has passed.
-pub(super) fn end_if_near(chain: &[CertificateDer<'_>], now: UnixTime) -> Option<Time> {
+pub(super) fn end_if_near(chain: &[CertificateDer<'_>], now: Time) -> Option<Time> {
     let end_if_near = |certificate| {
         let (from, until) = validity(certificate)?;
         let warning = (until.saturating_sub(from) / LIFETIME_PARTS).min(WARNING_MAX.as_secs());
-        (now.as_secs() + warning >= until).then(|| Time::from_millis(until * 1000))
+        (now.as_millis() / 1000 + warning >= until).then(|| Time::from_millis(until * 1000))
     };
     chain.iter().filter_map(end_if_near).min()
 }
@@ -57,10 +57,7 @@ mod tests {
             params.not_after = rcgen::date_time_ymd(year, month, day);
             let key = rcgen::KeyPair::generate().expect("a key");
             let chain = [params.self_signed(&key).expect("a certificate").der().clone()];
-            let at = |text| {
-                let since = Time::parse(text).expect("a time").since(Time::ZERO);
-                end_if_near(&chain, UnixTime::since_unix_epoch(since))
-            };
+            let at = |text| end_if_near(&chain, Time::parse(text).expect("a time"));
             let end = Time::parse(&format!("{year}-{month:02}-{day:02}T00:00:00Z"));
             assert_eq!((at(quiet_at), at(warned_at)), (None, end));
             assert_eq!(at("2040-01-01T00:00:00Z"), end);

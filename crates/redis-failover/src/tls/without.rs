@@ -3,8 +3,10 @@
 use std::io;
 
 use bytes::BytesMut;
+use failover_core::time::Time;
 use tokio::net::TcpStream;
 
+use super::NearEnds;
 use super::config::{ListenTlsConfig, TlsConfig};
 use crate::watched_files::FileFault;
 
@@ -75,7 +77,7 @@ impl TlsSession {
         match *self {}
     }
 
-    pub(crate) fn near_ends(&self) -> super::NearEnds {
+    pub(crate) fn near_ends(&self, _: Time) -> NearEnds {
         match *self {}
     }
 

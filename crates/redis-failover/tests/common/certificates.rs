@@ -41,6 +41,7 @@ impl Authority {
         self.sign_as(DnType::OrganizationName, name)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "servers check certificates by the real time")]
     fn sign_as(&self, subject: DnType, name: &str) -> (PathBuf, PathBuf) {
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new([name.to_owned()]).expect("a name");

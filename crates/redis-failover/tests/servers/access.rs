@@ -1,9 +1,11 @@
 //! Servers that allow the program only some commands.
 
+use std::net::TcpStream;
+
 use crate::common;
 
 use common::scenario::{guard_with, on_each_kind, wait_for_failover};
-use common::{Daemon, Group, Options, PATIENCE};
+use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, wait_until};
 
 /// Many Sentinel users gave its user the rights that Sentinel's documentation lists, including
 /// `SLAVEOF`.
@@ -67,4 +69,24 @@ fn adding_a_group_reports_what_would_make_its_first_failover_fail() {
             assert!(plan["warnings"].to_string().contains(why), "{plan}");
         }
     });
+}
+
+/// The probes go on over their old connection, and see nothing wrong.
+#[test]
+fn a_replica_that_accepts_no_new_connection_is_reported_until_it_does_again() {
+    let group = Group::start_with(ServerKind::Redis, 1, &Options::new().set("maxclients", "20"));
+    let daemon = guard_with(&group, &[], &[]);
+    let (name, replica) = (group.master.addr(), group.replicas[0].addr());
+    let crowd: Vec<TcpStream> =
+        (0..20).map(|_| TcpStream::connect(&replica).expect("it listens")).collect();
+    // A new instance makes the node examine the group again.
+    let second = Server::start(ServerKind::Redis, &Options::new());
+    second.replica_of(&group.master);
+    let is_reported = |view: &serde_json::Value| {
+        view["diagnosis"]["reason"].as_str().is_some_and(|why| why.contains("not on a new one"))
+    };
+    let shown = || daemon.group(&name).expect("it is guarded");
+    wait_until("it is reported", PATIENCE * 3, || is_reported(&shown()).then_some(()));
+    drop(crowd);
+    wait_until("the report ends", PATIENCE * 3, || (!is_reported(&shown())).then_some(()));
 }

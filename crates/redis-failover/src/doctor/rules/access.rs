@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use failover_core::addr::Addr;
 use failover_core::event::Health;
 use failover_core::instance::Role;
+use failover_core::view::{How, State};
 
-use super::super::answers::{Allowed, Answers, Parameter, Right, Topic, is_at_least};
-use super::super::ask::describe_error;
+use super::super::answers::{Allowed, Answers, Right, Topic, is_at_least};
+use super::super::ask::{describe_error, is_timeout};
 use super::super::finding::{Code, Finding, FindingSeverity};
+use super::super::parameter::Parameter;
 use super::passwords::undecided;
 use super::{Case, cli, config_set_advice, is_loopback, listed};
 use crate::redis::{InterviewError, Version};
@@ -25,6 +27,12 @@ fn is_attached(case: &Case<'_>, addr: &Addr) -> bool {
     }
 }
 
+/// Whether the server answers the probes of this node.
+fn is_up(case: &Case<'_>, addr: &Addr) -> bool {
+    let mut instances = case.group.instances.iter();
+    instances.any(|one| one.addr == *addr && one.state == State::Up && one.how == How::Replied)
+}
+
 /// Whether the error means that the address is unreachable.
 fn is_unreachable(why: &InterviewError) -> bool {
     match why {
@@ -39,7 +47,7 @@ pub(super) fn announced_address(case: &Case<'_>) -> Vec<Finding> {
     for examined in case.examined {
         let Err(why) = &examined.result else { continue };
         let addr = &examined.addr;
-        if !is_unreachable(why) || !is_attached(case, addr) {
+        if !is_unreachable(why) || !is_attached(case, addr) || is_up(case, addr) {
             continue;
         }
         let announcer = case.answered().find(|(_, told)| {
@@ -79,6 +87,11 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
         let Err(why) = &examined.result else { continue };
         let addr = &examined.addr;
         let denied = matches!(why, InterviewError::Rejected(words) if words.contains(DENIED));
+        let is_its_doing = !is_timeout(why) && !matches!(why, InterviewError::Local(_));
+        if !denied && is_its_doing && is_up(case, addr) {
+            findings.push(no_new_connections(addr, why));
+            continue;
+        }
         if denied || (is_unreachable(why) && is_attached(case, addr)) {
             continue;
         }
@@ -103,6 +116,20 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
         findings.push(Finding::new(severity, Code::NoAnswer, Some(addr), message, fix));
     }
     findings
+}
+
+/// The connections of the probes and of the replicas stay open, so nothing else shows this before a failover.
+fn no_new_connections(addr: &Addr, why: &InterviewError) -> Finding {
+    Finding::error(
+        Code::NoNewConnections,
+        addr,
+        format!(
+            "{addr} answers on the connection that this node has open, but not on a new one ({}): clients and replicas \
+             may not be able to connect to it",
+            describe_error(why)
+        ),
+        "check its bind, port and maxclients, its certificate, and the firewall",
+    )
 }
 
 pub(super) fn login(case: &Case<'_>) -> Vec<Finding> {

@@ -2,8 +2,9 @@
 
 use failover_core::addr::Addr;
 
-use super::super::answers::{Answers, Parameter};
+use super::super::answers::Answers;
 use super::super::finding::{Code, Finding};
+use super::super::parameter::Parameter;
 use super::{Case, config_set_advice};
 
 /// The supervisor that restarts the server, as reported by the server.

@@ -2,8 +2,9 @@
 
 use failover_core::addr::Addr;
 
-use super::super::answers::{Answers, Parameter};
+use super::super::answers::Answers;
 use super::super::finding::{Code, Finding, FindingSeverity};
+use super::super::parameter::Parameter;
 use super::{Case, listed};
 
 /// Whether the port of this address is the one for TLS; `None` when it is neither of the two, as behind a forwarder.

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use failover_core::addr::Addr;
 use secrecy::ExposeSecret;
 
-use super::super::answers::{Answers, Parameter};
+use super::super::answers::Answers;
 use super::super::finding::{Code, Finding};
+use super::super::parameter::Parameter;
 use super::{Case, listed};
 
 /// Whether `from` could log in at `to`; `None` when too little is known.

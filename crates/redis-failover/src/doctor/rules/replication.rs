@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::super::answers::{Answers, Parameter, is_at_least};
+use super::super::answers::{Answers, is_at_least};
 use super::super::finding::{Code, Finding, FindingSeverity};
+use super::super::parameter::Parameter;
 use super::{Case, config_set_advice, size};
 use crate::redis::Version;
 

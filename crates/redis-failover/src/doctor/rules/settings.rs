@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use failover_core::addr::Addr;
 
-use super::super::answers::{Answers, Parameter};
+use super::super::answers::Answers;
 use super::super::finding::{Code, Finding, FindingSeverity};
+use super::super::parameter::Parameter;
 use super::{Case, config_set_advice, listed, size};
 use crate::redis::ServerInfo;
 

@@ -12,9 +12,10 @@ use failover_core::view::{
 };
 use secrecy::SecretString;
 
-use super::super::answers::{Account, Allowed, Answers, Growth, Parameter, Right, Topic};
+use super::super::answers::{Account, Allowed, Answers, Growth, Right, Topic};
 use super::super::ask::Examined;
 use super::super::finding::{Code, Finding, FindingSeverity};
+use super::super::parameter::Parameter;
 use super::{Case, all, cli, common_host, listed, size};
 use crate::broker::{MemberRole, MemberView};
 use crate::cluster::ClusterView;
@@ -487,6 +488,8 @@ fn protected_mode_is_reported_only_if_it_can_refuse_other_hosts() {
 fn an_instance_that_does_not_answer_is_reported_by_cause_and_role() {
     let mut ward = TestGroup::healthy();
     ward.examined[2].result = Err(InterviewError::Refused);
+    ward.assert_only(Code::NoNewConnections, FindingSeverity::Error, Some("10.0.0.3:1"));
+    ward.group.instances[2].state = State::Down;
     let announced = ward.assert_only(
         Code::AnnouncedAddressUnreachable,
         FindingSeverity::Error,
@@ -499,6 +502,7 @@ fn an_instance_that_does_not_answer_is_reported_by_cause_and_role() {
     ward.assert_only(Code::NoAnswer, FindingSeverity::Warning, Some("10.0.0.3:1"));
     let mut ward = TestGroup::healthy();
     ward.examined[0].result = Err(InterviewError::Refused);
+    ward.group.instances[0].state = State::Down;
     ward.assert_only(Code::NoAnswer, FindingSeverity::Error, Some("10.0.0.1:1"));
 }
 
