@@ -20,7 +20,7 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} accepts no writes"
           description: >-
-            The master does not answer as a master, and was not replaced within 30 s.
+            The master refuses writes or does not answer as a master, and was not replaced within 30 s.
             Run `curl http://NODE:11000/v1/groups/{{ $labels.group }}`: `diagnosis` says what is wrong, and
             `not_acting_because` says why nothing is done.
             If the master is dead and a replica is good enough, `POST /v1/groups/{{ $labels.group }}/failover` promotes it.

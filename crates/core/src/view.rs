@@ -208,7 +208,7 @@ pub enum How {
     Loading,
     /// It does not know us.
     Auth,
-    /// It refuses writes because it cannot save.
+    /// It refuses writes because it cannot save. A master also if it is read-only, out of memory, or has too few replicas.
     Misconf,
     /// A script blocks it, or it takes no more clients.
     Busy,

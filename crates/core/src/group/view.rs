@@ -11,7 +11,7 @@ use crate::notice::What;
 use crate::record::{HistoryEntry, Kind, Rule, Status};
 use crate::time::whole_millis;
 use crate::view::{
-    DiagnosisView, FencingView, GroupView, InstanceView, NodeView, Severity, State, StatusView,
+    DiagnosisView, FencingView, GroupView, How, InstanceView, NodeView, Severity, State, StatusView,
 };
 use crate::watch::Watch;
 
@@ -135,7 +135,9 @@ fn instance_view(
         Some(Role::Replica { link, .. }) => ("replica", Some(link)),
     };
     let eligible = see.eligible(addr);
-    let (state, how) = (watch.shown_state(), watch.how());
+    let refuses = || *addr == see.record.master && see.why_writes_are_refused().is_some();
+    let how = if watch.how() == How::Replied && refuses() { How::Misconf } else { watch.how() };
+    let state = watch.shown_state();
     let age_ms = whole_millis(see.now.since(watch.last_reply().unwrap_or(see.conclusion.since())));
     let here = NodeView { node: see.ctx.me.clone(), state, how, age_ms };
     InstanceView {

@@ -185,17 +185,23 @@ impl See<'_> {
     /// Why its own configuration makes the master unusable for a group, as the rest of a sentence about it.
     fn misconfigured(&self) -> Option<String> {
         let facts = self.master_facts()?;
-        if facts.read_only && self.record.switched_from().is_none() {
-            return Some(
-                "refuses all writes: it was made read-only, by hand or by its start options"
-                    .to_owned(),
-            );
-        }
         if facts.is_clustered {
             return Some(format!(
                 "{IN_CLUSTER_MODE}: it cannot be replaced from here; leave failovers to the cluster itself, or start the \
                  servers with cluster-enabled no"
             ));
+        }
+        self.why_writes_are_refused().or_else(|| facts.flavor.unfit_port(self.record.master.port()))
+    }
+
+    /// Why a master that answers refuses writes by its own settings, as the rest of a sentence about it.
+    pub(crate) fn why_writes_are_refused(&self) -> Option<String> {
+        let facts = self.master_facts().filter(|facts| facts.is_master())?;
+        if facts.read_only && self.record.switched_from().is_none() {
+            return Some(
+                "refuses all writes: it was made read-only, by hand or by its start options"
+                    .to_owned(),
+            );
         }
         if let Some(memory) = facts.memory.filter(|_| facts.is_full()) {
             let (used, max) = (size(memory.used), size(memory.max));
@@ -204,16 +210,13 @@ impl See<'_> {
             ));
         }
         // With fencing, this program lifts the limit by itself.
-        if let Some(fence) = facts.fence.filter(|_| self.policy.fence().is_none()) {
-            // `online` leaves out replicas that are a little late, and still count for the master.
-            let (needs, has) = (fence.set.to_write, self.linked().max(fence.online as usize));
-            if fence.set.is_on() && has < needs as usize {
-                return Some(format!(
-                    "refuses writes: min-replicas-to-write is {needs}, and the number of its working replicas is {has}"
-                ));
-            }
-        }
-        facts.flavor.unfit_port(self.record.master.port())
+        let fence =
+            facts.fence.filter(|fence| fence.set.is_on() && self.policy.fence().is_none())?;
+        // `online` leaves out replicas that are a little late, and still count for the master.
+        let (needs, has) = (fence.set.to_write, self.linked().max(fence.online as usize));
+        (has < needs as usize).then(|| {
+            format!("refuses writes: min-replicas-to-write is {needs}, and the number of its working replicas is {has}")
+        })
     }
 
     /// The number of replicas that answer and have a link.

@@ -26,7 +26,7 @@ named_enum! {
         MasterRestartedEmpty = "MasterRestartedEmpty",
         /// A script blocks the master, or it takes no more clients.
         MasterBusy = "MasterBusy",
-        /// The master refuses writes because it cannot save.
+        /// The master refuses writes although it answers, or replicas cannot follow it.
         MasterMisconfigured = "MasterMisconfigured",
         /// The master rejects our login.
         AuthenticationFailed = "AuthenticationFailed",
@@ -125,9 +125,9 @@ impl Diagnosis {
                 "the master is alive: a failover would lose what its script writes; SCRIPT KILL ends a script that has only \
                  read",
             ),
-            Self::MasterMisconfigured => Some(
-                "the master is alive and has all data: remove the cause that the reason names, such as a full disk",
-            ),
+            Self::MasterMisconfigured => {
+                Some("the master is alive and has all data: remove the cause that the reason names")
+            }
             Self::AuthenticationFailed => Some(
                 "a server that refuses the login is alive; whether it serves other clients is unknown",
             ),

@@ -54,9 +54,7 @@ impl ReplicaReports {
         self.0.insert((addr.clone(), trouble.is_some()), see.now);
         let reason = match trouble {
             None => format!("the replica {addr} is back and follows {master}"),
-            Some(Trouble::Down) => {
-                format!("the replica {addr} went down {} ago", ago(see.now, watch.since()))
-            }
+            Some(Trouble::Down) => format!("the replica {addr} went down at {}", watch.since()),
             Some(Trouble::Link) => {
                 let since = ago(see.now, watch.standing_since());
                 format!("the replica {addr} answers, but has no link to {master} for {since}")

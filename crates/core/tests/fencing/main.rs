@@ -625,6 +625,7 @@ fn a_master_that_refuses_writes_by_a_limit_of_the_user_is_not_healthy() {
     let diagnosis = desk.view().diagnosis;
     assert!(!desk.takes_writes(1));
     assert_eq!(diagnosis.name, "MasterMisconfigured");
+    assert_eq!(desk.view().instances[0].how, How::Misconf, "alerts and the page go by this");
     assert!(diagnosis.reason.contains("min-replicas-to-write is 2"), "{}", diagnosis.reason);
     desk.start(3);
     desk.pass(5000);

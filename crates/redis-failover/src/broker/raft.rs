@@ -113,6 +113,8 @@ struct RaftInner {
     contacts: Contacts,
     /// Says that configured nodes belong to another cluster, and when that was found.
     other_cluster: Mutex<Option<(String, Time)>>,
+    /// What this node waits for, while it is not in a cluster.
+    waits_for: Mutex<Option<String>>,
     to_driver: mpsc::Sender<Event>,
     /// The stored identity of this node.
     meta: Mutex<Meta>,
@@ -172,6 +174,7 @@ impl RaftBroker {
             clock,
             contacts: Contacts::default(),
             other_cluster: Mutex::default(),
+            waits_for: Mutex::default(),
             to_driver,
             meta: Mutex::new(meta),
             open: Mutex::new(Some((store, thread))),

@@ -42,10 +42,8 @@ impl GroupHealth {
 
     pub(super) fn of(group: &ShownGroup) -> Self {
         let diagnosis = group.diagnosis.name.as_str();
-        let refuses =
-            diagnosis == "MasterMisconfigured" && group.diagnosis.reason.contains(" refuses ");
         let takes_writes = group.master_instance().is_some_and(|master| {
-            master.state == "up" && master.role == "master" && master.how == "replied" && !refuses
+            master.state == "up" && master.role == "master" && master.how == "replied"
         });
         // This node does not know whether clients of other nodes can write.
         let is_unknown = matches!(

@@ -187,7 +187,7 @@ impl Collector for CurrentValues {
         gauges(
             &mut encoder,
             "group_writable",
-            "Whether the master of the group answers as a master",
+            "Whether the master of the group answers as a master, and is not known to refuse writes",
             of_groups(|group| i64::from(is_writable(group))),
         )?;
         gauges(

@@ -71,9 +71,11 @@ fn commands_explain_that_a_node_has_never_reached_its_cluster() {
     cluster.start(0);
     let lonely = cluster.node(0).http().to_string();
     let said = ends(&lonely, &["status"], 0).stdout;
-    assert!(said.contains("Problem: this node has no record"), "{said}");
+    assert!(said.contains("Problem: this node has no stored data"), "{said}");
     assert!(said.contains("knows no group") && !said.contains("the only node"), "{said}");
-    assert!(ends(&lonely, &["members"], 0).stdout.contains("Problem: this node has no record"));
+    assert!(
+        ends(&lonely, &["members"], 0).stdout.contains("Problem: this node has no stored data")
+    );
     assert!(ends(&lonely, &["doctor"], 1).stderr.contains("nothing was examined"));
     assert!(ends(&lonely, &["status", "a"], 1).stderr.contains("has not heard from a leader"));
 

@@ -167,6 +167,10 @@ impl RaftBroker {
         let mut hello = interval(HELLO_INTERVAL);
         hello.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut said = RepeatedMessage::default();
+        let mut wait = |why: String, now| {
+            *lock(&self.0.waits_for) = Some(why.clone());
+            said.log(why, now);
+        };
         loop {
             tokio::select! {
                 Some((cluster, joined)) = invites.recv() => {
@@ -186,7 +190,7 @@ impl RaftBroker {
             match newcomer.decide(&last_answers, now) {
                 BootstrapStep::Wait => {
                     if let Some(why) = newcomer.waiting_reason(&last_answers, now) {
-                        said.log(why, now);
+                        wait(why, now);
                     }
                 }
                 BootstrapStep::CreateCluster(founders) => {
@@ -195,9 +199,7 @@ impl RaftBroker {
                     return self.join_cluster(MemberId::first(&settings.addr), cluster).await;
                 }
                 BootstrapStep::Start(about) => {
-                    return self
-                        .join_cluster(MemberId::first(&settings.addr), about.cluster)
-                        .await;
+                    return self.join_cluster(MemberId::first(&settings.addr), about.cluster).await;
                 }
                 BootstrapStep::Rejoin(about) => {
                     tracing::warn!(
@@ -205,7 +207,7 @@ impl RaftBroker {
                     );
                     return self.join_cluster(MemberId::random()?, about.cluster).await;
                 }
-                BootstrapStep::Outside => said.log(
+                BootstrapStep::Outside => wait(
                     format!(
                         "there is a cluster, and this node is not in it: POST /v1/cluster/members {{\"addr\":\"{}\"}} on \
                          one of its members adds it",

@@ -5,7 +5,7 @@ use std::time::Duration;
 use failover_core::addr::Addr;
 use failover_core::node::Token;
 
-use super::{RaftBroker, RunningRaft};
+use super::{RaftBroker, RunningRaft, lock};
 
 /// Older refusals are ignored.
 const REFUSED_AGE_MAX: Duration = Duration::from_secs(2);
@@ -56,9 +56,9 @@ impl RaftBroker {
             return self.other_cluster_problem();
         }
         let Some(running) = self.running() else {
-            return Some(
-                "this node has no record and is not a member of a cluster yet: its log says what it waits for".to_owned(),
-            );
+            let unknown =
+                || "this node has no stored data and is not a member of a cluster yet".to_owned();
+            return Some(lock(&self.0.waits_for).clone().unwrap_or_else(unknown));
         };
         if running.is_outside() {
             return Some(format!(
