@@ -38,6 +38,7 @@ mod switchover;
 mod table;
 mod takeover;
 mod top;
+mod unused_variables;
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -51,6 +52,7 @@ use crate::config::{
 pub use doctor::{Doctor, Found};
 pub use job::{Exit, Failure, Job};
 pub use migrate::Migrate;
+pub use unused_variables::unused_variables_warning;
 
 /// Looks up a variable of the environment.
 type Environment<'a> = &'a dyn Fn(&str) -> Option<OsString>;

@@ -43,6 +43,10 @@ fn main() -> ExitCode {
     for note in &config.notes {
         tracing::info!("{note}");
     }
+    if let Some(warning) = cli::unused_variables_warning(std::env::vars_os().map(|(name, _)| name))
+    {
+        tracing::warn!("{warning}");
+    }
     if let Some(warning) = fault {
         tracing::error!("{warning}");
     }

@@ -28,6 +28,7 @@ pub(crate) enum Code {
     TwoNodes,
     QuorumOfAll,
     QuorumBelowMajority,
+    LongDownTime,
     NodeUnreachable,
     NodesOnOneHost,
     LoopbackAddress,

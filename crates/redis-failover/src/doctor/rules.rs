@@ -36,7 +36,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 34] = [
+const RULES: [DoctorRule; 35] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -54,6 +54,7 @@ const RULES: [DoctorRule; 34] = [
     data::saving,
     encryption::certificates,
     encryption::tls_mismatch,
+    nodes::down_time,
     nodes::loopback,
     nodes::number,
     nodes::one_host,

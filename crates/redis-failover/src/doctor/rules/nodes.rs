@@ -11,6 +11,8 @@ fn voters<'a>(case: &Case<'a>) -> Vec<&'a MemberView> {
     case.cluster.members.iter().filter(|member| member.role != MemberRole::Learner).collect()
 }
 
+const LONG_DOWN_TIME_SECS: u64 = 500;
+
 const MORE_NODES: &str =
     "run three nodes that agree through Raft, on three machines (docs/cluster.md)";
 
@@ -107,6 +109,24 @@ pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {
     );
     let fix = "start it and check its log; remove a node that no longer exists with DELETE /v1/cluster/members/{addr}";
     vec![Finding::new(severity, Code::NodeUnreachable, None, message, fix)]
+}
+
+/// Sentinel counts this time in milliseconds, so its value may have been copied.
+pub(super) fn down_time(case: &Case<'_>) -> Vec<Finding> {
+    let seconds = case.policy.max_down_time.as_secs();
+    if seconds < LONG_DOWN_TIME_SECS {
+        return Vec::new();
+    }
+    vec![Finding::new(
+        FindingSeverity::Warning,
+        Code::LongDownTime,
+        None,
+        format!(
+            "max_down_time is {seconds} s: a master that hangs, or whose host is gone, is replaced only after {} min",
+            seconds / 60
+        ),
+        "lower max_down_time; its unit is seconds, unlike that of down-after-milliseconds in Sentinel",
+    )]
 }
 
 pub(super) fn one_host(case: &Case<'_>) -> Vec<Finding> {

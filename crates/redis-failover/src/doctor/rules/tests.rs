@@ -485,6 +485,14 @@ fn protected_mode_is_reported_only_if_it_can_refuse_other_hosts() {
 }
 
 #[test]
+fn a_down_time_that_looks_like_milliseconds_is_reported() {
+    let mut ward = TestGroup::healthy();
+    ward.policy.max_down_time = Duration::from_secs(3000);
+    let found = ward.assert_only(Code::LongDownTime, FindingSeverity::Warning, None);
+    assert!(found.message.ends_with("after 50 min"), "{}", found.message);
+}
+
+#[test]
 fn an_instance_that_does_not_answer_is_reported_by_cause_and_role() {
     let mut ward = TestGroup::healthy();
     ward.examined[2].result = Err(InterviewError::Refused);
