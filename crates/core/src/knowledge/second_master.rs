@@ -135,8 +135,13 @@ impl SecondMaster {
     }
 
     /// How the period went, and how many bytes were written. `after` is what the instance reported with its demotion, before
-    /// it replicated anything; a later offset belongs to another server.
-    pub(crate) fn end(&self, now: Time, after: Option<&Facts>) -> (String, Option<u64>) {
+    /// it replicated anything; a later offset belongs to another server. `master` is what the recorded master reports.
+    pub(crate) fn end(
+        &self,
+        now: Time,
+        after: Option<&Facts>,
+        master: Option<&Facts>,
+    ) -> (String, Option<u64>) {
         let same =
             |facts: &&Facts| facts.run_id == self.run_id && facts.replication_id == self.history;
         let left_at = |facts: &Facts| match self.manners.finds_common {
@@ -144,7 +149,12 @@ impl SecondMaster {
             // By now it has dropped everything.
             false => facts.second_offset,
         };
-        let bytes = after.filter(same).and_then(left_at).and_then(|at| self.bytes(at));
+        // Writes between the last probe and the silence may have reached the recorded master, and are not lost.
+        let heir = master
+            .filter(|facts| self.history.is_some() && facts.second_replication_id == self.history);
+        let shared = heir.and_then(|facts| facts.second_offset).unwrap_or(0);
+        let lost = |at: u64| Some(self.bytes(at)?.min(at.saturating_sub(shared)));
+        let bytes = after.filter(same).and_then(left_at).and_then(lost);
         (self.describe(now, bytes), bytes)
     }
 

@@ -152,7 +152,7 @@ impl Plan<'_> {
     ) -> Option<(String, Option<u64>)> {
         let second = self.see.members.second_master(addr)?;
         self.note(Note::Demoted(addr.clone()));
-        Some(second.end(self.see.now, after))
+        Some(second.end(self.see.now, after, self.see.master_facts()))
     }
 }
 

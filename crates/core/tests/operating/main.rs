@@ -377,6 +377,23 @@ fn writes_to_a_master_that_was_only_silent_are_recorded_at_its_demotion() {
 }
 
 #[test]
+fn writes_that_were_replicated_after_the_last_probe_are_not_reported_as_lost() {
+    let mut desk = Desk::new();
+    for port in [1, 2, 3] {
+        desk.server(port).offset += 1000;
+    }
+    desk.hang(1);
+    desk.pass(5000);
+    let master = desk.master();
+    desk.server(master).second_offset = Some(desk.server(1).offset);
+    desk.pass(1000);
+    desk.server(1).offset += 50;
+    desk.server(1).mood = Mood::Serves;
+    desk.pass(3000);
+    assert_eq!(demotion(&desk).0.bytes_possibly_lost, Some(50));
+}
+
+#[test]
 fn a_forced_failover_counts_what_the_old_master_accepted_until_it_followed() {
     // (what it accepted, whether it follows, whether the answer comes before another replica has its link, the count)
     for (written, obeys, is_early, lost) in [

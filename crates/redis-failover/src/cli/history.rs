@@ -153,9 +153,15 @@ struct ShownCandidate {
 }
 
 impl ShownHistory {
-    /// The newest change of the master.
-    pub(super) fn last_change(&self) -> Option<&ShownEntry> {
-        self.history.iter().find(|entry| entry.is_change())
+    /// The newest change of the master, and the newest loss of writes that was found after it.
+    pub(super) fn render_last_change(&self, now: Time, output: &Output) -> Vec<String> {
+        let at = self.history.iter().position(ShownEntry::is_change);
+        let Some(at) = at else { return Vec::new() };
+        let mut lines = vec![String::new()];
+        lines.extend(self.history[at].render_summary("Last change", now, output));
+        let loss = self.history[..at].iter().find(|entry| entry.bytes_possibly_lost > Some(0));
+        lines.extend(loss.iter().flat_map(|loss| loss.render_summary("Found", now, output)));
+        lines
     }
 }
 
@@ -189,17 +195,17 @@ impl ShownEntry {
         let masters = self.new_master.as_ref().filter(|new| **new != self.old_master);
         let masters = masters.filter(|_| self.is_change());
         let masters = masters.map(|new| format!("{} -> {new}", self.old_master));
-        let cost = cost(self.write_gap_ms, self.bytes_possibly_lost);
+        let cost = cost(&self.kind, self.write_gap_ms, self.bytes_possibly_lost);
         let parts: Vec<String> =
             masters.into_iter().chain((!cost.is_empty()).then_some(cost)).collect();
         (!parts.is_empty()).then(|| parts.join(", "))
     }
 
     /// The time and a summary, in two lines.
-    pub(super) fn render_summary(&self, now: Time, output: &Output) -> Vec<String> {
+    fn render_summary(&self, title: &str, now: Time, output: &Output) -> Vec<String> {
         let ago = age(now.since(self.started_at));
         let course = self.masters_and_cost().unwrap_or_else(|| self.reason.clone());
-        let what = format!("Last change {ago} ago: {} {}, {course}", self.kind(), self.outcome);
+        let what = format!("{title} {ago} ago: {} {}, {course}", self.kind(), self.outcome);
         let more = format!("redis-failover history {} {}", self.group, self.number());
         let mut lines = wrapped(&what.into(), 0, output);
         lines.extend(wrapped(&Text::new(more, Tone::Quiet), 2, output));
@@ -270,15 +276,45 @@ fn table(entries: &[ShownEntry], with_group: bool) -> Table {
     Table { heading, rows: entries.iter().map(row).collect(), notes_below: 0 }
 }
 
-/// What a change of master cost applications.
-pub(super) fn cost(write_gap_ms: Option<f64>, lost: Option<u64>) -> String {
+/// What a change of master cost applications. Only a switchover knows the last writes of the old master.
+pub(super) fn cost(kind: &str, write_gap_ms: Option<f64>, lost: Option<u64>) -> String {
     let gap = write_gap_ms.map(|ms| match Duration::try_from_secs_f64(ms / 1000.0) {
         Ok(gap) if gap >= Duration::from_secs(10) => format!("no writes for {}", age(gap)),
         _ => format!("no writes for {ms:.0} ms"),
     });
     let lost = lost.map(|lost| match lost {
-        0 => "nothing lost".to_owned(),
+        0 if kind == "switchover" => "nothing lost".to_owned(),
+        0 => "no loss known".to_owned(),
         lost => format!("{} possibly lost", bytes(lost)),
     });
     gap.into_iter().chain(lost).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failover_does_not_claim_that_nothing_was_lost_and_a_later_loss_is_shown_with_it() {
+        let entry = |id: &str, kind: &str, lost: u64| {
+            serde_json::json!({
+                "id": id, "group": "a", "kind": kind, "old_master": "x:1", "new_master": "y:1", "cause": "", "reason": "",
+                "outcome": "done", "started_at": "1970-01-01T00:00:00Z", "leader": "n", "bytes_possibly_lost": lost,
+                "steps": [], "ranking": [],
+            })
+        };
+        let entries = [entry("a-2", "demotion", 302), entry("a-1", "failover", 0)];
+        let history: ShownHistory =
+            serde_json::from_value(serde_json::json!({ "history": entries })).expect("a history");
+        assert_eq!(
+            history.render_last_change(Time::from_millis(9000), &Output::for_tests(100)),
+            [
+                "",
+                "Last change 9 s ago: failover done, x:1 -> y:1, no loss known",
+                "  redis-failover history a 1",
+                "Found 9 s ago: demotion done, 302 B possibly lost",
+                "  redis-failover history a 2",
+            ]
+        );
+    }
 }

@@ -129,7 +129,7 @@ impl ReplacementReport {
         };
         match self.outcome.as_deref() {
             Some("done") => {
-                let cost = match cost(self.write_gap_ms, self.bytes_possibly_lost) {
+                let cost = match cost(kind, self.write_gap_ms, self.bytes_possibly_lost) {
                     cost if cost.is_empty() => cost,
                     cost => format!(": {cost}"),
                 };

@@ -107,10 +107,7 @@ async fn show(nodes: &Nodes, group: Option<&str>, output: &Output) -> Result<Str
     let history: ReadMetadata<ShownHistory> = history.read()?;
     overview::title(&cluster).iter().for_each(&mut say);
     lines.extend(group_details(&group, as_of, output));
-    if let Some(last) = history.content.last_change() {
-        lines.push(String::new());
-        lines.extend(last.render_summary(as_of, output));
-    }
+    lines.extend(history.content.render_last_change(as_of, output));
     Ok(lines.join("\n"))
 }
 

@@ -18,9 +18,10 @@ use failover_core::view::GroupView;
 
 use super::{Dispatcher, HookCall};
 
-/// How often outages are looked at, and how long one must have lasted. By then the other nodes have answered, and a normal
-/// failover has begun.
+/// How often outages are looked at.
 const OUTAGE_CHECK: Duration = Duration::from_millis(500);
+/// How long one must have lasted. By then a normal failover has begun, also if the replicas first had to reconnect.
+const OUTAGE_MIN: Duration = Duration::from_secs(2);
 
 /// What was reported to the hooks of this node.
 #[derive(Debug, Default)]
@@ -142,7 +143,7 @@ impl LocalEvents {
         self.down.retain(|group, _| fleet.record().entry(group).is_some());
         for (group, outage) in &mut self.down {
             let is_idle = fleet.record().entry(group).is_some_and(|entry| entry.saga.is_none());
-            if outage.told_no_candidate || now < outage.since + OUTAGE_CHECK || !is_idle {
+            if outage.told_no_candidate || now < outage.since + OUTAGE_MIN || !is_idle {
                 continue;
             }
             let view = fleet.view(now, group).filter(GroupView::quorum_sees_master_down);
