@@ -2,7 +2,7 @@
 //!
 //! A single node has no port, and its broker agrees with every decision.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -182,6 +182,21 @@ impl NodeIdentity {
     }
 }
 
+/// The address at which others reach the HTTP listener. If that is on all interfaces, it has the host of `node_addr`;
+/// `None` if there is none.
+pub(crate) fn http_addr(config: &Config, bound: SocketAddr) -> Option<HttpAddr> {
+    let listen = config.addr.as_ref()?;
+    let addr = if bound.ip().is_unspecified() {
+        let node = config.raft.addr.as_ref().filter(|_| config.broker != BrokerKind::None)?;
+        Addr::new(node.host(), bound.port()).ok()?
+    } else {
+        // The certificate is for the name, if one was given.
+        let name = listen.host().filter(|_| listen.is_tls());
+        name.and_then(|name| Addr::new(name, bound.port()).ok()).unwrap_or_else(|| bound.into())
+    };
+    Some(HttpAddr { addr, is_tls: listen.is_tls() })
+}
+
 /// The address for Sentinel clients. If `sentinel_addr` is all interfaces, it has the host of the node's own address.
 fn sentinel_addr(config: &Config, node: &Addr, port: u16) -> Option<Addr> {
     let announced = config.sentinel_announce_addr.as_ref();
@@ -346,4 +361,23 @@ fn raft_settings(config: &Config, addr: Addr) -> RaftSettings {
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Commands and the page find the leader by this address, and `addr` is all interfaces by default.
+    #[test]
+    fn http_on_all_interfaces_is_reached_at_the_host_of_the_node() {
+        let mut config = Config::default();
+        let shown = |config: &Config, bound: &str| {
+            http_addr(config, bound.parse().expect("an address")).map(|http| http.to_string())
+        };
+        assert_eq!(shown(&config, "[::]:11000"), None);
+        config.broker = BrokerKind::Raft;
+        config.raft.addr = Some("node-1:12000".parse().expect("an address"));
+        assert_eq!(shown(&config, "[::]:11000").as_deref(), Some("node-1:11000"));
+        assert_eq!(shown(&config, "10.0.0.1:11000").as_deref(), Some("10.0.0.1:11000"));
+    }
 }

@@ -631,3 +631,16 @@ fn a_master_that_refuses_writes_by_a_limit_of_the_user_is_not_healthy() {
     desk.pass(5000);
     assert_eq!(desk.view().diagnosis.name, "Healthy");
 }
+
+#[test]
+fn a_master_is_shown_to_refuse_writes_until_its_fence_is_lifted() {
+    let mut desk = Desk::fenced(1);
+    desk.kill(2);
+    let mut shown = Vec::new();
+    for _ in 0..100 {
+        desk.pass(100);
+        shown.push(desk.view().instances[0].how);
+    }
+    assert!(shown.contains(&How::Misconf), "{shown:?}");
+    assert!(desk.takes_writes(1) && shown.last() == Some(&How::Replied), "{shown:?}");
+}

@@ -4,7 +4,7 @@
 //! to another node only if the one before certainly did nothing.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::exchange::{NoAnswer, REFUSED, exchange, send, until_ctrl_c};
 use super::login::{self, NodeLogin};
@@ -36,12 +37,16 @@ const ADDR_DEFAULT: &str = "127.0.0.1:11000";
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of nodes that are asked for one answer, including those that others name as the leader.
 const ASKED_MAX: usize = 16;
+/// How long a leader that could not be reached is not preferred. A firewall may allow only the nodes that the user named.
+const UNREACHABLE_FOR: Duration = Duration::from_secs(60);
 
 /// Nodes of one cluster, by their HTTP addresses.
 #[derive(Clone, Debug)]
 pub(super) struct Nodes {
     /// In the order in which they are tried.
     addrs: RefCell<Vec<HttpAddr>>,
+    /// When each node last could not be reached.
+    unreachable: RefCell<BTreeMap<String, Instant>>,
     login: NodeLogin,
 }
 
@@ -106,7 +111,9 @@ impl Nodes {
             Ok(addrs) if addrs.is_empty() => {
                 Err(origin.error("no node is named: write http://host:port"))
             }
-            Ok(addrs) => Ok(Self { addrs: RefCell::new(addrs), login }),
+            Ok(addrs) => {
+                Ok(Self { addrs: RefCell::new(addrs), unreachable: RefCell::default(), login })
+            }
             Err(why) => Err(origin.error(why)),
         }
     }
@@ -168,6 +175,7 @@ impl Nodes {
                     ));
                 }
                 Err(NodeRefusal::Silent(NoAnswer::NotSent(why) | NoAnswer::Unknown(why))) => {
+                    self.unreachable.borrow_mut().insert(node.to_string(), Instant::now());
                     silent.push((node, why));
                 }
             }
@@ -189,23 +197,32 @@ impl Nodes {
         for node in addrs {
             match send((&node, &self.login), &Method::GET, path, None, READ_TIMEOUT).await {
                 Ok(response) if response.status().is_success() => {
+                    self.put_first(&node);
                     return Ok((node, response.into_body()));
                 }
                 Ok(response) => {
                     silent.push((node, format!("it answers with {}", response.status())));
                 }
-                Err(NoAnswer::NotSent(why) | NoAnswer::Unknown(why)) => silent.push((node, why)),
+                Err(NoAnswer::NotSent(why) | NoAnswer::Unknown(why)) => {
+                    self.unreachable.borrow_mut().insert(node.to_string(), Instant::now());
+                    silent.push((node, why));
+                }
             }
         }
         Err(Failure::new(Exit::NotAsked, no_answer_message(&silent)))
     }
 
-    /// Whether a node that another one names may be asked. If the user named only nodes with TLS, the token is not sent
-    /// without it.
+    /// Whether a node that another one names may be asked. The token crosses a network without TLS only if the user named
+    /// a node to which it does.
     pub(super) fn may_ask(&self, node: &HttpAddr) -> bool {
-        node.is_tls
-            || !self.login.has_token()
-            || self.addrs.borrow().iter().any(|known| !known.is_tls)
+        let failed_at = self.unreachable.borrow().get(&node.to_string()).copied();
+        let is_as_open = |known: &HttpAddr| {
+            !known.is_tls && (node.addr.is_loopback() || !known.addr.is_loopback())
+        };
+        failed_at.is_none_or(|at| at.elapsed() >= UNREACHABLE_FOR)
+            && (node.is_tls
+                || !self.login.has_token()
+                || self.addrs.borrow().iter().any(is_as_open))
     }
 
     /// Asks this node first from now on.
@@ -345,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_for_nodes_with_tls_is_not_sent_to_a_leader_without_it() {
+    fn a_token_is_not_sent_to_a_leader_more_openly_than_to_the_named_nodes() {
         let file = tempfile::NamedTempFile::new().expect("a file");
         std::fs::write(&file, "ops 0123456789abcdef0123456789abcdef").expect("the file is ours");
         let token = format!("--token-file={}", file.path().display());
@@ -353,6 +370,8 @@ mod tests {
             (&["--nodes=https://a:1", &token][..], false),
             (&["--nodes=https://a:1,http://b:1", &token], true),
             (&["--nodes=https://a:1"], true),
+            (&["--nodes=127.0.0.1:1", &token], false),
+            (&["--nodes=127.0.0.1:1"], true),
         ] {
             let command = clap::Command::new("status").no_binary_name(true).args(args());
             let nodes = Nodes::read(&command.get_matches_from(flags), &|_| None).expect("valid");

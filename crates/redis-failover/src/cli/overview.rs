@@ -182,9 +182,12 @@ pub(super) fn problems(group: &ShownGroup) -> Vec<Text> {
         problems.push(Text::from(format!("{}: {why}", group.status)));
     }
     let diagnosis = &group.diagnosis;
-    if diagnosis.name != "Healthy" || GroupHealth::of(group) == GroupHealth::Warning {
+    let health = GroupHealth::of(group);
+    if diagnosis.name != "Healthy" || health == GroupHealth::Warning {
         problems.push(Text::from(format!("{}: {}", diagnosis.name, diagnosis.reason)));
-    } else if let GroupHealth::FailingOver | GroupHealth::SwitchingOver = GroupHealth::of(group) {
+    } else if let GroupHealth::NoWrites | GroupHealth::FailingOver | GroupHealth::SwitchingOver =
+        health
+    {
         problems.push(diagnosis.reason.as_str().into());
     }
     // The reasons of a pause and a halt are already shown above.

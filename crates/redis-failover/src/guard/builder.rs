@@ -1,10 +1,8 @@
 //! Settings and handlers before the start, and the start itself.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use failover_core::addr::Addr;
 use failover_core::event::{Answer, Event};
 use failover_core::journal::Recorded;
 use failover_core::node::NodeId;
@@ -14,7 +12,7 @@ use tokio::sync::{broadcast, oneshot, watch};
 
 use crate::auth::{self, Access};
 use crate::clock::Clock;
-use crate::config::{BrokerKind, Config, ConfigError, ListenAddr};
+use crate::config::{BrokerKind, Config, ConfigError};
 use crate::configured::{logins, policies, registration_request, watch_names};
 use crate::doctor::{Examiner, Rounds};
 use crate::driver::{Driver, FIRST_REQUEST};
@@ -28,7 +26,6 @@ use crate::hooks::{
 };
 #[cfg(feature = "http")]
 use crate::http;
-use crate::http_addr::HttpAddr;
 use crate::journal::Journal;
 use crate::listen::Listener;
 use crate::member::{self, MemberContext, MemberParts};
@@ -216,11 +213,7 @@ impl Builder {
         };
         let wanted = registration_request(&config)?;
         let http_addr = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let http = config
-            .addr
-            .as_ref()
-            .zip(http_addr)
-            .and_then(|(addr, bound)| advertised_addr(addr, bound));
+        let http = http_addr.and_then(|bound| member::http_addr(&config, bound));
         let member = match config.broker {
             BrokerKind::None => MemberParts::alone(NodeId::new(&config.node), http),
             BrokerKind::Raft | BrokerKind::Zk | BrokerKind::Etcd => {
@@ -375,15 +368,4 @@ impl Builder {
             http,
         })
     }
-}
-
-/// The address at which others reach a listener; `None` if it listens on all interfaces.
-fn advertised_addr(addr: &ListenAddr, bound: SocketAddr) -> Option<HttpAddr> {
-    if bound.ip().is_unspecified() {
-        return None;
-    }
-    // The certificate is for the name, if one was given.
-    let name = addr.host().filter(|_| addr.is_tls());
-    let named = name.and_then(|name| Addr::new(name, bound.port()).ok());
-    Some(HttpAddr { addr: named.unwrap_or_else(|| bound.into()), is_tls: addr.is_tls() })
 }
