@@ -244,7 +244,7 @@ impl Driver {
             (Event::Absent(absent), Some(_)) => {
                 let absent: Vec<String> = absent.iter().map(ToString::to_string).collect();
                 tracing::warn!(
-                    "not running: {}; if too few nodes are left to agree, a dead master is not replaced",
+                    "not running or not reachable: {}; if too few nodes are left to agree, a dead master is not replaced",
                     absent.join(", ")
                 );
             }

@@ -2,13 +2,14 @@
 //!
 //! A single node has no port, and its broker agrees with every decision.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::event::{Answer, Event, GroupSpec, RefusalCode, Request};
 use failover_core::node::NodeId;
+use futures_util::future::join_all;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
@@ -58,7 +59,8 @@ pub(crate) struct MemberContext {
 
 impl MemberParts {
     /// A single node. Its broker sends no events, and no other node calls it.
-    pub(crate) fn alone(node: NodeId, http: Option<HttpAddr>) -> Self {
+    pub(crate) fn alone(config: &Config, http: Option<SocketAddr>) -> Self {
+        let (node, http) = (NodeId::new(&config.node), http_addr(config, http, None));
         let (_, broker_events) = mpsc::channel(1);
         let (_, inbound) = mpsc::channel(1);
         let cluster = Cluster::Alone { node: node.clone(), http };
@@ -73,10 +75,13 @@ impl MemberParts {
     pub(crate) async fn start_in_cluster(
         config: &Config,
         context: &MemberContext,
-        http: Option<HttpAddr>,
+        http: Option<SocketAddr>,
         tasks: &mut Tasks,
     ) -> Result<Self, StartError> {
-        let place = NodeIdentity::bind(config, http.as_ref().map(|http| &http.addr)).await?;
+        let on_one_host = http_addr(config, http, None).map(|http| http.addr);
+        let place = NodeIdentity::bind(config, on_one_host.as_ref(), &context.resolver).await?;
+        let is_last_resort = config.raft.addr.is_none() && place.addr.is_loopback();
+        let http = http_addr(config, http, Some(&place.addr).filter(|_| !is_last_resort));
         let sentinel =
             context.sentinel_port.and_then(|port| sentinel_addr(config, &place.addr, port));
         let (clock, resolver) = (context.clock, context.resolver.clone());
@@ -149,9 +154,13 @@ struct NodeIdentity {
 }
 
 impl NodeIdentity {
-    /// Listens on the configured address, or else on a free port of the host that HTTP uses. Other nodes find that port
-    /// through the store. The name is an address that stays the same after each start.
-    async fn bind(config: &Config, http: Option<&Addr>) -> Result<Self, StartError> {
+    /// Listens on the configured address, or else on a free port of the host that HTTP uses. If that is all interfaces,
+    /// it is the one that leads to the store. Other nodes find that port through the store. The name is an address that stays the same after each start.
+    async fn bind(
+        config: &Config,
+        http: Option<&Addr>,
+        resolver: &Resolver,
+    ) -> Result<Self, StartError> {
         let listen = |addr: String, error| StartError::Listen { addr, error };
         let run = random().map_err(StartError::Store)?;
         if let Some(addr) = config.raft.addr.clone() {
@@ -160,7 +169,12 @@ impl NodeIdentity {
                 .map_err(|error| listen(addr.to_string(), error))?;
             return Ok(Self { node: NodeId::new(&addr.to_string()), addr, listener, run });
         }
-        let host = http.map_or(LOOPBACK, Addr::host);
+        let host = match (http, &config.addr) {
+            (Some(http), _) => Some(http.host().to_owned()),
+            (None, Some(_)) => host_towards_store(config, resolver).await,
+            (None, None) => None,
+        };
+        let host = host.as_deref().unwrap_or(LOOPBACK);
         let bound = TcpListener::bind((host, 0)).await.and_then(|listener| {
             let port = listener.local_addr()?.port();
             Ok((listener, port))
@@ -182,19 +196,31 @@ impl NodeIdentity {
     }
 }
 
-/// The address at which others reach the HTTP listener. If that is on all interfaces, it has the host of `node_addr`;
-/// `None` if there is none.
-pub(crate) fn http_addr(config: &Config, bound: SocketAddr) -> Option<HttpAddr> {
-    let listen = config.addr.as_ref()?;
+/// The address at which others reach the HTTP listener. If that is on all interfaces, it has the host of `node`.
+fn http_addr(config: &Config, bound: Option<SocketAddr>, node: Option<&Addr>) -> Option<HttpAddr> {
+    let (listen, bound) = config.addr.as_ref().zip(bound)?;
     let addr = if bound.ip().is_unspecified() {
-        let node = config.raft.addr.as_ref().filter(|_| config.broker != BrokerKind::None)?;
-        Addr::new(node.host(), bound.port()).ok()?
+        Addr::new(node?.host(), bound.port()).ok()?
     } else {
         // The certificate is for the name, if one was given.
         let name = listen.host().filter(|_| listen.is_tls());
         name.and_then(|name| Addr::new(name, bound.port()).ok()).unwrap_or_else(|| bound.into())
     };
     Some(HttpAddr { addr, is_tls: listen.is_tls() })
+}
+
+/// The address of this host from which it reaches etcd or ZooKeeper, if they run on another one.
+async fn host_towards_store(config: &Config, resolver: &Resolver) -> Option<String> {
+    let is_zk = config.broker == BrokerKind::Zk;
+    let servers = if is_zk { config.zk.servers() } else { config.etcd.servers() };
+    let source = async |server: &String| {
+        let to = *resolver.resolve(&server.parse().ok()?).await.ok()?.first()?;
+        let socket = UdpSocket::bind((if to.is_ipv4() { "0.0.0.0" } else { "::" }, 0)).ok()?;
+        // This sends nothing; it only chooses the route.
+        socket.connect(to).ok()?;
+        Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback())
+    };
+    join_all(servers.iter().map(source)).await.into_iter().flatten().next().map(|ip| ip.to_string())
 }
 
 /// The address for Sentinel clients. If `sentinel_addr` is all interfaces, it has the host of the node's own address.
@@ -361,23 +387,4 @@ fn raft_settings(config: &Config, addr: Addr) -> RaftSettings {
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Commands and the page find the leader by this address, and `addr` is all interfaces by default.
-    #[test]
-    fn http_on_all_interfaces_is_reached_at_the_host_of_the_node() {
-        let mut config = Config::default();
-        let shown = |config: &Config, bound: &str| {
-            http_addr(config, bound.parse().expect("an address")).map(|http| http.to_string())
-        };
-        assert_eq!(shown(&config, "[::]:11000"), None);
-        config.broker = BrokerKind::Raft;
-        config.raft.addr = Some("node-1:12000".parse().expect("an address"));
-        assert_eq!(shown(&config, "[::]:11000").as_deref(), Some("node-1:11000"));
-        assert_eq!(shown(&config, "10.0.0.1:11000").as_deref(), Some("10.0.0.1:11000"));
-    }
 }

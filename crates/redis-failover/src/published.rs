@@ -166,11 +166,10 @@ impl Published {
         self.clock.now().since(Time::from_micros(self.last_round_micros.load(Ordering::Relaxed)))
     }
 
-    /// Adds the reason why there is no leader. Only the broker knows it.
-    fn add_why_no_leader(&self, view: &mut GroupView) {
+    /// Adds the reason why there is no leader or no quorum. Only the broker knows it.
+    fn add_why_no_quorum(&self, view: &mut GroupView) {
         let diagnosis = &mut view.diagnosis;
         if diagnosis.name == Diagnosis::QuorumLost.name()
-            && self.leader().is_none()
             && let Some(why) = self.broker.problem()
         {
             diagnosis.reason = format!("{} ({why})", diagnosis.reason);
@@ -250,7 +249,7 @@ impl Published {
         let mut next: Option<BTreeMap<GroupName, Cell>> = None;
         for (name, mut view) in views {
             if let Some(view) = &mut view {
-                self.add_why_no_leader(view);
+                self.add_why_no_quorum(view);
                 self.add_repeated_problem(view);
                 self.add_errors(view);
             }

@@ -101,7 +101,7 @@ impl See<'_> {
         let names: Vec<String> = absent.iter().map(ToString::to_string).collect();
         (there < quorum).then(|| {
             format!(
-                "too few nodes are running ({there} of {}): {quorum} must agree that a master is dead; start {}, or remove \
+                "too few nodes are running and reachable ({there} of {}): {quorum} must agree that a master is dead; start {}, or remove \
                  nodes that are gone for good with DELETE /v1/cluster/members/ADDRESS",
                 voters.len(),
                 names.join(" and ")

@@ -19,6 +19,7 @@ mod migrate;
 mod run;
 mod session;
 mod store;
+mod unreached;
 mod write;
 #[cfg(not(redis_failover_no_zookeeper))]
 mod zk;
@@ -127,6 +128,7 @@ struct ExternalInner {
     session: Mutex<Option<Arc<StoreSession>>>,
     /// Why there is no session, or what is wrong with it: a sentence.
     problem: Mutex<Option<String>>,
+    failed_calls: Mutex<unreached::FailedCalls>,
     /// The last change of the store that was sent to the core.
     applied: watch::Sender<u64>,
     /// Incremented when the members change.
@@ -162,6 +164,7 @@ impl ExternalBroker {
             cluster_state: Mutex::default(),
             session: Mutex::default(),
             problem: Mutex::default(),
+            failed_calls: Mutex::default(),
             applied: watch::Sender::default(),
             members_changed: watch::Sender::default(),
             secret: watch::Sender::default(),
@@ -225,7 +228,8 @@ impl ExternalBroker {
         if self.age().is_none_or(|age| age >= CONTACT_AGE_MAX) {
             return why.or_else(|| Some(format!("{} does not answer yet", self.name())));
         }
-        self.duplicate_name_problem().or_else(|| self.not_member_problem()).or(why)
+        let own = self.duplicate_name_problem().or_else(|| self.not_member_problem());
+        own.or(why).or_else(|| self.unreached_problem())
     }
 
     /// Whether this node leads under this token, with a session that cannot have expired.

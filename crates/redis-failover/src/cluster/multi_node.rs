@@ -68,9 +68,11 @@ impl MultiNodeCluster {
     }
 
     async fn poll_member(self, node: NodeId) {
-        if let Ok(Reply::Status(status)) =
-            self.node_calls.call(&node, &Ask::Status, STATUS_TIMEOUT).await
-        {
+        let answer = self.node_calls.call(&node, &Ask::Status, STATUS_TIMEOUT).await;
+        if let Broker::External(external) = &self.broker {
+            external.note_call(&node, answer.as_ref().err().map(ToString::to_string));
+        }
+        if let Ok(Reply::Status(status)) = answer {
             let now = self.clock.now();
             self.statuses().insert(node, (status, now));
         }

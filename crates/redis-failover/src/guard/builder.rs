@@ -5,7 +5,6 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use failover_core::event::{Answer, Event};
 use failover_core::journal::Recorded;
-use failover_core::node::NodeId;
 use failover_core::notice::Notice;
 use failover_core::record::HookEvent;
 use tokio::sync::{broadcast, oneshot, watch};
@@ -213,11 +212,10 @@ impl Builder {
         };
         let wanted = registration_request(&config)?;
         let http_addr = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let http = http_addr.and_then(|bound| member::http_addr(&config, bound));
         let member = match config.broker {
-            BrokerKind::None => MemberParts::alone(NodeId::new(&config.node), http),
+            BrokerKind::None => MemberParts::alone(&config, http_addr),
             BrokerKind::Raft | BrokerKind::Zk | BrokerKind::Etcd => {
-                MemberParts::start_in_cluster(&config, &around, http, tasks).await?
+                MemberParts::start_in_cluster(&config, &around, http_addr, tasks).await?
             }
         };
         let MemberParts { node, broker, broker_events, inbound, node_calls, cluster } = member;

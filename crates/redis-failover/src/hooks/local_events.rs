@@ -176,7 +176,7 @@ impl LocalEvents {
             (LeaderContact::Present, false) => {
                 self.contact = LeaderContact::Lost;
                 let reason = if fleet.led() {
-                    "most nodes are not running: a dead master is not replaced until they are"
+                    "most nodes are not running or not reachable: a dead master is not replaced until they are"
                 } else {
                     "no leader is known: this node acts on no group, but continues to monitor"
                 };

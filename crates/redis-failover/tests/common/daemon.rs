@@ -73,7 +73,7 @@ impl Daemon {
         let log = Arc::new(Mutex::new(String::new()));
         let reader = collect_log(&mut process, &log);
         let started_at = super::now();
-        let http_addr = loop {
+        let mut http_addr = loop {
             if let Some(addr) = listening_addr(&lock(&log)) {
                 break addr;
             }
@@ -86,6 +86,9 @@ impl Daemon {
             assert!(waited < PATIENCE, "in vain: the program listens:\n{}", lock(&log));
             std::thread::sleep(Duration::from_millis(2));
         };
+        if let Some(host) = launch.host.filter(|_| http_addr.ip().is_unspecified()) {
+            http_addr.set_ip(host.ip().parse().expect("an address"));
+        }
         let http = Mutex::new(Client::new(http_addr));
         Ok(Self { process, log, reader: Some(reader), http, http_addr, dir })
     }

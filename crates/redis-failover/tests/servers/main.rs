@@ -9,6 +9,7 @@ mod broker_conformance;
 mod broker_stores;
 mod cli;
 mod cluster;
+mod cluster_addresses;
 mod cluster_failover;
 mod cluster_faults;
 mod cluster_fencing;

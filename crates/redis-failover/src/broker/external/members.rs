@@ -26,7 +26,7 @@ impl ExternalBroker {
     /// All members by name.
     pub(crate) fn members(&self) -> Vec<MemberView> {
         let (own, now) = (&self.0.settings.own_node.node, self.0.clock.now());
-        let leader = self.leader();
+        let (leader, unreached) = (self.leader(), self.unreached());
         let state = self.cluster_state();
         let view = |(id, member): (&NodeId, &MemberInfo)| {
             let present = state.node(id);
@@ -45,7 +45,7 @@ impl ExternalBroker {
                     .flatten()
                     .map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
                 log_index: is_own.then(|| self.log_index()),
-                reachable: present.is_some(),
+                reachable: present.is_some() && !unreached.contains_key(id),
             }
         };
         state.members().iter().map(view).collect()

@@ -1,0 +1,57 @@
+//! Nodes on hosts of their own that listen on all interfaces, as they do by default, and have no `node_addr`.
+
+use crate::common;
+
+use serde_json::Value;
+
+use common::store::on_each_outer;
+use common::wire::Wire;
+use common::{Cluster, Group, Network, Options, PATIENCE, ServerKind, Store, wait_until};
+
+/// The members that one node reaches and whose HTTP address it knows.
+fn reached(cluster: &Cluster, node: usize) -> Vec<Value> {
+    let mut members = cluster.members(node);
+    members.retain(|member| member["reachable"] == true && member["http"].is_string());
+    members
+}
+
+#[test]
+fn nodes_find_each_other_through_the_store_and_report_a_firewall_between_them() {
+    on_each_outer(|agree| {
+        let Some(network) = Network::start(4) else { return };
+        let (nodes, servers) = (&network.hosts()[..3], Options::new().on(network.host(3)));
+        let mut group =
+            Group::start_each(ServerKind::Redis, &servers, std::slice::from_ref(&servers));
+        let (name, replica) = (group.master.addr(), group.replicas[0].addr());
+        let wire = Wire::from(&network.ours(), &Store::shared(agree).addrs());
+        let mut cluster = Cluster::plan_on_through(nodes, agree, &wire.addr());
+        cluster.set_for_all(&format!("-masters={name}"));
+        cluster.set_for_all("-node_addr=");
+        for node in 0..3 {
+            // The hosts share one host name, so the ports must make the names of the nodes differ.
+            cluster.set_for(node, &format!("-addr=:1100{node}"));
+            cluster.start(node);
+        }
+        cluster.wait_until_guarded(&name, &group.addrs());
+        let all_reach_all = || (0..3).all(|node| reached(&cluster, node).len() == 3).then_some(());
+        wait_until("they know each other", PATIENCE, all_reach_all);
+        let last = format!("{}:11002", nodes[2].ip());
+        assert!(reached(&cluster, 0).iter().any(|member| member["http"] == last));
+
+        let pairs = [(0, 1), (0, 2), (1, 2)].map(|(one, other)| (&nodes[one], &nodes[other]));
+        pairs.iter().for_each(|(one, other)| network.cut(one, other));
+        wait_until("the leader says that it could not replace the master", PATIENCE, || {
+            let said =
+                |node| cluster.node(node).group(&name).expect("it stays")["diagnosis"].to_string();
+            (0..3)
+                .map(said)
+                .find(|said| said.contains("QuorumLost") && said.contains("cannot reach it at"))
+        });
+        pairs.iter().for_each(|(one, other)| network.heal(one, other));
+        wait_until("they reach each other again", PATIENCE, all_reach_all);
+
+        group.wait_in_step();
+        group.master.kill9();
+        cluster.wait_masters(&[&replica], PATIENCE);
+    });
+}
