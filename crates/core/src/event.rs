@@ -67,8 +67,7 @@ pub enum Event {
     Leadership(Leadership),
     /// The broker reports the voters of the committed membership.
     Voters(Vec<NodeId>),
-    /// The broker reports which voters are absent. A broker that elects by majority need not send this, because it has no
-    /// leader without a majority.
+    /// The broker reports which voters are absent. It may do so only on the leader, and report none elsewhere.
     Absent(Vec<NodeId>),
     /// Changes were committed, by this node or another.
     Committed {

@@ -224,6 +224,7 @@ impl Driver {
 
     /// Logs who leads and who votes. A single node does not log that.
     fn log_cluster_event(&self, event: &Event) {
+        let leads = self.fleet.leadership().token().is_some();
         match (event, &self.node_calls) {
             (Event::Leadership(Leadership::Leader(token)), Some(_)) => {
                 tracing::info!("this node leads the cluster in term {}", token.0);
@@ -238,10 +239,11 @@ impl Driver {
                 let voters: Vec<String> = voters.iter().map(ToString::to_string).collect();
                 tracing::info!("the cluster's voters are {}", voters.join(", "));
             }
-            (Event::Absent(absent), Some(_)) if absent.is_empty() => {
+            // A node that stops leading reports nobody as missing, because it no longer knows.
+            (Event::Absent(absent), Some(_)) if absent.is_empty() && leads => {
                 tracing::info!("all nodes of the cluster are running");
             }
-            (Event::Absent(absent), Some(_)) => {
+            (Event::Absent(absent), Some(_)) if !absent.is_empty() => {
                 let absent: Vec<String> = absent.iter().map(ToString::to_string).collect();
                 tracing::warn!(
                     "not running or not reachable: {}; if too few nodes are left to agree, a dead master is not replaced",

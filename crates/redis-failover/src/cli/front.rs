@@ -172,10 +172,11 @@ async fn follow(updater: &mut RouteUpdater, group: &str, nodes: &Nodes) {
                 }
             }
             Err(failure) if trouble.as_ref() != Some(&failure.message) => {
-                tracing::warn!(
-                    "clients are forwarded to the last known servers: {}",
-                    failure.message
-                );
+                let effect = match updater.knows_master() {
+                    true => "clients are forwarded to the last known servers",
+                    false => "no master is known, so clients get errors",
+                };
+                tracing::warn!("{effect}: {}", failure.message);
                 trouble = Some(failure.message);
             }
             Err(_) => {}

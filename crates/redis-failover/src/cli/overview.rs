@@ -133,7 +133,10 @@ pub(super) fn summary<'a>(groups: impl Iterator<Item = &'a ShownGroup>) -> Text 
     let tone = some.first().map_or(Tone::Plain, |(worst, _)| worst.tone());
     let all = counted(healths.len(), "group");
     let parts = some.iter().map(|(health, count)| format!("{count} {}", health.name()));
-    Text::new(format!("{all}: {}", parts.collect::<Vec<_>>().join(", ")), tone)
+    match parts.collect::<Vec<_>>().join(", ") {
+        parts if parts.is_empty() => Text::new("no group is known", tone),
+        parts => Text::new(format!("{all}: {parts}"), tone),
+    }
 }
 
 /// The columns of [`row`].

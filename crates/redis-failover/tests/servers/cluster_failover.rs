@@ -209,6 +209,11 @@ fn a_quorum_of_three_needs_three() {
     let mut cluster = guard(&group, &["-quorum=3"]);
     let dead = cluster.follower();
     cluster.kill9(dead);
+    wait_until("the leader says so before the master dies", PATIENCE, || {
+        let diagnosis = cluster.node(cluster.find_leader()?).group(&name)?["diagnosis"].clone();
+        let names_it = diagnosis["reason"].as_str()?.contains(cluster.id(dead));
+        (diagnosis["name"] == "QuorumLost" && names_it).then_some(())
+    });
     group.master.kill9();
     holds_for(QUIET, "two of three do not suffice", || {
         cluster.answering().into_iter().all(|node| {

@@ -28,12 +28,15 @@ const CALM_CHECKS_MIN: u32 = 3;
 /// without a majority. If this node was paused meanwhile, the time may be longer by the same factor.
 const SILENT_ELECTIONS: u32 = 2;
 const PAUSED_SILENCE_FACTOR: u32 = 5;
+/// After this time without an answer, the leader reports a voter as absent. A node that is only restarted is not.
+const ABSENT_AFTER: Duration = Duration::from_secs(5);
 
 type MemberMetrics = RaftMetrics<MemberId, RaftMember>;
 
 /// A term that this node leads.
 struct LedTerm {
     term: u64,
+    since: Time,
     /// The end of its log when it began to lead. A restarted leader leads at once, before it knows which part of its
     /// log was agreed.
     log_index: Option<u64>,
@@ -59,7 +62,7 @@ impl Watcher {
         let calm = (self.election_min / CALM_CHECKS_MIN).clamp(CHECK_INTERVAL, CALM_INTERVAL_MAX);
         let mut pause = CHECK_INTERVAL;
         let (mut leadership, mut voters) = (Leadership::None, Vec::new());
-        let (mut reign, mut agreed_at) = (None, None);
+        let (mut reign, mut agreed_at, mut absent) = (None, None, Vec::new());
         let news = |seen: &MemberMetrics| (seen.vote, self.network.contacts.last_leader_contact());
         let began = self.network.clock.now();
         let mut silence = Silence::new(pause, began, news(&metrics.borrow()));
@@ -108,6 +111,13 @@ impl Watcher {
                 self.acting.send_replace(leadership.token());
                 self.send_event(Event::Leadership(leadership.clone())).await;
             }
+            let led = reign.as_ref().filter(|_| leadership.token().is_some());
+            let silent = led.map(|led| self.silent_voters(&metrics.borrow(), led.since, now));
+            let silent = silent.unwrap_or_default();
+            if silent != absent {
+                absent = silent;
+                self.send_event(Event::Absent(absent.clone())).await;
+            }
         }
         let last = metrics.borrow().clone();
         self.end(&last).await;
@@ -134,7 +144,7 @@ impl Watcher {
                 Some(reign) if reign.term == term => reign.log_index,
                 Some(_) | None => {
                     let log_index = seen.last_log_index;
-                    *reign = Some(LedTerm { term, log_index });
+                    *reign = Some(LedTerm { term, since: now, log_index });
                     log_index
                 }
             };
@@ -170,6 +180,20 @@ impl Watcher {
             Some(node) => Leadership::Follower { leader: name(node) },
             None => Leadership::None,
         }
+    }
+
+    /// The voters that do not answer this leader. A `quorum` above the majority may need them.
+    fn silent_voters(&self, seen: &MemberMetrics, led_since: Time, now: Time) -> Vec<NodeId> {
+        let Network { own, contacts, election_max, .. } = &self.network;
+        // After a longer pause of this node it does not lead any more.
+        let limit = ABSENT_AFTER.max(*election_max * SILENT_ELECTIONS * PAUSED_SILENCE_FACTOR);
+        let is_silent = |id: &MemberId| {
+            id != own
+                && now.since(contacts.last(*id).map_or(led_since, |at| at.max(led_since))) >= limit
+        };
+        let membership = seen.membership_config.membership();
+        let silent = membership.voter_ids().filter(is_silent);
+        silent.filter_map(|id| membership.get_node(&id).map(name)).collect()
     }
 
     async fn end(&self, seen: &MemberMetrics) {

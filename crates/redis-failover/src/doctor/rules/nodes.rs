@@ -87,19 +87,19 @@ pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {
         return Vec::new();
     }
     let left = voters.len() - away.len();
-    let majority = voters.len() / 2 + 1;
-    let (severity, means) = if left < majority {
+    let needed = case.group.quorum.max(voters.len() / 2 + 1);
+    let (severity, means) = if left < needed {
         (
             FindingSeverity::Error,
             "too few are left to decide: a dead master is not replaced".to_owned(),
         )
-    } else if left == majority {
+    } else if left == needed {
         (
             FindingSeverity::Warning,
             "if one more goes down, a dead master is not replaced".to_owned(),
         )
     } else {
-        (FindingSeverity::Warning, format!("{} more may go down", left - majority))
+        (FindingSeverity::Warning, format!("{} more may go down", left - needed))
     };
     let message = format!(
         "{} of {} nodes cannot be reached from here ({}): {means}",
