@@ -155,7 +155,8 @@ struct NodeIdentity {
 
 impl NodeIdentity {
     /// Listens on the configured address, or else on a free port of the host that HTTP uses. If that is all interfaces,
-    /// it is the one that leads to the store. Other nodes find that port through the store. The name is an address that stays the same after each start.
+    /// it is the one that leads to the store. Other nodes find that port through the store. The name is an address
+    /// that stays the same after each start.
     async fn bind(
         config: &Config,
         http: Option<&Addr>,

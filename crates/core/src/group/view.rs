@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Context, Diagnosis, Group};
 use crate::addr::Addr;
-use crate::instance::{Fence, Link, Role};
+use crate::instance::{Link, Role};
 use crate::knowledge::See;
 use crate::knowledge::elect::elect_successor;
 use crate::notice::What;
@@ -135,13 +135,7 @@ fn instance_view(
         Some(Role::Replica { link, .. }) => ("replica", Some(link)),
     };
     let eligible = see.eligible(addr);
-    let is_fenced_off =
-        |fence: Fence| fence.set.is_on() && fence.online == 0 && see.policy.fence().is_some();
-    let is_fenced_off =
-        || role == "master" && facts.and_then(|facts| facts.fence).is_some_and(is_fenced_off);
-    let refuses = || {
-        *addr == see.record.master && (is_fenced_off() || see.why_writes_are_refused().is_some())
-    };
+    let refuses = || *addr == see.record.master && see.master_refuses_writes();
     let how = if watch.how() == How::Replied && refuses() { How::Misconf } else { watch.how() };
     let state = watch.shown_state();
     let age_ms = whole_millis(see.now.since(watch.last_reply().unwrap_or(see.conclusion.since())));

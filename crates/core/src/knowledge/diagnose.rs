@@ -101,8 +101,8 @@ impl See<'_> {
         let names: Vec<String> = absent.iter().map(ToString::to_string).collect();
         (there < quorum).then(|| {
             format!(
-                "too few nodes are running and reachable ({there} of {}): {quorum} must agree that a master is dead; start {}, or remove \
-                 nodes that are gone for good with DELETE /v1/cluster/members/ADDRESS",
+                "too few nodes are running and reachable ({there} of {}): {quorum} must agree that a master is dead; start {}, \
+                 or remove nodes that are gone for good with DELETE /v1/cluster/members/ADDRESS",
                 voters.len(),
                 names.join(" and ")
             )
@@ -194,8 +194,15 @@ impl See<'_> {
         self.why_writes_are_refused().or_else(|| facts.flavor.unfit_port(self.record.master.port()))
     }
 
+    /// Whether the master refuses writes although it answers: by its own settings, or until its fence is lifted.
+    pub(crate) fn master_refuses_writes(&self) -> bool {
+        let fence = self.policy.fence().and_then(|_| self.facts_as_master()?.fence);
+        fence.is_some_and(|fence| fence.set.is_on() && fence.online == 0)
+            || self.why_writes_are_refused().is_some()
+    }
+
     /// Why a master that answers refuses writes by its own settings, as the rest of a sentence about it.
-    pub(crate) fn why_writes_are_refused(&self) -> Option<String> {
+    fn why_writes_are_refused(&self) -> Option<String> {
         let facts = self.master_facts().filter(|facts| facts.is_master())?;
         if facts.read_only && self.record.switched_from().is_none() {
             return Some(

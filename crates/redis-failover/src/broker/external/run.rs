@@ -341,13 +341,7 @@ impl ExternalBroker {
             lasting.leadership = leadership.clone();
             self.send_events(vec![Event::Leadership(leadership.clone())]).await;
         }
-        let mut absent = self.cluster_state().absent();
-        // Only the leader asks for votes.
-        if let Some(absent) = absent.as_mut().filter(|_| leadership.token().is_some()) {
-            absent.extend(self.unreached().into_keys());
-            absent.sort();
-        }
-        if let Some(absent) = absent
+        if let Some(absent) = self.missing_voters(&leadership)
             && lasting.absent.should_report(&absent, now)
         {
             self.send_events(vec![Event::Absent(absent)]).await;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use failover_core::node::NodeId;
+use failover_core::node::{Leadership, NodeId};
 use failover_core::time::Time;
 
 use super::{ExternalBroker, lock};
@@ -25,7 +25,7 @@ impl ExternalBroker {
         failed.extend(failure.map(|why| (node.clone(), (since, why))));
     }
 
-    /// These members, each with the reason.
+    /// The members that are not reached, each with the reason.
     pub(super) fn unreached(&self) -> BTreeMap<NodeId, String> {
         let now = self.0.clock.now();
         let failed = lock(&self.0.failed_calls).clone();
@@ -36,7 +36,18 @@ impl ExternalBroker {
         lasting.map(|(id, (_, why))| (id, why)).collect()
     }
 
-    /// A sentence about the first of them.
+    /// The members whose votes would be missing, sorted; `None` while the store is not read completely.
+    pub(super) fn missing_voters(&self, leadership: &Leadership) -> Option<Vec<NodeId>> {
+        let mut missing = self.cluster_state().absent()?;
+        // Only the leader asks for votes.
+        if leadership.token().is_some() {
+            missing.extend(self.unreached().into_keys());
+            missing.sort();
+        }
+        Some(missing)
+    }
+
+    /// A sentence about the first member that is not reached.
     pub(super) fn unreached_problem(&self) -> Option<String> {
         let (node, why) = self.unreached().pop_first()?;
         let addr = self.address_of(&node)?;
