@@ -77,7 +77,10 @@ fn nodes_that_are_missing_are_named_before_a_master_dies() {
     desk.handle(Event::Absent(vec![node("b"), node("c")]));
     assert_eq!(desk.diagnosis(), "QuorumLost");
     let why = desk.view().diagnosis.reason;
-    assert!(why.contains("running (1 of 3)") && why.contains("start b and c"), "{why}");
+    assert!(
+        why.contains("running and reachable (1 of 3)") && why.contains("start b and c"),
+        "{why}"
+    );
     desk.handle(Event::Absent(vec![]));
     assert_eq!(desk.diagnosis(), before);
 }
