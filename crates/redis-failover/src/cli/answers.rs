@@ -100,6 +100,10 @@ impl ShownCluster {
         let cluster: ReadMetadata<Self> = nodes.get("/v1/cluster").await?.read()?;
         if let Some(http) = cluster.content.leader_http().filter(|http| nodes.may_ask(http)) {
             nodes.put_first(http);
+            // Each node has its own view of the others.
+            if cluster.leader.as_ref() != Some(&cluster.node) {
+                return nodes.get("/v1/cluster").await?.read();
+            }
         }
         Ok(cluster)
     }
