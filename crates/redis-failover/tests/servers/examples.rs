@@ -116,6 +116,10 @@ fn the_external_store_learns_of_the_new_master_once_it_answers() {
     let example = Running::start("external_store", &[&store.addr(), &old]);
     example.wait_for("stored in");
     assert_eq!(stored(&store), old);
+    // Only the master can name its replicas, and the example may not have asked it yet.
+    wait_until("the replica is monitored", PATIENCE, || {
+        group.replicas[0].cmd(&["CLIENT", "LIST"]).contains("name=redis-failover").then_some(())
+    });
     // The store is down at that moment, so the handler is called again.
     store.kill9();
     group.master.kill9();
