@@ -2,7 +2,7 @@
 //!
 //! A single node has no port, and its broker agrees with every decision.
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use crate::http_addr::HttpAddr;
 use crate::node_calls::{self, Ask, Inbound, NodeCalls, Reply};
 use crate::peers::{Lane, Peers, Secret};
 use crate::requests::Requests;
-use crate::resolve::Resolver;
+use crate::resolve::{Resolver, own_ip_towards};
 use crate::start_error::StartError;
 use crate::tasks::Tasks;
 use crate::watched_files::FileFault;
@@ -216,10 +216,7 @@ async fn host_towards_store(config: &Config, resolver: &Resolver) -> Option<Stri
     let servers = if is_zk { config.zk.servers() } else { config.etcd.servers() };
     let source = async |server: &String| {
         let to = *resolver.resolve(&server.parse().ok()?).await.ok()?.first()?;
-        let socket = UdpSocket::bind((if to.is_ipv4() { "0.0.0.0" } else { "::" }, 0)).ok()?;
-        // This sends nothing; it only chooses the route.
-        socket.connect(to).ok()?;
-        Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback())
+        own_ip_towards(to).filter(|ip| !ip.is_loopback())
     };
     join_all(servers.iter().map(source)).await.into_iter().flatten().next().map(|ip| ip.to_string())
 }

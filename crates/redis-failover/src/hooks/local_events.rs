@@ -94,13 +94,8 @@ impl LocalEvents {
             && self.is_reported(group, addr)
         {
             let outage = self.down.remove(group);
-            let call = HookCall::local(
-                HookEvent::MasterUp,
-                dispatcher.now(),
-                Some(group),
-                sentence.clone(),
-            );
-            let call = HookCall { addr: Some(addr.clone()), epoch: Some(entry.epoch), ..call };
+            let call =
+                about_master(HookEvent::MasterUp, dispatcher, fleet, (group, addr), sentence);
             dispatcher.send_local(call.clone(), leads);
             if outage.is_some_and(|outage| outage.told_odown) {
                 dispatcher.notify_scripts("-odown", call, leads);
@@ -122,7 +117,7 @@ impl LocalEvents {
         if self.is_reported(group, master) {
             return;
         }
-        let call = master_down(dispatcher, fleet, (group, master), reason);
+        let call = about_master(HookEvent::MasterDown, dispatcher, fleet, (group, master), reason);
         let (master, since) = (master.clone(), call.happened_at);
         let outage = Outage { master, since, told_odown: false, told_no_candidate: false };
         self.down.insert(group.clone(), outage);
@@ -150,7 +145,13 @@ impl LocalEvents {
             let Some(view) = view else { continue };
             let notify = |kind| {
                 let reason = &view.diagnosis.reason;
-                let call = master_down(dispatcher, fleet, (group, &view.master), reason);
+                let call = about_master(
+                    HookEvent::MasterDown,
+                    dispatcher,
+                    fleet,
+                    (group, &view.master),
+                    reason,
+                );
                 dispatcher.notify_scripts(kind, call, fleet.leadership().token());
             };
             if !std::mem::replace(&mut outage.told_odown, true) {
@@ -196,14 +197,14 @@ impl LocalEvents {
     }
 }
 
-fn master_down(
+fn about_master(
+    event: HookEvent,
     dispatcher: &Dispatcher,
     fleet: &Fleet,
     (group, master): (&GroupName, &Addr),
     reason: &str,
 ) -> HookCall {
     let epoch = fleet.record().entry(group).map(|entry| entry.epoch);
-    let call =
-        HookCall::local(HookEvent::MasterDown, dispatcher.now(), Some(group), reason.to_owned());
+    let call = HookCall::local(event, dispatcher.now(), Some(group), reason.to_owned());
     HookCall { addr: Some(master.clone()), epoch, ..call }
 }

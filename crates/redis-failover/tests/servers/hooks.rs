@@ -369,6 +369,7 @@ fn hooks_are_notified_when_a_master_without_replicas_goes_down_and_returns() {
     let master = format!("master {name} {}", apart(&name));
     notify.wait_for(&format!("-failover-abort-no-good-slave {master}"));
     group.master.restart();
+    notify.wait_for(&format!("-sdown {master}"));
     notify.wait_for(&format!("-odown {master}"));
     // The master returned without its data, which causes a separate notification.
     notify.wait_for_event("failover_failed", 1);
@@ -378,4 +379,9 @@ fn hooks_are_notified_when_a_master_without_replicas_goes_down_and_returns() {
     seen.sort();
     let kinds = ["+odown", "+sdown", "-failover-abort-no-good-slave", "-odown", "-sdown"];
     assert_eq!(seen, kinds.map(|kind| format!("{kind} {master}")), "each is sent once");
+    let mut events: Vec<Value> =
+        notify.events().into_iter().map(|event| event["event"].clone()).collect();
+    events.retain(|event| *event != "failover_failed");
+    let expected = ["master_down", "master_down", "master_down", "master_up", "master_up"];
+    assert_eq!(events, expected, "its first answer was no return");
 }

@@ -2,10 +2,11 @@
 //! its own, which Sentinels never do.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::net::SocketAddr;
 
 use super::SentinelFile;
 use crate::config::{BrokerKind, Config, ConfigError, Origin};
+use crate::resolve::own_ip_towards;
 
 /// The port for other nodes in the advice.
 const NODE_PORT: u16 = 12000;
@@ -47,17 +48,11 @@ impl SentinelFile {
         )))
     }
 
-    /// The address from which this host reaches the others, which is how Sentinels find their own. Nothing is sent.
+    /// The address from which this host reaches the others, which is how Sentinels find their own.
     fn own_address(&self) -> Option<String> {
         self.group_directives.others.keys().find_map(|(host, port)| {
-            let other: IpAddr = host.parse().ok()?;
-            let any: IpAddr = match other {
-                IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-                IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-            };
-            let socket = UdpSocket::bind((any, 0)).ok()?;
-            socket.connect((other, *port)).ok()?;
-            Some(socket.local_addr().ok()?.ip().to_string())
+            let other = SocketAddr::new(host.parse().ok()?, *port);
+            Some(own_ip_towards(other)?.to_string())
         })
     }
 
