@@ -1,13 +1,16 @@
 #!/usr/bin/env bash
 # Installs the servers and tools that the tests, the benchmark and the demo start.
 #
-#   scripts/install-deps.sh [redis] [valkey] [iproute2] [etcd] [zookeeper] [redis-py] [haproxy] [prometheus]
+#   scripts/install-deps.sh [redis] [valkey] [ledisdb] [iproute2] [etcd] [zookeeper] [redis-py] [haproxy] [prometheus]
 #                           [chromium] [nodejs] [openssl] [curl] [jq] [kcov] [debhelper] [debootstrap] [lintian] [buildah]
 #                           (none named: redis valkey)
 #
 # For Debian. Packages are installed with apt-get. Valkey and kcov come from the backports if the release does
 # not have them. The script is fast when everything is installed, and safe to run twice at once. Services of the
 # packages are not started, and not enabled for the next boot.
+#
+# Debian has no LedisDB. Unless there is a `ledis-server` already, Go builds the one that ledisdb/go.mod names, into
+# /usr/local/bin.
 #
 # The tests use iproute2 to create and partition networks, which requires root.
 #
@@ -30,7 +33,7 @@ fail() {
 
 # --- What is needed ------------------------------------------------------------------------------
 
-known() { case $1 in redis | valkey | iproute2 | etcd | zookeeper | redis-py | haproxy | prometheus | chromium | nodejs | openssl | curl | jq | kcov | debhelper | debootstrap | lintian | buildah) true ;; *) false ;; esac; }
+known() { case $1 in redis | valkey | ledisdb | iproute2 | etcd | zookeeper | redis-py | haproxy | prometheus | chromium | nodejs | openssl | curl | jq | kcov | debhelper | debootstrap | lintian | buildah) true ;; *) false ;; esac; }
 
 # Debian's library package includes the server, and installs no service.
 readonly ZOOKEEPER_JAR=/usr/share/java/zookeeper.jar
@@ -39,6 +42,7 @@ present() {
     case $1 in
         redis) command -v redis-server && command -v redis-cli ;;
         valkey) command -v valkey-server ;;
+        ledisdb) command -v ledis-server ;;
         iproute2) command -v ip ;;
         etcd) command -v etcd ;;
         zookeeper) [[ -e $ZOOKEEPER_JAR ]] && command -v java ;;
@@ -172,8 +176,21 @@ add_backports() {
 
 # --- Installing ----------------------------------------------------------------------------------
 
+build_ledisdb() {
+    command -v go >/dev/null || apt install --yes --no-install-recommends golang-go ca-certificates || return 1
+    say "building LedisDB"
+    (
+        cd "$(dirname "${BASH_SOURCE[0]}")/ledisdb"
+        CGO_ENABLED=0 go build -buildvcs=false -o /usr/local/bin/ledis-server github.com/ledisdb/ledisdb/cmd/ledis-server
+    )
+}
+
 install_one() {
     local name=$1 package
+    if [[ $name == ledisdb ]]; then
+        build_ledisdb
+        return
+    fi
     read -ra packages <<<"$(packages_of "$name")"
     for package in "${packages[@]}"; do
         installable "$package" && continue

@@ -14,7 +14,7 @@ use crate::time::{Time, first};
 
 pub(crate) mod backoff;
 pub(crate) mod commands;
-mod copies;
+pub(crate) mod copies;
 pub(crate) mod proposals;
 mod questions;
 mod steps;

@@ -502,6 +502,43 @@ fn a_detached_replica_that_refuses_the_login_does_not_block_the_others() {
     assert_eq!((desk.told(1), desk.copy(1)), (vec!["follow"], None));
 }
 
+/// The command that ends the order to copy would freeze it.
+#[test]
+fn a_replica_that_receives_writes_after_its_copy_is_not_detached_and_can_take_over() {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    desk.kill(1);
+    desk.starts(1, None);
+    desk.pass(500);
+    desk.copied(1);
+    for _ in 0..40 {
+        desk.writes(2);
+        desk.writes(1);
+        desk.pass(50);
+    }
+    assert_eq!((desk.told(1), desk.copy(1)), (vec!["part", "copy"], None));
+    desk.kill(2);
+    assert_eq!((desk.told(1), desk.master()), (vec!["promote"], 1));
+}
+
+#[test]
+fn a_replica_that_only_catches_up_after_its_copy_is_detached() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    desk.starts(1, None);
+    desk.pass(500);
+    desk.copied(1);
+    for _ in 0..10 {
+        desk.writes(desk.master());
+        desk.writes(1);
+        desk.pass(50);
+    }
+    desk.pass(900);
+    assert_eq!(desk.told(1), ["part", "copy"]);
+    desk.pass(5000);
+    assert_eq!((desk.told(1), desk.copy(1)), (vec!["part", "follow"], None));
+}
+
 #[test]
 fn the_next_leader_continues_a_full_copy() {
     let mut desk = Desk::new();
@@ -871,18 +908,21 @@ fn a_server_that_failed_to_detach_is_demoted_at_once_if_it_returns_as_master() {
 
 #[test]
 fn the_next_leader_repeats_a_copy_that_a_restart_interrupted() {
-    let mut desk = Desk::new();
-    desk.kill(1);
-    desk.starts(1, None);
-    desk.pass(500);
-    assert_eq!((desk.told(1), desk.copy(1)), (vec!["part", "copy"], Some(FullCopy::Told)));
-    // The server keeps its data, its flags name the right master, and the node does not notice that
-    // it was away.
-    desk.server(1).offset = 300;
-    desk.server(1).link = UP;
-    desk.another_leader();
-    desk.pass(10_000);
-    assert_eq!(desk.told(1), ["copy"]);
+    // With more than its master, and with as much.
+    for offset in [300, 100] {
+        let mut desk = Desk::new();
+        desk.kill(1);
+        desk.starts(1, None);
+        desk.pass(500);
+        assert_eq!((desk.told(1), desk.copy(1)), (vec!["part", "copy"], Some(FullCopy::Told)));
+        // The server keeps its data, its flags name the right master, and the node does not notice that
+        // it was away.
+        desk.server(1).offset = offset;
+        desk.server(1).link = UP;
+        desk.another_leader();
+        desk.pass(10_000);
+        assert_eq!(desk.told(1), ["copy"], "{offset}");
+    }
 }
 
 #[test]

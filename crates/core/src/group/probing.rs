@@ -118,6 +118,7 @@ impl Group {
         let before = (watch.shown_state(), watch.since());
         watch.share_looks(ctx.crowd, policy);
         let refused = matches!(outcome, Probed::Refused);
+        let was_read = matches!(outcome, Probed::Replied { facts: Some(_), .. });
         let mut changed = watch.probed(ctx.now, seq, outcome, policy);
         changed |= watch.update(ctx.now, policy);
         if *addr != record.master {
@@ -129,7 +130,7 @@ impl Group {
             watch.make_room(ctx.now, ctx.crowd, rush, policy);
         }
         let (awaited, has_turned) = (watch.take_awaited(), watch.shown_state() != before.0);
-        if policy.max_lag_bytes > 0 {
+        if was_read {
             watches.note_lag(&record.master, addr);
         }
         if has_turned {

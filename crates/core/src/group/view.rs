@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::{Context, Diagnosis, Group};
 use crate::addr::Addr;
-use crate::instance::{Link, Role};
+use crate::instance::{Facts, Link, Role};
 use crate::knowledge::See;
-use crate::knowledge::elect::elect_successor;
+use crate::knowledge::elect::{Election, elect_successor};
 use crate::notice::What;
 use crate::record::{HistoryEntry, Kind, Rule, Status};
 use crate::time::whole_millis;
@@ -60,19 +60,12 @@ impl Group {
         let running = self.orders.steps.added_to(&see.record).map(|saga| Arc::new(saga.history));
         let history: Vec<_> = running.into_iter().chain(history.iter().rev().cloned()).collect();
         let master = see.master().map(|watch| (&see.record.master, watch));
-        // Offsets of two histories cannot be compared.
-        let its_id = see.master_facts().and_then(|master| master.replication_id.as_ref());
-        let offset = |watch: &Watch| {
-            Some(watch.facts().filter(|facts| facts.replication_id.as_ref() == its_id)?.offset)
-        };
-        let most = see.watches.values().filter_map(offset).max();
-        let lag = |watch: &Watch| Some(most? - offset(watch)?);
         GroupView {
             name: see.name.clone(),
             flavor: see.record.flavor,
             epoch: see.record.epoch,
             master: see.record.master.clone(),
-            successor: elect_successor(&see.contest_since_trouble()).chosen,
+            successor: successor(see),
             severity: severity(see, status),
             status,
             status_reason,
@@ -86,7 +79,7 @@ impl Group {
             instances: master
                 .into_iter()
                 .chain(see.others())
-                .map(|(addr, watch)| instance_view(see, addr, watch, lag(watch)))
+                .map(|(addr, watch)| instance_view(see, addr, watch))
                 .collect(),
             fencing: fencing_view(see),
             settings: see.record.settings,
@@ -122,12 +115,36 @@ fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
         && ![present, next].contains(&Diagnosis::QuorumLost)
 }
 
-fn instance_view(
-    see: &See<'_>,
-    addr: &Addr,
-    watch: &Watch,
-    lag_bytes: Option<u64>,
-) -> InstanceView {
+/// How far an instance is behind the most advanced one; `None` if it has another history than the master.
+fn lag(see: &See<'_>, addr: &Addr) -> Option<u64> {
+    let master = &see.record.master;
+    let its_id = see.master_facts().and_then(|master| master.replication_id.as_ref());
+    let is_comparable = |facts: &&Facts| facts.replication_id.as_ref() == its_id;
+    let facts = see.watches.facts(addr).filter(is_comparable)?;
+    // Instances are read at different times, and the writes in between are no lag.
+    let is_intact = !see.master().is_some_and(Watch::lost_writes);
+    if let Some(of) = see.watches.current_master(master).filter(|_| is_intact) {
+        if addr == master {
+            return Some(0);
+        }
+        if see.watches.current(addr).is_some_and(Facts::link_up) {
+            return Some(see.watches.lag(of, addr, facts));
+        }
+    }
+    let all = see.watches.values().filter_map(Watch::facts).filter(is_comparable);
+    Some(all.map(|facts| facts.offset).max()? - facts.offset)
+}
+
+/// The replica that would be promoted now. While writes go on, the one that was read last only seems to be ahead.
+fn successor(see: &See<'_>) -> Option<Addr> {
+    let Election { ranking, chosen, .. } = elect_successor(&see.contest_since_trouble());
+    let Some(behind) = lag(see, chosen.as_ref()?) else { return chosen };
+    let mut eligible = ranking.into_iter().filter(|place| place.rank.is_some());
+    let first = eligible.find(|place| lag(see, &place.addr).is_some_and(|own| own <= behind));
+    first.map(|place| place.addr)
+}
+
+fn instance_view(see: &See<'_>, addr: &Addr, watch: &Watch) -> InstanceView {
     let facts = watch.facts();
     let (role, link) = match facts.map(|facts| &facts.role) {
         None => ("unknown", None),
@@ -148,7 +165,7 @@ fn instance_view(
         since_at: watch.since(),
         follows: facts.and_then(|facts| facts.follows().cloned()),
         offset: facts.map(|facts| facts.offset),
-        lag_bytes,
+        lag_bytes: lag(see, addr),
         link: link.map(|link| if matches!(link, Link::Up { .. }) { "up" } else { "down" }),
         link_down_ms: link.and_then(|link| match link {
             Link::Down { since_secs } => since_secs.map(|secs| secs.saturating_mul(1000)),

@@ -37,6 +37,11 @@ impl See<'_> {
         self.copy_state(addr) == Some(FullCopy::Parted) && facts.is_master() && facts.read_only
     }
 
+    /// Whether a link has stayed up for a while. It is also reported as up just before a copy begins.
+    pub(crate) fn is_linked_since(&self, facts: &Facts, since: Time) -> bool {
+        facts.link_up() && facts.asked_at >= since + self.policy.copied_after
+    }
+
     /// Records, at the promotion of a new master with these facts, which instances need a full copy: all except those whose
     /// data is certainly a prefix of the master's.
     pub(crate) fn note_owed_copies(&self, entry: &mut GroupEntry, facts: &Facts) {

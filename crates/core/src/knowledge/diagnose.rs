@@ -278,6 +278,9 @@ impl See<'_> {
         }
         if let Some((addr, since_secs)) = self.broken_link() {
             let why = match since_secs {
+                Some(_) if !self.manners().tells_last_io => {
+                    format!("the link of {addr} to its master is down")
+                }
                 Some(secs) => {
                     format!("the link of {addr} to its master has been down for {secs} s")
                 }
@@ -311,8 +314,9 @@ impl See<'_> {
     /// A replica whose link has been down for a while, and the duration in seconds that it reports.
     fn broken_link(&self) -> Option<(&Addr, Option<u64>)> {
         self.others().rev().find_map(|(addr, watch)| {
-            let Role::Replica { link: Link::Down { since_secs }, .. } = watch.current()?.role
-            else {
+            // One reading does not show that it stays down: the link of LedisDB can flicker.
+            let facts = watch.current().filter(|facts| facts.asked_at > watch.standing_since())?;
+            let Role::Replica { link: Link::Down { since_secs }, .. } = facts.role else {
                 return None;
             };
             // A link that was lost a moment ago normally recovers by itself.

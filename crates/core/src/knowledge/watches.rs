@@ -22,7 +22,7 @@ const FED_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Watches {
     watches: Vec<(Addr, Watch)>,
-    /// How far replicas were behind when they were read, where that matters.
+    /// How far replicas were behind when they were read.
     lags: BTreeMap<Addr, u64>,
     /// How far replicas were behind their master, where only that tells which master they follow.
     standstills: BTreeMap<Addr, Standstill>,
@@ -142,7 +142,6 @@ impl Watches {
         let read = |addr| self.facts(addr);
         if let (Some(of), Some(facts)) = (read(master), read(replica))
             && replica != master
-            && facts.asked_at >= of.asked_at
         {
             let lag = of.offset.saturating_sub(facts.offset);
             self.lags.insert(replica.clone(), lag);

@@ -1,7 +1,8 @@
-//! When this leader told instances to load a [full copy](crate::knowledge::copies).
+//! When this leader told instances to load a [full copy](crate::knowledge::copies), and whether they have it.
 
 use std::collections::BTreeMap;
 
+use super::Plan;
 use crate::addr::Addr;
 use crate::record::{FullCopy, GroupEntry};
 use crate::time::Time;
@@ -35,5 +36,42 @@ impl CopyOrders {
 
     pub(crate) fn told_at(&self, addr: &Addr) -> Option<Time> {
         self.0.get(addr).copied()
+    }
+}
+
+/// What a replica does after its full copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Copied {
+    /// It receives no writes, so its order to copy can be ended.
+    Idle,
+    /// It receives writes. LedisDB freezes for good if it is told to stop replicating just as one arrives.
+    Busy,
+}
+
+impl Plan<'_> {
+    /// `None` unless a replica that was told to load a full copy has it, and was watched long enough since.
+    pub(crate) fn copied(&self, addr: &Addr) -> Option<Copied> {
+        let see = self.see;
+        let watch = see.watches.get(addr)?;
+        let facts = watch.facts().filter(|facts| see.follows_recorded(addr, facts))?;
+        let master = see.watches.current_master(&see.record.master)?;
+        let since = watch.standing_since().max(self.told_to_copy_at(addr));
+        if !see.is_linked_since(facts, since) || facts.offset > master.offset {
+            return None;
+        }
+        if facts.offset < master.offset {
+            return Some(Copied::Busy);
+        }
+        // The last write arrived within one interval after this time.
+        let Some(fed_at) = watch.heard_master() else { return Some(Copied::Idle) };
+        if fed_at + see.policy.check_interval + see.policy.copied_after <= facts.asked_at {
+            return Some(Copied::Idle);
+        }
+        // The first writes may be those that the master took during the copy.
+        (fed_at >= since + see.policy.copied_after).then_some(Copied::Busy)
+    }
+
+    pub(crate) fn told_to_copy_at(&self, addr: &Addr) -> Time {
+        self.copies.told_at(addr).unwrap_or(self.see.term.since())
     }
 }

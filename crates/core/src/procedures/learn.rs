@@ -39,6 +39,7 @@ impl Learning {
         learn_from_replicas(see, &mut entry);
         copies::learn_of_own_data(plan, &mut entry);
         self.copied_after_loss.learn(plan, &mut entry);
+        copies::learn_of_busy_replicas(plan, &mut entry);
         let history = see.record_of_loss();
         // The restart of a server without a run id changes nothing in the entry.
         let has_run_id = see.record.master_run_id.is_some();

@@ -53,6 +53,32 @@ fn a_group_shows_its_successor_and_its_severity() {
 }
 
 #[test]
+fn writes_between_two_readings_are_no_lag_and_do_not_change_the_successor() {
+    let mut desk = Desk::new();
+    desk.server(3).priority = 10;
+    // After their returns the replicas are read at other times than the master.
+    for port in [2, 3] {
+        desk.kill(port);
+        desk.pass(333);
+        desk.start(port);
+    }
+    desk.pass(5000);
+    let lags = |desk: &Desk| -> Vec<Option<u64>> {
+        desk.view().instances.iter().map(|instance| instance.lag_bytes).collect()
+    };
+    for _ in 0..300 {
+        desk.servers.values_mut().for_each(|server| server.offset += 1000);
+        desk.pass(10);
+        assert_eq!((lags(&desk), desk.view().successor), (vec![Some(0); 3], Some(addr(3))));
+    }
+    desk.server(1).offset += 70;
+    desk.server(2).offset += 70;
+    desk.pass(2500);
+    assert_eq!(lags(&desk), [0, 0, 70].map(Some));
+    assert_eq!(desk.view().successor, Some(addr(2)));
+}
+
+#[test]
 fn a_pause_ends_by_itself_also_under_another_process() {
     let mut desk = Desk::new();
     let until = desk.now + Duration::from_secs(10);

@@ -8,7 +8,7 @@
 //!
 //! - `BENCH_QUICK=1`: few runs, to try the benchmark itself;
 //! - `BENCH_ALONE=1`: without Sentinel, which takes most of the time;
-//! - `BENCH_KIND=valkey`: Valkey instead of Redis; `ledisdb`: the stand-in for it;
+//! - `BENCH_KIND=valkey`: Valkey instead of Redis; `ledisdb`: LedisDB;
 //! - `BENCH_BINARY=path`: another build of the program.
 //!
 //! For the comparison, three Sentinel processes face the same faults in the same run. The same
@@ -82,7 +82,6 @@ const SCENARIOS: [Scenario; 24] = [
 ];
 
 fn main() {
-    common::ledisdb::serve_if_told();
     fake::serve_if_told();
     bare::probe_if_told();
     flood::ask_if_told();

@@ -1,7 +1,8 @@
 //! The rig for the integration tests and the benchmark: real servers, the real program, and
 //! observers that measure what happens between them.
 //!
-//! - [`server`]: one Redis or Valkey server, or [`ledisdb`]'s stand-in; [`group`]: a master and its replicas;
+//! - [`server`]: one Redis, Valkey or LedisDB server; [`group`]: a master and its replicas;
+//! - [`ledisdb`]: the full copies of LedisDB;
 //! - [`store`]: the etcd and ZooKeeper through which nodes agree;
 //! - [`wire`]: a connection to a store that can be cut;
 //! - [`netns`]: hosts of a network that can be cut off from each other, to start them on;

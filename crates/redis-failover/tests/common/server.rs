@@ -1,4 +1,4 @@
-//! Real Redis and Valkey servers on loopback, each with a directory and a config file of its own.
+//! Real Redis, Valkey and LedisDB servers, each with a directory of its own.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions, Permissions};
@@ -8,7 +8,6 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::child::{self, Owned};
-use super::ledisdb;
 use super::netns::Host;
 use super::ports::Port;
 use super::{PATIENCE, temporary_dir, wait_until};
@@ -25,7 +24,6 @@ const LOG_LINES_SHOWN: usize = 25;
 pub enum ServerKind {
     Redis,
     Valkey,
-    /// The LedisDB stand-in, which is a process of the test program itself.
     Ledisdb,
 }
 
@@ -47,7 +45,7 @@ impl ServerKind {
         match self {
             Self::Redis => "redis-server",
             Self::Valkey => "valkey-server",
-            Self::Ledisdb => "the stand-in for ledis-server",
+            Self::Ledisdb => "ledis-server",
         }
     }
 
@@ -414,7 +412,7 @@ impl Server {
         let pid = self.pid().to_string();
         wait_until(&what, PATIENCE, || {
             if self.process.ended().is_some() {
-                let taken = self.log().contains("Address already in use");
+                let taken = self.log().to_lowercase().contains("address already in use");
                 return Some(Err(if taken { StartError::PortTaken } else { StartError::Ended }));
             }
             let info = self.try_cmd(&["INFO", "server"]).ok()?;
@@ -494,9 +492,7 @@ fn prepare(kind: ServerKind, dir: &Path, port: &Port, options: &Options) {
 
 fn launch(kind: ServerKind, port: &Port, options: &Options, dir: &Path) -> Owned {
     let read_only = options.config_file == ConfigFile::ReadOnly;
-    let mut command = if kind.is_ledisdb() {
-        ledisdb_command(port, options, dir)
-    } else if read_only && rustix::process::getuid().is_root() {
+    let mut command = if read_only && rustix::process::getuid().is_root() {
         child::command_as_nobody(kind.program())
     } else {
         match &options.host {
@@ -505,7 +501,7 @@ fn launch(kind: ServerKind, port: &Port, options: &Options, dir: &Path) -> Owned
         }
     };
     if kind.is_ledisdb() {
-        // The command line is already complete.
+        command.args(ledisdb_flags(port, options, dir));
     } else if options.config_file == ConfigFile::Absent {
         for (name, value) in base_directives(port, options, dir).iter().chain(&options.directives) {
             command.arg(format!("--{name}"));
@@ -527,26 +523,26 @@ fn launch(kind: ServerKind, port: &Port, options: &Options, dir: &Path) -> Owned
     })
 }
 
-/// The test program itself, as a stand-in.
-fn ledisdb_command(port: &Port, options: &Options, dir: &Path) -> Command {
-    let program = std::env::current_exe().expect("this program has a path");
-    let mut command = match &options.host {
-        Some(host) => host.command(&program),
-        None => child::command(&program),
-    };
-    let data = dir.join("data");
-    let addr = format!("{}:{}", options.ip(), port.number());
-    let mut settings = format!("-addr {addr}\n-data_dir {}\n-rpl\n", data.display());
+/// The flags of LedisDB for the options that it has, too.
+fn ledisdb_flags(port: &Port, options: &Options, dir: &Path) -> Vec<String> {
+    let mut flags = vec![
+        "-rpl".to_owned(),
+        format!("-addr={}:{}", options.ip(), port.number()),
+        format!("-data_dir={}", dir.join("data").display()),
+    ];
     for (name, value) in &options.directives {
-        let line = match name.as_str() {
-            "replicaof" => format!("-slaveof {}\n", value.replacen(' ', ":", 1)),
-            "requirepass" => format!("-auth_password {value}\n"),
-            _ => format!("{name} {value}\n"),
-        };
-        settings.push_str(&line);
+        flags.push(match name.as_str() {
+            "replicaof" => format!("-slaveof={}", value.replacen(' ', ":", 1)),
+            "requirepass" => {
+                let path = dir.join("ledis.toml");
+                let text = format!("auth_password = {value:?}\n");
+                fs::write(&path, text).expect("the directory is ours");
+                format!("-config={}", path.display())
+            }
+            _ => panic!("LedisDB has no {name}"),
+        });
     }
-    command.args(["--exact", ledisdb::ENTRY, "--nocapture"]).env(ledisdb::PROCESS, settings);
-    command
+    flags
 }
 
 fn command_to(

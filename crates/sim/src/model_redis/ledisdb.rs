@@ -3,7 +3,7 @@
 //! LedisDB counts its writes and keeps them in a log. It has no run id or replication id, and forgets its role on exit. A
 //! replica continues from its own offset, regardless of its data. A replica that is ahead of its master retries without a
 //! pause until the master has more. `SLAVEOF … RESTART` drops all data, immediately and at every reconnect. Links never time
-//! out. While a replica connects, commands that read or change its role block. See `copies` for full copies.
+//! out. While a replica connects, a change of its role blocks, and so does everything after it. See `copies` for full copies.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub(super) struct LedisdbState {
     /// The servers that have connected as replicas before.
     known_replicas: BTreeSet<usize>,
     /// The requests that are blocked until the server has connected to its master.
-    waiting: VecDeque<HeldMessage>,
+    waiting: VecDeque<Message>,
     unlocked_at: Option<Time>,
 }
 
@@ -73,14 +73,6 @@ impl LedisdbState {
     }
 }
 
-#[derive(Debug)]
-enum HeldMessage {
-    /// A probe or a command.
-    Request(Message),
-    /// The report of the state after a command, with the offset before it.
-    Report { conn: Conn, id: CommandId, was: Option<u64> },
-}
-
 impl Server {
     /// Whether it is LedisDB.
     pub fn is_ledisdb(&self) -> bool {
@@ -92,13 +84,18 @@ impl Server {
         self.role == ModelRole::Master && !self.ledisdb.read_only
     }
 
-    /// Whether the server is connecting to its master, which blocks role queries until the master answers.
+    /// Whether the server is connecting to its master, which blocks a change of role until the master answers.
     pub(crate) fn is_locked(&self) -> bool {
         let connects = matches!(
             (self.role, self.link),
             (ModelRole::Replica(_), MasterLink::Connecting { .. })
         );
         self.is_ledisdb() && connects
+    }
+
+    /// Whether a change of role is waiting, so that the server answers nothing.
+    pub(crate) fn is_blocked(&self) -> bool {
+        !self.ledisdb.waiting.is_empty()
     }
 
     /// When the server last handled a blocked request.
@@ -108,23 +105,24 @@ impl Server {
 
     /// Queues a message that must wait until the server has connected. Returns any other message.
     pub(super) fn queue_if_locked(&mut self, message: Message) -> Option<Message> {
-        let waits = matches!(message, Message::Probe { .. } | Message::Command { .. });
+        let waits = matches!(message, Message::Command { .. })
+            || self.is_blocked() && matches!(message, Message::Probe { .. });
         if !waits || !self.is_locked() {
             return Some(message);
         }
-        self.ledisdb.waiting.push_back(HeldMessage::Request(message));
+        self.ledisdb.waiting.push_back(message);
         None
     }
 
-    /// Handles the blocked requests.
+    /// Handles the blocked requests. One of them may block the rest again.
     pub(super) fn unlock(&mut self, now: Time, fresh_id: u64, out: &mut Vec<Effect>) {
-        while !self.is_locked()
-            && let Some(waiting) = self.ledisdb.waiting.pop_front()
-        {
+        if self.is_locked() {
+            return;
+        }
+        for message in std::mem::take(&mut self.ledisdb.waiting) {
             self.ledisdb.unlocked_at = Some(now);
-            match waiting {
-                HeldMessage::Request(message) => self.dispatch(now, message, fresh_id, out),
-                HeldMessage::Report { conn, id, was } => self.report(now, (conn, id), was, out),
+            if let Some(message) = self.queue_if_locked(message) {
+                self.dispatch(now, message, fresh_id, out);
             }
         }
     }
@@ -139,33 +137,12 @@ impl Server {
         out: &mut Vec<Effect>,
     ) {
         let done = self.run_ledisdb_command(now, command, epoch, out);
-        match done {
-            // A dead server sends no reply.
-            _ if self.running == ProcessState::Dead => {}
-            Err(why) => {
-                self.send_reply(
-                    now,
-                    ServerMessage::Done { conn, id, done: Err(why), unwritten: false },
-                    out,
-                );
-            }
-            Ok(was) if self.is_locked() => {
-                self.ledisdb.waiting.push_front(HeldMessage::Report { conn, id, was });
-            }
-            Ok(was) => self.report(now, (conn, id), was, out),
+        // A dead server sends no reply.
+        if self.running != ProcessState::Dead {
+            let report = |was| Box::new(Facts { second_offset: was, ..self.facts(now, now) });
+            let done = done.map(report);
+            self.send_reply(now, ServerMessage::Done { conn, id, done, unwritten: false }, out);
         }
-    }
-
-    fn report(
-        &mut self,
-        now: Time,
-        (conn, id): (Conn, CommandId),
-        was: Option<u64>,
-        out: &mut Vec<Effect>,
-    ) {
-        let facts = Facts { second_offset: was, ..self.facts(now, now) };
-        let done = Ok(Box::new(facts));
-        self.send_reply(now, ServerMessage::Done { conn, id, done, unwritten: false }, out);
     }
 
     /// Returns the offset before the command, if the command reads it.

@@ -1,5 +1,5 @@
 //! Finds instances that need a [full copy](crate::knowledge::copies) because of external events: a server accepted its own
-//! writes, lost its order to copy, or its master's data was replaced.
+//! writes, lost its order to copy, or its master's data was replaced. Also finds those that need no repair after their copy.
 
 use std::collections::BTreeMap;
 
@@ -7,6 +7,7 @@ use crate::addr::Addr;
 use crate::knowledge::copies::awaits_full_copy;
 use crate::knowledge::reign::Restarted;
 use crate::plan::Plan;
+use crate::plan::copies::Copied;
 use crate::record::{FullCopy, GroupEntry};
 use crate::time::Time;
 use crate::watch::Watch;
@@ -22,6 +23,14 @@ pub(super) fn learn_of_own_data(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
         if shows && see.members.has_diverged(addr) && !awaits_full_copy(known.copy) {
             known.copy = Some(FullCopy::Owed);
         }
+        // After the order of another leader, a complete copy looks like a restart with other data.
+        if known.copy == Some(FullCopy::Told) && plan.copies.told_at(addr).is_none() {
+            match watch.and_then(Watch::facts) {
+                Some(facts) if facts.is_syncing() => {}
+                Some(_) => known.copy = Some(FullCopy::Owed),
+                None => continue,
+            }
+        }
         plan.copies.follow(see.now, addr, known.copy);
         if plan
             .copies
@@ -30,6 +39,20 @@ pub(super) fn learn_of_own_data(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
             .is_some_and(|(told, watch)| watch.doubted_at() > told)
         {
             known.copy = Some(FullCopy::Owed);
+        }
+    }
+}
+
+/// A [busy](Copied::Busy) replica keeps its order to copy, and is a normal replica otherwise.
+pub(super) fn learn_of_busy_replicas(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
+    for (addr, known) in &mut entry.instances {
+        if known.copy == Some(FullCopy::Told) && plan.copied(addr) == Some(Copied::Busy) {
+            known.copy = None;
+            let sentence = format!(
+                "{addr} has its full copy and can take over; until the next change of master it copies everything again if \
+                 its link is lost, because the command that ends this can freeze a server that is receiving writes"
+            );
+            plan.warn(addr, sentence);
         }
     }
 }

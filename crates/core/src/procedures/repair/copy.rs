@@ -1,7 +1,8 @@
 //! The repair of an instance that owes a [full copy](crate::knowledge::copies).
 //!
 //! The order for the copy stays in force and would repeat the copy whenever the link is lost. To end it, the replica is
-//! disconnected from its master for a moment, as a master that refuses writes, and then follows again.
+//! disconnected from its master for a moment, as a master that refuses writes, and then follows again. That is only done
+//! while it is [idle](Copied::Idle).
 
 use super::defect::Defect;
 use super::{Next, Repair};
@@ -9,6 +10,7 @@ use crate::action::Command;
 use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::plan::Plan;
+use crate::plan::copies::Copied;
 use crate::record::FullCopy;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -44,10 +46,10 @@ impl Repair {
             _ if !follows => return None,
             // This also applies during a copy that the replica started itself, because that copy is old.
             Some(FullCopy::Owed) => owing(),
-            Some(FullCopy::Told) if is_copied(plan, addr, watch, facts) => parting(),
+            Some(FullCopy::Told) if plan.copied(addr) == Some(Copied::Idle) => parting(),
             // It restarted, unseen, before it had the copy, and still has data that its master never had.
             Some(FullCopy::Told)
-                if is_linked_since(plan, facts, watch.standing_since())
+                if see.is_linked_since(facts, watch.standing_since())
                     && see.was_ahead_of_master(watch, facts) =>
             {
                 owing()
@@ -83,7 +85,7 @@ impl Repair {
                 Some(*at).filter(|_| !watch.facts().is_some_and(Facts::link_up))
             }
             Some(_) | None => {
-                (see.copy_state(other) == Some(FullCopy::Told)).then(|| told_at(plan, other))
+                (see.copy_state(other) == Some(FullCopy::Told)).then(|| plan.told_to_copy_at(other))
             }
         };
         let mut others = see.others().filter(|(other, watch)| *other != addr && watch.serves());
@@ -141,9 +143,7 @@ pub(super) fn copy_decided(plan: &Plan<'_>, addr: &Addr) -> Option<FullCopy> {
         .get(addr)
         .filter(|_| !see.manners().finds_common && *addr != see.record.master)?;
     let parts = watch.facts().is_some_and(|facts| match see.copy_state(addr) {
-        Some(FullCopy::Told) => {
-            see.follows_recorded(addr, facts) && is_copied(plan, addr, watch, facts)
-        }
+        Some(FullCopy::Told) => plan.copied(addr) == Some(Copied::Idle),
         // While it was detached, another instance became the master, which may have less data.
         Some(FullCopy::Parted) if see.is_parted(addr, facts) => !see.is_ahead_of_master(facts),
         Some(FullCopy::Parted) => see.follows_recorded(addr, facts),
@@ -166,20 +166,4 @@ pub(super) fn is_to_be_parted(plan: &Plan<'_>, addr: &Addr) -> bool {
     let parted =
         plan.saga().is_some_and(|saga| saga.history.steps.iter().any(|step| step.name == PARTED));
     plan.see.copy_state(addr) == Some(FullCopy::Parted) && !parted
-}
-
-/// Whether a replica that was told to load a full copy has it.
-fn is_copied(plan: &Plan<'_>, addr: &Addr, watch: &Watch, facts: &Facts) -> bool {
-    let master = plan.see.watches.current_master(&plan.see.record.master);
-    is_linked_since(plan, facts, watch.standing_since().max(told_at(plan, addr)))
-        && master.is_some_and(|master| facts.offset <= master.offset)
-}
-
-/// Whether a link has stayed up for a while. It is also reported as up just before a copy begins.
-fn is_linked_since(plan: &Plan<'_>, facts: &Facts, since: Time) -> bool {
-    facts.link_up() && facts.asked_at >= since + plan.see.policy.copied_after
-}
-
-fn told_at(plan: &Plan<'_>, addr: &Addr) -> Time {
-    plan.copies.told_at(addr).unwrap_or(plan.see.term.since())
 }

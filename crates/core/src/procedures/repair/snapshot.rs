@@ -112,22 +112,23 @@ pub(super) struct Renewals(BTreeMap<Addr, Time>);
 impl Renewals {
     /// A replica that gets an old copy, from which the log of its master does not continue, copies again and again. While
     /// it reads a copy it must not get any command, which may be nearly always. So the server that it follows is told to
-    /// make a new copy, once.
+    /// make a new copy, once for each set of data that it has.
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         for (addr, watch) in see.watches.iter() {
             let reads = watch.current().filter(|facts| facts.reads_copy());
             let Some(of) = reads.and_then(|facts| see.record.followed_by(facts)) else { continue };
-            let since = watch.follows_since();
+            let Some(source) = see.watches.serving(of) else { continue };
+            // A server keeps its snapshot when it restarts with other data, is flushed, or takes a copy itself.
+            let changed_at = source.follows_since().max(source.flushed_at().unwrap_or(Time::ZERO));
+            let since = watch.follows_since().max(changed_at);
             // The master made a new one for a replica that was told to copy. Each copy reads all data of the master.
-            let patience = match *of == see.record.master {
+            let patience = match *of == see.record.master && changed_at < since {
                 true if see.copy_state(addr) == Some(FullCopy::Told) => continue,
                 true => see.policy.link_timeout,
                 false => Duration::ZERO,
             };
-            let has_data =
-                see.watches.serving(of).is_some() && !awaits_full_copy(see.copy_state(of));
-            if has_data
+            if !awaits_full_copy(see.copy_state(of))
                 && see.now >= since + patience
                 && self.0.insert(addr.clone(), since) != Some(since)
             {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use failover_core::addr::Addr;
 use failover_core::event::Health;
-use failover_core::instance::Role;
+use failover_core::instance::{Flavor, Role};
 use failover_core::view::{How, State};
 
 use super::super::answers::{Allowed, Answers, Right, Topic, is_at_least};
@@ -103,11 +103,16 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
                 "check whether it runs, and what GET /v1/groups says about it".to_owned(),
             )
         } else {
+            let may_be_frozen = case.group.flavor == Some(Flavor::Ledisdb) && is_timeout(why);
+            let start = match may_be_frozen {
+                true => "LedisDB can freeze at a SLAVEOF: end it with kill -9 and start it again",
+                false => "start it",
+            };
             (
                 FindingSeverity::Warning,
                 "it cannot take over, and nothing else is known about it",
                 format!(
-                    "start it, or if it no longer exists, DELETE /v1/groups/{}/replicas/{addr}",
+                    "{start}, or if it no longer exists, DELETE /v1/groups/{}/replicas/{addr}",
                     case.group.name
                 ),
             )

@@ -155,7 +155,8 @@ fn a_master_that_is_cut_off_is_replaced_and_copies_when_it_is_back() {
     let servers: Vec<&Server> = group.servers().collect();
     wait_for_entry(cluster.node(0), &name, ("repair", &name, "done"));
     wait_until_settled(&cluster, &name, &servers, &new);
-    assert_eq!(full_copies(group.server(&new)), 1, "the old master, and nobody else");
+    let copies: Vec<usize> = group.servers().map(full_copies).collect();
+    assert_eq!(copies, [1, 0, 0], "the old master, and nobody else");
 }
 
 #[test]

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::stand_in::make_forgotten;
+use super::habits::make_forgotten;
 use crate::common::daemon::instance;
-use crate::common::ledisdb::full_copies;
+use crate::common::ledisdb::{CopyInTransit, full_copies};
 use crate::common::scenario::{
     CRASH_GAP_MAX, HANG_GAP_MAX, failovers, guard, guard_by_file, holds_for, step_names,
     switch_over, wait_for_diagnosis, wait_for_entry, wait_for_failover, wait_until_guarded,
@@ -35,10 +35,10 @@ fn repairs(daemon: &Daemon, name: &str, addr: &str) -> Vec<(String, String)> {
 fn knows_no_order(daemon: &Daemon, name: &str, group: &mut Group, master: &str) {
     let answer = daemon.post(&format!("/v1/groups/{name}/pause"), "");
     assert_eq!(answer.status, 200, "{}", answer.body);
+    let copies: Vec<usize> = group.servers().map(full_copies).collect();
     let server = group.server_mut(master);
     server.start_as_replica_of(None);
     server.kill9();
-    let copies = full_copies(server);
     server.restart();
     server.cmd(&["SET", "rig:order", "1"]);
     let master = group.server(master);
@@ -48,7 +48,8 @@ fn knows_no_order(daemon: &Daemon, name: &str, group: &mut Group, master: &str) 
             (slave.cmd(&["GET", "rig:order"]) == "1").then_some(())
         });
     }
-    assert_eq!(full_copies(master), copies, "somebody copied everything again");
+    let since: Vec<usize> = group.servers().map(full_copies).collect();
+    assert_eq!(since, copies, "somebody copied everything again");
 }
 
 /// Waits until an instance that needed a full copy is a normal replica again.
@@ -124,7 +125,8 @@ fn a_killed_master_is_replaced_and_comes_back_with_a_copy_that_is_forgotten() {
             && repairs(&daemon, &name, &name).len() == 2
             && failovers(&daemon, &name).len() == 1
     });
-    assert_eq!(full_copies(group.server(&new_addr)), 1, "one that came back");
+    let copies: Vec<usize> = group.servers().map(full_copies).collect();
+    assert_eq!(copies, [1, 0, 0], "the one that came back");
     knows_no_order(&daemon, &name, &mut group, &new_addr);
 }
 
@@ -168,6 +170,24 @@ fn after_five_failovers_in_a_row_everyone_holds_every_key() {
     }
 }
 
+/// One `SLAVEOF` in ten would freeze a server under this load.
+#[test]
+fn a_server_that_returns_under_load_gets_no_command_after_its_copy() {
+    let mut group = Group::start(KIND, 2);
+    let name = group.master.addr();
+    let daemon = guard(&group, &["-check_interval=1000"]);
+    let writer = Writer::start(&group);
+    let killed_at = group.master.kill9();
+    writer.wait_for_gap(killed_at, &name, PATIENCE);
+    group.master.restart();
+    daemon.wait_for_log(&format!("{name} has its full copy and can take over"), PATIENCE);
+    daemon.wait_for(&name, PATIENCE, |view| {
+        instance(view, &name).is_some_and(|seen| seen["eligible"] == true)
+    });
+    assert_eq!(repairs(&daemon, &name, &name), [("demotion".to_owned(), "done".to_owned())]);
+    assert_eq!(group.master.log().matches("stop replication").count(), 0);
+}
+
 #[test]
 fn a_stopped_master_is_replaced_although_its_slaves_say_up() {
     let mut group = Group::start(KIND, 2);
@@ -204,12 +224,11 @@ fn slaves_that_the_master_no_longer_lists_can_still_take_over() {
 
 #[test]
 fn a_slave_in_a_full_copy_is_not_elected() {
-    let slow = Options::new().set("-load_ms", "4000");
-    let mut group = Group::start_each(KIND, &Options::new(), &[slow]);
+    let mut group = Group::start(KIND, 1);
     let name = group.master.addr();
     let daemon = guard(&group, &[]);
-    let (ip, port) = (group.master.ip(), group.master.port().to_string());
-    group.replicas[0].cmd(&["SLAVEOF", &ip, &port, "RESTART"]);
+    let slave = &group.replicas[0];
+    let _loading = CopyInTransit::order(slave, &group.master).arrive(slave);
     daemon.wait_for(&name, PATIENCE, |view| {
         let seen = instance(view, &group.replicas[0].addr()).expect("it is known");
         let why = seen["not_eligible_because"].as_str().unwrap_or_default();

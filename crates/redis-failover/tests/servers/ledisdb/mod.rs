@@ -1,8 +1,8 @@
-//! LedisDB groups, guarded by the real program. The servers are stand-ins, see `common/ledisdb`.
+//! LedisDB groups, guarded by the real program.
 
 mod cluster;
 mod edges;
 mod guarded;
+mod habits;
 mod model;
 mod proxies;
-mod stand_in;

@@ -1,4 +1,4 @@
-//! Compares the simulator's model of LedisDB with the stand-in. Both get the same steps, and must
+//! Compares the simulator's model of LedisDB with real servers. Both get the same steps, and must
 //! report the same state once each step has settled.
 
 use std::fmt::Write as _;
@@ -12,7 +12,8 @@ use failover_core::instance::{Facts, Flavor, Link, Role};
 use failover_sim::model_redis::{Disk, Settings};
 use failover_sim::stage::{Stage, WriteStatus};
 
-use crate::common::{Options, PATIENCE, Server, ServerKind, now, wait_until};
+use crate::common::ledisdb::wait_until_connecting;
+use crate::common::{Options, PATIENCE, Server, ServerKind, now};
 
 /// The time that the model needs to settle: one attempt to reconnect to an unreachable master, and
 /// its effects.
@@ -200,9 +201,11 @@ fn a_slave_that_connects_to_a_hung_master_executes_no_order_until_it_wakes() {
     both.real[0].stop();
     both.model.hang(0);
     both.follow(1, 0, Keep::Common);
-    wait_until("it waits for its master", PATIENCE, || {
-        both.real[1].try_cmd(&["ROLE"]).is_err().then_some(())
-    });
+    wait_until_connecting(&both.real[0]);
+    assert_eq!(
+        both.said(&both.real[1]),
+        both.words(both.model.reading(1).map(|read| read.1).as_ref())
+    );
     let mut client = TcpStream::connect(both.real[1].addr()).expect("it listens");
     client
         .write_all(b"*3\r\n$7\r\nSLAVEOF\r\n$2\r\nNO\r\n$3\r\nONE\r\n")

@@ -1,10 +1,10 @@
-//! Compares the stand-in with recordings of the stock server.
+//! The habits of LedisDB that the program and the simulator's model are built for.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::common::ledisdb::{full_copies, serve_if_told};
+use crate::common::ledisdb::{CopyInTransit, full_copies, order_copy, wait_until_connecting};
 use crate::common::{Group, Options, PATIENCE, Server, ServerKind, now, wait_until};
 
 const KIND: ServerKind = ServerKind::Ledisdb;
@@ -41,11 +41,6 @@ impl Client {
         self.0.read_exact(&mut pong).expect("it answers");
         assert_eq!(&pong, b"+PONG\r\n", "{line} is answered with more than {reply:?}");
     }
-
-    /// Whether the server closed it.
-    fn is_closed(&mut self) -> bool {
-        matches!(self.0.read(&mut [0; 1]), Ok(0) | Err(_))
-    }
 }
 
 fn role(server: &Server) -> Vec<String> {
@@ -56,151 +51,6 @@ fn wait_for_state(server: &Server, state: &str) {
     wait_until(&format!("its ROLE says {state}"), PATIENCE, || {
         (role(server).get(3).map(String::as_str) == Some(state)).then_some(())
     });
-}
-
-/// One entry of the recording, with the ports of these servers.
-fn listed(port: u16, acknowledged: u64) -> String {
-    format!("*3\r\n$9\r\n127.0.0.1\r\n$5\r\n{port}\r\n$1\r\n{acknowledged}\r\n")
-}
-
-#[test]
-fn replies_match_ledisdb_or_this_process_is_the_stand_in() {
-    serve_if_told();
-    let server = Server::start(KIND, &Options::new());
-    let mut client = Client::of(&server);
-    for (line, reply) in [
-        ("PING", "+PONG\r\n"),
-        ("PING hello", "+PONG\r\n"),
-        ("ROLE", "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n"),
-        ("INFO all", "$7\r\n# all\r\n\r\n"),
-        ("INFO nosuch", "$10\r\n# nosuch\r\n\r\n"),
-        ("INFO a b", "-invalid command param\r\n"),
-        ("SLAVEOF h", "-invalid command param\r\n"),
-        ("SLAVEOF h abc", "-strconv.ParseInt: parsing \"abc\": invalid syntax\r\n"),
-        ("SLAVEOF h 40000", "-strconv.ParseInt: parsing \"40000\": value out of range\r\n"),
-        ("SLAVEOF NO ONE", "+OK\r\n"),
-        ("SLAVEOF NO ONE READONLY", "+OK\r\n"),
-        ("SET k v", "-write not support in readonly mode\r\n"),
-        ("SLAVEOF NO ONE", "+OK\r\n"),
-        ("SET k v", "+OK\r\n"),
-        ("SET k v EX 10", "-invalid command param\r\n"),
-        ("GET nokey", "$-1\r\n"),
-        ("GET k", "$1\r\nv\r\n"),
-        ("SELECT 16", "-invalid db index 16, must in [0, 15]\r\n"),
-        ("CONFIG GET databases", "*2\r\n$9\r\ndatabases\r\n$2\r\n16\r\n"),
-        ("CONFIG GET repl-ping-*-period", "*0\r\n"),
-        ("CONFIG SET a b", "-invalid command param\r\n"),
-        ("CONFIG REWRITE", "-Running without a config file\r\n"),
-        ("AUTH foo", "-authentication failure\r\n"),
-        ("AUTH user pw", "-invalid command param\r\n"),
-        ("SYNC 9999", "-invalid sync logid 9999 > 1 + 1\r\n"),
-        ("REPLCONF capa eof", "-syntax error\r\n"),
-    ] {
-        client.expect(line, reply);
-    }
-    for unknown in [
-        "REPLICAOF NO ONE",
-        "CLIENT LIST",
-        "HELLO 3",
-        "COMMAND",
-        "PUBLISH a b",
-        "SUBSCRIBE a",
-        "PSUBSCRIBE a",
-        "MULTI",
-        "EXEC",
-        "WAIT 1 1",
-        "DEBUG SLEEP 1",
-        "PSYNC ? -1",
-        "SENTINEL masters",
-    ] {
-        client.expect(unknown, "-command not found\r\n");
-    }
-    client.0.write_all(b"PING\r\n").expect("it takes bytes");
-    assert!(client.is_closed(), "inline commands close the connection");
-    let info = server.cmd(&["INFO", "server"]);
-    let expected = format!(
-        "# Server\r\nos:linux\r\nprocess_id:{}\r\naddr:{}\r\nhttp_addr:\r\nreadonly:false\r\n",
-        server.pid(),
-        server.addr()
-    );
-    assert!(info.starts_with(&expected) && info.ends_with("ledisdb_version:0.5\r\n"), "{info}");
-}
-
-#[test]
-fn a_group_replies_as_in_the_recording() {
-    let mut group = Group::start(KIND, 2);
-    let (master, slaves) = (group.master.port(), [0, 1].map(|n| group.replicas[n].port()));
-    let mut sorted = slaves;
-    sorted.sort_unstable();
-    let acknowledged = format!(
-        "*3\r\n$6\r\nmaster\r\n:1\r\n*2\r\n{}{}",
-        listed(sorted[0], 1),
-        listed(sorted[1], 1)
-    );
-    wait_until("both acknowledged", PATIENCE, || {
-        (role(&group.master).iter().filter(|word| *word == "1").count() == 3).then_some(())
-    });
-    let mut client = Client::of(&group.master);
-    client.expect("ROLE", &acknowledged);
-    // The recording has ports of four digits.
-    client.expect(
-        "INFO REPLICATION",
-        &format!(
-            "$187\r\n# Replication\r\nrole:master\r\npub_log_num:0\r\npub_log_ack_per_time:0\r\nslaveof:\r\n\
-             slaves:127.0.0.1:{},127.0.0.1:{}\r\nlast_log_id:1\r\nfirst_log_id:1\r\ncommit_log_id:1\r\n\
-             master_last_log_id:0\r\n\r\n",
-            sorted[0], sorted[1]
-        ),
-    );
-    let mut client = Client::of(&group.replicas[0]);
-    client.expect(
-        "ROLE",
-        &format!("*5\r\n$5\r\nslave\r\n$9\r\n127.0.0.1\r\n:{master}\r\n$9\r\nconnected\r\n:1\r\n"),
-    );
-    client.expect(
-        "INFO REPLICATION",
-        &format!(
-            "$225\r\n# Replication\r\nrole:slave\r\npub_log_num:0\r\npub_log_ack_per_time:0\r\n\
-             slaveof:127.0.0.1:{master}\r\nlast_log_id:1\r\nfirst_log_id:1\r\ncommit_log_id:1\r\nmaster_last_log_id:1\r\n\
-             master_link_status:up\r\nslave_priority:100\r\nslave_repl_offset:1\r\n\r\n"
-        ),
-    );
-    client.expect("SET k v", "-write not support in readonly mode\r\n");
-    group.master.kill9();
-    wait_for_state(&group.replicas[0], "connect");
-    client.expect(
-        "ROLE",
-        &format!("*5\r\n$5\r\nslave\r\n$9\r\n127.0.0.1\r\n:{master}\r\n$7\r\nconnect\r\n:1\r\n"),
-    );
-    client.expect("SLAVEOF NO ONE", "+OK\r\n");
-    client.expect("ROLE", "*3\r\n$6\r\nmaster\r\n:1\r\n*0\r\n");
-    client.expect("SET k v", "+OK\r\n");
-    // The roles come from the flags again, and the data is kept.
-    group.replicas[0].kill9();
-    group.replicas[0].restart();
-    assert_eq!(group.replicas[0].role(), "slave");
-    assert_eq!(
-        (group.replicas[0].offset(), group.replicas[0].cmd(&["GET", "k"])),
-        (2, "v".to_owned())
-    );
-}
-
-#[test]
-fn a_password_is_required_before_any_known_command() {
-    let server = Server::start(KIND, &Options::new().requirepass("pw"));
-    let mut client = Client::of(&server);
-    for (line, reply) in [
-        ("INFO", "-not authenticated\r\n"),
-        ("REPLICAOF NO ONE", "-command not found\r\n"),
-        ("AUTH bad", "-authentication failure\r\n"),
-    ] {
-        client.send(line);
-        let mut bytes = vec![0; reply.len()];
-        client.0.read_exact(&mut bytes).expect("it answers");
-        assert_eq!(String::from_utf8_lossy(&bytes), reply, "{line}");
-    }
-    client.expect("AUTH pw", "+OK\r\n");
-    client.expect("ROLE", "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
 }
 
 /// Repeats the slaves' current `SLAVEOF` until their master no longer lists them, which happens
@@ -278,11 +128,11 @@ fn replication_does_not_check_for_a_common_history() {
     new.cmd(&["SET", "later", "2"]);
     assert_eq!(ahead.cmd(&["GET", "later"]), "(nil)");
     // A full copy fixes that, and is repeated whenever the link is lost.
-    ahead.cmd(&["SLAVEOF", &new.ip(), &new.port().to_string(), "RESTART"]);
+    order_copy(&ahead, new);
     wait_until("it has everything", PATIENCE, || {
         (ahead.cmd(&["GET", "later"]) == "2" && ahead.cmd(&["GET", "n"]) == "(nil)").then_some(())
     });
-    assert_eq!(full_copies(new), 1);
+    assert_eq!(full_copies(&ahead), 1);
     assert_eq!(role(&ahead)[4], "0", "its log is empty, which ROLE takes for its position");
     let info = ahead.info("replication");
     assert_eq!(
@@ -304,12 +154,13 @@ fn replication_does_not_check_for_a_common_history() {
 #[test]
 fn a_requested_full_copy_is_repeated_whenever_the_link_is_lost() {
     let mut group = Group::start(KIND, 1);
-    let (ip, port) = (group.master.ip(), group.master.port().to_string());
-    group.replicas[0].cmd(&["SLAVEOF", &ip, &port, "RESTART"]);
-    wait_until("it copies", PATIENCE, || (full_copies(&group.master) == 1).then_some(()));
+    order_copy(&group.replicas[0], &group.master);
+    wait_until("it copies", PATIENCE, || (full_copies(&group.replicas[0]) == 1).then_some(()));
     group.master.kill9();
     group.master.restart();
-    wait_until("it copies again", PATIENCE, || (full_copies(&group.master) == 2).then_some(()));
+    wait_until("it copies again", PATIENCE, || {
+        (full_copies(&group.replicas[0]) == 2).then_some(())
+    });
 }
 
 #[test]
@@ -318,19 +169,14 @@ fn a_promotion_that_waits_for_a_hung_master_happens_when_that_wakes() {
     group.replicas[0].kill9();
     group.master.stop();
     // It connects to a master that accepts the connection and does not answer.
-    let restarted = std::thread::scope(|scope| {
-        let replica = &mut group.replicas[0];
-        scope.spawn(|| replica.restart()).join()
-    });
-    restarted.expect("INFO server is answered");
+    group.replicas[0].restart();
     let slave = &group.replicas[0];
-    wait_until("it waits for its master", PATIENCE, || {
-        slave.try_cmd(&["ROLE"]).is_err().then_some(())
-    });
-    assert_eq!(slave.cmd(&["PING"]), "PONG");
+    wait_until_connecting(&group.master);
+    assert_eq!(role(slave)[3], "connect");
     for blocked in [&["SLAVEOF", "NO", "ONE"][..], &["ROLE"], &["INFO", "replication"]] {
         assert!(slave.try_cmd(blocked).is_err(), "{blocked:?}");
     }
+    assert_eq!(slave.cmd(&["PING"]), "PONG");
     group.master.cont();
     slave.wait_for_role("master");
     assert_eq!(slave.cmd(&["SET", "k", "v"]), "OK");
@@ -338,13 +184,11 @@ fn a_promotion_that_waits_for_a_hung_master_happens_when_that_wakes() {
 
 #[test]
 fn a_slave_that_loads_a_full_copy_reports_offset_0() {
-    let options = Options::new().set("-load_ms", "5000");
-    let group = Group::start_each(KIND, &Options::new(), &[options]);
+    let group = Group::start(KIND, 1);
     let slave = &group.replicas[0];
-    slave.cmd(&["SLAVEOF", &group.master.ip(), &group.master.port().to_string(), "RESTART"]);
-    // The slave reports `sync` while the copy is still in transit, and keeps its data until the
-    // copy arrives.
-    wait_until("it reads the copy", PATIENCE, || (slave.offset() == 0).then_some(()));
+    let copy = CopyInTransit::order(slave, &group.master);
+    assert_eq!(slave.offset(), 1, "it keeps its data until the copy arrives");
+    let copy = copy.arrive(slave);
     assert_eq!(role(slave)[3], "sync");
     let info = slave.info("replication");
     for (name, value) in [
@@ -355,6 +199,7 @@ fn a_slave_that_loads_a_full_copy_reports_offset_0() {
     ] {
         assert_eq!(info[name], value, "{name}");
     }
+    copy.finish();
     wait_for_state(slave, "connected");
     assert_eq!(slave.cmd(&["GET", "rig:ready"]), "1");
 }
@@ -385,7 +230,6 @@ fn fullsync_sends_the_old_snapshot_unless_a_new_one_is_requested() {
     let replica = &group.replicas[0];
     wait_until("its slave has it", PATIENCE, || (replica.cmd(&["GET", "k"]) == "v").then_some(()));
     // The snapshot survives a restart, and even the loss of the server's own data.
-    let (ip, port) = (group.replicas[0].ip(), group.replicas[0].port().to_string());
     group.master.kill9();
     group.master.restart();
     group.replicas[0].promote_by_hand();
@@ -393,7 +237,7 @@ fn fullsync_sends_the_old_snapshot_unless_a_new_one_is_requested() {
         group.replicas[0].cmd(&["INCR", "n"]);
     }
     let master = &group.master;
-    master.cmd(&["SLAVEOF", &ip, &port, "RESTART"]);
+    order_copy(master, &group.replicas[0]);
     wait_until("it has a copy", PATIENCE, || (master.cmd(&["GET", "n"]) == "5").then_some(()));
     assert_eq!(copied_up_to(master, "FULLSYNC"), 1);
     assert_eq!(copied_up_to(master, "FULLSYNC NEW"), 7);
@@ -408,17 +252,15 @@ fn a_snapshot_older_than_the_log_is_copied_again_and_again() {
         group.master.cmd(&["INCR", "n"]);
     }
     // Its log begins with the first write after its own copy.
-    let (ip, port) = (group.master.ip(), group.master.port().to_string());
-    group.replicas[0].cmd(&["SLAVEOF", &ip, &port, "RESTART"]);
+    order_copy(&group.replicas[0], &group.master);
     group.master.cmd(&["INCR", "n"]);
     wait_until("it has all", PATIENCE, || (group.replicas[0].offset() == 7).then_some(()));
     group.master.kill9();
     let [new, other] = &group.replicas[..] else { panic!("there are two") };
     new.promote_by_hand();
     new.cmd(&["INCR", "n"]);
-    let (ip, port) = (new.ip(), new.port().to_string());
-    other.cmd(&["SLAVEOF", &ip, &port, "RESTART"]);
-    wait_until("it copies again and again", PATIENCE, || (full_copies(new) > 20).then_some(()));
+    order_copy(other, new);
+    wait_until("it copies again and again", PATIENCE, || (full_copies(other) > 20).then_some(()));
     assert_eq!(other.cmd(&["GET", "n"]), "(nil)", "what it gets is old");
     copied_up_to(new, "FULLSYNC NEW");
     wait_until("it has everything", PATIENCE, || (other.cmd(&["GET", "n"]) == "7").then_some(()));
@@ -426,26 +268,13 @@ fn a_snapshot_older_than_the_log_is_copied_again_and_again() {
 
 #[test]
 fn slaveof_crashes_a_slave_that_is_loading_a_copy() {
-    let (sends, loads) = ("-full_copy_ms", "-load_ms");
-    for is_sent in [true, false] {
-        let survives = is_sent;
-        let takes = |name: &str, is_it: bool| {
-            if is_it { Options::new().set(name, "2000") } else { Options::new() }
-        };
-        let group = Group::start_each(KIND, &takes(sends, is_sent), &[takes(loads, !is_sent)]);
-        let slave = &group.replicas[0];
-        slave.cmd(&["SLAVEOF", &group.master.ip(), &group.master.port().to_string(), "RESTART"]);
-        wait_for_state(slave, "sync");
-        // It keeps its data until the whole copy has arrived.
-        wait_until("it has begun", PATIENCE, || {
-            (slave.offset() == i64::from(is_sent)).then_some(())
-        });
-        let told = slave.try_cmd(&["SLAVEOF", "NO", "ONE"]);
-        assert_eq!(told.is_ok(), survives);
-        wait_until("it has ended, or goes on", PATIENCE, || {
-            (slave.try_cmd(&["PING"]).is_ok() == survives).then_some(())
-        });
-    }
+    let mut group = Group::start(KIND, 1);
+    let slave = &group.replicas[0];
+    let copy = CopyInTransit::order(slave, &group.master).arrive(slave);
+    assert!(slave.try_cmd(&["SLAVEOF", "NO", "ONE"]).is_err(), "it waits for the copy");
+    copy.finish();
+    group.replicas[0].process().wait(PATIENCE);
+    assert!(group.replicas[0].log().contains("nil pointer dereference"));
 }
 
 #[test]
@@ -458,7 +287,6 @@ fn flushing_a_master_restarts_its_log() {
     group.master.cmd(&["SET", "k", "v"]);
     assert_eq!(group.master.offset(), 1);
     assert_eq!(group.replicas[0].cmd(&["GET", "rig:ready"]), "1", "its slaves are not told");
-    assert!(group.replicas[0].try_cmd(&["FLUSHALL"]).is_err());
 }
 
 #[test]
