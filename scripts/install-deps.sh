@@ -176,12 +176,19 @@ add_backports() {
 
 # --- Installing ----------------------------------------------------------------------------------
 
+# Without the two lines that can freeze a replica (see docs/ledisdb.md), because tests would fail at random.
 build_ledisdb() {
     command -v go >/dev/null || apt install --yes --no-install-recommends golang-go ca-certificates || return 1
     say "building LedisDB"
     (
-        cd "$(dirname "${BASH_SOURCE[0]}")/ledisdb"
-        CGO_ENABLED=0 go build -buildvcs=false -o /usr/local/bin/ledis-server github.com/ledisdb/ledisdb/cmd/ledis-server
+        module=github.com/ledisdb/ledisdb
+        work=$(mktemp -d) || exit
+        trap 'rm -rf "$work"' EXIT
+        cp "$(dirname "${BASH_SOURCE[0]}")"/ledisdb/go.{mod,sum} "$work" && cd "$work" && go mod download "$module" &&
+            cp -r --no-preserve=mode "$(go list -m -f '{{.Dir}}' "$module")" source &&
+            sed -i '/var t bytes.Buffer/,/dumpReplication(&t)/d' source/server/replication.go &&
+            go mod edit -replace "$module=./source" &&
+            CGO_ENABLED=0 go build -buildvcs=false -o /usr/local/bin/ledis-server "$module/cmd/ledis-server"
     )
 }
 

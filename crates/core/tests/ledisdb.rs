@@ -761,6 +761,33 @@ fn a_master_that_lost_data_is_replaced_by_a_replica_that_has_it() {
 }
 
 #[test]
+fn replicas_that_answer_after_the_emptied_master_still_count_as_having_the_data() {
+    let mut desk = Desk::new();
+    desk.server(1).offset = 0;
+    desk.fleet.handle(desk.now, Event::Ended { addr: addr(1) });
+    desk.now = desk.now + Duration::from_millis(100);
+    desk.fleet.handle_timeout(desk.now);
+    let actions: Vec<Action> = std::iter::from_fn(|| desk.fleet.poll()).collect();
+    let mut probes: Vec<_> = actions
+        .into_iter()
+        .filter_map(|action| {
+            let Action::Probe { addr, seq, .. } = action else { return None };
+            Some((Box::new(desk.facts(addr.port())), addr, seq))
+        })
+        .collect();
+    // All are asked at once. The master's answer arrives last.
+    probes.sort_by_key(|(_, addr, _)| std::cmp::Reverse(addr.port()));
+    desk.now = desk.now + Duration::from_millis(1);
+    for (facts, addr, seq) in probes {
+        let outcome = Probed::Replied { health: Health::Fine, facts: Some(facts), socket: None };
+        desk.handle(Event::Probed { addr, seq, outcome });
+    }
+    desk.pass(1000);
+    let outcomes: Vec<Outcome> = desk.of_kind(Kind::Failover).iter().map(|it| it.outcome).collect();
+    assert_eq!((desk.master(), outcomes), (2, vec![Outcome::Done]));
+}
+
+#[test]
 fn a_switchover_fences_first_and_copies_nothing() {
     let mut desk = Desk::new();
     let timeout = Duration::from_secs(2);

@@ -65,7 +65,7 @@ impl See<'_> {
         if watch.lost_writes()
             || facts.run_id.is_none() && !facts.is_master() && watch.came_back_so()
         {
-            return Some(self.judge_lost_writes());
+            return Some(self.judge_lost_writes(ask));
         }
         let is_new = facts.run_id.as_ref()? != self.record.master_run_id.as_ref()?;
         // A master that restarted as a replica, because of an old configuration file, is judged the same way while there is
@@ -78,10 +78,7 @@ impl See<'_> {
         let (now, master, since) = (self.now, &self.record.master, watch.process_since());
         if facts.asked_at < self.record.process_known_at() {
             // Only a newer answer shows a restart. A master that gives none soon counts as failing.
-            ask.push(master.clone());
-            let again = now + self.policy.corroboration_timeout;
-            let until = self.reign.timeout().filter(|until| now < *until && *until < again);
-            return Restarted::Asking { until: until.unwrap_or(again) };
+            return self.ask_master_again(ask);
         }
         // Another group's server behind the address has none of this group's data, however much it holds.
         let foreign = self.other_group_of(facts);
@@ -194,7 +191,7 @@ impl See<'_> {
 
     /// A master without a run id has less data than it had: an instance that still has more is promoted, if that is
     /// possible.
-    fn judge_lost_writes(&self) -> Restarted {
+    fn judge_lost_writes(&self, ask: &mut Vec<Addr>) -> Restarted {
         let master = &self.record.master;
         let mut held = None;
         for addr in self.survivors() {
@@ -206,7 +203,24 @@ impl See<'_> {
                  failover promotes it anyway, and forgetting it keeps {master} as the master"
             ));
         }
-        held.map_or(Restarted::Kept, Restarted::Held)
+        // A replica that answered after the master was asked may have more only for that reason.
+        let is_unclear = |watch: &Watch| {
+            let facts = watch.current().filter(|facts| self.is_ahead_of_master(facts));
+            facts.is_some_and(|facts| !self.was_ahead_of_master(watch, facts))
+        };
+        let is_open = self.reign.restarted() != Some(&Restarted::Kept);
+        match held {
+            Some(why) => Restarted::Held(why),
+            None if is_open && self.watches.values().any(is_unclear) => self.ask_master_again(ask),
+            None => Restarted::Kept,
+        }
+    }
+
+    fn ask_master_again(&self, ask: &mut Vec<Addr>) -> Restarted {
+        ask.push(self.record.master.clone());
+        let again = self.now + self.policy.corroboration_timeout;
+        let until = self.reign.timeout().filter(|until| self.now < *until && *until < again);
+        Restarted::Asking { until: until.unwrap_or(again) }
     }
 
     /// What is concluded of a master that lacks data which another instance has. Clients may have filled it since it was

@@ -77,7 +77,10 @@ impl NoFalseAlarm {
         // LedisDB answers nothing while a promotion waits for its connection to another server.
         let was_blocked =
             master.unlocked_at().is_some_and(|at| truth.now.since(at) <= HEALTHY_AFTER);
-        let serves = master.role() == ModelRole::Master && master.is_serving() && !was_blocked;
+        if master.is_blocked() || was_blocked {
+            return Ok(());
+        }
+        let serves = master.role() == ModelRole::Master && master.is_serving();
         let seen_for = truth.reachability.reached_by_majority_for(recorded, truth.now);
         if serves && seen_for.is_some_and(|long| long > HEALTHY_AFTER) {
             return Err(format!("{candidate} was elected, but {} serves", entry.master));

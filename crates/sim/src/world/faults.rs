@@ -115,7 +115,7 @@ impl World {
             !self.network.is_cut(node, server) && !self.network.is_cut(server, node)
         };
         for server in 0..SERVERS {
-            let runs = self.servers[server].is_serving() && !self.servers[server].is_blocked();
+            let runs = self.servers[server].is_serving();
             let seen: Vec<bool> = (0..self.nodes.len())
                 .map(|node| runs && up(node) && joined(node, server))
                 .collect();

@@ -11,9 +11,7 @@ use crate::common::scenario::{
     CRASH_GAP_MAX, HANG_GAP_MAX, failovers, guard, guard_by_file, holds_for, step_names,
     switch_over, wait_for_diagnosis, wait_for_entry, wait_for_failover, wait_until_guarded,
 };
-use crate::common::{
-    Daemon, Group, Options, PATIENCE, Server, ServerKind, Writer, now, wait_until,
-};
+use crate::common::{Daemon, Group, PATIENCE, Server, ServerKind, Writer, now, wait_until};
 
 const KIND: ServerKind = ServerKind::Ledisdb;
 /// Longer than the program's delays while it restores an instance, so that a repeated repair would
@@ -170,7 +168,7 @@ fn after_five_failovers_in_a_row_everyone_holds_every_key() {
     }
 }
 
-/// One `SLAVEOF` in ten would freeze a server under this load.
+/// One `SLAVEOF` in ten would freeze the stock server under this load.
 #[test]
 fn a_server_that_returns_under_load_gets_no_command_after_its_copy() {
     let mut group = Group::start(KIND, 2);
