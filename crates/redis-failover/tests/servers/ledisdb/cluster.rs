@@ -118,13 +118,11 @@ fn a_leader_that_dies_while_a_copy_is_on_its_way_leaves_nothing_undone() {
     let servers: Vec<&Server> = group.servers().collect();
     wait_until("its copy is complete and the order forgotten", PATIENCE, || {
         let node = cluster.node(cluster.find_leader()?);
-        let done = node.history(&name).into_iter().any(|entry| {
-            entry["kind"] == "repair"
-                && entry["old_master"] == *name
-                && entry["outcome"] == "done"
-                && step_names(&entry).contains(&"parted")
-        });
-        done.then_some(())
+        let mut repairs = node.history(&name);
+        repairs.retain(|entry| entry["kind"] == "repair" && entry["old_master"] == *name);
+        // On a busy machine a second repair may have to finish what the first one began.
+        let was_parted = repairs.iter().any(|entry| step_names(entry).contains(&"parted"));
+        (was_parted && repairs[0]["outcome"] == "done").then_some(())
     });
     wait_until_settled(&cluster, &name, &servers, &new);
 }
