@@ -204,9 +204,10 @@ impl See<'_> {
             ));
         }
         // A replica that answered after the master was asked may have more only for that reason.
+        let asked_at = self.master_facts().map(|facts| facts.asked_at);
         let is_unclear = |watch: &Watch| {
-            let facts = watch.current().filter(|facts| self.is_ahead_of_master(facts));
-            facts.is_some_and(|facts| !self.was_ahead_of_master(watch, facts))
+            watch.last_reply() > asked_at
+                && watch.current().is_some_and(|facts| self.is_ahead_of_master(facts))
         };
         let is_open = self.reign.restarted() != Some(&Restarted::Kept);
         match held {
