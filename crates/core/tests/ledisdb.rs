@@ -502,6 +502,15 @@ fn a_detached_replica_that_refuses_the_login_does_not_block_the_others() {
     assert_eq!((desk.told(1), desk.copy(1)), (vec!["follow"], None));
 }
 
+/// The old master is back, and was told to take a full copy.
+fn copying() -> Desk {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    desk.starts(1, None);
+    desk.pass(500);
+    desk
+}
+
 /// The command that ends the order to copy would freeze it.
 #[test]
 fn a_replica_that_receives_writes_after_its_copy_is_not_detached_and_can_take_over() {
@@ -523,10 +532,7 @@ fn a_replica_that_receives_writes_after_its_copy_is_not_detached_and_can_take_ov
 
 #[test]
 fn a_replica_that_only_catches_up_after_its_copy_is_detached() {
-    let mut desk = Desk::new();
-    desk.kill(1);
-    desk.starts(1, None);
-    desk.pass(500);
+    let mut desk = copying();
     desk.copied(1);
     for _ in 0..10 {
         desk.writes(desk.master());
@@ -541,10 +547,7 @@ fn a_replica_that_only_catches_up_after_its_copy_is_detached() {
 
 #[test]
 fn the_next_leader_continues_a_full_copy() {
-    let mut desk = Desk::new();
-    desk.kill(1);
-    desk.starts(1, None);
-    desk.pass(500);
+    let mut desk = copying();
     desk.another_leader();
     desk.pass(2000);
     assert_eq!(desk.told(1), ["part", "copy"], "it is not told twice");
@@ -560,10 +563,7 @@ fn the_next_leader_continues_a_full_copy() {
 
 #[test]
 fn a_replica_that_restarts_in_the_middle_of_its_copy_starts_over() {
-    let mut desk = Desk::new();
-    desk.kill(1);
-    desk.starts(1, None);
-    desk.pass(500);
+    let mut desk = copying();
     assert_eq!(desk.told(1), ["part", "copy"]);
     // Its flags name the right master, and its link is up, but it has only a part of the data.
     desk.kill(1);
@@ -899,10 +899,7 @@ fn a_copy_command_with_unknown_outcome_is_repeated_even_if_the_server_follows() 
 
 #[test]
 fn a_replica_that_dies_while_detached_does_not_block_the_others() {
-    let mut desk = Desk::new();
-    desk.kill(1);
-    desk.starts(1, None);
-    desk.pass(500);
+    let mut desk = copying();
     desk.copied(1);
     desk.pass(2000);
     assert_eq!(
@@ -918,10 +915,7 @@ fn a_replica_that_dies_while_detached_does_not_block_the_others() {
 
 #[test]
 fn a_server_that_failed_to_detach_is_demoted_at_once_if_it_returns_as_master() {
-    let mut desk = Desk::new();
-    desk.kill(1);
-    desk.starts(1, None);
-    desk.pass(500);
+    let mut desk = copying();
     desk.copied(1);
     desk.server(1).stays = true;
     desk.pass(60_000);
@@ -937,10 +931,7 @@ fn a_server_that_failed_to_detach_is_demoted_at_once_if_it_returns_as_master() {
 fn the_next_leader_repeats_a_copy_that_a_restart_interrupted() {
     // With more than its master, and with as much.
     for offset in [300, 100] {
-        let mut desk = Desk::new();
-        desk.kill(1);
-        desk.starts(1, None);
-        desk.pass(500);
+        let mut desk = copying();
         assert_eq!((desk.told(1), desk.copy(1)), (vec!["part", "copy"], Some(FullCopy::Told)));
         // The server keeps its data, its flags name the right master, and the node does not notice that
         // it was away.
