@@ -198,9 +198,10 @@ impl Desk {
                     Event::NotCommitted { id, why: "the quorum is lost".to_owned() }
                 }
                 Action::Propose { id, changes, .. } => Event::Committed { id: Some(id), changes },
-                Action::Probe { addr, fresh: true, .. }
+                Action::Probe { addr, seq, fresh: true, .. }
                     if self.servers[&self.led_to(&addr)].mood == Mood::Silent =>
                 {
+                    self.unanswered.entry(self.led_to(&addr)).or_insert((seq, self.now));
                     Event::Accepted { addr }
                 }
                 Action::Probe { addr, seq, fresh, .. } => {

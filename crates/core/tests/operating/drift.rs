@@ -172,6 +172,26 @@ fn a_chain_is_reported_and_left_alone() {
     assert!(why(&desk).contains("chain"), "{}", why(&desk));
 }
 
+/// A late answer may be older than a command that waited in the socket, so it does not show that the replica followed.
+#[test]
+fn a_chain_is_undone_if_the_only_reading_before_it_came_late() {
+    for (read_again, expected) in [(false, &[(3, Some(1))][..]), (true, &[])] {
+        let mut desk = Desk::new();
+        desk.hang(3);
+        desk.restart();
+        desk.pass(600);
+        desk.server(3).mood = Mood::Serves;
+        let facts = desk.facts(3);
+        desk.answer_late(3, facts);
+        if read_again {
+            desk.pass(2000);
+        }
+        desk.server(3).follows = Some(2);
+        desk.pass(60_000);
+        assert_eq!(told(&desk), expected, "read again: {read_again}");
+    }
+}
+
 #[test]
 fn an_address_that_another_groups_server_was_given_is_left_alone() {
     // A second group with a history of its own.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use common::daemon::instance;
 use common::scenario::{guard, holds_for, on_each_kind, wait_for_entry, wait_until_follows};
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, together, wait_until};
 
@@ -19,6 +20,19 @@ fn epoch(view: &Value) -> u64 {
 
 fn wait_until_healthy(daemon: &Daemon, name: &str) -> Value {
     daemon.wait_for(name, DRIFT_LIMIT, |view| view["diagnosis"]["name"] == "Healthy")
+}
+
+/// A node that has seen each replica follow the master. Only then does it know that a change was made by hand. The
+/// first answer does not count if it came late, so this waits for a second one.
+fn guard_and_see_replicas(group: &Group) -> Daemon {
+    let daemon = guard(group, &["-check_interval=500"]);
+    group.bring_in_step();
+    let offset = group.master.offset();
+    daemon.wait_for(&group.master.addr(), PATIENCE, |view| {
+        let read = |addr: &String| instance(view, addr)?["offset"].as_i64();
+        group.addrs().iter().all(|addr| read(addr) >= Some(offset))
+    });
+    daemon
 }
 
 /// Waits for the sentence that says why nothing is done yet.
@@ -34,7 +48,7 @@ fn a_second_master_and_a_replica_of_a_stranger_are_brought_back_and_a_chain_is_n
         let group = Group::start(kind, 3);
         let stranger = Server::start(kind, &Options::new());
         let name = group.master.addr();
-        let daemon = guard(&group, &["-check_interval=100"]);
+        let daemon = guard_and_see_replicas(&group);
         let [second, astray, chained] = &group.replicas[..] else { panic!("three replicas") };
         chained.replica_of(astray);
         wait_until_said(&daemon, &name, "a chain of replicas is reported");
@@ -99,7 +113,7 @@ fn an_address_that_another_groups_server_was_given_is_left_alone() {
     let mut given = group.replicas.remove(1);
     given.kill9();
     daemon.wait_for(&name, PATIENCE, |view| {
-        let gone = common::daemon::instance(view, &given.addr());
+        let gone = instance(view, &given.addr());
         gone.is_some_and(|gone| gone["state"] == "down")
     });
     given.restart_as_replica_of(&other.master);
@@ -115,9 +129,7 @@ fn an_address_that_another_groups_server_was_given_is_left_alone() {
     });
     let answer = daemon.delete(&format!("/v1/groups/{name}/replicas/{}", given.addr()));
     assert_eq!(answer.status, 200, "{}", answer.body);
-    daemon.wait_for(&other_name, PATIENCE, |view| {
-        common::daemon::instance(view, &given.addr()).is_some()
-    });
+    daemon.wait_for(&other_name, PATIENCE, |view| instance(view, &given.addr()).is_some());
     other.replicas.push(given);
 }
 
