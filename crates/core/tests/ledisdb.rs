@@ -761,6 +761,17 @@ fn a_master_that_lost_data_is_replaced_by_a_replica_that_has_it() {
 }
 
 #[test]
+fn a_replica_that_has_begun_to_copy_the_emptied_master_is_not_elected() {
+    let mut desk = Desk::new();
+    desk.server(1).offset = 0;
+    // It still has its data, until the copy has arrived.
+    desk.server(2).link = Link::Syncing;
+    blinks(&mut desk, 1);
+    desk.pass(1000);
+    assert_eq!(desk.master(), 3);
+}
+
+#[test]
 fn replicas_that_answer_after_the_emptied_master_still_count_as_having_the_data() {
     let mut desk = Desk::new();
     desk.server(1).offset = 0;

@@ -16,6 +16,8 @@ use crate::watch::Watch;
 pub(crate) const IN_CLUSTER_MODE: &str =
     "runs in cluster mode (cluster-enabled yes), in which a server refuses REPLICAOF";
 
+const IS_SYNCING: &str = "is in the middle of a full synchronisation: its data is old or partial";
+
 /// Whether one instance can be promoted, or why not.
 pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> {
     let (watches, policy) = (&contest.watches, &contest.policy);
@@ -161,9 +163,12 @@ fn complete_replicas<'a>(contest: &'a Contest<'_>) -> impl Iterator<Item = &'a F
     })
 }
 
-/// Whether it can take over from a master that lost its data. Its link state is irrelevant here: until a full copy has
-/// arrived a replica keeps its data, and with it its replication id.
+/// Whether it can take over from a master that lost its data. Until a full copy has arrived a replica keeps its data, and
+/// with it its replication id, so its link matters only if a promotion cannot end the copy safely.
 fn judge_after_data_loss(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), String> {
+    if facts.is_syncing() && facts.flavor.manners().dies_copying {
+        return Err(IS_SYNCING.into());
+    }
     if !facts.flavor.manners().finds_common {
         return judge_history(contest, facts);
     }
@@ -236,11 +241,7 @@ fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), S
     let Role::Replica { link, .. } = &facts.role else { return Ok(()) };
     let (what, secs) = match *link {
         Link::Up { .. } => return Ok(()),
-        Link::Syncing => {
-            return Err(
-                "is in the middle of a full synchronisation: its data is old or partial".into()
-            );
-        }
+        Link::Syncing => return Err(IS_SYNCING.into()),
         Link::Down { since_secs: Some(secs) } => ("lost its link", secs),
         Link::Down { since_secs: None } => match replaced_at(contest, addr, facts) {
             Some(at) => ("has had no link since it was replaced", contest.now.since(at).as_secs()),
