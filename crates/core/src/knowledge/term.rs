@@ -109,7 +109,7 @@ impl Term {
     pub(crate) fn views(&self, now: Time, addr: &Addr) -> impl Iterator<Item = NodeView> {
         self.reports.iter().filter_map(move |(node, report)| {
             let Sight { state, how, age_ms, .. } = *report.sights.get(addr)?;
-            let age_ms = age_ms.saturating_add(whole_millis(now.since(report.asked_at)));
+            let age_ms = age_ms.saturating_add(whole_millis(now.since(report.answered_at)));
             Some(NodeView { node: node.clone(), state, how, age_ms })
         })
     }
@@ -119,6 +119,11 @@ impl PeerReport {
     fn shows_the_same(&self, other: &Self) -> bool {
         let shown = |sight: &Sight| (sight.addr.clone(), sight.state, sight.how);
         self.sights.values().map(shown).eq(other.sights.values().map(shown))
+    }
+
+    /// See [`Term::distrust_denials`].
+    pub(crate) fn is_distrusted(&self) -> bool {
+        self.asked_at == Time::ZERO
     }
 
     pub(crate) fn is_fresh(&self, now: Time, policy: &Policy) -> bool {

@@ -64,6 +64,14 @@ impl See<'_> {
         (report.asked_at >= since && report.is_fresh(self.now, &self.policy)).then_some(report)
     }
 
+    /// Whether a node has answered since `sign`, without a vote. That holds while it is asked again because of a hint.
+    fn denies(&self, node: &NodeId, sign: Time) -> bool {
+        let since = sign.max(self.now - self.policy.testimony_age_max);
+        let was_lately =
+            |report: &PeerReport| report.is_distrusted() && report.answered_at >= since;
+        self.report_since(node, sign).is_some() || self.term.report(node).is_some_and(was_lately)
+    }
+
     /// The report of a node, if it is a vote against the master since `sign`.
     fn vote_of(&self, node: &NodeId, sign: Time) -> Option<&PeerReport> {
         let report = self.report_since(node, Time::ZERO)?;
@@ -88,7 +96,7 @@ impl Plan<'_> {
             if let Some(vote) = see.vote_of(node, sign) {
                 votes += 1;
                 due = due.max(vote.renew_at(&see.policy));
-            } else if see.report_since(node, sign).is_some() {
+            } else if see.denies(node, sign) {
                 denials += 1;
                 others.push(format!("{node} does not"));
             } else {

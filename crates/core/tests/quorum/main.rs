@@ -165,6 +165,33 @@ fn after_a_hint_a_voter_that_saw_the_master_up_is_asked_at_once() {
 }
 
 #[test]
+fn a_hint_does_not_turn_voters_that_see_the_master_up_into_silent_ones() {
+    let mut desk = Desk::new();
+    desk.kill_master();
+    for _ in 0..20 {
+        desk.pass(100);
+        for voter in ["b", "c"] {
+            desk.testify_with(
+                voter,
+                1,
+                desk.now,
+                None,
+                vec![sight(MASTER, Role::Master { replicas: Vec::new() })],
+            );
+        }
+    }
+    assert_eq!(desk.diagnosis(), "MasterUnreachableFromHere");
+    // The master is slow, so each of its answers to a follower is followed by another hint.
+    desk.handle(Event::Hinted { group: group() });
+    assert_eq!(desk.diagnosis(), "MasterUnreachableFromHere");
+    let ages: Vec<u64> =
+        desk.view().instances[0].views.iter().skip(1).map(|view| view.age_ms).collect();
+    assert!(ages.len() == 2 && ages.iter().all(|ms| *ms < 1000), "{ages:?}");
+    desk.pass(5000);
+    assert_eq!(desk.diagnosis(), "QuorumLost");
+}
+
+#[test]
 fn a_follower_that_was_paused_does_not_vote_with_its_old_view() {
     let mut desk = Desk::new();
     desk.handle(Event::Leadership(Leadership::Follower { leader: node("b") }));
