@@ -66,6 +66,7 @@ mod broker;
 pub mod cli;
 mod clock;
 mod cluster;
+mod command_line;
 pub mod config;
 mod configured;
 #[cfg(test)]

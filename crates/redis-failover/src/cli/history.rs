@@ -12,6 +12,7 @@ use super::nodes::{self, Nodes};
 use super::output::{self, Output, Tone, age, bytes, format_time};
 use super::table::{Row, Table, Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
+use crate::command_line::command_line;
 use crate::config::ConfigError;
 
 const GROUP: &str = "group";
@@ -106,7 +107,8 @@ async fn show_entry(
     Err(Failure::new(
         Exit::BadCall,
         format!(
-            "the history of {group} has no entry {id}: redis-failover history {group} lists them"
+            "the history of {group} has no entry {id}: {} lists them",
+            command_line(&["history", group])
         ),
     ))
 }
@@ -206,7 +208,7 @@ impl ShownEntry {
         let ago = age(now.since(self.started_at));
         let course = self.masters_and_cost().unwrap_or_else(|| self.reason.clone());
         let what = format!("{title} {ago} ago: {} {}, {course}", self.kind(), self.outcome);
-        let more = format!("redis-failover history {} {}", self.group, self.number());
+        let more = command_line(&["history", &self.group, self.number()]);
         let mut lines = wrapped(&what.into(), 0, output);
         lines.extend(wrapped(&Text::new(more, Tone::Quiet), 2, output));
         lines

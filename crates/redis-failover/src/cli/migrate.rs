@@ -29,7 +29,7 @@ A broker is written as
   raft:DIRECTORY?addr=HOST:PORT                  raft_data_dir of a node that does not run, and its raft_addr
 Logins are in the environment: REDIS_FAILOVER_ZK_USER and REDIS_FAILOVER_ZK_PASSWORD[_FILE], and the same with ETCD.
 
-First pause all groups (POST /v1/pause), then copy, stop the old nodes, start the new ones, and resume the groups
+First pause all groups (redis-failover pause), then copy, stop the old nodes, start the new ones, and resume the groups
 (POST /v1/resume). The members are not copied: each node becomes a member when it starts.
 Exit status: 0 everything was copied, 1 the copy failed and must not be used, 2 bad flag.";
 
@@ -138,7 +138,7 @@ fn check_copyable(record: &Record) -> Result<(), String> {
     let active = names(|entry| matches!(entry.status, Status::Active));
     if !active.is_empty() {
         return Err(format!(
-            "{} may be changed at any moment: pause all groups first (POST /v1/pause)",
+            "{} may be changed at any moment: pause all groups first (redis-failover pause)",
             some(active)
         ));
     }

@@ -13,6 +13,7 @@ use super::nodes::{self, Nodes, segment};
 use super::output::{self, Output, Tone};
 use super::table::{Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
+use crate::command_line::command_line;
 use crate::config::ConfigError;
 
 const GROUP: &str = "group";
@@ -123,9 +124,9 @@ impl ReplacementReport {
         let more = match &self.id {
             Some(id) => {
                 let number = id.strip_prefix(&format!("{group}-")).unwrap_or(id);
-                format!("redis-failover history {group} {number}")
+                command_line(&["history", group, number])
             }
-            None => format!("redis-failover history {group}"),
+            None => command_line(&["history", group]),
         };
         match self.outcome.as_deref() {
             Some("done") => {

@@ -3,7 +3,7 @@
 use clap::{ArgMatches, Command};
 use hyper::Method;
 
-use super::answers::{ShownGroup, ShownGroups};
+use super::answers::{ShownGroup, ShownGroups, ShownInstance};
 use super::consent::Preview;
 use super::nodes::segment;
 use super::operate::{self, ChangeRequest, Operator};
@@ -51,8 +51,10 @@ async fn resume(
     let mut steps: Vec<String> =
         groups.iter().filter(rests).take(operate::NAMED_MAX).map(why).collect();
     steps.push("a dead master is replaced again, at once if it is dead now".to_owned());
+    let warnings = groups.iter().filter(rests).flat_map(second_masters);
+    let warnings = warnings.take(operate::NAMED_MAX).collect();
     let change = ChangeRequest { method: Method::POST, path, body: None };
-    let plan = Preview { title: format!("resume {which}"), steps, warnings: Vec::new() };
+    let plan = Preview { title: format!("resume {which}"), steps, warnings };
     let answer = operator.change(&change, &plan, output).await?;
     let mut left = if named.is_none() { answer.read::<ShownGroups>()?.groups } else { Vec::new() };
     left.retain(|group| group.status == "paused");
@@ -65,6 +67,21 @@ async fn resume(
         )),
     });
     Ok(Exit::Done)
+}
+
+/// A warning for each server that is a master beside the recorded one. Resuming does not choose between them.
+fn second_masters(group: &ShownGroup) -> impl Iterator<Item = String> {
+    let ShownGroup { master, instances, diagnosis, .. } = group;
+    let is_master = |instance: &&ShownInstance| instance.state == "up" && instance.role == "master";
+    let stays = group.master_instance().filter(is_master).is_some()
+        && diagnosis.name != "MasterRestartedEmpty";
+    let others = instances.iter().filter(move |other| stays && other.addr != *master);
+    others.filter(is_master).map(move |ShownInstance { addr, .. }| {
+        format!(
+            "{addr} is a master too, but {master} stays the master, and writes that only {addr} has can be lost; to keep \
+             {addr} instead, first make {master} its replica"
+        )
+    })
 }
 
 /// The names of the first groups, and the number of the others.

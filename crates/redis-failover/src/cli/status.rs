@@ -14,6 +14,7 @@ use super::output::{self, Output, Tone, age, bytes};
 use super::overview::{self, GroupHealth};
 use super::table::{Row, Table, Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
+use crate::command_line::command_line;
 use crate::config::ConfigError;
 
 const GROUP: &str = "group";
@@ -132,6 +133,10 @@ fn group_details(group: &ShownGroup, now: Time, output: &Output) -> Vec<String> 
         problems.push(group.diagnosis.reason.as_str().into());
     }
     lines.extend(problems.iter().flat_map(|problem| wrapped(problem, 2, output)));
+    if group.status == "halted" {
+        let resume = Text::new(command_line(&["resume", &group.name]), Tone::Quiet);
+        lines.extend(wrapped(&resume, 2, output));
+    }
     lines.push(String::new());
     let mut heading = vec!["STATE", "FOR", "INSTANCE", "ROLE", "BEHIND", "TAKES OVER"];
     let rules = group.instances.iter().any(|instance| instance.rule.is_some());
@@ -173,6 +178,7 @@ fn instance_row(group: &ShownGroup, instance: &ShownInstance, now: Time) -> Row 
     let why = instance.not_eligible_because.as_ref();
     let note = why.filter(|_| takes_over == "no" && instance.state != "down");
     let role = match instance.role.as_str() {
+        "replica" if is_master && instance.state == "up" => "master, now a replica",
         _ if is_master => "master",
         "master" if instance.state == "up" => "also master",
         "master" => "old master",
@@ -259,6 +265,19 @@ mod tests {
                 "            this is why it is Healthy"
             ]
         );
+    }
+
+    #[test]
+    fn a_halted_group_shows_the_real_roles_and_how_to_resume_it() {
+        let instances = [
+            instance("10.0.0.1:6379", "replica", "up", Some("is the master")),
+            instance("10.0.0.2:6379", "master", "up", None),
+        ];
+        let group = group("shop", "MasterBecameReplica", &instances);
+        let halted = ShownGroup { status: "halted".to_owned(), ..group };
+        let shown = group_details(&halted, now(), &Output::for_tests(80)).join("\n");
+        assert!(shown.contains("\n  redis-failover resume shop\n"), "{shown}");
+        assert!(shown.contains("10.0.0.1:6379  master, now a replica"), "{shown}");
     }
 
     #[test]

@@ -21,6 +21,7 @@ use super::answers::Answers;
 use super::ask::Examined;
 use super::finding::Finding;
 use crate::cluster::ClusterView;
+use crate::command_line::command_line;
 
 /// Maximum number of names of one kind in a sentence; the others are counted.
 const NAMED_MAX: usize = 4;
@@ -90,6 +91,11 @@ impl<'a> Case<'a> {
     /// Applies a rule to each instance and collects the findings.
     fn each(&self, rule: impl Fn(&'a Addr, &'a Answers) -> Option<Finding>) -> Vec<Finding> {
         self.answered().filter_map(|(addr, answers)| rule(addr, answers)).collect()
+    }
+
+    /// A command of this program for the group, with further arguments.
+    fn command(&self, verb: &str, args: &[&str]) -> String {
+        command_line(&[&[verb, self.group.name.as_str()], args].concat())
     }
 
     fn is_master(&self, addr: &Addr) -> bool {

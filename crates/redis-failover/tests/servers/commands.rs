@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::common::child::{self, Owned};
 use crate::common::daemon::Ended;
 use crate::common::ports::Port;
+use crate::common::scenario::wait_for_diagnosis;
 use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
 
 /// Runs a command against these nodes, without a terminal.
@@ -151,6 +152,30 @@ fn nothing_is_changed_without_confirmation() {
     assert_eq!(daemon.history(&name), Vec::<Value>::new());
     let view = daemon.group(&name).expect("it is known");
     assert_eq!((&view["status"], &view["instances"][1]["rule"]), (&json!("active"), &Value::Null));
+}
+
+#[test]
+fn resume_warns_of_a_second_master_and_its_advice_keeps_that_one() {
+    let group = Group::start(ServerKind::Redis, 1);
+    let daemon = guard(&group, &[]);
+    let (nodes, name) = (daemon.http().to_string(), group.master.addr());
+    let second = &group.replicas[0];
+    let asked = || {
+        ends(&nodes, &["resume", &name], 3).stderr.split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    ends(&nodes, &["pause", &name, "--yes"], 0);
+    second.promote_by_hand();
+    second.cmd(&["SET", "own", "1"]);
+    wait_for_diagnosis(&daemon, &name, "TwoMasters");
+    let advice = format!("to keep {} instead, first make {name} its replica", second.addr());
+    assert!(asked().contains(&advice), "{}", asked());
+
+    group.master.replica_of(second);
+    wait_for_diagnosis(&daemon, &name, "MasterBecameReplica");
+    assert!(!asked().contains("warning"), "{}", asked());
+    ends(&nodes, &["resume", &name, "--yes"], 0);
+    daemon.wait_for_master(&second.addr(), PATIENCE);
+    assert_eq!(second.cmd(&["GET", "own"]), "1");
 }
 
 #[test]

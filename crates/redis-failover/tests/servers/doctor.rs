@@ -547,7 +547,7 @@ fn a_hung_instance_does_not_hold_the_answer() {
     assert!(!brief.iter().any(|(code, ..)| code == "not_asked"), "{found:#?}");
     group.replicas[0].kill9();
     let found = wait_for_finding(&daemon, &name, "no_answer", Some(&hung));
-    assert_has(&found, "fix", &["DELETE /v1/groups/"]);
+    assert_has(&found, "fix", &[&format!("redis-failover forget {name} {hung}")]);
 }
 
 #[test]
@@ -559,7 +559,7 @@ fn the_state_of_the_group_is_part_of_it() {
     assert_eq!(daemon.post(&pause, r#"{"reason":"new switch"}"#).status, 200);
     let found = wait_for_finding(&daemon, &name, "paused", None);
     assert_has(&found, "message", &["new switch"]);
-    assert_has(&found, "fix", &["/resume"]);
+    assert_has(&found, "fix", &[&format!("redis-failover resume {name}")]);
 }
 
 #[test]

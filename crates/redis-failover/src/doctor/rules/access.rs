@@ -100,7 +100,10 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
             (
                 FindingSeverity::Error,
                 "it is the master of the group",
-                "check whether it runs, and what GET /v1/groups says about it".to_owned(),
+                format!(
+                    "check whether it runs, and what {} says about it",
+                    case.command("status", &[])
+                ),
             )
         } else {
             let may_be_frozen = case.group.flavor == Some(Flavor::Ledisdb) && is_timeout(why);
@@ -112,8 +115,8 @@ pub(super) fn no_answer(case: &Case<'_>) -> Vec<Finding> {
                 FindingSeverity::Warning,
                 "it cannot take over, and nothing else is known about it",
                 format!(
-                    "{start}, or if it no longer exists, DELETE /v1/groups/{}/replicas/{addr}",
-                    case.group.name
+                    "{start}, or if it no longer exists, run {}",
+                    case.command("forget", &[&addr.to_string()])
                 ),
             )
         };

@@ -71,8 +71,8 @@ pub(super) fn none_eligible(case: &Case<'_>) -> Vec<Finding> {
             "every replica has the rule \"never\": if the master dies, no server can take over"
                 .to_owned(),
             format!(
-                "DELETE /v1/groups/{}/rules/{}, or remove the rule from [[group.instance]]",
-                case.group.name, replicas[0].addr
+                "run {}, or remove the rule from [[group.instance]]",
+                case.command("rule", &[&replicas[0].addr.to_string(), "none"])
             ),
         )
     } else if replicas.iter().all(|replica| is_excluded_by_location(case, replica)) {
@@ -116,7 +116,7 @@ pub(super) fn not_eligible(case: &Case<'_>) -> Vec<Finding> {
             Code::NotEligible,
             &replica.addr,
             format!("{} could not take over now: it {why}", replica.addr),
-            "check its log, and its link in GET /v1/groups; until then the group has one fewer candidate",
+            "check its log, and its link to the master; until then the group has one fewer candidate",
         ))
     };
     case.replicas()

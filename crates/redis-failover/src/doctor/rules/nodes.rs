@@ -107,7 +107,7 @@ pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {
         voters.len(),
         listed(&away)
     );
-    let fix = "start it and check its log; remove a node that no longer exists with DELETE /v1/cluster/members/{addr}";
+    let fix = "start it and check its log; remove a node that no longer exists with redis-failover members remove ADDRESS";
     vec![Finding::new(severity, Code::NodeUnreachable, None, message, fix)]
 }
 
@@ -163,7 +163,7 @@ pub(super) fn loopback(case: &Case<'_>) -> Vec<Finding> {
 /// Reports the diagnosis of the group: a condition that blocks action now will still block it later.
 pub(super) fn state(case: &Case<'_>) -> Vec<Finding> {
     let group = case.group;
-    let resume = format!("find out why, then POST /v1/groups/{}/resume", group.name);
+    let resume = format!("find out why, then run {}", case.command("resume", &[]));
     let why = group.status_reason.as_deref().unwrap_or("no reason is recorded");
     let mut findings = Vec::new();
     let mut find = |severity, code, message: String, fix: String| {
@@ -193,7 +193,7 @@ pub(super) fn state(case: &Case<'_>) -> Vec<Finding> {
             FindingSeverity::Warning,
             Code::Diagnosis,
             format!("the diagnosis is {}: {}{idle}", diagnosis.name, diagnosis.reason),
-            format!("check GET /v1/groups/{}, which shows every instance", group.name),
+            format!("run {}, which shows every instance", case.command("status", &[])),
         );
     }
     findings
