@@ -50,7 +50,7 @@ page-test:
 	bash scripts/install-deps.sh redis chromium nodejs openssl
 	$(CARGO) build -p redis-failover --bin redis-failover
 	cd crates/redis-failover/tests/page && npm install --no-package-lock --no-audit --no-fund --loglevel=error && \
-		timeout 120 node page.test.js
+		timeout 600 node page.test.js
 
 # Searches for input that breaks a parser, for SECONDS per parser. `make fuzz FUZZ="resp http"` runs only these targets.
 fuzz:

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
-import { after, before, test } from 'node:test';
+import { after, afterEach, before, test } from 'node:test';
 
 import { masters } from './crowd.js';
 import { Rig, api, ask, until } from './rig.js';
@@ -14,14 +14,15 @@ const QUICK = ['-check_interval=100', '-max_down_time=1'];
 
 let rig;
 before(async () => (rig = await new Rig().open()));
+afterEach(() => rig.clear());
 after(() => rig.close());
 
 /** A node that guards these groups, `{ name: group }`, and knows their servers. */
-async function guard(groups) {
+async function guard(groups, ...flags) {
   const file = rig.path(`${Object.keys(groups)[0].replace(/\W/g, '')}.toml`);
   const text = Object.entries(groups).map(([name, { master }]) => `[[group]]\nname = ${JSON.stringify(name)}\nmaster = "${master.addr}"\n`);
   await writeFile(file, text.join('\n'));
-  const node = await rig.program([`-config=${file}`, ...QUICK]);
+  const node = await rig.program([`-config=${file}`, ...QUICK, ...flags]);
   const isReady = ({ successor, severity }) => successor && severity === 'ok';
   const countReady = async () => (await api(node, 'v1/groups')).groups.filter(isReady).length;
   await until('the node knows all servers', async () => (await countReady()) === Object.keys(groups).length);
@@ -30,6 +31,8 @@ async function guard(groups) {
 
 const row = (page, name) => page.locator('.groups li').filter({ has: page.getByText(name, { exact: true }) });
 const dialog = (page) => page.getByRole('dialog');
+/** Waits until the page has drawn what it knows. */
+const frames = (page) => page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
 const masterOf = async (node, name) => (await api(node, `v1/groups/${encodeURIComponent(name)}`)).group.master;
 
 test('a new master is shown within a second', async () => {
@@ -63,6 +66,49 @@ test('a new master is shown within a second', async () => {
   // The group is now first in the list, because its old master is down.
   await page.keyboard.press('Escape');
   await page.locator('.groups li').first().getByText('one replica down').waitFor();
+  assert.deepEqual(page.faults, []);
+});
+
+test('the timeline of a slow change of master is open while it runs, and afterwards', async () => {
+  const { master, replicas } = await rig.group(1);
+  const node = await guard({ slow: { master } }, '-max_down_time=60');
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/slow`);
+  await page.getByRole('button', { name: 'Switch over…' }).waitFor();
+  // The replica still answers, but cannot catch up with this write.
+  await ask(replicas[0].port, 'CLIENT PAUSE 60000 WRITE');
+  await ask(master.port, 'SET late 1');
+  const done = api(node, 'v1/groups/slow/switchover', { method: 'POST', body: JSON.stringify({ timeout_ms: 60_000 }) });
+  await page.locator('.history details[open]').getByText('running').waitFor();
+  await ask(replicas[0].port, 'CLIENT UNPAUSE');
+  await done;
+  await page.getByRole('rowheader', { name: 'promoted' }).waitFor();
+  assert.deepEqual(page.faults, []);
+});
+
+test('an answer that comes late does not bring back the old master', async () => {
+  const { master, replicas } = await rig.group(1);
+  const node = await guard({ late: { master } });
+  const page = await rig.window();
+  // The first answers about the group and its history are held back. Later ones about the group would hide a mistake.
+  await page.addInitScript(() => {
+    const [realFetch, held] = [fetch, (window.held = new Map())];
+    window.fetch = async (url, options) => {
+      const about = /history|groups\/late$/.exec(url)?.[0];
+      const response = await realFetch(url, options);
+      if (!about || (about === 'history' && held.has(about))) return response;
+      const copy = new Response(await response.text(), response);
+      return new Promise((resolve) => held.has(about) || held.set(about, () => resolve(copy)));
+    };
+  });
+  await page.goto(`${node.url}#/groups/late`);
+  await page.waitForFunction(() => window.held.size === 2);
+  await master.kill();
+  await page.locator('.history').getByText('done, writable again').waitFor();
+  await page.evaluate(() => window.held.forEach((release) => release()));
+  await frames(page);
+  assert.ok((await page.locator('.server .addr').first().textContent()).startsWith(replicas[0].addr), 'the master');
+  assert.ok(await page.locator('.history').isVisible(), 'the history');
   assert.deepEqual(page.faults, []);
 });
 
@@ -120,6 +166,19 @@ test('a switchover by mouse, and one by keyboard alone', async () => {
   await press('Enter');
   await dialog(page).waitFor({ state: 'detached' });
   assert.equal(await masterOf(node, 'cache'), master.addr);
+  assert.deepEqual(page.faults, []);
+});
+
+test('resuming warns of a second master', async () => {
+  const group = await rig.group(1);
+  const node = await guard({ twice: group });
+  await api(node, 'v1/groups/twice/pause', { method: 'POST' });
+  await ask(group.replicas[0].port, 'REPLICAOF NO ONE');
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/twice`);
+  await page.getByText('is a master too').waitFor();
+  await page.getByRole('button', { name: 'Resume…' }).click();
+  await dialog(page).getByText(`To keep ${group.replicas[0].addr} instead, first make ${group.master.addr} its replica.`).waitFor();
   assert.deepEqual(page.faults, []);
 });
 
@@ -210,7 +269,6 @@ test('the link to the leader works between nodes with TLS', async () => {
     return follower >= 0 && { follower, link: found[follower] };
   });
   assert.equal(link, urls[1 - follower]);
-  await Promise.all(pages.map((page) => page.close()));
 });
 
 test('the first master is added on the page', async () => {
@@ -244,32 +302,32 @@ test('a thousand groups are quick', async () => {
   await until('the node knows all servers', async () => isWell(await api(node, 'v1/health')), 40_000);
 
   const page = await rig.window();
+  // The limits are processor time of the page. The time on the clock also depends on what else the machine does.
+  const tools = await page.context().newCDPSession(page);
+  await tools.send('Performance.enable', { timeDomain: 'threadTicks' });
+  const busyMs = async () => 1_000 * (await tools.send('Performance.getMetrics')).metrics.find(({ name }) => name === 'TaskDuration').value;
   const measure = async (what, limitMs, act) => {
-    const startedAt = performance.now();
+    const [busyBefore, startedAt] = [await busyMs(), performance.now()];
     await act();
-    const took = Math.round(performance.now() - startedAt);
-    console.log(`  ${what}: ${took} ms`);
-    assert.ok(took < limitMs, `${what}: ${took} ms, and ${limitMs} ms are allowed`);
+    await frames(page);
+    const [took, busy] = [performance.now() - startedAt, (await busyMs()) - busyBefore].map(Math.round);
+    console.log(`  ${what}: ${took} ms, of which the page worked ${busy} ms`);
+    assert.ok(busy > 0 && busy < limitMs, `${what}: the page worked ${busy} ms, and ${limitMs} ms are allowed`);
   };
   const hasRows = (count) => document.querySelectorAll('.groups li:not([hidden])').length === count;
   const rows = (count) => page.waitForFunction(hasRows, count, { polling: 'raf' });
-  await measure('first picture', 5_000, async () => {
+  await measure('first picture', 2_500, async () => {
     await page.goto(node.url);
     await rows(GROUPS);
   });
-  await measure('search', 2_000, async () => {
+  await measure('search', 1_000, async () => {
     await page.getByRole('searchbox').fill('127.1.3.7:');
     await rows(1);
   });
-  await measure('end of the search', 2_000, async () => {
+  await measure('end of the search', 1_000, async () => {
     await page.getByRole('searchbox').fill('');
     await rows(GROUPS);
   });
-  await measure('scroll to the end', 2_000, () =>
-    page.evaluate(async () => {
-      scrollTo(0, document.body.scrollHeight);
-      await new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)));
-    }),
-  );
+  await measure('scroll to the end', 1_000, () => page.evaluate(() => scrollTo(0, document.body.scrollHeight)));
   assert.deepEqual(page.faults, []);
 });

@@ -35,9 +35,15 @@ export class Rig {
     return this;
   }
 
-  async close() {
-    await this.browser?.close();
+  /** Ends all windows and programs, so that they do not slow down the next test. The browser stays. */
+  async clear() {
+    await Promise.all(this.browser?.contexts().map((context) => context.close()) ?? []);
     await Promise.all([...this.#children].map((child) => end(child)));
+  }
+
+  async close() {
+    await this.clear();
+    await this.browser?.close();
     await rm(this.#dir, { recursive: true, force: true, maxRetries: 5 });
   }
 
@@ -89,7 +95,7 @@ export class Rig {
     const child = this.start('redis-server', ['--bind', '127.0.0.1', '--port', port, ...quick, ...options].map(String));
     // The server logs this when it has the port, and exits if the port is taken.
     await until(`a Redis server on ${port}`, () => child.hasEnded || child.log.includes('Ready to accept connections'));
-    return child.hasEnded ? null : { port, addr: `127.0.0.1:${port}`, kill: () => end(child) };
+    return child.hasEnded ? null : { port, addr: `127.0.0.1:${port}`, child, kill: () => end(child) };
   }
 
   /** Servers of many groups that only answer; see `crowd.js`. */

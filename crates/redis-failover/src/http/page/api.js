@@ -23,6 +23,17 @@ export async function get(path, limitMs = 10_000) {
   }
 }
 
+/** A `get` for repeated reads of one thing. It returns the answer or `{ error }`, and `null` if a later read came back first. */
+export function inOrder() {
+  let [sent, newest] = [0, 0];
+  return async (path) => {
+    const number = (sent += 1);
+    const answer = await get(path).catch((error) => ({ error }));
+    newest = Math.max(newest, number);
+    return number === newest ? answer : null;
+  };
+}
+
 /** Changes something. There is no limit here: the node answers when the change has ended, or when it gives up waiting. */
 export async function send(method, path, body) {
   try {

@@ -1,6 +1,6 @@
 // One group: its servers, who would take over, what can be done, and what was done.
 
-import { get, within } from './api.js';
+import { get, inOrder, within } from './api.js';
 import { el, fill } from './dom.js';
 import { entries } from './history.js';
 import { openForget, openPause, openResume, openRule } from './operate.js';
@@ -19,6 +19,7 @@ export class Group {
   #findings = null;
   #timer = null;
   #missing = null;
+  #getNewest = inOrder();
 
   constructor(name) {
     this.name = name;
@@ -43,8 +44,11 @@ export class Group {
 
   async #refresh() {
     if (state.lostAt) return;
+    const before = state.groups.get(this.name);
     try {
-      replace(this.name, (await get(within(this.name))).group);
+      const { group } = await get(within(this.name));
+      // An event that came meanwhile may be newer.
+      if (state.groups.get(this.name) === before) replace(this.name, group);
     } catch {
       // Keep the current content; other code checks whether the node answers.
     }
@@ -53,12 +57,10 @@ export class Group {
 
   async #read() {
     const query = new URLSearchParams({ group: this.name, limit: HISTORY_LIMIT });
-    try {
-      this.#history = (await get(`v1/history?${query}`)).history;
-      this.#missing = null;
-    } catch (error) {
-      this.#missing = error.message;
-    }
+    const answer = await this.#getNewest(`v1/history?${query}`);
+    if (!answer) return;
+    this.#history = answer.history ?? this.#history;
+    this.#missing = answer.error?.message;
     this.#draw();
   }
 
@@ -136,10 +138,12 @@ function verdict(group) {
 function actions(group) {
   const isDown = group.instances[0]?.state === 'down';
   const button = (text, open) => el('button', { type: 'button', key: text, onclick: () => open(group) }, text);
+  // A halted group refuses everything else.
+  if (group.status === 'halted') return el('p', { class: 'actions' }, button('Resume…', openResume));
   return el(
     'p',
     { class: 'actions' },
-    isIdle(group) && button('Resume…', openResume),
+    group.status === 'paused' && button('Resume…', openResume),
     !isDown && button('Switch over…', openSwitchover),
     button('Fail over…', openFailover),
     group.status !== 'paused' && button('Pause…', openPause),

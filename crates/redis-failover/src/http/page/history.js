@@ -1,6 +1,6 @@
 // What was done and why, with the time of every step as exactly as the record has it.
 
-import { get } from './api.js';
+import { inOrder } from './api.js';
 import { el, fill } from './dom.js';
 import { moment, prose } from './times.js';
 import { exact, size, spaced } from './words.js';
@@ -8,11 +8,13 @@ import { exact, size, spaced } from './words.js';
 const LIMIT = 100;
 /** Many groups may change at once. */
 const REREAD_MS = 1_000;
+const CHANGES_OF_MASTER = ['failover', 'manual_failover', 'switchover'];
 
 export class History {
   title = 'History';
   #root = el('section', {});
   #timer = null;
+  #getNewest = inOrder();
 
   open(main) {
     main.replaceChildren(this.#root);
@@ -33,12 +35,9 @@ export class History {
   }
 
   async #read() {
-    let content;
-    try {
-      content = entries((await get(`v1/history?limit=${LIMIT}`)).history, { isOfOne: false });
-    } catch (error) {
-      content = el('p', { class: 'refused' }, error.message);
-    }
+    const answer = await this.#getNewest(`v1/history?limit=${LIMIT}`);
+    if (!answer) return;
+    const content = answer.error ? el('p', { class: 'refused' }, answer.error.message) : entries(answer.history, { isOfOne: false });
     fill(this.#root, el('h1', {}, 'History'), content);
   }
 }
@@ -46,7 +45,7 @@ export class History {
 /** Entries, newest first. The newest change of a master of one group is open. */
 export function entries(history, { isOfOne }) {
   if (history.length === 0) return el('p', { class: 'quiet' }, 'Nothing was done yet.');
-  const newest = isOfOne && history.find((entry) => entry.write_gap_ms !== null);
+  const newest = isOfOne && history.find((entry) => CHANGES_OF_MASTER.includes(entry.kind));
   return el('ol', { class: 'history' }, history.map((entry) => el('li', { key: entry.id }, one(entry, isOfOne, entry === newest))));
 }
 

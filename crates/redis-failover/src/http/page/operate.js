@@ -42,8 +42,8 @@ export function openResume(group) {
   ask({
     title: `Resume ${group.name}`,
     plan: () => ({
-      sentence: 'Failovers are enabled again. A master that you promoted manually meanwhile is adopted if it has the data.',
-      warnings: group.severity === 'ok' ? [] : [sentence(group)],
+      sentence: 'Failovers are enabled again. A master that you promoted meanwhile is adopted if it is the only one, and has the data.',
+      warnings: group.severity === 'ok' ? [] : [sentence(group), ...secondMasters(group)],
       verb: 'Resume',
       act: async () => {
         await send('POST', within(group.name, 'resume'));
@@ -51,6 +51,16 @@ export function openResume(group) {
       },
     }),
   });
+}
+
+/** A warning for each server that is a master beside the recorded one. Resuming does not choose between them. */
+function secondMasters({ master, instances, diagnosis }) {
+  const masters = instances.filter(({ state, role }) => state === 'up' && role === 'master').map(({ addr }) => addr);
+  if (!masters.includes(master) || diagnosis.name === 'MasterRestartedEmpty') return [];
+  const warning = (addr) =>
+    `${addr} is a master too, but ${master} stays the master, and writes that only ${addr} has can be lost. ` +
+    `To keep ${addr} instead, first make ${master} its replica.`;
+  return masters.filter((addr) => addr !== master).map(warning);
 }
 
 export function openRule(group, { addr, rule }) {
