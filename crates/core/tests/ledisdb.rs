@@ -11,7 +11,7 @@ use failover_core::fleet::{Fleet, Policies};
 use failover_core::instance::{Facts, Flavor, Link, Role};
 use failover_core::node::{GroupName, Leadership, NodeId, Token};
 use failover_core::policy::Policy;
-use failover_core::record::{FullCopy, GroupEntry, HistoryEntry, Kind, Outcome};
+use failover_core::record::{Change, FullCopy, GroupEntry, HistoryEntry, Kind, Outcome};
 use failover_core::time::Time;
 use failover_core::view::GroupView;
 
@@ -1121,5 +1121,31 @@ fn data_that_all_servers_lost_is_in_the_history_once() {
         desk.pass(30_000);
         assert!(desk.entry().instances.contains_key(&addr(3)));
         assert_eq!(desk.of_kind(Kind::Failover).len(), 1, "{has_replica}");
+    }
+}
+
+#[test]
+fn what_a_new_master_reported_as_a_replica_does_not_make_it_an_emptied_master() {
+    let mut desk = Desk::new();
+    desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("other") }));
+    desk.kill(2);
+    desk.starts(2, Some(1));
+    desk.server(2).link = LOST;
+    desk.pass(3000);
+    // The leader promotes it after further writes, and it hangs before this node reads it again.
+    desk.server(2).mood = Mood::Hangs;
+    (desk.server(3).follows, desk.server(3).offset) = (Some(2), 102);
+    let before = desk.entry().clone();
+    let change = Change {
+        group: group(),
+        expect: desk.fleet.record().revision(&group()),
+        what: "a switchover".to_owned(),
+        entry: Some(GroupEntry { master: addr(2), epoch: before.epoch + 1, ..before }.into()),
+        history: None,
+    };
+    desk.handle(Event::Committed { id: None, changes: vec![change] });
+    for _ in 0..50 {
+        desk.pass(10);
+        assert_ne!(desk.view().diagnosis.name, "MasterRestartedEmpty");
     }
 }

@@ -62,9 +62,12 @@ impl See<'_> {
         }
         let watch = self.watches.serving(&self.record.master)?;
         let facts = watch.facts()?;
-        if watch.lost_writes()
-            || facts.run_id.is_none() && !facts.is_master() && watch.came_back_so()
-        {
+        let is_nameless_replica = facts.run_id.is_none() && !facts.is_master();
+        if is_nameless_replica && facts.asked_at < self.reign.since() {
+            // It said so before its promotion.
+            return None;
+        }
+        if watch.lost_writes() || is_nameless_replica && watch.came_back_so() {
             return Some(self.judge_lost_writes(ask));
         }
         let is_new = facts.run_id.as_ref()? != self.record.master_run_id.as_ref()?;
