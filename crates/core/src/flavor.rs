@@ -49,6 +49,17 @@ pub struct Manners {
     pub holds: &'static str,
 }
 
+impl Manners {
+    /// An amount of data with its unit, for sentences.
+    pub(crate) fn amount(&self, count: u64) -> String {
+        match (count, self.holds) {
+            (1, "keys") => "1 key".to_owned(),
+            (1, "log entries") => "1 log entry".to_owned(),
+            (_, holds) => format!("{count} {holds}"),
+        }
+    }
+}
+
 const REDIS: Manners = Manners {
     finds_common: true,
     keeps_role: true,

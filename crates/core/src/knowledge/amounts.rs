@@ -31,10 +31,10 @@ pub(crate) fn is_less(keys: u64, other: u64, share: u64) -> bool {
 
 /// The reported key count of an instance, for messages.
 pub(crate) fn describe_keys(watch: &Watch) -> String {
-    let holds = watch.facts().map_or(Flavor::Redis, |facts| facts.flavor).manners().holds;
+    let manners = watch.facts().map_or(Flavor::Redis, |facts| facts.flavor).manners();
     match watch.keys_now() {
-        Some(0) => format!("no {holds}"),
-        Some(keys) => format!("{keys} {holds}"),
-        None => format!("an unknown number of {holds}"),
+        Some(0) => format!("no {}", manners.holds),
+        Some(keys) => manners.amount(keys),
+        None => format!("an unknown number of {}", manners.holds),
     }
 }

@@ -15,9 +15,9 @@ impl See<'_> {
         }
         let (master, keys) = (&self.record.master, self.keys_at_risk(addr)?);
         Some(format!(
-            "{addr} has {keys} {}, but {master}, the recorded master, never had more than {}: it is not told to follow, \
+            "{addr} has {}, but {master}, the recorded master, never had more than {}: it is not told to follow, \
              which would delete its data; a forced failover makes it the master, and forgetting it gives up its data",
-            self.manners().holds,
+            self.manners().amount(keys),
             self.master()?.keys_most()
         ))
     }

@@ -85,12 +85,13 @@ impl See<'_> {
                  a copy of this group's data, forget it"
             )),
             Role::Master { .. } => {
-                let keys = watch.keys_now().map(|keys| format!(" {keys}")).unwrap_or_default();
+                let manners = self.manners();
+                let keys = watch.keys_now().map(|keys| manners.amount(keys));
                 Some(format!(
-                    "{addr} was a replica and is a master now, with{keys} {} that this group may not have: it may be a \
+                    "{addr} was a replica and is a master now, with {} that this group may not have: it may be a \
                      different server, and following {master} would delete its data. Forget it if it is, or point it at \
                      {master} if its data can go",
-                    self.manners().holds
+                    keys.as_deref().unwrap_or(manners.holds)
                 ))
             }
         }

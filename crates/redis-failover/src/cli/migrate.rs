@@ -30,7 +30,7 @@ A broker is written as
 Logins are in the environment: REDIS_FAILOVER_ZK_USER and REDIS_FAILOVER_ZK_PASSWORD[_FILE], and the same with ETCD.
 
 First pause all groups (redis-failover pause), then copy, stop the old nodes, start the new ones, and resume the groups
-(POST /v1/resume). The members are not copied: each node becomes a member when it starts.
+(redis-failover resume). The members are not copied: each node becomes a member when it starts.
 Exit status: 0 everything was copied, 1 the copy failed and must not be used, 2 bad flag.";
 
 pub(super) fn command() -> Command {
@@ -103,7 +103,7 @@ impl Migrate {
         let history: usize = record.entries().map(|(name, _)| record.history(name).len()).sum();
         say(&format!(
             "Copied {} from {from} to {to} (history entries: {history}).\n\
-             Next: stop the nodes that use {from}, start those that use {to}, and resume the groups (POST /v1/resume).",
+             Next: stop the nodes that use {from}, start those that use {to}, and resume the groups (redis-failover resume).",
             counted(record.len(), "group")
         ));
         if let BrokerUrl::Raft { .. } = to {

@@ -190,7 +190,7 @@ fn stops_under_its_promotion() -> bool {
     let new = entry["new_master"].as_str().expect("there is one").to_owned();
     let steps = entry["steps"].as_array().expect("the steps are a list");
     let is_unknown = |step: &Value| {
-        step["note"].as_str().is_some_and(|why| why.contains("it did not confirm within"))
+        step["note"].as_str().is_some_and(|why| why.contains("it did not confirm in time"))
     };
     let Some(given_up) = steps.iter().find(|step| step["name"] == "failed" && is_unknown(step))
     else {

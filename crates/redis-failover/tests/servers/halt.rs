@@ -29,7 +29,7 @@ fn lose_the_promotion(group: &mut Group, daemon: &Daemon, candidate: &str) -> bo
         let entry = failovers(daemon, &name).into_iter().next()?;
         let steps = entry["steps"].as_array()?;
         let failed = steps.iter().find(|step| step["name"] == "failed");
-        let unknown = |why: &str| why.contains("it did not confirm within");
+        let unknown = |why: &str| why.contains("it did not confirm in time");
         // A node that resumes after the command's deadline correctly does not send it.
         let log = daemon.log();
         let was_sent = log.split("fault at before-promote-send").nth(1)?.contains("fault at after");

@@ -56,7 +56,7 @@ impl See<'_> {
     }
 
     fn loss_of(&self, watch: &Watch, facts: &Facts) -> Option<Loss> {
-        let (master, holds) = (&self.record.master, self.manners().holds);
+        let (master, manners) = (&self.record.master, self.manners());
         let bytes = self.bytes_lost(watch, facts);
         // Clients may have written since, so use its first key count.
         let began = watch.keys_first().or_else(|| watch.keys_since(watch.process_since()));
@@ -64,9 +64,11 @@ impl See<'_> {
         if let (Some(began), Some(held)) = (began, held)
             && is_less(began, held, EMPTY_SHARE)
         {
-            let left = if began == 0 { "no data".to_owned() } else { format!("{began} {holds}") };
-            let what =
-                format!("{master} restarted with {left}, after {held} {holds} at the last count");
+            let left = if began == 0 { "no data".to_owned() } else { manners.amount(began) };
+            let what = format!(
+                "{master} restarted with {left}, after {} at the last count",
+                manners.amount(held)
+            );
             return Some(Loss { what, bytes });
         }
         let newest = self.record.lineage.first()?;

@@ -81,11 +81,10 @@ impl Failover {
             // Only the wait begins again, and the command in flight is still awaited.
             _ if is_only_candidate(see, target) => self.change_told(|since, _| *since = see.now),
             _ => {
-                let ms = see.policy.promote_timeout.as_millis();
                 self.abandon(
                     plan,
                     true,
-                    format!("it did not confirm within {ms} ms that it is the master"),
+                    "it did not confirm in time that it is the master".to_owned(),
                 );
             }
         }

@@ -133,8 +133,8 @@ fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Optio
     }
     let (other, keys) = see.holder_of_more(master, NOTHING_SHARE)?;
     Some(format!(
-        "{what}, and has almost no data, while {other} has {keys} {}: choose the master with a failover",
-        see.manners().holds
+        "{what}, and has almost no data, while {other} has {}: choose the master with a failover",
+        see.manners().amount(keys)
     ))
 }
 
