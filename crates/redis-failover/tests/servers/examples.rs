@@ -74,6 +74,14 @@ impl Running {
     }
 }
 
+/// Only the master can name its replicas, and an example serves before it has asked the master.
+#[track_caller]
+fn wait_until_monitored(replica: &Server) {
+    wait_until("the replica is monitored", PATIENCE, || {
+        replica.cmd(&["CLIENT", "LIST"]).contains("name=redis-failover").then_some(())
+    });
+}
+
 #[test]
 fn the_minimal_guard_replaces_a_master_and_prints_it() {
     let mut group = Group::start(ServerKind::Redis, 1);
@@ -100,6 +108,7 @@ fn the_proxy_leads_to_the_master_before_and_after_a_failover() {
     assert_eq!(set(&mut connection, "before").expect("the master takes it"), "OK");
     assert_eq!(group.master.cmd(&["GET", "key"]), "before");
     group.wait_in_step();
+    wait_until_monitored(&group.replicas[0]);
     group.master.kill9();
     // The same connection reaches the new master.
     assert_eq!(set(&mut connection, "after").expect("the new master takes it"), "OK");
@@ -116,10 +125,7 @@ fn the_external_store_learns_of_the_new_master_once_it_answers() {
     let example = Running::start("external_store", &[&store.addr(), &old]);
     example.wait_for("stored in");
     assert_eq!(stored(&store), old);
-    // Only the master can name its replicas, and the example may not have asked it yet.
-    wait_until("the replica is monitored", PATIENCE, || {
-        group.replicas[0].cmd(&["CLIENT", "LIST"]).contains("name=redis-failover").then_some(())
-    });
+    wait_until_monitored(&group.replicas[0]);
     // The store is down at that moment, so the handler is called again.
     store.kill9();
     group.master.kill9();
