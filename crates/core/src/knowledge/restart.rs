@@ -98,6 +98,7 @@ impl See<'_> {
             |count| keys.zip(count).is_some_and(|(keys, count)| is_negligible(keys, count));
         let mut lost_all = keys == Some(0) || misses(watch.keys_before(Time::ZERO));
         let mut absent = Vec::new();
+        let mut is_better_one_slow = false;
         let mut held = None;
         for (addr, other) in self.others().filter(|(addr, _)| self.may_hold_group_data(addr)) {
             match self.compare(&new, other) {
@@ -106,6 +107,7 @@ impl See<'_> {
                 compared @ (Compared::Uncounted | Compared::Absent) => {
                     ask.extend(matches!(compared, Compared::Uncounted).then(|| addr.clone()));
                     lost_all |= misses(other.keys_since(Time::ZERO));
+                    is_better_one_slow |= other.state() == State::Up && self.is_ahead(watch, other);
                     absent.push(addr.to_string());
                 }
                 Compared::More { is_much } => match judge(&self.contest_if_emptied(), addr) {
@@ -146,6 +148,11 @@ impl See<'_> {
                 absent.join(", ")
             );
             return Restarted::Waiting { until, why };
+        }
+        // After a power cut all machines are busy. An instance that had more is awaited until it would count as down.
+        let until = since.max(self.reign.since()) + self.policy.max_down_time;
+        if is_better_one_slow && now < until {
+            return Restarted::Asking { until };
         }
         foreign.map_or(Restarted::Kept, |group| {
             Restarted::Held(format!(

@@ -683,6 +683,27 @@ fn a_master_with_an_old_snapshot_that_is_seen_a_moment_before_its_replicas_is_re
 }
 
 #[test]
+fn slow_replicas_that_had_more_than_an_old_snapshot_are_awaited_until_they_count_as_down() {
+    for (offset, silent_ms, master) in [(60, 500, 2), (60, 2500, 1), (100, 500, 1)] {
+        let mut desk = restarted(10, |desk| {
+            desk.server(1).second = Some("h0".to_owned());
+            desk.server(1).offset = offset;
+            [2, 3].into_iter().for_each(|port| desk.hang(port));
+        });
+        desk.pass(silent_ms);
+        let is_accepted = desk.entry().master_run_id.as_deref() == Some("1-1");
+        assert_eq!(is_accepted, master == 1, "offset {offset}, after {silent_ms} ms");
+        for port in [2, 3] {
+            desk.server(port).mood = Mood::Serves;
+            let facts = desk.facts(port);
+            desk.answer_late(port, facts);
+        }
+        desk.pass(3000);
+        assert_eq!(desk.master(), master, "offset {offset}, after {silent_ms} ms");
+    }
+}
+
+#[test]
 fn a_master_that_restarted_with_data_waits_only_briefly_for_down_replicas() {
     let mut desk = restarted(10, |desk| {
         for port in [2, 3] {
