@@ -244,15 +244,15 @@ fn while_the_recorded_master_is_down_the_old_master_is_left_to_the_operator() {
     on_each_kind(|kind| {
         let (group, daemon, name) = without_the_recorded_master(kind, &Options::new());
         assert_untouched(&group, &daemon, &name);
-        // It was briefly loading its data. The diagnosis after that is the one that an operator
-        // reads.
-        let view = wait_for_diagnosis(&daemon, &name, "NoEligibleReplica");
-        let why = view["diagnosis"]["not_acting_because"].as_str().expect("a sentence");
-        for word in [&*name, "history", "force", &format!("/v1/groups/{name}/failover")] {
-            assert!(why.contains(word), "{word} in {why}");
-        }
-        // It is promoted only on an operator's explicit request.
+        // It was briefly loading its data, and is asked again now and then. The reason between these
+        // moments is the one that an operator reads.
         let path = format!("/v1/groups/{name}/failover");
+        daemon.wait_for(&name, PATIENCE, |view| {
+            let why = view["diagnosis"]["not_acting_because"].as_str().unwrap_or_default();
+            view["diagnosis"]["name"] == "NoEligibleReplica"
+                && [&*name, "history", "force", &path].iter().all(|word| why.contains(word))
+        });
+        // It is promoted only on an operator's explicit request.
         let answer = daemon.post(&path, &format!(r#"{{"to":"{name}"}}"#));
         assert_eq!((answer.status, answer.error_code()), (409, Some("refused")), "{}", answer.body);
         let answer = daemon.post(&path, &format!(r#"{{"to":"{name}","force":true}}"#));
