@@ -87,7 +87,8 @@ impl See<'_> {
         let foreign = self.other_group_of(facts);
         let keys = if foreign.is_some() { Some(0) } else { watch.keys_since(since) };
         // It may have become the recorded master long after it restarted, and was not asked before that.
-        let until = since.max(self.reign.since()) + self.policy.corroboration_timeout;
+        let asked_since = since.max(self.reign.since());
+        let until = asked_since + self.policy.corroboration_timeout;
         let new = NewProcess { watch, facts, keys, is_asking: now < until };
         let is_count_old = watch.keys_since(now - COUNT_AGE_MAX).is_none();
         if keys.is_none() && new.is_asking {
@@ -150,7 +151,7 @@ impl See<'_> {
             return Restarted::Waiting { until, why };
         }
         // After a power cut all machines are busy. An instance that had more is awaited until it would count as down.
-        let until = since.max(self.reign.since()) + self.policy.max_down_time;
+        let until = asked_since + self.policy.max_down_time;
         if is_better_one_slow && now < until {
             return Restarted::Asking { until };
         }

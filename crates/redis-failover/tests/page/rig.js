@@ -95,7 +95,7 @@ export class Rig {
     const child = this.start('redis-server', ['--bind', '127.0.0.1', '--port', port, ...quick, ...options].map(String));
     // The server logs this when it has the port, and exits if the port is taken.
     await until(`a Redis server on ${port}`, () => child.hasEnded || child.log.includes('Ready to accept connections'));
-    return child.hasEnded ? null : { port, addr: `127.0.0.1:${port}`, child, kill: () => end(child) };
+    return child.hasEnded ? null : { port, addr: `127.0.0.1:${port}`, kill: () => end(child) };
   }
 
   /** Servers of many groups that only answer; see `crowd.js`. */
