@@ -27,8 +27,8 @@ use crate::requests::extra_timeout;
 
 /// Maximum number of questions from other nodes that wait for the loop. Further ones are refused.
 const INBOX_MAX: usize = 1024;
-/// Maximum time to wait for what another node sees. The core asks again after that.
-pub(crate) const SIGHT_TIMEOUT: Duration = Duration::from_millis(200);
+/// Maximum time to wait for what another node sees. The core asks again sooner, but a distant or busy node is late every time.
+pub(crate) const SIGHT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of groups in one question or hint, so that the answer fits into a frame and comes in time.
 const GROUPS_AT_ONCE_MAX: usize = 64;
 /// Maximum time to wait for the leader when a request is forwarded.
@@ -329,4 +329,16 @@ impl NodeCalls {
 /// The queue of questions from other nodes for the loop.
 pub(crate) fn inbox() -> (mpsc::Sender<Inbound>, mpsc::Receiver<Inbound>) {
     mpsc::channel(INBOX_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use failover_core::policy::Policy;
+
+    use super::*;
+
+    #[test]
+    fn a_vote_is_awaited_for_as_long_as_it_would_count() {
+        assert_eq!(SIGHT_TIMEOUT, Policy::default().testimony_age_max);
+    }
 }

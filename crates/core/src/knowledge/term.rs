@@ -26,6 +26,10 @@ pub(crate) struct Term {
 pub(crate) struct PeerReport {
     pub(crate) asked_at: Time,
     pub(crate) answered_at: Time,
+    /// How long the node takes to answer: the shorter of its last two answers, because a single late one proves nothing.
+    pub(crate) round_trip: Duration,
+    /// How long this answer took.
+    took: Duration,
     /// The master that it had in its record.
     master: Addr,
     sees_dead: bool,
@@ -63,8 +67,17 @@ impl Term {
             (sight.addr.clone(), sight)
         });
         let (master, sees_dead, sights) = (said.master, said.dead.is_some(), sights.collect());
-        let report = PeerReport { asked_at, answered_at: now, master, sees_dead, sights };
-        let is_news = self.report(&node).is_none_or(|before| !before.shows_the_same(&report));
+        let (before, took) = (self.report(&node), now.since(asked_at));
+        let report = PeerReport {
+            asked_at,
+            answered_at: now,
+            round_trip: before.map_or(Duration::ZERO, |before| before.took.min(took)),
+            took,
+            master,
+            sees_dead,
+            sights,
+        };
+        let is_news = before.is_none_or(|before| !before.shows_the_same(&report));
         self.reports.insert(node, report);
         is_news
     }
@@ -72,6 +85,12 @@ impl Term {
     /// Whether every node that has answered sees the master dead.
     pub(crate) fn all_see_dead(&self) -> bool {
         self.reports.values().all(|report| report.sees_dead)
+    }
+
+    /// The longest [`PeerReport::round_trip`] of the nodes that see the master dead.
+    pub(crate) fn slowest_vote(&self) -> Duration {
+        let votes = self.reports.values().filter(|report| report.sees_dead);
+        votes.map(|vote| vote.round_trip).max().unwrap_or_default()
     }
 
     /// Marks the reports that see the master alive as outdated, so that these nodes are asked again.

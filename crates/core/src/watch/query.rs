@@ -1,5 +1,7 @@
 //! Read-only queries of a watch.
 
+use std::time::Duration;
+
 use super::{Comeback, Watch};
 use crate::addr::Addr;
 use crate::instance::Facts;
@@ -109,6 +111,13 @@ impl Watch {
     /// The last facts, if the instance still [serves](Self::serves).
     pub(crate) fn current(&self) -> Option<&Facts> {
         self.facts().filter(|_| self.serves())
+    }
+
+    /// How long its last answer took, if the instance still answers with facts.
+    pub(crate) fn round_trip(&self) -> Option<Duration> {
+        let loads = self.trouble.is_none() && self.how == How::Loading;
+        let facts = self.facts().filter(|_| self.serves() || loads)?;
+        Some(self.last_reply?.since(facts.asked_at))
     }
 
     /// Whether the instance answers now, as a master that accepts writes.

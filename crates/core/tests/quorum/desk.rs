@@ -33,6 +33,8 @@ pub(crate) enum Server {
     Unreachable,
     /// It rejects this node's login.
     Denies,
+    /// It is loading its data.
+    Loads,
 }
 
 /// One node of three. The test simulates the servers, the broker and the other nodes.
@@ -56,6 +58,8 @@ pub(crate) struct Desk {
     /// Proposals are committed at once unless this is set; then they wait in `proposed`.
     pub(crate) slow: bool,
     pub(crate) proposed: Vec<(ProposalId, Vec<Change>)>,
+    /// Probes are answered at once unless this is set; then they wait here, with whether they use a new connection.
+    pub(crate) probes: Option<Vec<(u16, u64, bool)>>,
     pub(crate) asked: Vec<NodeId>,
     pub(crate) hinted: Vec<NodeId>,
     pub(crate) commands: Vec<(u16, Command, Option<NodeId>, u64)>,
@@ -142,6 +146,11 @@ impl Desk {
     /// The same, with servers of this kind.
     pub(crate) fn of(flavor: Flavor, told: &[HookEvent]) -> Self {
         let policy = Policy { max_down_time: Duration::from_secs(1), ..Policy::default() };
+        Self::with(policy, flavor, told)
+    }
+
+    /// The same, with other settings.
+    pub(crate) fn with(policy: Policy, flavor: Flavor, told: &[HookEvent]) -> Self {
         let told = told.iter().copied().collect();
         let policies = Policies { default: policy, told, ..Policies::default() };
         let mut desk = Self {
@@ -161,6 +170,7 @@ impl Desk {
             restarted: None,
             slow: false,
             proposed: Vec::new(),
+            probes: None,
             asked: Vec::new(),
             hinted: Vec::new(),
             commands: Vec::new(),
@@ -210,7 +220,10 @@ impl Desk {
                 Action::Propose { id, changes, .. } => {
                     self.fleet.handle(self.now, Event::Committed { id: Some(id), changes });
                 }
-                Action::Probe { addr, seq, .. } => self.probed(addr.port(), seq),
+                Action::Probe { addr, seq, fresh, .. } => match &mut self.probes {
+                    Some(probes) => probes.push((addr.port(), seq, fresh)),
+                    None => self.probed(addr.port(), seq),
+                },
                 Action::AskPeer { node, .. } => self.asked.push(node),
                 Action::Hint { leader, .. } => self.hinted.push(leader),
                 Action::Command { id, addr, command, via, .. } => {
@@ -237,14 +250,25 @@ impl Desk {
     }
 
     pub(crate) fn probed(&mut self, port: u16, seq: u64) {
-        let addr = addr(port);
-        let outcome = match self.servers[&port].clone() {
-            Server::Silent => return,
+        if let Some(outcome) = self.outcome_of_probe(port) {
+            self.fleet.handle(self.now, Event::Probed { addr: addr(port), seq, outcome });
+        }
+    }
+
+    /// How a probe that is sent now ends, if it does.
+    pub(crate) fn outcome_of_probe(&self, port: u16) -> Option<Probed> {
+        Some(match self.servers[&port].clone() {
+            Server::Silent => return None,
             Server::Unreachable => Probed::Unreachable("no answer".to_owned()),
             Server::Refuses => Probed::Refused,
             Server::Denies => {
                 let health = Health::Auth("DENIED".to_owned());
                 Probed::Replied { health, facts: None, socket: None }
+            }
+            Server::Loads => {
+                let facts = self.facts(port, Role::Master { replicas: Vec::new() });
+                let facts = Some(Box::new(Facts { run_id: Some("again".into()), ..facts }));
+                Probed::Replied { health: Health::Loading, facts, socket: None }
             }
             Server::Is(role) => {
                 let mut facts = self.facts(port, role);
@@ -266,8 +290,7 @@ impl Desk {
                 }
                 Probed::Replied { health: Health::Fine, facts: Some(Box::new(facts)), socket: None }
             }
-        };
-        self.fleet.handle(self.now, Event::Probed { addr, seq, outcome });
+        })
     }
 
     /// The master's process ends, and its replicas notice.

@@ -1,6 +1,7 @@
 //! Several voters, at the level of the fleet: which votes count, and how a new leader continues.
 
 mod desk;
+mod latency;
 mod overload;
 mod requested;
 mod resume;

@@ -96,8 +96,8 @@ impl Failover {
 fn recount_master(plan: &mut Plan<'_>) -> bool {
     let see = plan.see;
     let counted = see.master().and_then(Watch::keys_counted_at);
-    counted.is_some_and(|at| see.now > at + see.policy.corroboration_timeout)
-        && plan.ask_key_count(&see.record.master)
+    let age_max = see.policy.corroboration_timeout + time_to_ask_all(see);
+    counted.is_some_and(|at| see.now > at + age_max) && plan.ask_key_count(&see.record.master)
 }
 
 /// The time from which the replicas' reports about the master count, given when they were asked. Reports expire: after a wait
@@ -105,10 +105,11 @@ fn recount_master(plan: &mut Plan<'_>) -> bool {
 fn reports_count_since(see: &See<'_>, death: Death, asked_at: Time) -> Time {
     let timeout = see.policy.corroboration_timeout;
     let age_max = match death {
-        // Replicas that still had the data may be wiped by now. The transit time of an answer does not count towards its age.
-        Death::Emptied => (timeout / 4 + slowest_answer(see)).min(timeout * 2),
+        // Replicas that still had the data may be wiped by now.
+        Death::Emptied => timeout / 4,
         Death::Refusing | Death::Hung | Death::Unreachable | Death::Loading => timeout * 2,
     };
+    let age_max = age_max + time_to_ask_all(see);
     // A network path that has recovered may have been down for the replicas too, and they may have caught up since.
     let missed = see.master().and_then(Watch::reached_at).is_some_and(|reached| reached > asked_at);
     let asked_at = if missed || see.now > asked_at + age_max { see.now } else { asked_at };
@@ -118,8 +119,12 @@ fn reports_count_since(see: &See<'_>, death: Death, asked_at: Time) -> Time {
     refused.map_or(asked_at, |refused| asked_at.max(refused - timeout))
 }
 
-/// The longest response time among the last probes of all instances except the master.
-fn slowest_answer(see: &See<'_>) -> Duration {
-    let took = |watch: &Watch| Some(watch.last_reply()?.since(watch.current()?.asked_at));
-    see.others().filter_map(|(_, watch)| took(watch)).max().unwrap_or_default()
+/// How long it takes to renew all the evidence for a decision. This does not count towards the age of a server's report, or one
+/// report would expire while the next is awaited, again and again.
+fn time_to_ask_all(see: &See<'_>) -> Duration {
+    let replicas = see.others().filter_map(|(_, watch)| watch.round_trip()).max();
+    // A master that still answers is asked on a new connection.
+    let master = see.master().and_then(Watch::round_trip).unwrap_or_default() * 2;
+    let all = replicas.unwrap_or_default() + master + see.term.slowest_vote();
+    all.min(see.policy.testimony_age_max * 2)
 }
