@@ -158,7 +158,11 @@ impl See<'_> {
             Some(Restarted::Waiting { why, .. } | Restarted::Held(why)) => {
                 return Some((Diagnosis::MasterRestartedEmpty, why.clone()));
             }
-            Some(Restarted::Asking { .. } | Restarted::Kept) | None => {}
+            // It is too early for an all-clear, and for another warning.
+            Some(asking @ Restarted::Asking { .. }) => {
+                return Some(self.conclusion.diagnosis()).zip(asking.describe(master));
+            }
+            Some(Restarted::Kept) | None => {}
         }
         if let Some(of) = watch.facts_since(self.reign.since()).and_then(|facts| facts.follows()) {
             let why = format!("the recorded master {master} reports to be a replica of {of}");

@@ -188,3 +188,21 @@ fn refused_promotions_do_not_halt_the_group_while_another_replica_is_silent() {
     assert!(view.history.iter().any(|entry| entry.outcome == Outcome::Failed), "{view:?}");
     assert_ne!(view.status, failover_core::view::StatusView::Halted, "{:?}", view.status_reason);
 }
+
+#[test]
+fn a_crashed_master_is_not_called_healthy_before_its_data_were_compared() {
+    let mut desk = Desk::new();
+    desk.kill_master();
+    desk.emptied = true;
+    desk.servers.extend([
+        (MASTER, master(&[])),
+        (REPLICA, Server::Silent),
+        (OTHER, Server::Silent),
+    ]);
+    desk.pass(100);
+    let diagnosis = desk.view().diagnosis;
+    assert_eq!(diagnosis.name, "MasterCrashed");
+    assert!(diagnosis.reason.contains("checking whether it still has its data"), "{diagnosis:?}");
+    desk.pass(200);
+    assert_eq!(desk.diagnosis(), "MasterRestartedEmpty");
+}
