@@ -114,20 +114,15 @@ impl Plan<'_> {
     /// Whether the votes against the master are too old to replace it, so that the voters are asked once more.
     ///
     /// Votes that only explain why nothing is done may be older: a group that waits for a candidate for hours need not ask
-    /// all voters all the time. The time that an answer takes does not count, or no vote of a distant or busy node would ever
-    /// be young enough.
+    /// all voters all the time. A vote lasts for two round trips at least, or none from a distant node would ever be young
+    /// enough. Where this node's own connections are refused at this moment, the time that the answer took is not counted.
     pub(crate) fn renews_old_votes(&mut self, SeenDeath { death, sign, .. }: SeenDeath) -> bool {
         let (see, policy) = (self.see, &self.see.policy);
         let Ok(quorum) = policy.quorum_of(see.ctx.voters.len()) else { return false };
         let is_old = |vote: &PeerReport| {
-            let since = match death {
-                // This node's own connections are refused at this moment.
-                Death::Refusing => vote.answered_at,
-                Death::Hung | Death::Unreachable | Death::Loading | Death::Emptied => {
-                    vote.asked_at + vote.round_trip
-                }
-            };
-            see.now.since(since) > policy.vote_age_max && !policy.has(Mutation::StaleVotes)
+            let since = if death == Death::Refusing { vote.answered_at } else { vote.asked_at };
+            let age_max = policy.vote_age_max.max(vote.round_trip * 2);
+            see.now.since(since) > age_max && !policy.has(Mutation::StaleVotes)
         };
         let votes = || see.other_voters().filter_map(|node| Some((node, see.vote_of(node, sign)?)));
         if see.own_vote() + votes().filter(|(_, vote)| !is_old(vote)).count() >= quorum {
