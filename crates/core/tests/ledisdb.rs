@@ -1149,3 +1149,21 @@ fn what_a_new_master_reported_as_a_replica_does_not_make_it_an_emptied_master() 
         assert_ne!(desk.view().diagnosis.name, "MasterRestartedEmpty");
     }
 }
+
+#[test]
+fn no_backup_is_asked_for_while_a_replica_of_the_previous_master_has_the_data() {
+    let mut desk = Desk::new();
+    desk.server(3).stays = true;
+    desk.kill(1);
+    desk.pass(1000);
+    assert_eq!((desk.master(), desk.server(3).follows), (2, Some(1)));
+    desk.server(2).offset = 0;
+    blinks(&mut desk, 2);
+    desk.server(3).stays = false;
+    desk.pass(30_000);
+    let view = desk.view();
+    assert!(view.history.iter().all(|entry| !entry.reason.contains("backup")), "{view:#?}");
+    let why = view.diagnosis.not_acting_because.unwrap_or_default();
+    assert!(why.contains("127.0.0.1:3") && why.contains("forced failover"), "{why}");
+    assert_eq!(desk.server(3).follows, Some(1));
+}

@@ -32,6 +32,11 @@ impl See<'_> {
     pub(crate) fn record_of_loss(&self) -> Option<HistoryEntry> {
         let master = &self.record.master;
         let watch = self.master().filter(|_| self.reign.restarted() == Some(&Restarted::Kept))?;
+        // Without histories, an instance that follows another server was not compared with the master, and may have it all.
+        let has_data = |(addr, _)| self.keys_at_risk(addr).is_some();
+        if !self.manners().finds_common && self.others().any(has_data) {
+            return None;
+        }
         // The run id in the record shows that a restart was dealt with. LedisDB has none.
         let is_recorded = |facts: &&Facts| {
             facts.run_id.is_none() && self.reign.is_loss_recorded(watch.process_since())
