@@ -124,6 +124,7 @@ impl BestPromoted {
             | Observation::Commanded { .. }
             | Observation::Sent { .. }
             | Observation::Testified { .. }
+            | Observation::TestimonyArrived { .. }
             | Observation::Acknowledged { .. }
             | Observation::Emitted { .. }
             | Observation::Promoted { .. } => Ok(()),

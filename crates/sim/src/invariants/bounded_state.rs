@@ -26,6 +26,7 @@ pub(crate) fn observe(seen: &Observation<'_>, truth: &Truth<'_>) -> Result<(), S
             check_limit("steps", saga.history.steps.len(), STEPS_MAX)
         }
         Observation::Testified { .. }
+        | Observation::TestimonyArrived { .. }
         | Observation::Vetted { .. }
         | Observation::Proposed { .. }
         | Observation::Commanded { .. }

@@ -144,6 +144,7 @@ impl BoundedWork {
             Observation::Sent { .. }
             | Observation::Acknowledged { .. }
             | Observation::Testified { .. }
+            | Observation::TestimonyArrived { .. }
             | Observation::Emitted { .. }
             | Observation::Committed { .. }
             | Observation::Promoted { .. } => {}

@@ -82,7 +82,8 @@ impl FencedOut {
             | Observation::Proposed { .. }
             | Observation::Commanded { .. }
             | Observation::Sent { .. }
-            | Observation::Testified { .. } => {}
+            | Observation::Testified { .. }
+            | Observation::TestimonyArrived { .. } => {}
         }
         Ok(())
     }

@@ -102,6 +102,8 @@ pub(crate) enum Observation<'a> {
     Sent { node: usize, addr: &'a Addr, command: &'a Command, token: Token },
     /// A node was asked for its view. `dead` is the recorded master, if the node sees it down.
     Testified { node: usize, dead: Option<&'a Addr> },
+    /// The answer of this node reached the node that had asked for its vote.
+    TestimonyArrived { node: usize, took: Duration },
     /// A server acknowledged a write.
     Acknowledged { server: usize },
     /// The number of actions that the core emitted after one event.

@@ -55,6 +55,7 @@ impl OnePromotion {
             | Observation::Sent { .. }
             | Observation::Acknowledged { .. }
             | Observation::Testified { .. }
+            | Observation::TestimonyArrived { .. }
             | Observation::Emitted { .. } => Ok(()),
         }
     }

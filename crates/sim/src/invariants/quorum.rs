@@ -13,11 +13,11 @@ use failover_core::time::Time;
 use super::{Observation, Truth};
 use crate::faults::CLOCK_DRIFT_PERCENT_MAX;
 
-/// `vote_age_max`.
+/// `vote_age_max`. The vote of a node whose last two answers were slow lasts for two of its round trips.
 const VOTE_AGE_MAX: Duration = Duration::from_millis(200);
 
-/// `testimony_age_max`: if the master also refuses the leader's connections, a vote may take longer to reach a slow leader.
-const CRASH_VOTE_AGE_MAX: Duration = Duration::from_secs(1);
+/// `testimony_age_max`, the limit for any vote. It is the only one if the master also refuses the leader's connections.
+const TESTIMONY_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// The delay until the leader learns that a vote was withdrawn. A slow loop handles all earlier events first.
 const TRANSIT_MAX: Duration = Duration::from_millis(25);
@@ -27,13 +27,15 @@ pub(crate) struct Quorum {
     nodes: usize,
     /// The last vote of each node: its time, the master, and when it was withdrawn.
     votes: BTreeMap<usize, (Time, Addr, Option<Time>)>,
+    /// How long the last two answers of each node took.
+    round_trips: BTreeMap<usize, [Duration; 2]>,
     /// The last decision for which a promotion was sent, and the token of that promotion.
     sent: Option<(u64, u64)>,
 }
 
 impl Quorum {
     pub(crate) fn new(nodes: usize) -> Self {
-        Self { nodes, votes: BTreeMap::new(), sent: None }
+        Self { nodes, votes: BTreeMap::new(), round_trips: BTreeMap::new(), sent: None }
     }
 
     pub(crate) fn observe(
@@ -52,6 +54,11 @@ impl Quorum {
                 }
                 Ok(())
             }
+            Observation::TestimonyArrived { node, took } => {
+                let last = self.round_trips.entry(*node).or_default();
+                *last = [last[1], *took];
+                Ok(())
+            }
             Observation::Commanded { node, addr, command: Command::Promote { .. }, token } => {
                 self.check_promotion(*node, addr, token.0, truth)
             }
@@ -64,6 +71,16 @@ impl Quorum {
             | Observation::Acknowledged { .. }
             | Observation::Emitted { .. } => Ok(()),
         }
+    }
+
+    /// How long the vote of a node counts, by the slowest possible clock.
+    fn vote_age_max(&self, node: usize, crashed: bool) -> Duration {
+        let [before, last] = self.round_trips.get(&node).copied().unwrap_or_default();
+        let age_max = match crashed {
+            true => TESTIMONY_AGE_MAX,
+            false => (before.min(last) * 2).clamp(VOTE_AGE_MAX, TESTIMONY_AGE_MAX),
+        };
+        age_max * (100 + CLOCK_DRIFT_PERCENT_MAX) / 100
     }
 
     fn check_promotion(
@@ -80,17 +97,14 @@ impl Quorum {
         }
         // A promotion that was sent may be repeated until its outcome is known.
         let first = self.sent.replace((entry.epoch, token)) != Some((entry.epoch, token));
-        // Measured by the slowest possible clock.
         let crashed = saga.history.cause == "MasterCrashed";
-        let fresh = if crashed { CRASH_VOTE_AGE_MAX } else { VOTE_AGE_MAX };
-        let fresh = fresh * (100 + CLOCK_DRIFT_PERCENT_MAX) / 100;
         let votes = self
             .votes
             .iter()
             .filter(|(node, (at, of, taken_back))| {
                 let stands = taken_back.is_none_or(|at| truth.now.since(at) <= TRANSIT_MAX);
                 let says = **node != leader && *of == entry.master;
-                says && stands && truth.now.since(*at) <= fresh
+                says && stands && truth.now.since(*at) <= self.vote_age_max(**node, crashed)
             })
             .count();
         let needed = self.nodes / 2 + 1;

@@ -142,7 +142,15 @@ impl World {
         }
         self.nodes[node].pace.mark_busy(self.now);
         match what {
-            NodeInput::Event(event) => self.pass_to_core(node, event),
+            NodeInput::Event(event) => {
+                if let Event::Testified { node: voter, asked_at, .. } = &event
+                    && let Some(voter) = self.node_index(voter)
+                {
+                    let took = self.local(node).since(*asked_at);
+                    self.observe(&Observation::TestimonyArrived { node: voter, took });
+                }
+                self.pass_to_core(node, event);
+            }
             NodeInput::Reply { server, reply } => self.handle_reply(node, server, reply),
             NodeInput::Overdue { server, id } => {
                 let local = self.local(node);
