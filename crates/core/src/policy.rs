@@ -109,7 +109,8 @@ pub struct Policy {
     pub election_grace: Duration,
     /// How long another node's testimony is valid, from the moment it was requested.
     pub testimony_age_max: Duration,
-    /// Maximum age of the votes on which a master is replaced, so that a master that has come back is not replaced.
+    /// Maximum age of the votes on which a master is replaced, so that a master that has come back is not replaced. The
+    /// vote of a slow node may be as old as two of its round trips.
     pub vote_age_max: Duration,
     /// How long another node is waited for before it is asked again.
     pub testimony_timeout: Duration,

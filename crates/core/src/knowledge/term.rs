@@ -28,7 +28,7 @@ pub(crate) struct PeerReport {
     pub(crate) answered_at: Time,
     /// How long the node takes to answer: the shorter of its last two answers, because a single late one proves nothing.
     pub(crate) round_trip: Duration,
-    /// How long this answer took.
+    /// How long this answer took. It does not follow from `asked_at`, which [`Term::distrust_denials`] resets.
     took: Duration,
     /// The master that it had in its record.
     master: Addr,
