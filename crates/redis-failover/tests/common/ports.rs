@@ -7,10 +7,11 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 
 use rustix::fs::{FlockOperation, flock};
+use socket2::{Domain, Socket, Type};
 
 const FIRST_PORT: u16 = 20_000;
 const PORTS_PER_BLOCK: u16 = 48;
@@ -48,7 +49,7 @@ impl Port {
                 ours.next = (at + 1) % size;
                 let block = ours.blocks[usize::from(at / PORTS_PER_BLOCK)].0;
                 let port = FIRST_PORT + block * PORTS_PER_BLOCK + at % PORTS_PER_BLOCK;
-                if !ours.taken.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
+                if !ours.taken.contains(&port) && try_out(port).is_some() {
                     ours.taken.insert(port);
                     return Self { number: port, is_kept: true };
                 }
@@ -62,8 +63,7 @@ impl Port {
 
     /// A port above 32767. The kernel assigns those to other sockets, so it may be taken.
     pub fn take_high() -> Self {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a port is free");
-        Self { number: listener.local_addr().expect("it is bound").port(), is_kept: false }
+        Self { number: try_out(0).expect("a port is free"), is_kept: false }
     }
 
     /// A fixed port on a host that has all its ports to itself.
@@ -82,6 +82,17 @@ impl Drop for Port {
             OURS.lock().unwrap_or_else(PoisonError::into_inner).taken.remove(&self.number);
         }
     }
+}
+
+/// The port if a server could listen on it; for 0, one that the kernel chooses.
+///
+/// The socket does not listen. A child that another thread is starting has a copy of it for a
+/// moment, and a listening copy would keep the port from the server.
+fn try_out(port: u16) -> Option<u16> {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket can be made");
+    socket.set_reuse_address(true).expect("a server may share its port");
+    socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into()).ok()?;
+    Some(socket.local_addr().ok()?.as_socket()?.port())
 }
 
 /// Locks the first number below `count` that no process has locked, including this one. A lock

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use common::daemon::Launch;
 use common::http::Client;
+use common::ports::Port;
 use common::scenario::holds;
 use common::{
     Daemon, Group, Network, Options, PATIENCE, Server, ServerKind, Told, Writer, now, wait_until,
@@ -176,6 +177,21 @@ fn the_log_of_a_program_leads_to_its_address_and_its_end_is_clean() {
     assert_eq!(daemon.http(), SocketAddr::from(([127, 0, 0, 1], 4321)));
     assert_eq!(daemon.stop().code(), Some(0));
     assert!(daemon.log().ends_with("bye\n"), "{}", daemon.log());
+}
+
+/// A starting child has a copy of every socket of this process, until it runs its program.
+#[test]
+fn a_port_is_free_at_once_while_other_tests_start_programs() {
+    let starter = std::thread::spawn(|| {
+        for _ in 0..200 {
+            Command::new("true").status().expect("coreutils are there");
+        }
+    });
+    while !starter.is_finished() {
+        let port = Port::take();
+        TcpListener::bind(("127.0.0.1", port.number())).expect("the port is ours to listen on");
+    }
+    starter.join().expect("all programs were started");
 }
 
 #[test]
