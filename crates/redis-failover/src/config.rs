@@ -8,6 +8,7 @@
 
 mod check;
 mod codis;
+mod command_timeout;
 mod deferred;
 mod draft;
 mod error;
@@ -36,6 +37,7 @@ use failover_core::addr::Addr;
 use failover_core::policy::{GROUP_NAME_BYTES_MAX, Policy};
 
 pub use codis::{CodisConfig, GroupSet, XcodisConfig};
+pub(crate) use command_timeout::COMMAND_TIMEOUT_MAX;
 pub(crate) use draft::Draft;
 pub use error::{ConfigError, Origin};
 pub use external::{EtcdConfig, ZkConfig};
@@ -375,19 +377,7 @@ impl Config {
         self.check_tls()?;
         self.check_build(cfg!(not(redis_failover_no_zookeeper)))?;
         self.check_broker()?;
-        self.check_policy(&self.policy)
-            .map_err(|message| InvalidSetting::of_policy(None, message))?;
-        for (index, group) in self.groups.iter().enumerate() {
-            let Some(policy) = &group.policy else {
-                continue;
-            };
-            self.check_policy(policy).map_err(|message| {
-                InvalidSetting::of_policy(
-                    Some(index),
-                    format!("group \"{}\": {message}", group.name),
-                )
-            })?;
-        }
+        self.check_each_policy(|policy| self.check_policy(policy))?;
         self.check_hooks()?;
         self.check_codis()?;
         self.check_instances()?;
@@ -396,12 +386,7 @@ impl Config {
 
     /// Computes the values that are derived from other settings. Idempotent.
     pub(crate) fn derive_values(&mut self) {
-        let longest = match self.broker {
-            BrokerKind::None => return,
-            BrokerKind::Raft => self.raft.command_timeout_max(),
-            BrokerKind::Zk => self.zk.command_timeout_max(),
-            BrokerKind::Etcd => self.etcd.command_timeout_max(),
-        };
+        let Some(lease) = self.lease() else { return };
         if let Some(addr) = &self.raft.addr {
             self.node = addr.to_string();
             let cluster = &mut self.raft.cluster;
@@ -411,7 +396,7 @@ impl Config {
         }
         let own = self.groups.iter_mut().filter_map(|group| group.policy.as_mut());
         for policy in own.chain([&mut self.policy]) {
-            policy.command_timeout = policy.command_timeout.min(longest);
+            policy.command_timeout = policy.command_timeout.min(lease.command_timeout_max());
         }
     }
 }

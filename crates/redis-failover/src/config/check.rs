@@ -55,6 +55,23 @@ impl Config {
         }
     }
 
+    /// Applies a check to the rules for all groups, and to those of each group that has its own.
+    pub(super) fn check_each_policy(
+        &self,
+        check: impl Fn(&Policy) -> Result<(), String>,
+    ) -> Result<(), InvalidSetting> {
+        check(&self.policy).map_err(|message| InvalidSetting::of_policy(None, message))?;
+        for (index, group) in self.groups.iter().enumerate() {
+            group.policy.as_ref().map_or(Ok(()), &check).map_err(|message| {
+                InvalidSetting::of_policy(
+                    Some(index),
+                    format!("group \"{}\": {message}", group.name),
+                )
+            })?;
+        }
+        Ok(())
+    }
+
     pub(super) fn check_policy(&self, policy: &Policy) -> Result<(), String> {
         policy.validate()?;
         if policy.failover_timeout > FAILOVER_TIMEOUT_MAX {

@@ -90,7 +90,7 @@ impl Draft {
             self.config.groups.push(group);
             origins.push((its_origins, origin));
         }
-        match self.config.check() {
+        match self.config.check().and_then(|()| self.config.check_command_timeouts()) {
             Ok(()) => {
                 self.config.derive_values();
                 Ok(self.config)

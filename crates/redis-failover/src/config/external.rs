@@ -17,9 +17,6 @@ const SESSION_MIN: Duration = Duration::from_secs(1);
 const SESSION_MAX: Duration = Duration::from_secs(60);
 /// etcd counts whole seconds, and grants at least two.
 const LEASE_MIN: Duration = Duration::from_secs(2);
-/// The lease of a leader ends earlier than its session, by this part of the session's time. Commands must be finished
-/// by then.
-const MARGIN_DIVISOR: u32 = 8;
 const ZK_PORT: u16 = 2181;
 const ETCD_PORT: u16 = 2379;
 /// The beginning of an etcd address with TLS.
@@ -102,10 +99,6 @@ impl ZkConfig {
         path(self.base_dir.as_deref(), ZK_BASE)
     }
 
-    pub(super) fn command_timeout_max(&self) -> Duration {
-        self.session_timeout / MARGIN_DIVISOR
-    }
-
     pub(crate) fn check(&self) -> Result<(), InvalidSetting> {
         if self.addr.is_empty() {
             return problem(
@@ -156,10 +149,6 @@ impl EtcdConfig {
             return Err(FileFault::new("etcd_addr", why));
         }
         Ok(None)
-    }
-
-    pub(super) fn command_timeout_max(&self) -> Duration {
-        self.lease_ttl / MARGIN_DIVISOR
     }
 
     pub(crate) fn check(&self) -> Result<(), InvalidSetting> {

@@ -55,11 +55,6 @@ impl Default for RaftConfig {
 }
 
 impl RaftConfig {
-    /// Maximum time for a command to a server. It must be finished before the lease of the leader can end.
-    pub(super) fn command_timeout_max(&self) -> Duration {
-        self.election_max * 3 / 4
-    }
-
     /// The number of voters at the beginning, if it is configured.
     pub(super) fn voters(&self) -> Option<usize> {
         let all: BTreeSet<_> = self.cluster.iter().chain(&self.addr).collect();

@@ -169,6 +169,9 @@ pub(crate) static SECTIONS: &[(&str, &[Setting])] = &[
             Set::Policy(|policy, value| {
                 store(&mut policy.before_failover_timeout, value.millis())
             })),
+        Setting::new("command_timeout_ms", "MS",
+            "how long a command to a server may take; raise it for distant ones [default: 250]",
+            Set::Policy(|policy, value| store(&mut policy.command_timeout, value.millis()))),
     ]),
     ("What is run when something happens", &[
         Setting::new("before_failover_script", "FILE", "script that runs before a failover and may veto it",

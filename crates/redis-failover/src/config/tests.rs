@@ -160,6 +160,7 @@ fn every_flag_is_read_in_every_form() {
         ("fencing", "min-replicas"),
         ("cooldown", "12.5"),
         ("before_failover_timeout_ms", "50"),
+        ("command_timeout_ms", "251"),
         ("before_failover_script", "/bin/true"),
         ("client_reconfig_script", "/bin/true"),
         ("notification_script", "/bin/true"),
@@ -1015,6 +1016,27 @@ fn raft_settings_determine_the_members_the_quorum_limit_and_the_command_timeout(
     let once = format!("{config:?}");
     config.derive_values();
     assert_eq!(format!("{config:?}"), once);
+}
+
+#[test]
+fn a_command_timeout_is_refused_unless_it_takes_effect() {
+    let error = flags_error(&["-command_timeout_ms=1001"]);
+    assert!(error.ends_with("command_timeout_ms is 1001, but must be 250 to 1000"), "{error}");
+    assert_eq!(flags(&["-command_timeout_ms=1000"]).policy.command_timeout, ms(1000));
+    let brokers = [
+        (&["-raft_addr=127.0.0.1:1", "-raft_data_dir=x"][..], "raft_election_max_ms", 667),
+        (&["-etcd_addr=a:1"], "etcd_lease_ttl_ms", 4000),
+    ];
+    for (broker, key, enough) in brokers {
+        let given = [broker, &["-command_timeout_ms=500"]].concat();
+        let error = flags_error(&given);
+        assert!(error.ends_with(&format!("raise {key} to at least {enough}")), "{error}");
+        let config = flags(&[&given[..], &[&format!("-{key}={enough}")]].concat());
+        assert_eq!(config.policy.command_timeout, ms(500));
+    }
+    let error = file_error("zk.addr = 'a:1'\n[[group]]\nmaster = 'a:1'\ncommand_timeout_ms = 900");
+    assert!(error.starts_with("f.toml:4:22: group \"a:1\": command_timeout_ms is 900"), "{error}");
+    assert!(error.ends_with("raise zk_session_timeout_ms to at least 7200"), "{error}");
 }
 
 #[test]

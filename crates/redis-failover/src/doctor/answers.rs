@@ -185,6 +185,8 @@ pub(super) struct Answers {
     pub(super) server: Option<ServerInfo>,
     /// Whether the server was reached over loopback.
     pub(super) by_loopback: bool,
+    /// The time of its quickest answer.
+    pub(super) round_trip: Duration,
     pub(super) near_ends: NearEnds,
     pub(super) info: BTreeMap<String, String>,
     pub(super) settings: BTreeMap<Parameter, String>,
@@ -207,6 +209,7 @@ impl Answers {
             facts,
             server,
             by_loopback: false,
+            round_trip: Duration::ZERO,
             near_ends: NearEnds::default(),
             info: BTreeMap::new(),
             settings: BTreeMap::new(),

@@ -22,6 +22,8 @@ const SECOND_TIMEOUT: Duration = Duration::from_millis(1000);
 /// How long a master is observed to estimate its writes. A longer time would be more exact, but people wait for the
 /// result.
 const GROWTH_TIME: Duration = Duration::from_millis(500);
+/// A server whose answers all took longer is timed once more.
+const QUICK_ANSWER: Duration = Duration::from_millis(50);
 /// Maximum number of users whose passwords are compared. A group has one, or one for each instance while they are being
 /// changed.
 const USERS_MAX: usize = 8;
@@ -123,6 +125,14 @@ impl Asker<'_> {
             Err(why) => return Examined { addr, result: Err(why) },
         };
         let until = self.clock.instant(deadline);
+        if interview.round_trip > QUICK_ANSWER {
+            // One of the two machines may just have been busy.
+            let pinged = timeout_at(until, interview.ask(&[question(&["PING"])])).await;
+            if !matches!(pinged, Ok(Ok(_))) {
+                return Examined { addr, result: Ok(answers) };
+            }
+        }
+        answers.round_trip = interview.round_trip;
         if answers.rights.get(&Right::Follow) == Some(&Allowed::No)
             && self.skips_privileged_questions()
         {

@@ -43,6 +43,7 @@ pub(crate) enum Code {
     ChainedReplica,
     NoAnswer,
     NoNewConnections,
+    DistantServer,
     AnnouncedAddressUnreachable,
     LoginRefused,
     ProtectedMode,

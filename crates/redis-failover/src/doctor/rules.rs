@@ -5,6 +5,7 @@
 mod access;
 mod candidates;
 mod data;
+mod distance;
 mod encryption;
 mod nodes;
 mod passwords;
@@ -37,7 +38,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 35] = [
+const RULES: [DoctorRule; 36] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -53,6 +54,7 @@ const RULES: [DoctorRule; 35] = [
     data::config_file,
     data::persistence,
     data::saving,
+    distance::round_trip,
     encryption::certificates,
     encryption::tls_mismatch,
     nodes::down_time,

@@ -3,6 +3,7 @@
 //! It sends only questions, and the order to make a copy. The caller limits the time.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use failover_core::addr::Addr;
@@ -40,6 +41,8 @@ pub(crate) enum InterviewError {
 pub(crate) struct Interview {
     connection: ServerConnection,
     clock: Clock,
+    /// The time of its quickest answer so far.
+    pub(crate) round_trip: Duration,
     pub(crate) health: Health,
     pub(crate) facts: Option<Facts>,
 }
@@ -73,14 +76,16 @@ impl Interview {
         clock: Clock,
     ) -> Result<Self, InterviewError> {
         let mut connection = connect(addr.clone(), resolver.clone()).await?;
-        connection.greet(addr, login, 0, clock.now()).await?;
+        let asked_at = clock.now();
+        connection.greet(addr, login, 0, asked_at).await?;
         loop {
             let frame = connection.receive().await?;
             if let ReplyMeaning::Probe(_, Probed::Replied { health, facts, .. }) =
                 connection.dialogue.handle_reply(frame, clock.now())?
             {
                 let facts = facts.map(|facts| *facts);
-                return Ok(Self { connection, clock, health, facts });
+                let round_trip = clock.now().since(asked_at);
+                return Ok(Self { connection, clock, round_trip, health, facts });
             }
         }
     }
@@ -109,6 +114,7 @@ impl Interview {
             .iter()
             .map(|words| words.iter().map(|word| Bytes::from(word.clone())).collect())
             .collect();
+        let asked_at = self.clock.now();
         self.connection.command(&commands).await?;
         let mut answers = Vec::with_capacity(commands.len());
         while answers.len() < commands.len() {
@@ -116,6 +122,7 @@ impl Interview {
             if let ReplyMeaning::Command(answer) =
                 self.connection.dialogue.handle_reply(frame, self.clock.now())?
             {
+                self.round_trip = self.round_trip.min(self.clock.now().since(asked_at));
                 answers.push(answer);
             }
         }

@@ -91,6 +91,10 @@ impl Wire {
         Self { ip: ip.to_owned(), port, state }
     }
 
+    pub fn port(&self) -> u16 {
+        self.port.number()
+    }
+
     pub fn addr(&self) -> String {
         format!("{}:{}", self.ip, self.port.number())
     }

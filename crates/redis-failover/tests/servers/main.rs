@@ -23,6 +23,7 @@ mod codis;
 mod commands;
 #[path = "../common/mod.rs"]
 mod common;
+mod distance;
 mod docs;
 mod doctor;
 mod drift;

@@ -493,6 +493,24 @@ fn a_down_time_that_looks_like_milliseconds_is_reported() {
 }
 
 #[test]
+fn a_distant_server_is_reported_until_commands_have_the_advised_time() {
+    let mut ward = TestGroup::healthy();
+    ward.answers(2).round_trip = Duration::from_millis(100);
+    assert_eq!(ward.codes(), []);
+    for (round_trip, advised) in [(150, 500), (400, 1000)] {
+        ward.answers(2).round_trip = Duration::from_millis(round_trip);
+        let found =
+            ward.assert_only(Code::DistantServer, FindingSeverity::Warning, Some("10.0.0.3:1"));
+        assert!(found.fix.contains(&format!("command_timeout_ms = {advised} ")), "{}", found.fix);
+        ward.policy.command_timeout = Duration::from_millis(advised);
+        assert_eq!(ward.codes(), []);
+    }
+    ward.answers(2).round_trip = Duration::from_millis(450);
+    let found = ward.assert_only(Code::DistantServer, FindingSeverity::Warning, Some("10.0.0.3:1"));
+    assert!(found.fix.ends_with("run the nodes closer to it"), "{}", found.fix);
+}
+
+#[test]
 fn an_instance_that_does_not_answer_is_reported_by_cause_and_role() {
     let mut ward = TestGroup::healthy();
     ward.examined[2].result = Err(InterviewError::Refused);
