@@ -143,8 +143,8 @@ impl See<'_> {
                 ask.push(master.clone());
             }
             let why = format!(
-                "{master} restarted with {}, and {} may have its data but does not answer; no replica is pointed at \
-                 {master} before {until}",
+                "{master} restarted with {}, and there is no answer yet from {}, which may have its data; no replica \
+                 is pointed at {master} before {until}",
                 describe_keys(watch),
                 absent.join(", ")
             );

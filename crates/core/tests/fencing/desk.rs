@@ -44,7 +44,8 @@ pub(crate) struct Server {
     pub(crate) set: Option<MinReplicas>,
     /// The setting in its configuration file; `None` if it cannot write one.
     pub(crate) file: Option<MinReplicas>,
-    pub(crate) may_be_set: bool,
+    /// Why its fence cannot be set.
+    pub(crate) fence_refusal: Option<&'static str>,
     pub(crate) version: &'static str,
     starts: u32,
 }
@@ -108,7 +109,7 @@ impl Desk {
             history: "h0".to_owned(),
             set: Some(FORMER),
             file: Some(FORMER),
-            may_be_set: true,
+            fence_refusal: None,
             version: "7.0.15",
             starts: 0,
         };
@@ -376,10 +377,10 @@ impl Desk {
                 server.follows = Some(master.port());
                 server.history = history;
             }
-            Command::Fence { .. } if !self.servers[&port].may_be_set => {
-                return CommandResult::Refused("-NOPERM".to_owned());
-            }
             Command::Fence { set } => {
+                if let Some(why) = self.servers[&port].fence_refusal {
+                    return CommandResult::Refused(why.to_owned());
+                }
                 let before = self.takes_writes(port);
                 self.set(port, *set);
                 let is_stopped = before && !self.takes_writes(port) && port == self.master();

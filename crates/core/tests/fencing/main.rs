@@ -413,7 +413,7 @@ fn an_instance_that_cannot_be_reached_when_its_group_is_removed_is_named() {
 #[test]
 fn a_server_that_refuses_its_setting_back_does_not_hold_up_a_removal() {
     let mut desk = Desk::fenced(2);
-    desk.server(2).may_be_set = false;
+    desk.server(2).fence_refusal = Some("-NOPERM");
     assert_eq!(desk.ask(Request::Remove(vec![addr(1).to_string()])), Answer::Done);
     desk.pass(20_000);
     assert!(!desk.entry_is_there());
@@ -481,16 +481,26 @@ fn a_master_restored_after_a_manual_change_is_unfenced_until_its_replica_is_back
 #[test]
 fn a_server_that_refuses_the_setting_is_reported_and_retried_with_backoff() {
     let mut desk = Desk::new(2);
-    desk.server(2).may_be_set = false;
+    desk.server(2).fence_refusal = Some("-NOPERM");
     desk.configure(fenced());
     desk.pass(600_000);
     assert_eq!((desk.settings()[0], desk.settings()[2]), (ON, ON));
     let asked = desk.fences().iter().filter(|(port, _)| *port == 2).count();
     assert!((5..12).contains(&asked), "{asked} times in ten minutes");
     assert!(desk.told.iter().any(|told| told.contains("NOPERM") && told.contains("CONFIG SET")));
-    desk.server(2).may_be_set = true;
+    desk.server(2).fence_refusal = None;
     desk.pass(400_000);
     assert_fenced(&desk, 1, "it is allowed");
+}
+
+#[test]
+fn a_slow_server_is_not_said_to_lack_a_permission() {
+    let mut desk = Desk::new(2);
+    desk.server(2).fence_refusal = Some("it did not answer before the deadline");
+    desk.configure(fenced());
+    desk.pass(10_000);
+    let warning = desk.told.iter().find(|told| told.contains("could not be set"));
+    assert!(warning.is_some_and(|told| !told.contains("permission")), "{warning:?}");
 }
 
 #[test]

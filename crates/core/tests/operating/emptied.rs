@@ -333,7 +333,8 @@ fn an_empty_master_is_not_accepted_while_a_replica_that_may_have_data_is_down() 
     assert_eq!((desk.master(), desk.commands.len()), (1, 0));
     let view = desk.view();
     assert_eq!(view.diagnosis.name, "MasterRestartedEmpty");
-    assert!(view.diagnosis.reason.contains("127.0.0.1:3 may have it"), "{}", view.diagnosis.reason);
+    let reason = &view.diagnosis.reason;
+    assert!(reason.contains("from 127.0.0.1:3, which may have its data"), "{reason}");
     desk.server(3).mood = Mood::Serves;
     desk.pass(500);
     assert_eq!(desk.master(), 3, "it came back with the data, and before it was wiped");

@@ -81,9 +81,12 @@ impl Retries {
             &plan.see.policy,
             Duration::MAX,
         );
+        let advice = match why.contains("NOPERM") {
+            true => " (the user of redis-failover needs the permission for CONFIG SET)",
+            false => "",
+        };
         let sentence = format!(
-            "min-replicas-to-write of {addr} could not be set: {why}; next attempt in {} s (the user of redis-failover \
-             needs the permission for CONFIG SET)",
+            "min-replicas-to-write of {addr} could not be set: {why}; next attempt in {} s{advice}",
             pause.as_secs_f64()
         );
         plan.warn(addr, sentence);
