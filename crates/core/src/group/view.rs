@@ -9,7 +9,7 @@ use crate::knowledge::See;
 use crate::knowledge::elect::{Election, elect_successor};
 use crate::notice::What;
 use crate::record::{HistoryEntry, Kind, Rule, Status};
-use crate::time::whole_millis;
+use crate::time::{Time, whole_millis};
 use crate::view::{
     DiagnosisView, FencingView, GroupView, How, InstanceView, NodeView, Severity, State, StatusView,
 };
@@ -24,7 +24,9 @@ impl Group {
             && !see.master_needs_new_answer()
         {
             let (diagnosis, reason) = see.diagnose(self.lead.failover.dissent());
-            if diagnosis != see.conclusion.diagnosis() && !awaits_master(&see, diagnosis) {
+            if let Some(until) = awaits_record_until(&see, diagnosis) {
+                self.orders.wake_at(until);
+            } else if diagnosis != see.conclusion.diagnosis() && !awaits_master(&see, diagnosis) {
                 let name = diagnosis.name();
                 let what = What::Diagnosed {
                     name: name.to_owned(),
@@ -113,6 +115,16 @@ fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
     see.master().is_some_and(is_doubted)
         && !matches!(present, Diagnosis::Healthy | Diagnosis::NotYetSeen)
         && ![present, next].contains(&Diagnosis::QuorumLost)
+}
+
+/// A follower may see a new role before the commit that explains it, and waits for that before it reports a problem.
+fn awaits_record_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
+    use Diagnosis::{MasterBecameReplica, ReplicaOfWrongMaster, TwoMasters};
+    if see.ctx.leads() || !matches!(next, TwoMasters | MasterBecameReplica | ReplicaOfWrongMaster) {
+        return None;
+    }
+    let changed_at = see.watches.values().map(Watch::follows_since).max()?;
+    Some(changed_at + see.policy.testimony_age_max).filter(|until| see.now < *until)
 }
 
 /// How far an instance is behind the most advanced one; `None` if it has another history than the master.

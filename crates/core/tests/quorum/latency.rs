@@ -107,6 +107,8 @@ fn is_replaced_at_any_latency(death: Death, wait_ms: u64, fault: impl Fn(&mut De
             if !far.promotes_within(wait_ms + 12 * master.max(replicas).max(nodes)) {
                 late.push(latency);
             }
+            let alarm = far.desk.notices.iter().find(|said| said.sentence.contains("QuorumLost"));
+            assert_eq!(alarm, None, "slow nodes are not lost: {latency:?}");
         }
     }
     assert!(late.is_empty(), "{} are late: {late:?}", late.len());
@@ -141,6 +143,26 @@ fn a_master_that_restarted_empty_is_replaced() {
         desk.emptied = true;
         end_master(desk, master(&[]));
     });
+}
+
+#[test]
+fn a_follower_gives_the_record_time_to_explain_a_new_role() {
+    let follows_replica = Server::Is(Role::Replica { master: addr(REPLICA), link: up() });
+    let changes = [
+        (REPLICA, master(&[]), "TwoMasters"),
+        (MASTER, follows_replica.clone(), "MasterBecameReplica"),
+        (OTHER, follows_replica, "ReplicaOfWrongMaster"),
+    ];
+    for (port, server, diagnosis) in changes {
+        let mut desk = Desk::new();
+        desk.handle(Event::Leadership(Leadership::Follower { leader: node("b") }));
+        desk.servers.insert(port, server);
+        desk.handle(Event::Ended { addr: addr(port) });
+        desk.pass(900);
+        assert_eq!(desk.diagnosis(), "Healthy", "the leader may have begun a switchover");
+        desk.pass(200);
+        assert_eq!(desk.diagnosis(), diagnosis);
+    }
 }
 
 #[test]

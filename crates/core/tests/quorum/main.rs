@@ -20,6 +20,8 @@ fn a_leader_alone_does_not_replace_a_master() {
     desk.kill_master();
     assert_eq!(desk.asked.iter().cloned().collect::<BTreeSet<_>>().len(), 2, "both are asked");
     desk.pass(900);
+    assert_eq!(desk.diagnosis(), "MasterCrashed", "their answers may be on the way");
+    desk.pass(300);
     assert_eq!((desk.epoch(), desk.promotions()), (0, vec![]));
     assert_eq!(desk.diagnosis(), "QuorumLost", "nobody else answers");
     let why = desk.view().diagnosis.not_acting_because.expect("it says why");

@@ -56,7 +56,13 @@ impl Failover {
                 format!("the master may be alive: {why}")
             }
             (Corroboration::Dead, Some(missing)) => {
-                if now >= noticed_at + policy.corroboration_timeout {
+                // A distant or busy node is not lost while its vote would still count.
+                let wait = if votes.silent {
+                    policy.testimony_age_max
+                } else {
+                    policy.corroboration_timeout
+                };
+                if now >= noticed_at + wait {
                     self.contradict(Dissent::of_voters(votes.silent, missing.clone()));
                 }
                 missing
