@@ -9,7 +9,7 @@ use common::wire::Wire;
 use common::{Daemon, Options, PATIENCE, Server, ServerKind, wait_until};
 use serde_json::Value;
 
-const ONE_WAY: Duration = Duration::from_millis(130);
+const ONE_WAY: Duration = Duration::from_millis(125);
 
 /// A server that everybody but the test reaches through a slow wire.
 struct Distant {

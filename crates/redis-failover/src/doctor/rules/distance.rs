@@ -8,21 +8,20 @@ use crate::config::COMMAND_TIMEOUT_MAX;
 pub(super) fn round_trip(case: &Case<'_>) -> Vec<Finding> {
     let timeout = case.policy.command_timeout;
     case.each(|addr, answers| {
-        let needed = answers.round_trip * 5 / 2;
-        if needed <= timeout {
+        let advised = answers.round_trip * 3;
+        if answers.round_trip * 5 / 2 <= timeout && advised <= COMMAND_TIMEOUT_MAX {
             return None;
         }
         let message = format!(
-            "{addr} takes {} ms to answer, and a command needs up to two answers within {} ms: a switchover with it \
-             may be undone, and its promotion may need several attempts",
+            "{addr} takes {} ms to answer, which is too long for commands that have {} ms: a switchover with it may be \
+             undone, and its promotion may need several attempts",
             answers.round_trip.as_millis(),
             timeout.as_millis()
         );
-        let fix = if needed <= COMMAND_TIMEOUT_MAX {
-            let ms = (answers.round_trip * 3).as_millis().next_multiple_of(100);
+        let fix = if advised <= COMMAND_TIMEOUT_MAX {
             format!(
                 "if it is far away and not just busy, set command_timeout_ms = {} on every node",
-                ms.min(COMMAND_TIMEOUT_MAX.as_millis())
+                advised.as_millis().next_multiple_of(100)
             )
         } else {
             "if it is far away and not just busy, run the nodes closer to it".to_owned()

@@ -497,7 +497,7 @@ fn a_distant_server_is_reported_until_commands_have_the_advised_time() {
     let mut ward = TestGroup::healthy();
     ward.answers(2).round_trip = Duration::from_millis(100);
     assert_eq!(ward.codes(), []);
-    for (round_trip, advised) in [(150, 500), (400, 1000)] {
+    for (round_trip, advised) in [(150, 500), (320, 1000)] {
         ward.answers(2).round_trip = Duration::from_millis(round_trip);
         let found =
             ward.assert_only(Code::DistantServer, FindingSeverity::Warning, Some("10.0.0.3:1"));
@@ -505,7 +505,7 @@ fn a_distant_server_is_reported_until_commands_have_the_advised_time() {
         ward.policy.command_timeout = Duration::from_millis(advised);
         assert_eq!(ward.codes(), []);
     }
-    ward.answers(2).round_trip = Duration::from_millis(450);
+    ward.answers(2).round_trip = Duration::from_millis(350);
     let found = ward.assert_only(Code::DistantServer, FindingSeverity::Warning, Some("10.0.0.3:1"));
     assert!(found.fix.ends_with("run the nodes closer to it"), "{}", found.fix);
 }
