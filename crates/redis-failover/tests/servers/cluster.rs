@@ -73,6 +73,8 @@ fn nodes_that_are_started_seconds_apart_form_a_cluster() {
         wait_until("it shows who leads and who follows", PATIENCE, || {
             (role("leader") == 1 && role("follower") == 2).then_some(())
         });
+        let log = cluster.log(node);
+        assert!(!log.contains("lost its stored data"), "it never had any: {log}");
     }
 }
 

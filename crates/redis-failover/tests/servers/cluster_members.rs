@@ -237,6 +237,7 @@ fn a_member_that_lost_its_data_rejoins() {
         fs::remove_dir_all(cluster.data_dir(lost)).expect("the directory is ours");
         cluster.leader();
         cluster.start(lost);
+        cluster.node(lost).wait_for_log("has lost its stored data", PATIENCE);
         wait_until_caught_up(&cluster, lost);
         wait_for_members(&cluster, &[0, 1, 2]);
         cluster.wait_masters(&[&new], PATIENCE);

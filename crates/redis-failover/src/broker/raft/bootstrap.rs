@@ -22,8 +22,8 @@ use super::{RaftBroker, lock};
 
 /// How often the other nodes are asked for their state.
 const HELLO_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum time for their answer.
-pub(super) const HELLO_TIMEOUT: Duration = Duration::from_millis(300);
+/// Maximum time for their answer. It allows for nodes on different continents.
+pub(super) const HELLO_TIMEOUT: Duration = Duration::from_millis(500);
 /// Older answers are ignored.
 const HELLO_AGE_MAX: Duration = Duration::from_secs(1);
 /// Time to wait for missing nodes if a majority has answered.
@@ -149,6 +149,12 @@ impl Newcomer<'_> {
     }
 }
 
+/// Whether a node at this address has run as a member. One that missed the founding still has the id that was kept for it.
+fn has_taken_part(about: &MemberStatus, addr: &Addr) -> bool {
+    about.cluster.founders.iter().any(|founder| founder.addr == *addr)
+        || !about.members.contains(&(MemberId::first(addr), addr.clone()))
+}
+
 impl RaftBroker {
     /// Finds the cluster or founds it, and joins it.
     pub(super) async fn find_cluster(
@@ -202,9 +208,16 @@ impl RaftBroker {
                     return self.join_cluster(MemberId::first(&settings.addr), about.cluster).await;
                 }
                 BootstrapStep::Rejoin(about) => {
-                    tracing::warn!(
-                        "the cluster knows this node, but the node has lost its stored data: it joins again as a new member"
-                    );
+                    if has_taken_part(&about, &settings.addr) {
+                        tracing::warn!(
+                            "the cluster knows this node, but the node has lost its stored data: it joins again as a new \
+                             member"
+                        );
+                    } else {
+                        tracing::info!(
+                            "the other nodes have founded the cluster, and this node joins it"
+                        );
+                    }
                     return self.join_cluster(MemberId::random()?, about.cluster).await;
                 }
                 BootstrapStep::Outside => wait(

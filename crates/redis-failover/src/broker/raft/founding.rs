@@ -62,7 +62,10 @@ impl RaftBroker {
                 self.give_up().await;
                 return;
             }
-            said.log(not_started_message(&cluster.list), self.0.clock.now());
+            // It may have started while the others were asked.
+            if let Some(problem) = self.not_started_problem(&running) {
+                said.log(problem, self.0.clock.now());
+            }
         }
     }
 

@@ -22,6 +22,8 @@ use crate::peers::Peers;
 
 /// How often refused messages are logged. Each member may refuse many in a second.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// How long refusals must go on before they are logged. A node that joins refuses messages until it has its new id.
+const REFUSAL_LOG_DELAY: Duration = Duration::from_secs(3);
 
 /// The time of the last contact with each member.
 #[derive(Clone, Default)]
@@ -34,8 +36,8 @@ struct LastContacts {
     leader: Option<(MemberId, Time)>,
     /// Why another member last refused a message, and when.
     refused: Option<(String, Time)>,
-    /// When that was last logged.
-    refusal_logged_at: Option<Time>,
+    /// From when on the next refusal is logged.
+    refusal_due_at: Time,
 }
 
 /// Bounds memory use. It is larger than the number of members that a cluster has over its lifetime.
@@ -65,9 +67,11 @@ impl Contacts {
 
     fn record_refusal(&self, why: &str, at: Time) {
         let mut heard = self.lock();
-        heard.refused = Some((why.to_owned(), at));
-        if heard.refusal_logged_at.is_none_or(|said| at.since(said) >= REFUSAL_LOG_INTERVAL) {
-            heard.refusal_logged_at = Some(at);
+        let before = heard.refused.replace((why.to_owned(), at));
+        if before.is_none_or(|(_, last)| at.since(last) >= REFUSAL_LOG_INTERVAL) {
+            heard.refusal_due_at = at + REFUSAL_LOG_DELAY;
+        } else if at >= heard.refusal_due_at {
+            heard.refusal_due_at = at + REFUSAL_LOG_INTERVAL;
             tracing::warn!("{why}");
         }
     }

@@ -29,6 +29,24 @@ fn sorted(count: usize) -> Vec<Addr> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_on_different_continents_found_a_cluster() {
+    const ROUND_TRIP: Duration = Duration::from_millis(320);
+    let dir = TempDir::new().expect("directory");
+    let addrs = sorted(3);
+    let mut nodes = Vec::new();
+    for addr in &addrs {
+        let settings = settings(addr, &addrs, &dir);
+        let settings = RaftSettings { election_min_ms: 1000, election_max_ms: 2000, ..settings };
+        let answer = |broker: RaftBroker, body: Vec<u8>| async move {
+            sleep(ROUND_TRIP).await;
+            broker.answer(&body).await
+        };
+        nodes.push(start_answering(settings, answer).await);
+    }
+    until("one leads", &mut nodes, |nodes| whole(nodes, 0)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_others_start_the_cluster_when_the_founder_is_gone() {
     let dir = TempDir::new().expect("directory");
     let addrs = sorted(3);
