@@ -43,6 +43,17 @@ pub(crate) struct ClusterView {
     /// Why this node cannot work as a member, or what is wrong with etcd or ZooKeeper. Missing if all is well.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) problem: Option<String>,
+    #[serde(skip)]
+    pub(crate) timing: Timing,
+}
+
+/// How long the other members take to answer, and how long they may.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Timing {
+    /// The quickest of the recent answers of each member that answers.
+    pub(crate) round_trips: Vec<(NodeId, Duration)>,
+    /// `raft_election_max_ms`, if the broker is Raft.
+    pub(crate) election_max: Option<Duration>,
 }
 
 /// Another member that answers Sentinel clients.
@@ -72,6 +83,7 @@ impl Cluster {
                     reachable: true,
                 }],
                 problem: None,
+                timing: Timing::default(),
             },
             Self::MultiNode(several) => several.view(),
             #[cfg(test)]

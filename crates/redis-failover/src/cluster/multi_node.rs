@@ -10,7 +10,7 @@ use failover_core::node::NodeId;
 use failover_core::time::Time;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::{ClusterView, Neighbour};
+use super::{ClusterView, Neighbour, Timing};
 use crate::broker::{Broker, MemberView, NotChanged};
 use crate::clock::Clock;
 use crate::http_addr::HttpAddr;
@@ -28,6 +28,18 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Maximum time for the leader to change the members. It is longer than the leader's own limit.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How many answers of a member are timed. The quickest counts, because any of them may meet a busy moment.
+const TIMED_ANSWERS: usize = 5;
+
+/// The last answer of a member.
+#[derive(Clone, Debug)]
+struct Answer {
+    status: NodeStatus,
+    at: Time,
+    /// How long this answer and those before it took, the newest first. Zero for those that it has not given yet.
+    took: [Duration; TIMED_ANSWERS],
+}
+
 /// This node as a member of a cluster. A clone is the same node.
 #[derive(Clone, Debug)]
 pub(crate) struct MultiNodeCluster {
@@ -39,7 +51,7 @@ pub(crate) struct MultiNodeCluster {
     http: Option<HttpAddr>,
     /// The address of this node for Sentinel clients.
     sentinel: Option<Addr>,
-    statuses: Arc<Mutex<BTreeMap<NodeId, (NodeStatus, Time)>>>,
+    statuses: Arc<Mutex<BTreeMap<NodeId, Answer>>>,
 }
 
 impl MultiNodeCluster {
@@ -68,13 +80,17 @@ impl MultiNodeCluster {
     }
 
     async fn poll_member(self, node: NodeId) {
+        let asked_at = self.clock.now();
         let answer = self.node_calls.call(&node, &Ask::Status, STATUS_TIMEOUT).await;
         if let Broker::External(external) = &self.broker {
             external.note_call(&node, answer.as_ref().err().map(ToString::to_string));
         }
         if let Ok(Reply::Status(status)) = answer {
-            let now = self.clock.now();
-            self.statuses().insert(node, (status, now));
+            let (at, mut statuses) = (self.clock.now(), self.statuses());
+            let mut took = statuses.get(&node).map(|before| before.took).unwrap_or_default();
+            took.rotate_right(1);
+            took[0] = at.since(asked_at);
+            statuses.insert(node, Answer { status, at, took });
         }
     }
 
@@ -116,7 +132,20 @@ impl MultiNodeCluster {
             self.fill_in_status(member, now);
         }
         let (term, problem) = (self.broker.term(), self.broker.problem());
-        ClusterView { broker: self.broker.name(), term, members, problem }
+        ClusterView { broker: self.broker.name(), term, members, problem, timing: self.timing(now) }
+    }
+
+    fn timing(&self, now: Time) -> Timing {
+        let round_trip = |(id, answer): (&NodeId, &Answer)| {
+            let quickest = answer.took.into_iter().min()?;
+            (now.since(answer.at) < SILENCE_MAX).then(|| (id.clone(), quickest))
+        };
+        let round_trips = self.statuses().iter().filter_map(round_trip).collect();
+        let election_max = match &self.broker {
+            Broker::Raft(raft) => Some(raft.election_max()),
+            Broker::Solo { .. } | Broker::External(_) => None,
+        };
+        Timing { round_trips, election_max }
     }
 
     fn fill_in_status(&self, member: &mut MemberView, now: Time) {
@@ -125,7 +154,7 @@ impl MultiNodeCluster {
             return;
         }
         let met = self.statuses().get(&member.id).cloned();
-        let Some((status, at)) = met else { return };
+        let Some(Answer { status, at, .. }) = met else { return };
         let age = now.since(at);
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         member.http = status.http();
@@ -137,7 +166,7 @@ impl MultiNodeCluster {
 
     pub(super) fn neighbours(&self) -> Vec<Neighbour> {
         let now = self.clock.now();
-        let neighbour = |(id, (status, at)): (&NodeId, &(NodeStatus, Time))| {
+        let neighbour = |(id, Answer { status, at, .. }): (&NodeId, &Answer)| {
             let sentinel = status.sentinel.clone()?;
             Some(Neighbour { id: id.clone(), sentinel, since_contact: now.since(*at) })
         };
@@ -147,7 +176,7 @@ impl MultiNodeCluster {
     /// A member that may drop unknown fields of the record, if there is one.
     pub(super) fn member_that_may_drop_fields(&self) -> Option<NodeId> {
         let met = self.statuses();
-        let keeps = |id: &NodeId| met.get(id).is_some_and(|(status, _)| status.keeps_settings);
+        let keeps = |id: &NodeId| met.get(id).is_some_and(|answer| answer.status.keeps_settings);
         let mut members = self.broker.members().into_iter().map(|member| member.id);
         members.find(|id| *id != self.me && !keeps(id))
     }
@@ -157,7 +186,7 @@ impl MultiNodeCluster {
         if leader == self.me {
             return self.http.clone();
         }
-        self.statuses().get(&leader).and_then(|(status, _)| status.http())
+        self.statuses().get(&leader).and_then(|answer| answer.status.http())
     }
 
     /// Changes the members, directly if this node leads, and otherwise through the leader.
@@ -197,7 +226,7 @@ impl MultiNodeCluster {
         }
     }
 
-    fn statuses(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, (NodeStatus, Time)>> {
+    fn statuses(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Answer>> {
         self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

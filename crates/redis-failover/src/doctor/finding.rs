@@ -30,6 +30,7 @@ pub(crate) enum Code {
     QuorumBelowMajority,
     LongDownTime,
     NodeUnreachable,
+    DistantNode,
     NodesOnOneHost,
     LoopbackAddress,
     NoReplica,

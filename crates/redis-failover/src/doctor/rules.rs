@@ -38,7 +38,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 36] = [
+const RULES: [DoctorRule; 37] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -54,7 +54,8 @@ const RULES: [DoctorRule; 36] = [
     data::config_file,
     data::persistence,
     data::saving,
-    distance::round_trip,
+    distance::nodes,
+    distance::servers,
     encryption::certificates,
     encryption::tls_mismatch,
     nodes::down_time,

@@ -30,6 +30,11 @@ impl RaftBroker {
         &self.0.settings.addr
     }
 
+    /// The longest silence before an election.
+    pub(crate) fn election_max(&self) -> Duration {
+        Duration::from_millis(self.0.settings.election_max_ms)
+    }
+
     /// The newest term that this node knows.
     pub(crate) fn term(&self) -> Option<u64> {
         self.running().map(|running| running.raft.metrics().borrow().current_term)

@@ -18,7 +18,7 @@ use super::super::finding::{Code, Finding, FindingSeverity};
 use super::super::parameter::Parameter;
 use super::{Case, all, cli, common_host, listed, size};
 use crate::broker::{MemberRole, MemberView};
-use crate::cluster::ClusterView;
+use crate::cluster::{ClusterView, Timing};
 use crate::redis::{Frame, InterviewError, ServerInfo};
 
 /// A group with all inputs of the rules. Tests add problems to it.
@@ -65,8 +65,13 @@ impl TestGroup {
             log_index: None,
             reachable: true,
         });
-        let cluster =
-            ClusterView { broker: "raft", term: Some(1), members: members.into(), problem: None };
+        let cluster = ClusterView {
+            broker: "raft",
+            term: Some(1),
+            members: members.into(),
+            problem: None,
+            timing: Timing::default(),
+        };
         let examined = addrs
             .iter()
             .map(|addr| Examined { addr: addr.clone(), result: Ok(answers(addr, &addrs[0])) })
@@ -508,6 +513,30 @@ fn a_distant_server_is_reported_until_commands_have_the_advised_time() {
     ward.answers(2).round_trip = Duration::from_millis(350);
     let found = ward.assert_only(Code::DistantServer, FindingSeverity::Warning, Some("10.0.0.3:1"));
     assert!(found.fix.ends_with("run the nodes closer to it"), "{}", found.fix);
+}
+
+#[test]
+fn a_node_that_is_too_far_from_all_servers_is_an_error() {
+    let mut ward = TestGroup::healthy();
+    for number in 0..3 {
+        ward.answers(number).round_trip = Duration::from_millis(260);
+    }
+    let found = ward.findings();
+    assert!(found.len() == 3 && found.iter().all(Finding::is_hidden_error), "{found:#?}");
+}
+
+#[test]
+fn a_distant_node_is_reported_until_elections_have_the_advised_time() {
+    let mut ward = TestGroup::healthy();
+    let takes = |node, ms| (NodeId::new(node), Duration::from_millis(ms));
+    ward.cluster.timing.round_trips = vec![takes("10.1.0.2:9", 150), takes("10.1.0.3:9", 240)];
+    assert_eq!(ward.codes(), [], "with a store, the nodes do not elect each other");
+    ward.cluster.timing.election_max = Some(Duration::from_millis(300));
+    let found = ward.assert_only(Code::DistantNode, FindingSeverity::Warning, None);
+    assert!(found.message.starts_with("the node 10.1.0.3:9 takes 240 ms"), "{}", found.message);
+    assert!(found.fix.contains("min_ms = 500 and raft_election_max_ms = 1000 "), "{}", found.fix);
+    ward.cluster.timing.election_max = Some(Duration::from_millis(1000));
+    assert_eq!(ward.codes(), []);
 }
 
 #[test]

@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use super::*;
 use crate::broker::{MemberRole, MemberView, NotChanged};
-use crate::cluster::ClusterView;
 use crate::cluster::fake::FakeCluster;
+use crate::cluster::{ClusterView, Timing};
 
 const JSON: Option<&str> = Some("application/json");
 
@@ -32,7 +32,7 @@ fn view() -> ClusterView {
         reachable: false,
     };
     let members = vec![member(0, MemberRole::Leader), member(1, MemberRole::Follower), unknown];
-    ClusterView { broker: "raft", term: Some(3), members, problem: None }
+    ClusterView { broker: "raft", term: Some(3), members, problem: None, timing: Timing::default() }
 }
 
 fn members_json() -> Value {
