@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -204,6 +205,11 @@ impl Step {
     pub(crate) fn first(name: &str, addr: &Addr, node: &NodeId) -> Self {
         let (name, addr, node) = (name.to_owned(), Some(addr.clone()), node.clone());
         Self { name, addr, at_ms: 0.0, node, note: None }
+    }
+
+    /// How long after the beginning of its change the step was taken.
+    pub(crate) fn at(&self) -> Duration {
+        Duration::try_from_secs_f64(self.at_ms / 1000.0).unwrap_or_default()
     }
 }
 

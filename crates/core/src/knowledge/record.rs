@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::context::Context;
 use crate::addr::Addr;
 use crate::record::{
-    GroupEntry, HistoryEntry, Kind, Known, Outcome, Phase, Revision, Saga, Status,
+    GroupEntry, HistoryEntry, Kind, Known, Outcome, Phase, Revision, Saga, Status, Step,
 };
 use crate::time::Time;
 
@@ -129,8 +129,7 @@ impl RecordedGroup {
         self.began = Some(if history.leader == *ctx.me {
             began.unwrap_or(history.started_at)
         } else {
-            let ms = history.steps.iter().map(|step| step.at_ms).fold(0.0, f64::max);
-            let at_least = Duration::try_from_secs_f64(ms / 1000.0).unwrap_or_default();
+            let at_least = history.steps.iter().map(Step::at).max().unwrap_or_default();
             began.unwrap_or(ctx.now).min(ctx.now - at_least)
         });
         before
@@ -145,8 +144,7 @@ impl RecordedGroup {
     pub(crate) fn decision_age(&self, now: Time) -> Duration {
         let mut steps = self.saga.iter().flat_map(|saga| &saga.history.steps);
         let agreed = steps.find(|step| step.name == "dead_agreed");
-        let after = agreed.and_then(|step| Duration::try_from_secs_f64(step.at_ms / 1000.0).ok());
-        self.saga_age(now).saturating_sub(after.unwrap_or_default())
+        self.saga_age(now).saturating_sub(agreed.map_or(Duration::ZERO, Step::at))
     }
 
     /// The offset of a candidate when it was elected.

@@ -1,6 +1,7 @@
 //! The one place where a group proposes a change of its record.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Plan;
 use crate::action::Action;
@@ -8,7 +9,7 @@ use crate::addr::Addr;
 use crate::event::ProposalId;
 use crate::instance::Facts;
 use crate::mutation::Mutation;
-use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Phase, Saga};
+use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Phase, Saga, Step};
 use crate::time::millis;
 
 /// How sure it is that a proposal was not committed.
@@ -116,7 +117,7 @@ impl Plan<'_> {
         let seen = see.sees_dead().filter(|_| saga.history.kind == Kind::ManualFailover);
         let dead_for = seen.map(|seen| see.now.since(seen.sign)).unwrap_or_default();
         let age = see.record.saga_age(see.now).max(dead_for);
-        saga.history.write_gap_ms = Some(millis(age) - writable_until_ms(&saga));
+        saga.history.write_gap_ms = Some(millis(age.saturating_sub(writable_for(&saga))));
         saga.promoted_at = facts.second_offset;
         let mut entry = GroupEntry { saga: Some(saga), ..see.record.draft() };
         entry.make_master(target);
@@ -146,10 +147,10 @@ fn has_lower_offset(promoted: &Facts, elected_at: u64) -> bool {
     counts_on && promoted.offset < elected_at
 }
 
-/// For how long after its beginning the group could still be written to, in ms: a switchover's gap begins with the
+/// For how long after its beginning the group could still be written to: a switchover's gap begins with the
 /// pause, any other change of master with the first sign.
-fn writable_until_ms(saga: &Saga) -> f64 {
+fn writable_for(saga: &Saga) -> Duration {
     let ends = |name: &str| matches!(name, "write_paused" | "demoted");
     let paused = saga.history.steps.iter().find(|step| ends(&step.name));
-    paused.filter(|_| saga.history.kind == Kind::Switchover).map_or(0.0, |step| step.at_ms)
+    paused.filter(|_| saga.history.kind == Kind::Switchover).map_or(Duration::ZERO, Step::at)
 }

@@ -205,6 +205,14 @@ fn a_state_that_no_changes_lead_to_is_reported_as_a_restored_record() {
     assert_eq!(record, third.record());
 }
 
+/// Otherwise the leader takes its own write for a restored backup, and drops its open requests.
+#[test]
+fn a_time_with_many_decimals_is_read_back_as_it_was_written() {
+    let written = HistoryEntry { write_gap_ms: Some(1_804.218_999_999_999_8), ..history("1") };
+    let stored = serde_json::to_vec(&written).expect("it is JSON");
+    assert_eq!(serde_json::from_slice::<HistoryEntry>(&stored).expect("it is JSON"), written);
+}
+
 /// A node applies its own writes at once. The watch reports them later, possibly after further writes.
 #[test]
 fn a_leader_ignores_late_watch_events_for_its_own_writes() {
