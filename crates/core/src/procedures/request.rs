@@ -101,6 +101,11 @@ impl OpenRequest {
                     format!("a switchover may take {min} to {max} ms, and not {ms}"),
                 ))
             }
+            ChangeKind::Switchover { timeout } if timeout <= see.policy.command_timeout => {
+                let ms = see.policy.command_timeout.as_millis();
+                let why = format!("a switchover needs more than {ms} ms (command_timeout_ms)");
+                Err((RefusalCode::Refused, why))
+            }
             ChangeKind::Switchover { .. } | ChangeKind::Failover { .. } => Ok(()),
         }
     }
@@ -124,7 +129,10 @@ impl OpenRequest {
         };
         let (change, asked) = (&request.change, request.asked);
         let is_heard = |watch: &Watch| watch.away() || watch.facts_since(asked).is_some();
-        let deadline = asked + see.policy.corroboration_timeout;
+        // A distant instance gets longer, but not until the request expires.
+        let slowest = see.watches.values().filter_map(Watch::round_trip).max().unwrap_or_default();
+        let wait = see.policy.corroboration_timeout;
+        let deadline = asked + (slowest * 2).clamp(wait, wait * 4);
         if see.now < deadline && !see.watches.values().all(is_heard) {
             plan.wake_at(deadline);
             return true;

@@ -146,6 +146,32 @@ fn a_master_that_restarted_empty_is_replaced() {
 }
 
 #[test]
+fn a_failover_on_request_waits_for_distant_replicas() {
+    for replicas in [45, 160, 210, 300] {
+        let latency = Latency { master: 1, replicas, nodes: 1, varies: false };
+        let mut far = FarDesk::new(latency, Death::Refusing);
+        assert!(!far.promotes_within(5_000), "the master is healthy");
+        let request =
+            Request::Failover { group: group(), to: None, force: true, dry_run: false, by: None };
+        far.desk.handle(Event::Request { id: 2, request });
+        assert!(far.promotes_within(1_000), "{latency:?}: {:?}", far.desk.answers);
+    }
+}
+
+#[test]
+fn a_switchover_that_leaves_no_time_for_a_command_is_refused() {
+    let timeout = Duration::from_millis(900);
+    let policy = Policy { command_timeout: timeout, ..Policy::default() };
+    let mut desk = Desk::with(policy, Flavor::Redis, &[]);
+    let request =
+        Request::Switchover { group: group(), to: None, timeout, dry_run: false, by: None };
+    desk.handle(Event::Request { id: 2, request });
+    desk.pass(5);
+    let Some(Answer::Refused { message, .. }) = desk.answers.last() else { panic!("it began") };
+    assert!(message.contains("command_timeout_ms"), "{message}");
+}
+
+#[test]
 fn a_follower_gives_the_record_time_to_explain_a_new_role() {
     let follows_replica = Server::Is(Role::Replica { master: addr(REPLICA), link: up() });
     let changes = [

@@ -13,7 +13,7 @@ use failover_core::time::Time;
 use super::layout::{CandidateInfo, MemberInfo, NodeInfo, ParsedPath};
 use super::store::{Candidacy, Item};
 
-/// How long a confirmation of the leader is valid. A command takes less time.
+/// How long a confirmation of the leader is valid. A command is written sooner, or not at all.
 const CONFIRMED_MAX: Duration = Duration::from_millis(250);
 
 /// A node that could lead.
