@@ -63,7 +63,7 @@ pub struct InstancePolicy {
     pub rule: Option<Rule>,
 }
 
-/// The rules for one group. The first part is set by people, the rest are limits that need no setting.
+/// The rules for one group. The first part is set by people, the rest are limits that rarely need to change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Policy {
@@ -103,7 +103,7 @@ pub struct Policy {
     pub settled_replica_intervals: u32,
     /// How long a promotion may stay unknown until its candidate is abandoned.
     pub promote_timeout: Duration,
-    /// How long one command may be in flight; shorter than any broker's lease.
+    /// How long one command may be in flight; shorter than any broker's lease. People raise it for distant servers.
     pub command_timeout: Duration,
     /// How long the leader may be unknown before every group's diagnosis reports it. Elections are normal.
     pub election_grace: Duration,

@@ -214,7 +214,7 @@ impl RaftBroker {
             lease: lease.clone(),
             contacts: contacts.clone(),
             written: store.written(),
-            election_max: Duration::from_millis(settings.election_max_ms),
+            election_max: self.election_max(),
         };
         let failed = |error: &dyn std::fmt::Display| format!("Raft cannot be started: {error}");
         let config = self.0.config.clone();

@@ -33,7 +33,7 @@ const TIMED_ANSWERS: usize = 5;
 
 /// The last answer of a member.
 #[derive(Clone, Debug)]
-struct Answer {
+struct TimedStatus {
     status: NodeStatus,
     at: Time,
     /// How long this answer and those before it took, the newest first. Zero for those that it has not given yet.
@@ -51,7 +51,7 @@ pub(crate) struct MultiNodeCluster {
     http: Option<HttpAddr>,
     /// The address of this node for Sentinel clients.
     sentinel: Option<Addr>,
-    statuses: Arc<Mutex<BTreeMap<NodeId, Answer>>>,
+    statuses: Arc<Mutex<BTreeMap<NodeId, TimedStatus>>>,
 }
 
 impl MultiNodeCluster {
@@ -90,7 +90,7 @@ impl MultiNodeCluster {
             let mut took = statuses.get(&node).map(|before| before.took).unwrap_or_default();
             took.rotate_right(1);
             took[0] = at.since(asked_at);
-            statuses.insert(node, Answer { status, at, took });
+            statuses.insert(node, TimedStatus { status, at, took });
         }
     }
 
@@ -136,7 +136,7 @@ impl MultiNodeCluster {
     }
 
     fn timing(&self, now: Time) -> Timing {
-        let round_trip = |(id, answer): (&NodeId, &Answer)| {
+        let round_trip = |(id, answer): (&NodeId, &TimedStatus)| {
             let quickest = answer.took.into_iter().min()?;
             (now.since(answer.at) < SILENCE_MAX).then(|| (id.clone(), quickest))
         };
@@ -154,7 +154,7 @@ impl MultiNodeCluster {
             return;
         }
         let met = self.statuses().get(&member.id).cloned();
-        let Some(Answer { status, at, .. }) = met else { return };
+        let Some(TimedStatus { status, at, .. }) = met else { return };
         let age = now.since(at);
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         member.http = status.http();
@@ -166,7 +166,7 @@ impl MultiNodeCluster {
 
     pub(super) fn neighbours(&self) -> Vec<Neighbour> {
         let now = self.clock.now();
-        let neighbour = |(id, Answer { status, at, .. }): (&NodeId, &Answer)| {
+        let neighbour = |(id, TimedStatus { status, at, .. }): (&NodeId, &TimedStatus)| {
             let sentinel = status.sentinel.clone()?;
             Some(Neighbour { id: id.clone(), sentinel, since_contact: now.since(*at) })
         };
@@ -226,7 +226,7 @@ impl MultiNodeCluster {
         }
     }
 
-    fn statuses(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Answer>> {
+    fn statuses(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, TimedStatus>> {
         self.statuses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

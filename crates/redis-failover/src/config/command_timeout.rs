@@ -10,14 +10,14 @@ use super::{BrokerKind, Config, InvalidSetting};
 pub(crate) const COMMAND_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 
 /// The setting that decides how long a silent leader keeps its place.
-pub(super) struct Lease {
+pub(super) struct LeaseSetting {
     key: &'static str,
     time: Duration,
     /// How many eighths of that time a command may take.
     eighths: u32,
 }
 
-impl Lease {
+impl LeaseSetting {
     pub(super) fn command_timeout_max(&self) -> Duration {
         self.time * self.eighths / 8
     }
@@ -25,14 +25,14 @@ impl Lease {
 
 impl Config {
     /// `None` without a broker.
-    pub(super) fn lease(&self) -> Option<Lease> {
+    pub(super) fn lease(&self) -> Option<LeaseSetting> {
         let (key, time, eighths) = match self.broker {
             BrokerKind::None => return None,
             BrokerKind::Raft => ("raft_election_max_ms", self.raft.election_max, 6),
             BrokerKind::Zk => ("zk_session_timeout_ms", self.zk.session_timeout, 1),
             BrokerKind::Etcd => ("etcd_lease_ttl_ms", self.etcd.lease_ttl, 1),
         };
-        Some(Lease { key, time, eighths })
+        Some(LeaseSetting { key, time, eighths })
     }
 
     /// Refuses a `command_timeout_ms` that would not take effect. The default, and a value that a host program sets in

@@ -34,15 +34,6 @@ pub(super) async fn write_first(raft: &Raft, list: &[Addr]) -> Result<(), String
     raft.initialize(members).await.map_err(|error| failed(&error))
 }
 
-/// Why a cluster does not begin.
-fn not_started_message(list: &[Addr]) -> String {
-    format!(
-        "the cluster of {} was founded but has not started: most of its nodes must run at the same time. If one no longer \
-         exists, stop the others, remove their raft_data_dir, and start them with a raft_cluster without it",
-        format_addrs(list)
-    )
-}
-
 impl RaftBroker {
     /// Makes sure that the cluster begins or is given up, if this node is one of its founders.
     pub(super) async fn ensure_started(&self, running: RunningRaft, cluster: StoredCluster) {
@@ -76,7 +67,13 @@ impl RaftBroker {
         let founder = cluster.founders.iter().any(|founder| founder.nonce == meta.nonce);
         let began = running.applied.last().borrow().is_some()
             || running.raft.metrics().borrow().last_log_index > Some(0);
-        (founder && !began).then(|| not_started_message(&cluster.list))
+        (founder && !began).then(|| {
+            format!(
+                "the cluster of {} was founded but has not started: most of its nodes must run at the same time. If one no \
+                 longer exists, stop the others, remove their raft_data_dir, and start them with a raft_cluster without it",
+                format_addrs(&cluster.list)
+            )
+        })
     }
 
     /// Whether so many of the first members are in another cluster that this one can never have a majority. The other
