@@ -11,8 +11,8 @@ use crate::record::{GroupEntry, HistoryEntry, Revision, Status};
 use crate::time::Time;
 
 impl Group {
-    /// Loads the failovers from before this node received the group's changes individually. Those that `me` led have
-    /// timestamps from this node's own clock.
+    /// Dates the open change and the failovers from before this node received the group's changes individually. Those that
+    /// `me` led have timestamps from this node's own clock.
     pub fn recall(
         &mut self,
         now: Time,
@@ -20,6 +20,7 @@ impl Group {
         entry: &GroupEntry,
         history: &[Arc<HistoryEntry>],
     ) {
+        self.knowledge.record.date_saga(now, me);
         self.knowledge.failovers.recall(now, me, entry, history);
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::context::Context;
 use crate::addr::Addr;
+use crate::node::NodeId;
 use crate::record::{
     GroupEntry, HistoryEntry, Kind, Known, Outcome, Phase, Revision, Saga, Status, Step,
 };
@@ -108,8 +109,7 @@ impl RecordedGroup {
         self.replace(ctx, entry, revision)
     }
 
-    /// Replaces the entry, and returns the previous one. Two nodes' clocks cannot be compared, so the age of a change that
-    /// another leader began is taken from its last step.
+    /// Replaces the entry, and returns the previous one.
     pub(crate) fn replace(
         &mut self,
         ctx: &Context<'_>,
@@ -121,18 +121,27 @@ impl RecordedGroup {
         if self.master_run_id != before.master_run_id {
             self.process_known_at = ctx.now;
         }
-        let Some(history) = self.entry.saga.as_ref().map(|saga| &saga.history) else {
-            return before;
+        let is_another = |saga: &Saga| {
+            before.saga.as_ref().is_none_or(|known| known.history.id != saga.history.id)
         };
-        let known = before.saga.as_ref().is_some_and(|saga| saga.history.id == history.id);
-        let began = self.began.filter(|_| known);
-        self.began = Some(if history.leader == *ctx.me {
-            began.unwrap_or(history.started_at)
+        if self.saga.as_ref().is_some_and(is_another) {
+            self.began = None;
+        }
+        self.date_saga(ctx.now, ctx.me);
+        before
+    }
+
+    /// Notes when the open change began. Two nodes' clocks cannot be compared, so the age of a change that another leader
+    /// began is taken from its last step.
+    pub(crate) fn date_saga(&mut self, now: Time, me: &NodeId) {
+        let Some(Saga { history, .. }) = &self.entry.saga else { return };
+        self.began = Some(if history.leader == *me {
+            // The clock may have been set back while this node was not running.
+            self.began.unwrap_or(history.started_at.min(now))
         } else {
             let at_least = history.steps.iter().map(Step::at).max().unwrap_or_default();
-            began.unwrap_or(ctx.now).min(ctx.now - at_least)
+            self.began.unwrap_or(now).min(now - at_least)
         });
-        before
     }
 
     /// How long ago the last change began.

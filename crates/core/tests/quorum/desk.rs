@@ -40,6 +40,7 @@ pub(crate) enum Server {
 /// One node of three. The test simulates the servers, the broker and the other nodes.
 pub(crate) struct Desk {
     pub(crate) fleet: Fleet,
+    policies: Policies,
     pub(crate) now: Time,
     flavor: Flavor,
     pub(crate) servers: BTreeMap<u16, Server>,
@@ -154,7 +155,8 @@ impl Desk {
         let told = told.iter().copied().collect();
         let policies = Policies { default: policy, told, ..Policies::default() };
         let mut desk = Self {
-            fleet: Fleet::new(node("a"), policies),
+            fleet: Fleet::new(node("a"), policies.clone()),
+            policies,
             now: Time::from_millis(1_000_000),
             flavor,
             servers: BTreeMap::from([
@@ -366,6 +368,17 @@ impl Desk {
         let saga = record.entry(&group()).and_then(|entry| entry.saga.clone());
         assert_eq!(saga.expect("it is decided").phase, Phase::Decided);
         record
+    }
+
+    /// This node is gone for a while, starts again with its record, and becomes the leader.
+    pub(crate) fn restart_after(&mut self, ms: u64) {
+        let record = self.fleet.record().clone();
+        self.now = self.now + Duration::from_millis(ms);
+        self.fleet = Fleet::new(node("a"), self.policies.clone());
+        self.commands.clear();
+        self.handle(Event::Restored(record));
+        self.handle(Event::Voters(vec![node("a"), node("b"), node("c")]));
+        self.lead(2);
     }
 
     /// This node, which has been probing all the time, becomes the leader with `record`.

@@ -92,6 +92,36 @@ fn a_decision_is_undone_when_replicas_hear_from_the_unreachable_master_again() {
 }
 
 #[test]
+fn a_restarted_node_undoes_its_decision_when_replicas_hear_from_the_unreachable_master() {
+    let mut desk = Desk::new();
+    desk.decided_elsewhere();
+    desk.servers.insert(MASTER, Server::Unreachable);
+    for port in [REPLICA, OTHER] {
+        desk.servers.insert(port, replica(up()));
+    }
+    desk.restart_after(5_000);
+    desk.pass(1_500);
+    desk.testify("b", 2, desk.now, Some(Death::Unreachable));
+    assert_eq!(desk.promotions(), [0; 0]);
+    let reason = &desk.view().history[0].reason;
+    assert!(reason.ends_with("receives data from it again"), "{reason}");
+}
+
+#[test]
+fn the_write_gap_includes_the_time_in_which_the_node_restarted() {
+    let mut desk = Desk::new();
+    desk.decided_elsewhere();
+    desk.restart_after(5_000);
+    desk.pass(100);
+    desk.testify("b", 2, desk.now, Some(Death::Refusing));
+    let (_, _, _, id) = desk.commands.pop().expect("a promotion");
+    let facts = Box::new(desk.facts(REPLICA, Role::Master { replicas: Vec::new() }));
+    let result = CommandResult::Done { facts, warnings: Vec::new() };
+    desk.handle(Event::Commanded { group: group(), id, result });
+    assert_eq!(desk.view().history[0].write_gap_ms, Some(5_102.0));
+}
+
+#[test]
 fn a_failover_whose_reason_is_gone_is_undone() {
     let mut desk = Desk::new();
     let record = desk.decided_elsewhere();
