@@ -200,10 +200,16 @@ impl Group {
     /// Whether an unchanged answer from this instance cannot affect any decision.
     fn is_quiet(&self, addr: &Addr) -> bool {
         let Knowledge { record, watches, reign, conclusion, .. } = &self.knowledge;
-        // Without a working link to a known server the diagnosis can change with time alone.
-        let is_linked = |facts: &Facts| {
-            facts.link_up()
-                && (facts.follows() == Some(&record.master) || record.followed_by(facts).is_some())
+        // Without a working link to a known server the diagnosis can change with time alone. A name that the replicas use
+        // for the master holds only while the master lists them.
+        let is_listed = |addr| {
+            self.knowledge.master_facts().is_some_and(|master| record.is_listed_by(master, addr))
+        };
+        let is_settled = |addr, facts: &Facts| {
+            facts.follows().is_none_or(|of| {
+                let is_named = || record.instance_called(of).is_some() && is_listed(addr);
+                facts.link_up() && (record.instance_of(of).is_some() || is_named())
+            })
         };
         conclusion.diagnosis() == Diagnosis::Healthy
             && self.is_idle()
@@ -212,9 +218,8 @@ impl Group {
             && reign.restarted().is_none()
             && self.knowledge.manners().finds_common
             && watches
-                .values()
-                .filter_map(Watch::facts)
-                .all(|facts| facts.is_master() || is_linked(facts))
+                .iter()
+                .all(|(addr, watch)| watch.facts().is_none_or(|facts| is_settled(addr, facts)))
             && record.instances.get(addr).is_none_or(|known| known.abandoned.is_none())
     }
 }

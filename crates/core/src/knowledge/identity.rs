@@ -7,7 +7,6 @@ use crate::addr::Addr;
 use crate::instance::{Facts, Role};
 use crate::knowledge::watches::Watches;
 use crate::record::GroupEntry;
-use crate::watch::Watch;
 
 /// A master lists a replica as soon as that acknowledged something, which it does each second.
 const LISTED_WITHIN: Duration = Duration::from_secs(5);
@@ -137,14 +136,16 @@ pub(crate) fn is_unlisted(entry: &GroupEntry, watches: &Watches, addr: &Addr) ->
     else {
         return false;
     };
-    let master = watches.get(&entry.master).filter(|master| master.serves());
-    let Some(facts) = master.and_then(Watch::facts) else { return false };
+    let Some(master) = watches.serving(&entry.master) else { return false };
+    let Some(facts) = master.facts() else { return false };
     let Role::Master { replicas } = &facts.role else { return false };
     let answers = |replica: &Addr| {
         let other = entry.instance_of(replica).and_then(|addr| watches.get(addr));
         other.is_some_and(|other| other.serves() && !other.is_master())
     };
-    facts.asked_at >= watch.standing_since() + LISTED_WITHIN && replicas.iter().all(answers)
+    // A replica may still report its link to the previous process of the master.
+    let since = watch.standing_since().max(master.process_since());
+    facts.asked_at >= since + LISTED_WITHIN && replicas.iter().all(answers)
 }
 
 /// Whether the recorded master is known by an address with this port.
@@ -203,6 +204,7 @@ mod tests {
     use crate::policy::Policy;
     use crate::record::Known;
     use crate::sample::{addr, at, id, master, replica, reply};
+    use crate::watch::Watch;
 
     fn watch(port: u16, facts: Facts) -> (Addr, Watch) {
         let policy = Policy::default();

@@ -734,3 +734,25 @@ fn a_quorum_above_the_number_of_voters_is_reported_while_the_master_lives() {
     assert_eq!(desk.diagnosis(), "QuorumLost");
     assert!(desk.view().diagnosis.reason.starts_with("quorum is 3, but the cluster has 2 voters"));
 }
+
+#[test]
+fn the_name_of_a_restarted_master_is_kept_until_its_replicas_had_time_to_reconnect() {
+    let mut desk = Desk::new();
+    let name = Addr::new("db", MASTER).expect("an address");
+    for port in [REPLICA, OTHER] {
+        desk.servers.insert(port, Server::Is(Role::Replica { master: name.clone(), link: up() }));
+    }
+    desk.pass(10_000);
+    let is_known = |desk: &Desk| {
+        let entry = desk.fleet.record().entry(&group()).expect("the group is guarded");
+        entry.instances[&addr(MASTER)].names.contains(&name)
+    };
+    assert!(is_known(&desk));
+    // The replicas have not noticed yet that their links ended with the old process.
+    desk.restarted = Some(MASTER);
+    desk.servers.insert(MASTER, master(&[]));
+    desk.pass(2_000);
+    assert!(is_known(&desk));
+    desk.pass(5_000);
+    assert!(!is_known(&desk), "their links lead to another server");
+}
