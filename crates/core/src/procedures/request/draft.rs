@@ -196,7 +196,8 @@ pub(super) fn draft_failover(
     let mut plan = vec![match lost {
         Some(lost) => {
             format!(
-                "{target} is promoted; it is {lost} bytes behind the last known offset of {old}, which may be lost"
+                "{target} is promoted; it is {lost} {} behind the last known offset of {old}, which may be lost",
+                see.manners().unit
             )
         }
         None => format!(
