@@ -6,6 +6,7 @@ use super::{Awaited, Next, Repair};
 use crate::addr::Addr;
 use crate::event::CommandResult;
 use crate::instance::Facts;
+use crate::knowledge::See;
 use crate::plan::Plan;
 use crate::plan::commands::{Owner, cut_clients, wrote_role};
 use crate::record::{FullCopy, GroupEntry, HistoryEntry, Kind, Outcome};
@@ -40,22 +41,18 @@ impl Repair {
             // A dead master is replaced first: no instance is pointed at it.
             return Err("the recorded master died".to_owned());
         }
+        let replaced = || format!("{target} was restarted or replaced since this was decided");
         if let Some(Awaited { deadline, unknown_at }) = self.sent {
             let ms = see.policy.promote_timeout.as_millis();
             return match unknown_at {
                 Some(since) if is_repaired(plan, target, since) => Ok(Next::Done),
+                Some(_) if is_replaced(see, target) => Err(replaced()),
                 Some(_) | None if see.now < deadline => Ok(Next::Wait),
                 Some(_) => Err(format!("there was no confirmation within {ms} ms")),
                 None => Err("the command did not finish".to_owned()),
             };
         }
-        // The problem of the previous process may not apply to this process, which may belong to another group.
-        let processes = see.record.target_process().zip(see.run_id_here(target));
-        let is_replaced = processes.is_some_and(|(decided, found)| *decided != found);
-        let replaced = || {
-            is_replaced
-                .then(|| format!("{target} was restarted or replaced since this was decided"))
-        };
+        let replaced = || is_replaced(see, target).then(replaced);
         if let Some(why) =
             see.restart_in_doubt().or_else(replaced).or_else(|| see.not_ours_because(target))
         {
@@ -173,8 +170,10 @@ impl Repair {
         // An instance that follows without having confirmed the command may have restarted with its old data.
         if confirmation.is_some() || see.copy_state(target) != Some(FullCopy::Owed) {
             plan.copies.note_followed(see.now, &mut entry, target);
+            self.failures.forget(target);
+        } else {
+            self.failures.note(see, target, history.kind);
         }
-        self.failures.forget(target);
         entry.edit(target, |known| known.abandoned = None);
         if confirmation.is_some_and(|(_, warnings)| wrote_role(warnings)) {
             entry.edit(target, |known| known.role_written = !is_master);
@@ -190,12 +189,21 @@ impl Repair {
     ) -> Option<(GroupEntry, HistoryEntry)> {
         plan.step("failed", target, Some(why.to_owned()));
         let (mut entry, mut history) = plan.close_saga(Outcome::Failed)?;
-        self.failures.note(plan.see, target, history.kind);
+        if !is_replaced(plan.see, target) {
+            self.failures.note(plan.see, target, history.kind);
+        }
         // A change by hand that is still in effect was not undone.
         entry.drifts_undone.pop_if(|at| *at >= history.started_at);
         history.add_reason(&format!("it failed: {why}"));
         Some((entry, history))
     }
+}
+
+/// Whether another process answers than the one for which the repair was decided. It may have another problem, or belong to
+/// another group.
+fn is_replaced(see: &See<'_>, target: &Addr) -> bool {
+    let processes = see.record.target_process().zip(see.run_id_here(target));
+    processes.is_some_and(|(decided, found)| *decided != found)
 }
 
 /// The next step in restoring the role of the recorded master.

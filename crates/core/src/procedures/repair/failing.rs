@@ -9,10 +9,18 @@ use crate::knowledge::See;
 use crate::plan::backoff::Backoff;
 use crate::record::Kind;
 use crate::time::Time;
+use crate::watch::Watch;
 
-/// The repairs of each instance that failed in a row, and the kind of the last one.
+/// The repairs of each instance that failed in a row.
 #[derive(Debug, Default)]
-pub(super) struct Failures(BTreeMap<Addr, (Backoff, Kind)>);
+pub(super) struct Failures(BTreeMap<Addr, LastFailure>);
+
+#[derive(Debug)]
+struct LastFailure {
+    at: Time,
+    kind: Kind,
+    backoff: Backoff,
+}
 
 impl Failures {
     /// Other kinds of repair do not count: an instance whose full copy failed can still be demoted.
@@ -21,7 +29,7 @@ impl Failures {
     /// A sentence, if the same kind of repair failed recently on the instance.
     pub(super) fn check(&self, now: Time, addr: &Addr, need: &Need) -> Result<(), String> {
         match self.0.get(addr) {
-            Some((backoff, kind)) if *kind == need.kind && backoff.pause_end(now).is_some() => {
+            Some(last) if last.kind == need.kind && last.backoff.pause_end(now).is_some() => {
                 Err(format!("the last repair of {addr} failed and is retried later: {}", need.why))
             }
             Some(_) | None => Ok(()),
@@ -31,19 +39,23 @@ impl Failures {
     /// A repair failed. Its pauses grow, but those of a second master stay short: the writes that it accepts meanwhile will
     /// be lost.
     pub(super) fn note(&mut self, see: &See<'_>, addr: &Addr, kind: Kind) {
-        let (mut backoff, _) = self.0.remove(addr).unwrap_or((Backoff::default(), kind));
+        let mut backoff = self.0.get(addr).map(|last| last.backoff).unwrap_or_default();
         let longest =
             if kind == Kind::Demotion { see.policy.repair_interval } else { Duration::MAX };
         backoff.fail(see.now, &see.policy, longest);
-        self.0.insert(addr.clone(), (backoff, kind));
+        self.0.insert(addr.clone(), LastFailure { at: see.now, kind, backoff });
     }
 
     pub(super) fn forget(&mut self, addr: &Addr) {
         self.0.remove(addr);
     }
 
-    /// Forgets the instances that are away: whatever made their repairs fail may be gone when they come back.
+    /// Forgets the instances that may have restarted since: whatever made their repairs fail may be gone. What happens during
+    /// the next repair does not count, because its command can block a server or end its connection.
     pub(super) fn expire(&mut self, see: &See<'_>) {
-        self.0.retain(|addr, _| see.watches.get(addr).is_some_and(|watch| !watch.away()));
+        self.0.retain(|addr, last| {
+            let is_the_same = |watch: &Watch| watch.doubted_at() <= last.at;
+            see.record.target() == Some(addr) || see.watches.get(addr).is_some_and(is_the_same)
+        });
     }
 }
