@@ -1167,3 +1167,40 @@ fn no_backup_is_asked_for_while_a_replica_of_the_previous_master_has_the_data() 
     assert!(why.contains("127.0.0.1:3") && why.contains("forced failover"), "{why}");
     assert_eq!(desk.server(3).follows, Some(1));
 }
+
+/// A server that cannot reach its master answers nothing until its attempt to connect has timed out.
+#[test]
+fn a_repair_whose_command_blocks_the_server_is_retried_less_and_less_often() {
+    for blocked_ms in [500, 1500] {
+        let mut desk = Desk::new();
+        desk.kill(3);
+        desk.kill(1);
+        desk.server(3).is_deaf = true;
+        let end = desk.now + Duration::from_secs(60);
+        while desk.now < end {
+            desk.starts(3, Some(2));
+            desk.pass(100);
+            if desk.servers[&3].mood == Mood::Hangs {
+                desk.pass(blocked_ms);
+            }
+        }
+        assert_eq!(desk.told(3), ["copy"; 5], "each one makes the master write all its data");
+    }
+}
+
+#[test]
+fn a_link_that_is_up_for_a_moment_is_still_broken() {
+    let mut desk = Desk::new();
+    desk.server(3).link = LOST;
+    desk.pass(2000);
+    for _ in 0..3 {
+        for (link, ms) in [(UP, 300), (LOST, 300), (LOST, 2000)] {
+            desk.server(3).link = link;
+            desk.pass(ms);
+            assert_eq!(desk.view().diagnosis.name, "ReplicationBroken");
+        }
+    }
+    desk.server(3).link = UP;
+    desk.pass(3000);
+    assert_eq!(desk.view().diagnosis.name, "Healthy");
+}

@@ -317,8 +317,17 @@ impl See<'_> {
 
     /// A replica whose link has been down for a while, and the duration in seconds that it reports.
     fn broken_link(&self) -> Option<(&Addr, Option<u64>)> {
+        // The link of LedisDB can flicker, so one reading shows neither that it is broken nor that it works again.
+        let may_flicker = !self.manners().tells_last_io
+            && self.conclusion.diagnosis() == Diagnosis::ReplicationBroken;
         self.others().rev().find_map(|(addr, watch)| {
-            // One reading does not show that it stays down: the link of LedisDB can flicker.
+            let is_unproven = |facts: &Facts| {
+                let is_linked = self.is_linked_since(facts, watch.standing_since());
+                !facts.is_master() && !facts.is_syncing() && !is_linked
+            };
+            if may_flicker && watch.current().is_some_and(is_unproven) {
+                return Some((addr, Some(0)));
+            }
             let facts = watch.current().filter(|facts| facts.asked_at > watch.standing_since())?;
             let Role::Replica { link: Link::Down { since_secs }, .. } = facts.role else {
                 return None;

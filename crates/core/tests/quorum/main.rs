@@ -756,3 +756,33 @@ fn the_name_of_a_restarted_master_is_kept_until_its_replicas_had_time_to_reconne
     desk.pass(5_000);
     assert!(!is_known(&desk), "their links lead to another server");
 }
+
+#[test]
+fn a_second_master_that_restarts_during_its_demotion_is_told_again_at_once() {
+    let mut desk = Desk::new();
+    desk.servers.insert(MASTER, master(&[REPLICA]));
+    desk.servers.insert(OTHER, master(&[]));
+    for restarted in [Some(OTHER), None, Some(OTHER), None] {
+        desk.restarted = restarted;
+        desk.handle(Event::Ended { addr: addr(OTHER) });
+        desk.pass(50);
+        let Some((OTHER, Command::Follow { .. }, _, id)) = desk.commands.pop() else {
+            panic!("it is not told to follow: {:?}", desk.view().diagnosis);
+        };
+        let result = CommandResult::Unknown("the connection ended".to_owned());
+        desk.handle(Event::Commanded { group: group(), id, result });
+    }
+}
+
+#[test]
+fn a_report_of_another_node_gives_no_all_clear_for_replicas_that_are_down_here() {
+    let mut desk = Desk::new();
+    for port in [REPLICA, OTHER] {
+        desk.servers.insert(port, Server::Unreachable);
+    }
+    desk.pass(5_000);
+    assert_eq!(desk.diagnosis(), "NoEligibleReplica");
+    let reached = sight(OTHER, Role::Replica { master: addr(MASTER), link: up() });
+    desk.testify_with("b", 1, desk.now, None, vec![reached]);
+    assert_eq!(desk.diagnosis(), "NoEligibleReplica");
+}
