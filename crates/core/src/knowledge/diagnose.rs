@@ -238,7 +238,16 @@ impl See<'_> {
     /// An instance that is a second master, or follows another server than the recorded master.
     fn wrong_role(&self) -> Option<Finding> {
         let master = &self.record.master;
-        let others = || self.others().filter_map(|(addr, watch)| Some((addr, watch.current()?)));
+        // An instance that answers late would end the report with every probe, and bring it back with every answer.
+        let is_reported = matches!(
+            self.conclusion.diagnosis(),
+            Diagnosis::TwoMasters | Diagnosis::ReplicaOfWrongMaster
+        );
+        let counts = |watch: &Watch| watch.serves() || is_reported && watch.is_in_doubt();
+        let others = || {
+            self.others()
+                .filter_map(|(addr, watch)| Some((addr, watch.facts().filter(|_| counts(watch))?)))
+        };
         let is_itself =
             |facts| self.master_facts().is_some_and(|master| same_process(master, facts));
         if let Some((addr, _)) =

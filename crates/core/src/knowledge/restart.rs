@@ -167,8 +167,7 @@ impl See<'_> {
         let since = new.watch.process_since();
         // For an instance that has only just become suspect, its report from after the restart still counts, unless it was
         // loading then.
-        let doubted = other.state() == State::Up && other.trouble_since().is_some();
-        let doubted = doubted && other.loading_since().is_none();
+        let doubted = other.is_in_doubt() && other.loading_since().is_none();
         let says = |theirs: &&Facts| other.serves() || doubted && theirs.asked_at >= since;
         let Some(theirs) = other.facts().filter(says) else { return Compared::Absent };
         if same_process(new.facts, theirs) || is_copy(new.facts, theirs) {

@@ -144,6 +144,11 @@ impl Watch {
         self.trouble.map(|trouble| trouble.since)
     }
 
+    /// Whether it is in trouble, and still counts as up.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.trouble.is_some() && self.state == State::Up
+    }
+
     /// Since when its host refuses connections, in the present trouble.
     pub fn refused_since(&self) -> Option<Time> {
         self.trouble.and_then(|trouble| trouble.refused)

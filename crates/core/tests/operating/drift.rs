@@ -701,3 +701,26 @@ fn a_loading_master_is_not_probed_in_a_busy_loop_during_a_repair() {
     desk.pass(3_000);
     assert_eq!(told(&desk), [(2, Some(1))]);
 }
+
+#[test]
+fn a_second_master_that_answers_late_is_reported_without_interruption() {
+    let mut desk = Desk::new();
+    desk.pause(None);
+    desk.promote_by_hand(2);
+    desk.pass(3_000);
+    desk.told.clear();
+    for _ in 0..3 {
+        let facts = desk.facts(2);
+        desk.hang(2);
+        for _ in 0..100 {
+            if desk.view().instances[1].how == How::Silent {
+                break;
+            }
+            desk.pass(50);
+        }
+        desk.answer_late(2, facts);
+    }
+    assert_eq!((desk.view().diagnosis.name, &desk.told[..]), ("TwoMasters", &[][..]));
+    desk.pass(3_000);
+    assert_eq!(desk.view().diagnosis.name, "Healthy", "it is down");
+}
