@@ -1168,6 +1168,21 @@ fn no_backup_is_asked_for_while_a_replica_of_the_previous_master_has_the_data() 
     assert_eq!(desk.server(3).follows, Some(1));
 }
 
+#[test]
+fn a_replica_that_keeps_copying_the_previous_master_is_not_told_to_follow_an_emptied_one() {
+    let mut desk = Desk::new();
+    desk.server(3).stays = true;
+    desk.kill(1);
+    // The loss of writes makes its earlier count outdated.
+    (desk.server(3).link, desk.server(3).offset) = (Link::Syncing, 0);
+    desk.pass(1000);
+    desk.server(2).offset = 0;
+    blinks(&mut desk, 2);
+    (desk.server(3).stays, desk.server(3).offset) = (false, 100);
+    desk.pass(30_000);
+    assert_eq!((desk.server(3).follows, desk.server(3).offset), (Some(1), 100));
+}
+
 /// A server that cannot reach its master answers nothing until its attempt to connect has timed out.
 #[test]
 fn a_repair_whose_command_blocks_the_server_is_retried_less_and_less_often() {

@@ -27,7 +27,10 @@ impl See<'_> {
     pub(crate) fn keys_at_risk(&self, addr: &Addr) -> Option<u64> {
         let master = self.master()?;
         let other = self.watches.get(addr)?;
-        let (held, keys) = (master.keys_now()?, other.keys_now()?);
+        // A server that is busy with a full copy reports no count, but has at least what it has loaded.
+        let loaded =
+            other.facts().filter(|_| self.manners().counts_alone).map(|facts| facts.offset);
+        let (held, keys) = (master.keys_now()?, other.keys_now().or(loaded)?);
         let missed = is_negligible(held.max(master.keys_most()), keys)
             && !self.policy.has(Mutation::EmptyIsFollowed);
         (missed && keys >= KEYS_MIN).then_some(keys)
