@@ -289,18 +289,7 @@ impl See<'_> {
                 format!("the master {master} answers, but has no replica that could replace it");
             return Some((Diagnosis::NoReplicas, why));
         }
-        if let Some((addr, since_secs)) = self.broken_link() {
-            let why = match since_secs {
-                Some(_) if !self.manners().tells_last_io => {
-                    format!("the link of {addr} to its master is down")
-                }
-                Some(secs) => {
-                    format!("the link of {addr} to its master has been down for {secs} s")
-                }
-                None => format!(
-                    "{addr} has not completed a synchronisation with its master since its start"
-                ),
-            };
+        if let Some(why) = self.describe_broken_link() {
             return Some((Diagnosis::ReplicationBroken, why));
         }
         let reasons = self.why_no_candidate()?;
@@ -324,27 +313,39 @@ impl See<'_> {
             .then(|| format!("{} {verb} no link to the new master yet", addrs.join(", ")))
     }
 
-    /// A replica whose link has been down for a while, and the duration in seconds that it reports.
-    fn broken_link(&self) -> Option<(&Addr, Option<u64>)> {
-        // The link of LedisDB can flicker, so one reading shows neither that it is broken nor that it works again.
-        let may_flicker = !self.manners().tells_last_io
-            && self.conclusion.diagnosis() == Diagnosis::ReplicationBroken;
+    /// Whether the link of a replica has been down for so long that it is not expected to come up by itself.
+    pub(crate) fn is_link_broken(&self, watch: &Watch) -> bool {
+        // The link of LedisDB can flicker, so one reading does not show that it stays down.
+        let facts = watch.current().filter(|facts| facts.asked_at > watch.standing_since());
+        let Some(Role::Replica { link: Link::Down { since_secs }, .. }) =
+            facts.map(|facts| &facts.role)
+        else {
+            return false;
+        };
+        let first = if since_secs.is_none() { FIRST_COPY_WITHIN } else { Duration::ZERO };
+        self.now.since(watch.standing_since()) >= self.policy.max_down_time.max(first)
+    }
+
+    /// Names a replica whose link is broken, or was reported so and may only flicker.
+    fn describe_broken_link(&self) -> Option<String> {
+        let tells_time = self.manners().tells_last_io;
+        let was_broken = self.conclusion.diagnosis() == Diagnosis::ReplicationBroken;
         self.others().rev().find_map(|(addr, watch)| {
-            let is_unproven = |facts: &Facts| {
-                let is_linked = self.is_linked_since(facts, watch.standing_since());
-                !facts.is_master() && !facts.is_syncing() && !is_linked
-            };
-            if may_flicker && watch.current().is_some_and(is_unproven) {
-                return Some((addr, Some(0)));
-            }
-            let facts = watch.current().filter(|facts| facts.asked_at > watch.standing_since())?;
-            let Role::Replica { link: Link::Down { since_secs }, .. } = facts.role else {
-                return None;
-            };
-            // A link that was lost a moment ago normally recovers by itself.
-            let first = if since_secs.is_none() { FIRST_COPY_WITHIN } else { Duration::ZERO };
-            let patience = self.policy.max_down_time.max(first);
-            (self.now.since(watch.standing_since()) >= patience).then_some((addr, since_secs))
+            let facts = watch.current()?;
+            let Role::Replica { link, .. } = &facts.role else { return None };
+            let is_linked = self.is_linked_since(facts, watch.standing_since());
+            let flickers = !tells_time && was_broken && !is_linked && !facts.is_syncing();
+            (flickers || self.is_link_broken(watch)).then(|| match link {
+                Link::Down { since_secs: None } => format!(
+                    "{addr} has not completed a synchronisation with its master since its start"
+                ),
+                Link::Down { since_secs: Some(secs) } if tells_time => {
+                    format!("the link of {addr} to its master has been down for {secs} s")
+                }
+                Link::Down { .. } | Link::Up { .. } | Link::Syncing => {
+                    format!("the link of {addr} to its master is down")
+                }
+            })
         })
     }
 

@@ -1,11 +1,12 @@
 //! Recent failovers delay the next one: a poison query must not crash one replica after the other in milliseconds, and a
 //! flapping network must not move the master each time.
 //!
-//! Two nodes' clocks cannot be compared, so what counts is when this node learned of a failover. After a restart it treats
-//! the failovers of other nodes as having just happened, and trusts the timestamps of its own.
+//! Two nodes' clocks may differ, so what counts is when this node learned of a failover. After a restart it trusts the
+//! timestamps of its own failovers, and treats those of other nodes as having just happened, unless they are hours old.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::node::NodeId;
 use crate::policy::Policy;
@@ -15,6 +16,9 @@ use crate::watch::Death;
 
 /// This many failovers within `flapping_window` count as flapping.
 const FLAPPING_FAILOVERS: usize = 3;
+
+/// How far the clock of another node may be behind. With a larger error, a restarted node only misses a cooldown.
+const CLOCK_ERROR_MAX: Duration = Duration::from_secs(3600);
 
 /// When this node learned of the last failovers, by epoch.
 #[derive(Debug, Default)]
@@ -32,8 +36,9 @@ impl RecentFailovers {
     ) {
         for done in history.iter().filter(|entry| entry.kind == Kind::Failover) {
             if done.outcome == Outcome::Done && done.new_master.is_some() {
-                let own = done.finished_at.filter(|_| done.leader == *me);
-                self.note_failover(done.epoch, own.map_or(now, |at| at.min(now)));
+                let error = if done.leader == *me { Duration::ZERO } else { CLOCK_ERROR_MAX };
+                let latest = done.finished_at.map_or(now, |at| at + error);
+                self.note_failover(done.epoch, latest.min(now));
             }
         }
         let open = entry.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted);

@@ -39,6 +39,7 @@ impl Pause {
         if let Status::Paused { until, others_act, .. } = plan.see.record.status
             && until.is_none_or(|until| until > plan.see.now)
         {
+            self.ending_since = None;
             if others_act {
                 adopt_meanwhile(plan);
             }

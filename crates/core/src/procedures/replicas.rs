@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::addr::Addr;
-use crate::instance::{Link, Role};
 use crate::knowledge::See;
 use crate::plan::Plan;
 use crate::record::{HistoryEntry, Kind, Outcome, Trouble};
@@ -80,14 +79,11 @@ impl ReplicaReports {
 /// clear.
 fn trouble_of(see: &See<'_>, addr: &Addr, watch: &Watch) -> Option<Option<Trouble>> {
     let facts = watch.facts().filter(|facts| see.follows_recorded(addr, facts))?;
-    match (watch.state(), &facts.role) {
-        (State::Down, _) => Some(Some(Trouble::Down)),
-        (State::Up, _) if !watch.serves() || facts.asked_at < watch.answers_since() => None,
-        (State::Up, Role::Replica { link: Link::Up { .. }, .. }) => Some(None),
-        (State::Up, Role::Replica { link: Link::Down { .. }, .. }) => {
-            (see.now.since(watch.standing_since()) >= see.policy.max_down_time)
-                .then_some(Some(Trouble::Link))
-        }
-        (State::Up | State::Unknown, _) => None,
+    match watch.state() {
+        State::Down => Some(Some(Trouble::Down)),
+        State::Up if !watch.serves() || facts.asked_at < watch.answers_since() => None,
+        State::Up if facts.link_up() => Some(None),
+        State::Up => see.is_link_broken(watch).then_some(Some(Trouble::Link)),
+        State::Unknown => None,
     }
 }

@@ -333,9 +333,9 @@ fn a_replica_that_waits_for_its_first_copy_is_called_broken_after_ten_seconds() 
     desk.server(2).broken = true;
     desk.server(2).broken_secs = None;
     desk.pass(9_000);
-    assert_eq!(desk.view().diagnosis.name, "Healthy");
+    assert_eq!((desk.view().diagnosis.name, events(&desk).len()), ("Healthy", 0));
     desk.pass(5_000);
-    assert_eq!(desk.view().diagnosis.name, "ReplicationBroken");
+    assert_eq!((desk.view().diagnosis.name, events(&desk).len()), ("ReplicationBroken", 1));
 }
 
 #[test]
@@ -629,6 +629,21 @@ fn a_cooldown_delays_a_master_that_is_silent_and_says_so() {
 }
 
 #[test]
+fn failovers_of_other_nodes_from_hours_ago_are_no_flapping_after_a_restart() {
+    let mut desk = Desk::new();
+    for _ in 0..3 {
+        replaced_after(&mut desk, 5000).expect("it is replaced");
+    }
+    desk.now = desk.now + Duration::from_secs(2 * 3600);
+    desk.me = "another";
+    desk.restart();
+    desk.pass(3000);
+    assert_eq!(desk.view().diagnosis.name, "Healthy");
+    let took = hanging_for(&mut desk, 60).expect("it is replaced");
+    assert!(took < 5, "no cooldown applies: {took} s");
+}
+
+#[test]
 fn after_a_restart_the_cooldown_starts_over_only_for_failovers_of_other_nodes() {
     let mut desk = Desk::new();
     replaced_after(&mut desk, 5000).expect("it is replaced");
@@ -716,4 +731,21 @@ fn a_new_configuration_applies_at_once_but_run_time_settings_override_it() {
     assert_eq!(desk.ask(Request::Tune { group: group(), changes }), Answer::Done);
     configure(&mut desk, 2);
     assert!(hangs_for(&mut desk) >= 9_000);
+}
+
+#[test]
+fn the_instances_are_read_again_at_the_end_of_a_pause_that_was_resumed_and_renewed() {
+    let mut desk = Desk::new();
+    desk.pause(None);
+    desk.hang(3);
+    desk.pass(1);
+    assert_eq!(desk.ask(Request::Resume(group())), Answer::Done);
+    desk.pause(None);
+    desk.start(3);
+    desk.promote_by_hand(2);
+    for port in [1, 3] {
+        desk.server(port).follows = Some(2);
+    }
+    assert_eq!(desk.ask(Request::Resume(group())), Answer::Done);
+    assert_eq!((&desk.entry().status, desk.master()), (&Status::Active, 2));
 }
