@@ -90,6 +90,20 @@ fn a_repeated_change_is_undone_at_most_three_times_an_hour_across_leaders() {
     assert_eq!(told(&desk).len(), 4, "an hour later once more");
 }
 
+/// Its configuration file cannot be written, and names a master that is unknown here.
+#[test]
+fn a_master_that_keeps_restarting_as_a_replica_is_promoted_every_time() {
+    let mut desk = Desk::new();
+    for count in 1..=5 {
+        let master = desk.server(1);
+        (master.life, master.follows, master.broken) = (count, Some(99), true);
+        desk.handle(Event::Ended { addr: addr(1) });
+        desk.pass(15_000);
+        assert_eq!(desk.servers[&1].follows, None, "restart {count}: {}", why(&desk));
+    }
+    assert_eq!(told(&desk), [(1, None); 5]);
+}
+
 #[test]
 fn a_change_that_could_not_be_undone_does_not_count() {
     let mut desk = Desk::new();
