@@ -30,8 +30,7 @@ pub(super) struct LagLimits {
     lag: Option<u64>,
 }
 
-/// Whether the server is the recorded master of its group. This is also valid without a quorum, because no node can replace
-/// the master then.
+/// Whether the server is the recorded master of its group. A node that is cut off may have missed a change; [`ready`] tells.
 pub(super) async fn primary(
     State(context): State<ApiState>,
     which: Result<Path<String>, PathRejection>,
