@@ -7,13 +7,15 @@
 groups:
   - name: redis-failover
     rules:
-      # What a node reports counts only while it knows a leader: a node that is cut off may still reach an old master. If
-      # no node knows a leader, all of them count.
-      - alert: RedisFailoverGroupNotWritable
+      # Nodes that have lost the leader while others have one. They report old masters and states, which do not count.
+      - record: redis_failover:cut_off
         expr: |
-          max by (job, group) (redis_failover_group_writable and on (job, instance) redis_failover_has_leader == 1) == 0
-          or
-          max by (job, group) (redis_failover_group_writable) == 0
+          (redis_failover_stale_seconds > 10 or redis_failover_has_leader == 0)
+          and on (job)
+          max by (job) (redis_failover_has_leader) == 1
+
+      - alert: RedisFailoverGroupNotWritable
+        expr: max by (job, group) (redis_failover_group_writable unless on (job, instance) redis_failover:cut_off) == 0
         for: 30s
         labels:
           severity: critical
@@ -26,7 +28,7 @@ groups:
             If the master is dead and a replica is good enough, `POST /v1/groups/{{ $labels.group }}/failover` promotes it.
 
       - alert: RedisFailoverGroupHalted
-        expr: max by (job, group) (redis_failover_group_halted) == 1
+        expr: max by (job, group) (redis_failover_group_halted unless on (job, instance) redis_failover:cut_off) == 1
         labels:
           severity: critical
         annotations:
@@ -35,6 +37,21 @@ groups:
             Nothing is done to this group until you resume it, even if its master dies.
             Read `status_reason` in `GET /v1/groups/{{ $labels.group }}`, remove the cause, and run
             `curl -X POST http://NODE:11000/v1/groups/{{ $labels.group }}/resume`.
+
+      - alert: RedisFailoverTwoMasters
+        expr: |
+          max by (job, group) (
+            redis_failover_group_diagnosis{diagnosis="TwoMasters"} unless on (job, instance) redis_failover:cut_off
+          ) == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Group {{ $labels.group }} has two masters"
+          description: >-
+            Writes to the second master are lost when it becomes a replica.
+            Run `curl http://NODE:11000/v1/groups/{{ $labels.group }}`: `diagnosis` names the server, and
+            `not_acting_because` says why it stays a master.
 
       - alert: RedisFailoverQuorumLost
         expr: |
@@ -83,10 +100,7 @@ groups:
             Start the node. If it is permanently lost, replace it: see `POST /v1/cluster/members`.
 
       - alert: RedisFailoverNodeStale
-        expr: |
-          (redis_failover_stale_seconds > 10 or redis_failover_has_leader == 0)
-          and on (job)
-          max by (job) (redis_failover_has_leader) == 1
+        expr: redis_failover:cut_off
         for: 1m
         labels:
           severity: warning
@@ -98,7 +112,7 @@ groups:
             Its answers are correct again when it reaches the others; a restart does not help.
 
       - alert: RedisFailoverNoCandidate
-        expr: max by (job, group) (redis_failover_group_candidates) == 0
+        expr: max by (job, group) (redis_failover_group_candidates unless on (job, instance) redis_failover:cut_off) == 0
         for: 5m
         labels:
           severity: warning
@@ -110,14 +124,14 @@ groups:
             Repair a replica or attach one.
 
       - alert: RedisFailoverNextFailoverWouldFail
-        expr: max by (job, group) (redis_failover_group_errors) > 0
+        expr: max by (job, group) (redis_failover_group_errors unless on (job, instance) redis_failover:cut_off) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: "The next failover of group {{ $labels.group }} would fail"
           description: >-
-            Run `redis-failover doctor --addr http://NODE:11000 {{ $labels.group }}`. It names each problem and how to
+            Run `redis-failover doctor --nodes http://NODE:11000 {{ $labels.group }}`. It names each problem and how to
             solve it.
 
       # The diagnosis lasts less than a minute.
@@ -167,9 +181,10 @@ groups:
 
       - alert: RedisFailoverGroupStillPaused
         expr: |
-          max by (job, group) (redis_failover_group_acted_on) == 0
-          unless
-          max by (job, group) (redis_failover_group_halted) == 1
+          max by (job, group) (
+            (redis_failover_group_acted_on unless redis_failover_group_halted == 1)
+            unless on (job, instance) redis_failover:cut_off
+          ) == 0
         for: 12h
         labels:
           severity: info

@@ -55,6 +55,40 @@ tests:
           - { labels: '{alertname="RedisFailoverGroupNotWritable", group="shop", severity="critical"}', value: 1 }
           - { labels: '{alertname="RedisFailoverNodeStale", instance="c", severity="warning"}', value: 1 }
 
+  - name: c is cut off, and has missed that shop was resumed and that carts lost its replicas
+    interval: 1m
+    input_series:
+      - { series: 'up{job="redis-failover", instance="a"}', values: "1x800" }
+      - { series: 'redis_failover_has_leader{job="redis-failover", instance="a"}', values: "1x800" }
+      - { series: 'redis_failover_has_leader{job="redis-failover", instance="c"}', values: "0x800" }
+      - { series: 'redis_failover_group_halted{job="redis-failover", instance="a", group="shop"}', values: "0x800" }
+      - { series: 'redis_failover_group_halted{job="redis-failover", instance="c", group="shop"}', values: "1x800" }
+      - { series: 'redis_failover_group_candidates{job="redis-failover", instance="a", group="carts"}', values: "0x800" }
+      - { series: 'redis_failover_group_candidates{job="redis-failover", instance="c", group="carts"}', values: "1x800" }
+      - { series: 'redis_failover_group_acted_on{job="redis-failover", instance="a", group="carts"}', values: "0x800" }
+      - { series: 'redis_failover_group_acted_on{job="redis-failover", instance="c", group="carts"}', values: "1x800" }
+      - { series: 'redis_failover_group_diagnosis{job="redis-failover", instance="c", group="shop", diagnosis="TwoMasters"}', values: "1x800" }
+    promql_expr_test:
+      - expr: 'count by (alertname, group, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 12h30m
+        exp_samples:
+          - { labels: '{alertname="RedisFailoverNodeStale", instance="c"}', value: 1 }
+          - { labels: '{alertname="RedisFailoverNoCandidate", group="carts"}', value: 1 }
+          - { labels: '{alertname="RedisFailoverGroupStillPaused", group="carts"}', value: 1 }
+
+  - name: A second master is demoted in carts, and stays in shop
+    interval: 15s
+    input_series:
+      - { series: 'up{job="redis-failover", instance="a"}', values: "1x50" }
+      - { series: 'redis_failover_group_diagnosis{job="redis-failover", instance="a", group="carts", diagnosis="TwoMasters"}', values: "1 1 stale" }
+      - { series: 'redis_failover_group_diagnosis{job="redis-failover", instance="a", group="shop", diagnosis="TwoMasters"}', values: "1x50" }
+      - { series: 'redis_failover_group_diagnosis{job="redis-failover", instance="b", group="shop", diagnosis="TwoMasters"}', values: "1x50" }
+    promql_expr_test:
+      - expr: 'count by (alertname, group) (ALERTS{alertstate="firing"})'
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="RedisFailoverTwoMasters", group="shop"}', value: 1 }
+
   - name: Two of three nodes are dead, and then the master dies too
     interval: 15s
     input_series:
