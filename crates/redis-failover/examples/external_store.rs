@@ -41,6 +41,8 @@ async fn main() -> Result<(), HandlerError> {
         policy: Policy { check_interval: Duration::from_millis(100), ..Policy::default() },
         ..Config::default()
     };
+    // Without a broker the epochs begin at 0 again, and those of an earlier run would look newer.
+    timeout(STORE_LIMIT, command(&store, &["HDEL", "redis:epochs", &master])).await??;
     let of_handler = store.clone();
     let guard = Guard::builder(config)
         .after_failover(move |change| {

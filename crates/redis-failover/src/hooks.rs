@@ -263,12 +263,11 @@ impl Hook {
 
     /// Whether it wants this event, and belongs to its audience.
     fn receives(&self, call: &HookCall, audience: queue::Audience) -> bool {
-        let is = |kind| matches!(&self.target, Target::Script(script) if script.kind == kind);
         self.wants(call.event, call.group.as_ref())
             && match audience {
                 queue::Audience::All => true,
-                queue::Audience::Observers => is(ScriptKind::ClientReconfig),
-                queue::Audience::Notified(_) => is(ScriptKind::Notification),
+                queue::Audience::Observers => self.is_script_of(ScriptKind::ClientReconfig),
+                queue::Audience::Notified(_) => self.is_script_of(ScriptKind::Notification),
             }
     }
 
@@ -312,6 +311,15 @@ impl Hook {
 
     fn is_script(&self) -> bool {
         matches!(&self.target, Target::Script(_))
+    }
+
+    fn is_script_of(&self, kind: ScriptKind) -> bool {
+        matches!(&self.target, Target::Script(script) if script.kind == kind)
+    }
+
+    /// Whether it points clients at a master.
+    fn routes_clients(&self) -> bool {
+        self.proxy().is_some() || self.is_script_of(ScriptKind::ClientReconfig)
     }
 }
 

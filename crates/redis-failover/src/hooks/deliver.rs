@@ -17,6 +17,9 @@ const HANDLER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Tells one hook.
 pub(super) async fn run(hook: &Hook, job: &Delivery, hook_context: &HookContext) -> AttemptResult {
+    if hook.routes_clients() && hook_context.is_outdated(&job.call) {
+        return AttemptResult::Done;
+    }
     match &hook.target {
         // This kind is only asked before a failover.
         Target::Before(_) => AttemptResult::Done,
@@ -34,9 +37,6 @@ pub(super) async fn run(hook: &Hook, job: &Delivery, hook_context: &HookContext)
         },
         Target::Proxy { proxy, .. } => {
             let update = ProxyUpdate { job, hook_context };
-            if update.is_outdated() {
-                return AttemptResult::Done;
-            }
             run_handler(async { proxy.update(&update).await }, UPDATE_TIMEOUT).await
         }
     }

@@ -128,16 +128,9 @@ impl ProxyUpdate<'_> {
         if !self.job.token.is_none_or(|token| self.hook_context.broker.allows(token)) {
             return Err("this node is no longer the leader; the new leader continues".to_owned());
         }
-        if self.is_outdated() {
+        if self.hook_context.is_outdated(self.call()) {
             return Err("the group already has another master".to_owned());
         }
         Ok(())
-    }
-
-    /// Whether the group has an even newer master. Clients must not be led back to an older one.
-    pub(super) fn is_outdated(&self) -> bool {
-        let Some(change) = self.call().master_change() else { return false };
-        // The shown group may be slightly older than the event, but a higher epoch is always newer.
-        self.group().is_some_and(|now| now.epoch > change.epoch && now.master != change.new_master)
     }
 }

@@ -8,6 +8,7 @@ use failover_core::node::{GroupName, Token};
 use failover_core::time::Time;
 use tokio::time::Instant;
 
+use super::script::ScriptKind;
 use super::views::HookView;
 use super::{Hook, HookCall, Target, printable};
 
@@ -139,8 +140,8 @@ impl HookQueue {
         while let Some(entry) = self.retries.first_entry().filter(|entry| entry.key().0 <= now) {
             self.ready.push_back(entry.remove());
         }
-        // As in Sentinel, scripts are started in order, and the next one does not wait for the end of the one before.
-        let is_script = self.hook.is_script();
+        // As in Sentinel, a notification does not wait for the end of the one before.
+        let overlaps = self.hook.is_script_of(ScriptKind::Notification);
         let room = match &self.hook.target {
             Target::Script(_) => room_for_script,
             Target::Proxy { proxy, .. } if !proxy.is_concurrent() => self.running == 0,
@@ -151,7 +152,7 @@ impl HookQueue {
         if !room {
             return None;
         }
-        let free = |job: &Delivery| is_script || !self.busy.contains(&job.call.group);
+        let free = |job: &Delivery| overlaps || !self.busy.contains(&job.call.group);
         let index = self.ready.iter().position(free)?;
         let job = self.ready.remove(index)?;
         self.busy.insert(job.call.group.clone());

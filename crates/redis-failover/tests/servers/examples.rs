@@ -122,6 +122,8 @@ fn the_external_store_learns_of_the_new_master_once_it_answers() {
     let (old, new) = (group.master.addr(), group.replicas[0].addr());
     let mut store = Server::start(ServerKind::Redis, &Options::new());
     let stored = |store: &Server| store.cmd(&["HGET", "redis:masters", &old]);
+    // What an earlier run has left.
+    store.cmd(&["HSET", "redis:epochs", &old, "5"]);
     let example = Running::start("external_store", &[&store.addr(), &old]);
     example.wait_for("stored in");
     assert_eq!(stored(&store), old);

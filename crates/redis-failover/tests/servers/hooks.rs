@@ -110,6 +110,32 @@ fn an_exit_status_of_1_is_tried_again_and_any_other_is_not() {
 }
 
 #[test]
+fn the_last_run_of_a_slow_and_failing_reconfig_script_names_the_present_master() {
+    let group = Group::start(ServerKind::Redis, 2);
+    // The first run waits for the test, and fails.
+    let script = Script::new(
+        "if mkdir first; then until [ -e go ]; do sleep 0.02; done; echo >> ends; exit 1; fi; echo $7 >> ends",
+    );
+    let daemon =
+        guard(&group, &[&script.flag("client_reconfig_script"), "-script_retry_delay=0.1"]);
+    let name = group.master.addr();
+    for to in [&group.replicas[0], &group.replicas[1], &group.master] {
+        wait_until("the master is switched", PATIENCE, || {
+            let body = format!(r#"{{"to":"{}"}}"#, to.addr());
+            daemon.post(&format!("/v1/groups/{name}/switchover"), &body);
+            (daemon.group(&name)?["master"] == to.addr()).then_some(())
+        });
+        script.wait_for(&name);
+    }
+    fs::write(script.file("go"), "").expect("the directory is ours");
+    wait_until("all three changes are dealt with", PATIENCE, || {
+        (hook(&daemon, "client_reconfig_script")["delivered"] == 3).then_some(())
+    });
+    let ends = fs::read_to_string(script.file("ends")).expect("it has run");
+    assert_eq!(ends, format!("\n{}\n", group.master.port()), "{:?}", script.args());
+}
+
+#[test]
 fn a_before_failover_script_vetoes_with_its_stderr_as_the_reason() {
     let mut group = Group::start(ServerKind::Redis, 1);
     let before = Script::new("[ ! -e no ] || { echo a backup runs >&2; exit 3; }");
