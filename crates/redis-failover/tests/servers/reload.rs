@@ -62,7 +62,9 @@ fn a_reload_adds_groups_changes_settings_and_names_those_that_need_a_restart() {
     program.wait_until_healthy("two", &two.addrs());
     assert_eq!((node.max_down_time("one"), node.max_down_time("two")), (json!(5000), json!(7000)));
     program.wait_for_log("these changes need a restart: http_names", PATIENCE);
-    program.wait_for_log("DEBUG", PATIENCE);
+    // A calm node logs nothing at this level, so a change has to be proposed.
+    assert_eq!(program.post("/v1/groups/one/pause", "{}").status, 200);
+    program.wait_for_log("DEBUG proposing", PATIENCE);
 
     let again = program.post("/v1/reload", "{}");
     assert_eq!((&again.json["added"], again.status), (&json!([]), 200));
