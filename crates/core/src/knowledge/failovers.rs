@@ -2,7 +2,7 @@
 //! flapping network must not move the master each time.
 //!
 //! Two nodes' clocks may differ, so what counts is when this node learned of a failover. After a restart it trusts the
-//! timestamps of its own failovers, and treats those of other nodes as having just happened, unless they are hours old.
+//! timestamps of its own failovers, and treats those of other nodes as having just happened, if they are less than an hour old.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

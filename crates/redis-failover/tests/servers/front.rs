@@ -6,10 +6,14 @@ use redis::{Connection, RedisError};
 use serde_json::json;
 
 use crate::common::child::{Owned, command};
+use crate::common::netns::Host;
 use crate::common::ports::Port;
-use crate::common::scenario::{guard_by_file, switch_over, wait_until_guarded};
+use crate::common::scenario::{guard_by_file, holds_for, switch_over, wait_until_guarded};
+use crate::common::together::{start_guard, wait_until_settled};
 use crate::common::webhook::{Answer, Webhook};
-use crate::common::{self, Daemon, Group, PATIENCE, Server, ServerKind, wait_until};
+use crate::common::{
+    self, Cluster, Daemon, Group, Network, Options, PATIENCE, Server, ServerKind, wait_until,
+};
 
 /// The number of changes of master. Set `FRONT_ROUNDS=300` for a long run.
 fn rounds() -> usize {
@@ -283,10 +287,56 @@ fn the_command_follows_any_node_and_goes_on_without_them() {
     assert_eq!(front.wait(PATIENCE).code(), Some(0));
 }
 
+/// The front still reaches both, so only the other nodes can tell it that this master was replaced.
+#[test]
+fn the_command_leaves_a_master_that_is_cut_off_together_with_the_node_that_it_follows() {
+    let Some(network) = Network::start(6) else { return };
+    let on = |host| Options::new().on(network.host(host)).set("repl-ping-replica-period", "1");
+    let group = Group::start_each(ServerKind::Redis, &on(3), &[on(4), on(5)]);
+    let servers = [&group.master, &group.replicas[0], &group.replicas[1]];
+    let name = group.master.addr();
+    let cluster = start_guard(Cluster::plan_on(&network.hosts()[..3]), &group, &["-cooldown=0"]);
+    let nodes = [0, 1, 2].map(|node| format!("http://{}", cluster.node(node).http())).join(",");
+    let port = Port::take();
+    let mut front = command(Daemon::binary());
+    front.args(["front", "--group", &name, "--nodes", &nodes]);
+    front.args(["--listen", &format!("127.0.0.1:{}", port.number())]);
+    let _front = Owned::start(front).expect("the program can be started");
+    let mut connection = connect(port.number());
+    let mut writes = 0;
+    let mut writes_to = |server: &Server| {
+        writes += 1;
+        redis::cmd("SET").arg("a").arg(writes).exec(&mut connection).is_ok()
+            && server.cmd(&["GET", "a"]) == writes.to_string()
+    };
+    let mut master = 0;
+    // The front follows the first node that knows a leader, and stays with it.
+    for node in [0, 1, 0] {
+        assert!(writes_to(servers[master]));
+        let cut_off = [network.host(node), network.host(3 + master)];
+        let is_other = |host: &&Host| cut_off.iter().all(|cut| cut.ip() != host.ip());
+        let others: Vec<&Host> = network.hosts().iter().filter(is_other).collect();
+        network.split(&cut_off, &others);
+        master = wait_until("the others replace the master", PATIENCE, || {
+            let recorded = cluster.masters(2);
+            servers
+                .iter()
+                .position(|server| recorded == [server.addr()])
+                .filter(|new| *new != master)
+        });
+        wait_until("writes reach the new master", PATIENCE, || {
+            writes_to(servers[master]).then_some(())
+        });
+        network.join(&cut_off, &others);
+        holds_for(Duration::from_secs(2), "they stay there", || writes_to(servers[master]));
+        wait_until_settled(&cluster, &name, &servers, &servers[master].addr());
+    }
+}
+
 /// The test simulates the node, because a real one has a leader again before the front asks it.
 #[test]
 fn the_command_does_not_return_to_the_master_of_a_node_that_is_cut_off() {
-    let start = || Server::start(ServerKind::Redis, &common::Options::default());
+    let start = || Server::start(ServerKind::Redis, &Options::default());
     let (new, old) = (start(), start());
     let names = |master: &Server, leader: Option<&str>| {
         let group = json!({"master": master.addr(), "status": "active", "instances": []});
