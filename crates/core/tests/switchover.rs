@@ -500,6 +500,18 @@ fn a_dry_run_changes_nothing() {
 }
 
 #[test]
+fn the_plan_promises_nothing_of_a_replica_that_is_down() {
+    let mut desk = Desk::new();
+    desk.kill(REPLICA);
+    desk.pass(5_000);
+    desk.switch_over(Some(OTHER), true);
+    desk.pass(1_000);
+    let plan = desk.replaced().plan;
+    let about: Vec<&String> = plan.iter().filter(|step| step.contains("127.0.0.1:2")).collect();
+    assert_eq!(about, ["127.0.0.1:2 does not answer, and follows 127.0.0.1:3 when it is back"]);
+}
+
+#[test]
 fn an_impossible_switchover_is_refused_with_a_reason() {
     let mut desk = Desk::new();
     desk.switch_over(Some(9), false);

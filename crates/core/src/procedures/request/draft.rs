@@ -247,15 +247,18 @@ fn behind(see: &See<'_>, addr: &Addr) -> Option<u64> {
 
 fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterator<Item = String> {
     let old = &see.record.master;
-    let others: Vec<String> = see
-        .others()
-        .filter(|(addr, _)| *addr != target)
-        .map(|(addr, _)| addr.to_string())
-        .collect();
+    let (mut others, mut later) = (Vec::new(), Vec::new());
+    for (addr, watch) in see.others().filter(|(addr, _)| *addr != target) {
+        if watch.away() && see.reached_by(addr).is_none() {
+            later.push(format!("{addr} does not answer, and follows {target} when it is back"));
+        } else {
+            others.push(addr.to_string());
+        }
+    }
     let are = if others.len() == 1 { "is" } else { "are" };
     let others = (!others.is_empty())
         .then(|| format!("{} {are} told to follow {target}", others.join(", ")));
-    others.into_iter().chain([match old_follows {
+    others.into_iter().chain(later).chain([match old_follows {
         true => format!(
             "{old} follows {target}, and its clients are disconnected, so that they look for the new master"
         ),
