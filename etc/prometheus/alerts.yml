@@ -164,9 +164,9 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} may have lost acknowledged writes"
           description: >-
-            The master changed, and no replica had received its last writes.
+            No replica had received the last writes of a master, or an old master accepted writes after it was replaced.
             `bytes_possibly_lost` in `GET /v1/history?group={{ $labels.group }}` says how much, and `started_at` when.
-            Tell the owners of the data. This alert ends after an hour.
+            Read `reason`: a few bytes may be only pings. Otherwise tell the owners of the data. This alert ends after an hour.
 
       # Only the leading node runs most hooks, so the counts of the nodes can be added up.
       - alert: RedisFailoverHookFails

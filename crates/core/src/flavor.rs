@@ -58,7 +58,20 @@ impl Manners {
             (_, holds) => format!("{count} {holds}"),
         }
     }
+
+    /// How many pings of a master to its replicas make its offset grow by exactly this much; `None` if pings alone cannot.
+    pub(crate) fn pings_in(&self, grown: u64) -> Option<u64> {
+        (self.unit == "bytes" && grown.is_multiple_of(PING_BYTES)).then_some(grown / PING_BYTES)
+    }
+
+    /// How much of this growth of an offset may be writes. No write is as short as one ping; a small one is as long as two.
+    pub(crate) fn possibly_written(&self, grown: u64) -> u64 {
+        if self.pings_in(grown) == Some(1) { 0 } else { grown }
+    }
 }
+
+/// The size of a `PING` in the replication stream.
+const PING_BYTES: u64 = 14;
 
 const REDIS: Manners = Manners {
     finds_common: true,
@@ -129,5 +142,11 @@ mod tests {
         let ledisdb = Flavor::Ledisdb.manners();
         assert!(!ledisdb.finds_common && !ledisdb.keeps_role && !ledisdb.tells_last_io);
         assert_eq!((ledisdb.port_max, ledisdb.unit), (32_767, "log entries"));
+    }
+
+    #[test]
+    fn only_a_single_ping_is_certainly_no_write() {
+        assert_eq!([0, 14, 17, 28].map(|grown| REDIS.possibly_written(grown)), [0, 0, 17, 28]);
+        assert_eq!(LEDISDB.possibly_written(14), 14);
     }
 }

@@ -48,7 +48,7 @@ pub(crate) struct Election {
     pub(crate) chosen: Option<Addr>,
     /// Why it is not the first of the ranking, or is a poor master.
     pub(crate) note: Option<String>,
-    /// How far the chosen one is behind the last known offset of the master.
+    /// How many bytes of possible writes the chosen one lacks, by the last known offset of the master.
     pub(crate) behind_bytes: Option<u64>,
 }
 
@@ -170,8 +170,9 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
         note: chosen
             .zip(eligible.first())
             .and_then(|(chosen, first)| remark(contest, chosen, first)),
-        behind_bytes: comparable
-            .map(|(master, one)| master.offset.saturating_sub(one.facts.offset)),
+        behind_bytes: comparable.map(|(master, one)| {
+            master.flavor.manners().possibly_written(master.offset.saturating_sub(one.facts.offset))
+        }),
     }
 }
 

@@ -154,12 +154,22 @@ impl SecondMaster {
             .filter(|facts| self.history.is_some() && facts.second_replication_id == self.history);
         let shared = heir.and_then(|facts| facts.second_offset).unwrap_or(0);
         let lost = |at: u64| Some(self.bytes(at)?.min(at.saturating_sub(shared)));
-        let bytes = after.filter(same).and_then(left_at).and_then(lost);
-        (self.describe(now, bytes), bytes)
+        let grown = after.filter(same).and_then(left_at).and_then(lost);
+        let bytes = grown.map(|grown| self.manners.possibly_written(grown));
+        let ping_period_secs = after.and_then(|facts| facts.ping_period_secs);
+        (self.describe(now, bytes, ping_period_secs), bytes)
+    }
+
+    /// Whether its pings in this period are enough to explain these bytes. If it does not say how often it pings, that may be
+    /// every second.
+    fn may_be_pings(&self, now: Time, bytes: u64, ping_period_secs: Option<u32>) -> bool {
+        let span = now.since(self.earliest.unwrap_or(self.seen_at));
+        let most = span.as_secs() / u64::from(ping_period_secs.unwrap_or(1).max(1)) + 1;
+        self.manners.pings_in(bytes).is_some_and(|pings| pings <= most)
     }
 
     /// For how long it took writes, and how many, in one sentence.
-    fn describe(&self, now: Time, bytes: Option<u64>) -> String {
+    fn describe(&self, now: Time, bytes: Option<u64>, ping_period_secs: Option<u32>) -> String {
         let until = self.until.unwrap_or(now);
         let ms = |since: Time| millis(until.since(since));
         let seen = ms(self.seen_at);
@@ -177,6 +187,9 @@ impl SecondMaster {
         };
         match bytes {
             Some(0) => format!("{span}; nothing was written to it"),
+            Some(bytes) if self.may_be_pings(now, bytes, ping_period_secs) => format!(
+                "{span}; its offset grew by {bytes} bytes, which may be only its own pings to its replicas"
+            ),
             Some(bytes) => {
                 format!("{span}; {bytes} {} were written to it, and are lost", self.manners.unit)
             }

@@ -356,7 +356,8 @@ fn lost_with_old_master(see: &See<'_>, addr: &Addr, facts: &Facts) -> Option<u64
     // Only in the history that the new master left can the offsets be compared.
     let left = see.record.lineage.get(1)?;
     let is_it = *addr == saga.history.old_master && facts.replication_id.as_ref() == Some(left);
-    facts.offset.checked_sub(saga.promoted_at.filter(|_| is_it)?)
+    let grown = facts.offset.checked_sub(saga.promoted_at.filter(|_| is_it)?)?;
+    Some(see.manners().possibly_written(grown))
 }
 
 /// Notes the steps of a replica that accepted the command, and publishes them.

@@ -301,6 +301,8 @@ fn a_partial_data_loss_of_the_master_is_recorded_in_the_history() {
         (9, Some(("forgotten", 60)), Some("older data: the number of writes"), None),
         (9, Some(("forgotten", 5_000)), Some("older data: the number of writes"), None),
         (10, Some(("h0", 100)), None, None),
+        // It lacks only a ping.
+        (10, Some(("h0", 86)), None, None),
         (10, None, None, None),
     ];
     for (keys, file, says, bytes) in cases {

@@ -403,6 +403,27 @@ fn writes_to_a_master_that_was_only_silent_are_recorded_at_its_demotion() {
 }
 
 #[test]
+fn the_pings_of_an_idle_master_that_was_cut_off_are_not_called_writes() {
+    // (for how long it is silent, how its offset grows, the count, the sentence); it sends a ping every 10 s.
+    for (silent_ms, grown, lost, sentence) in [
+        (5000, 14, 0, "nothing was written"),
+        (25_000, 42, 42, "its offset grew by 42 bytes, which may be only its own pings"),
+        (5000, 42, 42, "42 bytes were written to it"),
+        (25_000, 41, 41, "41 bytes were written to it"),
+    ] {
+        let mut desk = Desk::new();
+        desk.hang(1);
+        desk.pass(silent_ms);
+        desk.server(1).offset += grown;
+        desk.server(1).mood = Mood::Serves;
+        desk.pass(3000);
+        let (entry, _) = demotion(&desk);
+        assert_eq!(entry.bytes_possibly_lost, Some(lost));
+        assert!(entry.reason.contains(sentence), "{}", entry.reason);
+    }
+}
+
+#[test]
 fn writes_that_were_replicated_after_the_last_probe_are_not_reported_as_lost() {
     let mut desk = Desk::new();
     for port in [1, 2, 3] {
@@ -424,6 +445,7 @@ fn a_forced_failover_counts_what_the_old_master_accepted_until_it_followed() {
     // (what it accepted, whether it follows, whether the answer comes before another replica has its link, the count)
     for (written, obeys, is_early, lost) in [
         (0, true, false, Some(0)),
+        (14, true, false, Some(0)),
         (60, true, false, Some(60)),
         (60, true, true, Some(60)),
         (60, false, false, None),

@@ -346,6 +346,13 @@ fn max_lag_bytes_is_measured_against_the_last_known_offset() {
 }
 
 #[test]
+fn a_candidate_that_lacks_one_ping_loses_no_write() {
+    let mut case = Case::new();
+    case.replica(2, |facts| facts.offset = 86);
+    assert_eq!(case.elect().behind_bytes, Some(0));
+}
+
+#[test]
 fn the_newest_history_comes_before_a_larger_offset_in_an_older_one() {
     let mut case = Case::new();
     case.entry.lineage = vec![id("new"), id("h")];
