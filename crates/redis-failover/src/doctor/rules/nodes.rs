@@ -107,7 +107,7 @@ pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {
         voters.len(),
         listed(&away)
     );
-    let fix = "start it and check its log; remove a node that no longer exists with redis-failover members remove ADDRESS";
+    let fix = "start the nodes that do not run, and check their logs and the network to them; remove a node that no longer exists with redis-failover members remove ADDRESS";
     vec![Finding::new(severity, Code::NodeUnreachable, None, message, fix)]
 }
 
