@@ -150,7 +150,7 @@ pub enum Link {
     },
     /// Not established.
     Down {
-        /// Whole seconds since it was lost; `None` when the replica never finished a sync since its start.
+        /// Whole seconds since it was lost; `None` when the replica has not finished a sync since it became one.
         since_secs: Option<u64>,
     },
     /// A full copy is in progress: its data is old, partial or gone.

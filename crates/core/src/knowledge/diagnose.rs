@@ -337,7 +337,7 @@ impl See<'_> {
             let flickers = !tells_time && was_broken && !is_linked && !facts.is_syncing();
             (flickers || self.is_link_broken(watch)).then(|| match link {
                 Link::Down { since_secs: None } => format!(
-                    "{addr} has not completed a synchronisation with its master since its start"
+                    "{addr} has not completed a synchronisation with its master since it became a replica"
                 ),
                 Link::Down { since_secs: Some(secs) } if tells_time => {
                     format!("the link of {addr} to its master has been down for {secs} s")

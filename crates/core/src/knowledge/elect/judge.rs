@@ -249,7 +249,9 @@ fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), S
         Link::Down { since_secs: Some(secs) } => ("lost its link", secs),
         Link::Down { since_secs: None } => match replaced_at(contest, addr, facts) {
             Some(at) => ("has had no link since it was replaced", contest.now.since(at).as_secs()),
-            None => return Err("has not completed a synchronisation since its start".into()),
+            None => {
+                return Err("has not completed a synchronisation since it became a replica".into());
+            }
         },
     };
     let dead = contest.now.since(contest.dead_since);
