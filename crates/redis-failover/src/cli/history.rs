@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::answers::{ReadMetadata, moment};
 use super::nodes::{self, Nodes};
-use super::output::{self, Output, Tone, age, bytes, format_time};
+use super::output::{self, Output, Tone, age, format_time, size};
 use super::table::{Row, Table, Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::command_line::command_line;
@@ -122,6 +122,7 @@ pub(super) struct ShownHistory {
 pub(super) struct ShownEntry {
     id: String,
     group: String,
+    flavor: Option<String>,
     kind: String,
     old_master: String,
     new_master: Option<String>,
@@ -155,13 +156,14 @@ struct ShownCandidate {
 }
 
 impl ShownHistory {
-    /// The newest change of the master, and the newest loss of writes that was found after it.
+    /// The newest change of the master, and the newest loss of writes that was found after it, or without any change.
     pub(super) fn render_last_change(&self, now: Time, output: &Output) -> Vec<String> {
-        let at = self.history.iter().position(ShownEntry::is_change);
-        let Some(at) = at else { return Vec::new() };
-        let mut lines = vec![String::new()];
-        lines.extend(self.history[at].render_summary("Last change", now, output));
-        let loss = self.history[..at].iter().find(|entry| entry.bytes_possibly_lost > Some(0));
+        let change = self.history.iter().find(|entry| entry.is_change());
+        let mut since = self.history.iter().take_while(|entry| !entry.is_change());
+        let loss = since.find(|entry| entry.bytes_possibly_lost > Some(0));
+        let mut lines = Vec::new();
+        lines.extend(change.or(loss).map(|_| String::new()));
+        lines.extend(change.iter().flat_map(|it| it.render_summary("Last change", now, output)));
         lines.extend(loss.iter().flat_map(|loss| loss.render_summary("Found", now, output)));
         lines
     }
@@ -197,7 +199,8 @@ impl ShownEntry {
         let masters = self.new_master.as_ref().filter(|new| **new != self.old_master);
         let masters = masters.filter(|_| self.is_change());
         let masters = masters.map(|new| format!("{} -> {new}", self.old_master));
-        let cost = cost(&self.kind, self.write_gap_ms, self.bytes_possibly_lost);
+        let cost =
+            cost(&self.kind, self.write_gap_ms, self.bytes_possibly_lost, self.flavor.as_deref());
         let parts: Vec<String> =
             masters.into_iter().chain((!cost.is_empty()).then_some(cost)).collect();
         (!parts.is_empty()).then(|| parts.join(", "))
@@ -279,7 +282,12 @@ fn table(entries: &[ShownEntry], with_group: bool) -> Table {
 }
 
 /// What a change of master cost applications. Only a switchover knows the last writes of the old master.
-pub(super) fn cost(kind: &str, write_gap_ms: Option<f64>, lost: Option<u64>) -> String {
+pub(super) fn cost(
+    kind: &str,
+    write_gap_ms: Option<f64>,
+    lost: Option<u64>,
+    flavor: Option<&str>,
+) -> String {
     let gap = write_gap_ms.map(|ms| match Duration::try_from_secs_f64(ms / 1000.0) {
         Ok(gap) if gap >= Duration::from_secs(10) => format!("no writes for {}", age(gap)),
         _ => format!("no writes for {ms:.0} ms"),
@@ -287,7 +295,7 @@ pub(super) fn cost(kind: &str, write_gap_ms: Option<f64>, lost: Option<u64>) -> 
     let lost = lost.map(|lost| match lost {
         0 if kind == "switchover" => "nothing lost".to_owned(),
         0 => "no loss known".to_owned(),
-        lost => format!("{} possibly lost", bytes(lost)),
+        lost => format!("{} possibly lost", size(lost, flavor)),
     });
     gap.into_iter().chain(lost).collect::<Vec<_>>().join(", ")
 }

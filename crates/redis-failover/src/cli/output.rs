@@ -140,8 +140,17 @@ pub(super) fn format_time(at: Time) -> String {
     format!("{} UTC", seconds.replace('T', " "))
 }
 
+/// Formats a difference of offsets, which LedisDB counts in log entries.
+pub(super) fn size(count: u64, flavor: Option<&str>) -> String {
+    match (flavor, count) {
+        (Some("ledisdb"), 1) => "1 entry".to_owned(),
+        (Some("ledisdb"), _) => format!("{count} entries"),
+        _ => bytes(count),
+    }
+}
+
 /// Formats a number of bytes with a suitable precision.
-pub(super) fn bytes(count: u64) -> String {
+fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
     let (mut whole, mut tenths, mut unit) = (count, 0, 0);
     while whole >= 1000 && unit + 1 < UNITS.len() {

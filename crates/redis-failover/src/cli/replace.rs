@@ -28,6 +28,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(25);
 pub(super) struct ReplacementReport {
     pub(super) id: Option<String>,
     pub(super) group: String,
+    pub(super) flavor: Option<String>,
     pub(super) old_master: String,
     pub(super) new_master: String,
     pub(super) outcome: Option<String>,
@@ -130,7 +131,8 @@ impl ReplacementReport {
         };
         match self.outcome.as_deref() {
             Some("done") => {
-                let cost = match cost(kind, self.write_gap_ms, self.bytes_possibly_lost) {
+                let flavor = self.flavor.as_deref();
+                let cost = match cost(kind, self.write_gap_ms, self.bytes_possibly_lost, flavor) {
                     cost if cost.is_empty() => cost,
                     cost => format!(": {cost}"),
                 };

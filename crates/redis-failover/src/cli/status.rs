@@ -10,7 +10,7 @@ use super::answers::{
 };
 use super::history::{self, ShownHistory};
 use super::nodes::{self, Nodes, segment};
-use super::output::{self, Output, Tone, age, bytes};
+use super::output::{self, Output, Tone, age, size};
 use super::overview::{self, GroupHealth};
 use super::table::{Row, Table, Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
@@ -165,8 +165,7 @@ fn instance_row(group: &ShownGroup, instance: &ShownInstance, now: Time) -> Row 
     let behind = match instance.lag_bytes {
         _ if is_master => String::new(),
         None => "unknown".to_owned(),
-        Some(entries) if group.flavor.as_deref() == Some("ledisdb") => format!("{entries} entries"),
-        Some(lag) => bytes(lag),
+        Some(lag) => size(lag, group.flavor.as_deref()),
     };
     let takes_over = match &group.successor {
         _ if is_master => "",

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Response, Uri};
 use failover_core::addr::Addr;
+use failover_core::instance::Flavor;
 use failover_core::node::{GroupName, NodeId};
 use failover_core::record::{HistoryEntry, Kind, Outcome, RankedCandidate, Step};
 use failover_core::time::{Time, rfc3339};
@@ -22,6 +23,8 @@ use super::{ApiState, HISTORY_LIMIT, HISTORY_LIMIT_MAX, body};
 struct HistoryAnswerEntry<'a> {
     id: &'a str,
     group: &'a GroupName,
+    /// The kind of the group's servers. For LedisDB, `bytes_possibly_lost` counts log entries.
+    flavor: Option<Flavor>,
     kind: Kind,
     epoch: u64,
     old_master: &'a Addr,
@@ -73,9 +76,9 @@ fn limit(given: Option<String>) -> Result<usize, Problem> {
 }
 
 fn newest(groups: &[Arc<GroupView>], limit: usize) -> History<'_> {
-    let mut entries: Vec<(&GroupName, &HistoryEntry)> = groups
+    let mut entries: Vec<(&GroupView, &HistoryEntry)> = groups
         .iter()
-        .flat_map(|group| group.history.iter().map(|entry| (&group.name, &**entry)))
+        .flat_map(|group| group.history.iter().map(|entry| (&**group, &**entry)))
         .collect();
     // The sort is stable: entries of one group with the same start time keep their order.
     entries.sort_by_key(|(_, entry)| Reverse(entry.started_at));
@@ -83,10 +86,11 @@ fn newest(groups: &[Arc<GroupView>], limit: usize) -> History<'_> {
     History { history: entries.into_iter().map(answer_entry).collect() }
 }
 
-fn answer_entry<'a>((group, entry): (&'a GroupName, &'a HistoryEntry)) -> HistoryAnswerEntry<'a> {
+fn answer_entry<'a>((group, entry): (&'a GroupView, &'a HistoryEntry)) -> HistoryAnswerEntry<'a> {
     HistoryAnswerEntry {
         id: &entry.id,
-        group,
+        group: &group.name,
+        flavor: group.flavor,
         kind: entry.kind,
         epoch: entry.epoch,
         old_master: &entry.old_master,

@@ -10,6 +10,7 @@ use axum::extract::{Path, Request, State};
 use axum::http::{Response, StatusCode};
 use failover_core::addr::Addr;
 use failover_core::event::{self, SWITCHOVER_TIMEOUT, SWITCHOVER_TIMEOUTS};
+use failover_core::instance::Flavor;
 
 use super::groups::{find, path_param};
 use super::reply::{self, Problem};
@@ -61,8 +62,9 @@ pub(super) async fn switchover(
             millis(SWITCHOVER_TIMEOUTS.end())
         )));
     }
-    let group = find(&context, &which)?.name.clone();
-    answer(&context, event::Request::Switchover { group, to, timeout, dry_run, by }).await
+    let view = find(&context, &which)?;
+    let request = event::Request::Switchover { group: view.name.clone(), to, timeout, dry_run, by };
+    answer(&context, request, view.flavor).await
 }
 
 pub(super) async fn failover(
@@ -73,11 +75,26 @@ pub(super) async fn failover(
     let (which, by) = (path_param(which)?, login::caller_name(&request));
     let FailoverBody { to, force, dry_run } =
         body::optional(request.into_body(), &context.limits).await?;
-    let group = find(&context, &which)?.name.clone();
-    answer(&context, event::Request::Failover { group, to, force, dry_run, by }).await
+    let view = find(&context, &which)?;
+    let request = event::Request::Failover { group: view.name.clone(), to, force, dry_run, by };
+    answer(&context, request, view.flavor).await
 }
 
-async fn answer(context: &ApiState, request: event::Request) -> Result<Response<Body>, Problem> {
+/// The result of a requested change of master, or its plan.
+#[derive(serde::Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Replacement"))]
+pub(super) struct ReplacementAnswer {
+    #[serde(flatten)]
+    replaced: Box<event::Replacement>,
+    /// The kind of the group's servers. For LedisDB, `bytes_possibly_lost` counts log entries.
+    flavor: Option<Flavor>,
+}
+
+async fn answer(
+    context: &ApiState,
+    request: event::Request,
+    flavor: Option<Flavor>,
+) -> Result<Response<Body>, Problem> {
     match context.ask_for_replacement(request).await? {
         Some(mut replaced) => {
             if replaced.dry_run {
@@ -85,7 +102,7 @@ async fn answer(context: &ApiState, request: event::Request) -> Result<Response<
                 let words = |error| format!("it would fail: {error}");
                 replaced.warnings.extend(errors.into_iter().map(words));
             }
-            Ok(reply::json(StatusCode::OK, &replaced))
+            Ok(reply::json(StatusCode::OK, &ReplacementAnswer { replaced, flavor }))
         }
         None => Err(Problem::new(
             reply::ErrorCode::UnknownOutcome,

@@ -182,6 +182,27 @@ test('resuming warns of a second master', async () => {
   assert.deepEqual(page.faults, []);
 });
 
+test('the history shows what a demotion lost without being opened, and no change of master', async () => {
+  const group = await rig.group(1);
+  const [{ port, addr }] = group.replicas;
+  const node = await guard({ stray: group });
+  await api(node, 'v1/groups/stray/pause', { method: 'POST' });
+  await ask(port, 'REPLICAOF NO ONE');
+  await until('the second master is seen', async () => (await api(node, 'v1/groups/stray')).group.diagnosis.name === 'TwoMasters');
+  await ask(port, 'SET only here');
+  await api(node, 'v1/groups/stray/resume', { method: 'POST' });
+  // A change by hand is undone after ten seconds.
+  await until('it is demoted', async () => (await api(node, 'v1/history')).history.length > 0, 30_000);
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/stray`);
+  const line = page.locator('.history summary').filter({ hasText: 'demotion' });
+  await line.getByText(/^done, \d+ bytes possibly lost$/).waitFor();
+  assert.ok(await line.locator('.mark.warning').isVisible(), 'the mark');
+  assert.ok((await line.locator('.change').textContent()).startsWith(`${addr} `), 'the server');
+  assert.doesNotMatch(await line.textContent(), /→/);
+  assert.deepEqual(page.faults, []);
+});
+
 test('a pause and its end, and texts that stay texts', async () => {
   const name = `<img"'src=x>&amp;`;
   const node = await guard({ [name]: await rig.group(1) });

@@ -1,6 +1,6 @@
 //! Every operation, with the types that it reads and writes.
 
-use failover_core::event::{Replacement, Tunable};
+use failover_core::event::Tunable;
 use serde_json::{Map, Value, json};
 
 use super::document::Document;
@@ -100,12 +100,12 @@ fn changes(document: &mut Document) {
     document
         .on("post", "/v1/groups/{group}/switchover", "Replace a healthy master")
         .takes::<replace::SwitchoverBody>()
-        .gives::<Replacement>()
+        .gives::<replace::ReplacementAnswer>()
         .end();
     document
         .on("post", "/v1/groups/{group}/failover", "Replace a dead master")
         .takes::<replace::FailoverBody>()
-        .gives::<Replacement>()
+        .gives::<replace::ReplacementAnswer>()
         .end();
     for (path, summary) in [
         ("/v1/groups/{group}/pause", "Do nothing to a group until it is resumed"),

@@ -8,7 +8,7 @@ import { exact, size, spaced } from './words.js';
 const LIMIT = 100;
 /** Many groups may change at once. */
 const REREAD_MS = 1_000;
-const CHANGES_OF_MASTER = ['failover', 'manual_failover', 'switchover'];
+const CHANGES_OF_MASTER = ['failover', 'manual_failover', 'switchover', 'adoption'];
 
 export class History {
   title = 'History';
@@ -50,8 +50,10 @@ export function entries(history, { isOfOne }) {
 }
 
 function one(entry, isOfOne, isOpen) {
-  const kind = { failed: 'error', undone: 'warning', vetoed: 'warning', running: 'changing' }[entry.outcome] ?? 'ok';
-  const moved = entry.new_master && entry.new_master !== entry.old_master;
+  const done = entry.bytes_possibly_lost ? 'warning' : 'ok';
+  const kind = { failed: 'error', undone: 'warning', vetoed: 'warning', running: 'changing' }[entry.outcome] ?? done;
+  // In a repair or a demotion, `old_master` is the server that was told to follow.
+  const moved = CHANGES_OF_MASTER.includes(entry.kind) && entry.new_master && entry.new_master !== entry.old_master;
   return el(
     'details',
     { open: isOpen },
@@ -71,10 +73,11 @@ function one(entry, isOfOne, isOpen) {
   );
 }
 
-function result({ outcome, kind, write_gap_ms: gap, bytes_possibly_lost: lost }) {
+function result({ outcome, kind, flavor, write_gap_ms: gap, bytes_possibly_lost: lost }) {
+  if (gap === null && lost) return `${outcome}, ${size(lost, flavor)} possibly lost`;
   if (gap === null) return outcome === 'done' ? '' : outcome;
   const wait = kind === 'switchover' ? `writes waited ${exact(gap)} ms` : `writable again after ${exact(gap)} ms`;
-  return [outcome, wait, lost === 0 ? 'no loss known' : lost && `at least ${size(lost)} lost`].filter(Boolean).join(', ');
+  return [outcome, wait, lost === 0 ? 'no loss known' : lost && `at least ${size(lost, flavor)} lost`].filter(Boolean).join(', ');
 }
 
 /** One line for each step. Bars show what clients waited for: until they are told, or else until the last step. */

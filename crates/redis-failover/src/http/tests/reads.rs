@@ -51,7 +51,7 @@ fn full_group_json() -> Value {
 
 fn entry_json() -> Value {
     json!({
-        "id": "cache-1", "group": "cache", "kind": "failover", "epoch": 3,
+        "id": "cache-1", "group": "cache", "flavor": "redis", "kind": "failover", "epoch": 3,
         "old_master": "127.0.0.1:6379", "new_master": "[::1]:6379",
         "cause": "MasterCrashed", "reason": "it refuses connections", "outcome": "done",
         "started_at": "1970-01-01T00:00:10.000Z", "finished_at": "1970-01-01T00:00:10.020Z",

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::common::daemon::instance;
 use crate::common::scenario::{
     elect_among_all, guard, guard_by_file, guard_by_file_with, play, wait_for_diagnosis,
-    wait_for_failover, wait_until_guarded,
+    wait_for_entry, wait_for_failover, wait_until_guarded,
 };
 use crate::common::{Daemon, Group, Options, PATIENCE, Server, ServerKind};
 
@@ -138,4 +138,25 @@ fn a_dry_run_shows_the_steps_for_ledisdb() {
     assert_eq!(dry.json["warnings"], Value::Array(Vec::new()), "{}", dry.body);
     daemon.wait_for(&name, PATIENCE, |view| view["epoch"] == 0);
     assert_eq!(group.master.info("server")["readonly"], "false");
+}
+
+#[test]
+fn history_and_status_show_the_loss_of_a_second_master_in_log_entries() {
+    let group = Group::start(KIND, 1);
+    let (name, second) = (group.master.addr(), &group.replicas[0]);
+    let daemon = guard(&group, &["-check_interval=1000"]);
+    assert_eq!(daemon.post(&format!("/v1/groups/{name}/pause"), "").status, 200);
+    second.cmd(&["SLAVEOF", "NO", "ONE"]);
+    wait_for_diagnosis(&daemon, &name, "TwoMasters");
+    for _ in 0..3 {
+        second.cmd(&["INCR", "only:here"]);
+    }
+    assert_eq!(daemon.post(&format!("/v1/groups/{name}/resume"), "").status, 200);
+    // A change by hand is undone after ten seconds.
+    daemon.wait_for(&name, 2 * PATIENCE, |view| view["diagnosis"]["name"] != "TwoMasters");
+    wait_for_entry(&daemon, &name, ("demotion", &second.addr(), "done"));
+    for command in ["history", "status"] {
+        let shown = Daemon::run(&[command, &name, &format!("--nodes={}", daemon.http())], &[]);
+        assert!(shown.stdout.contains("3 entries possibly lost"), "{}", shown.stdout);
+    }
 }
