@@ -122,15 +122,20 @@ fn a_foreign_history_is_refused_and_an_older_one_of_the_group_is_accepted() {
 #[test]
 fn a_replica_that_finished_a_copy_of_a_master_that_is_gone_has_its_history() {
     // The master is gone since 5.
-    for (seen_to_go, link, asked_at, chosen) in [
-        (true, Link::Syncing, 11, 3),
-        (true, Link::Syncing, 91, 3),
-        (false, Link::Syncing, 11, 2),
-        (true, DOWN, 11, 3),
-        // It got it from nobody knows which process.
-        (true, DOWN, 91, 2),
+    for (was_demoted, seen_to_go, link, asked_at, chosen) in [
+        (false, true, Link::Syncing, 11, 3),
+        (false, true, Link::Syncing, 91, 3),
+        (false, false, Link::Syncing, 11, 2),
+        (false, true, DOWN, 11, 3),
+        // The copy may come from any process.
+        (false, true, DOWN, 91, 2),
+        // As a replica, the recorded master passed on the data of another master.
+        (true, true, Link::Syncing, 11, 2),
     ] {
         let mut case = Case::new();
+        if was_demoted {
+            case.hear(1, replica(at(0), &addr(4), DOWN));
+        }
         case.replica(2, |facts| facts.offset = 90);
         case.replica(3, |facts| {
             facts.role = Role::Replica { master: addr(1), link: link.clone() };
@@ -149,7 +154,7 @@ fn a_replica_that_finished_a_copy_of_a_master_that_is_gone_has_its_history() {
             master.probed(at(6), seq, Probed::Refused, &case.policy);
             master.update(at(6), &case.policy);
         }
-        assert_eq!(case.chosen(), Some(chosen), "{seen_to_go} {link:?} {asked_at}");
+        assert_eq!(case.chosen(), Some(chosen), "{was_demoted} {seen_to_go} {link:?} {asked_at}");
     }
 }
 
