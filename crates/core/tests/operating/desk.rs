@@ -227,6 +227,11 @@ impl Desk {
                     let server = self.server(port);
                     server.life += u32::from(std::mem::take(&mut server.replaced_when_told));
                     server.offset += std::mem::take(&mut server.written_when_told);
+                    let run_id = if let Command::Promote { run_id, .. } = &*command {
+                        run_id.clone()
+                    } else {
+                        run_id
+                    };
                     if run_id.is_some() && run_id != self.facts(port).run_id {
                         let result = CommandResult::Refused("it is another process".to_owned());
                         self.fleet.handle(self.now, Event::Commanded { group, id, result });

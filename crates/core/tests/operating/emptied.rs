@@ -278,6 +278,14 @@ fn an_unknown_history_is_judged_by_its_offset_if_the_replicas_lost_their_links_l
 }
 
 #[test]
+fn the_next_candidate_replaces_an_emptied_master_if_the_first_one_refuses() {
+    let desk = restarted(0, |desk| desk.server(2).refuses_commands = true);
+    assert_eq!(desk.master(), 3);
+    let outcomes: Vec<Outcome> = desk.of_kind(Kind::Failover).iter().map(|it| it.outcome).collect();
+    assert_eq!(outcomes, [Outcome::Done]);
+}
+
+#[test]
 fn when_all_servers_lost_the_data_none_is_promoted_and_the_loss_is_recorded() {
     let mut desk = restarted(0, |desk| {
         for port in [2, 3] {

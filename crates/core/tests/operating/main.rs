@@ -1,6 +1,7 @@
 //! Operator requests at the level of the fleet: pausing and resuming, the handling of replicas, and
 //! the delays after recent failovers.
 
+mod candidates;
 mod desk;
 mod drift;
 mod emptied;

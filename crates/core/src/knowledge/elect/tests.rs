@@ -3,7 +3,7 @@ use crate::event::Probed;
 use crate::instance::{Flavor, Link, Memory, Role};
 use crate::knowledge::watches::Watches;
 use crate::policy::{AcrossLocations, InstancePolicy, Policy};
-use crate::record::{Attempt, GivenRule, GroupEntry, Known, Rule};
+use crate::record::{Attempt, FullCopy, GivenRule, GroupEntry, Kind, Known, Rule};
 use crate::sample::{addr, at, id, master, replica, reply, with_see};
 use crate::time::Time;
 use crate::watch::Watch;
@@ -155,6 +155,53 @@ fn a_replica_that_finished_a_copy_of_a_master_that_is_gone_has_its_history() {
             master.update(at(6), &case.policy);
         }
         assert_eq!(case.chosen(), Some(chosen), "{was_demoted} {seen_to_go} {link:?} {asked_at}");
+        case.hear(4, Facts { run_id: None, replication_id: Some(id("begun")), ..master(at(10)) });
+        assert_eq!(case.chosen(), Some(2), "another master calls that history its own");
+    }
+}
+
+/// The facts as LedisDB reports them.
+fn of_ledisdb(facts: Facts) -> Facts {
+    Facts { flavor: Flavor::Ledisdb, run_id: None, replication_id: None, ..facts }
+}
+
+#[test]
+fn a_second_ledisdb_master_is_a_candidate_only_if_the_open_failover_promoted_it() {
+    let (second, stray) = (master(at(10)), replica(at(10), &addr(4), DOWN));
+    for (kind, facts, chosen) in [
+        (Kind::Failover, &second, Some(2)),
+        (Kind::Demotion, &second, None),
+        (Kind::Failover, &stray, None),
+    ] {
+        let mut case = Case::new();
+        case.entry.lineage.clear();
+        case.hear(1, of_ledisdb(master(at(0))));
+        case.hear(2, of_ledisdb(facts.clone()));
+        case.entry = with_see(at(11), &case.entry, &case.watches, &case.policy, |see| {
+            see.record.open_saga(addr(2), None, see.new_history(kind, String::new()))
+        });
+        assert_eq!(case.chosen(), chosen, "{kind:?} {:?}", facts.role);
+    }
+}
+
+#[test]
+fn a_ledisdb_master_by_hand_must_have_as_much_as_the_recorded_master_and_its_sound_replicas() {
+    // (its offset, whom a replica at 150 follows, whether that needs a full copy); the recorded master is at 100.
+    for (offset, follows, copy, is_heir) in [
+        (150, 1, None, true),
+        (120, 1, None, false),
+        (120, 4, None, true),
+        (120, 1, Some(FullCopy::Owed), true),
+        (90, 4, None, false),
+    ] {
+        let mut case = Case::new();
+        case.hear(1, of_ledisdb(master(at(0))));
+        case.hear(2, of_ledisdb(Facts { offset: 150, ..replica(at(10), &addr(follows), DOWN) }));
+        case.entry.edit(&addr(2), |known| known.copy = copy);
+        let facts = of_ledisdb(Facts { offset, ..master(at(10)) });
+        let judged =
+            with_see(at(11), &case.entry, &case.watches, &case.policy, |see| see.is_heir(&facts));
+        assert_eq!(judged, is_heir, "{offset} {follows} {copy:?}");
     }
 }
 
