@@ -52,11 +52,12 @@ pub struct Manners {
 impl Manners {
     /// An amount of data with its unit, for sentences.
     pub(crate) fn amount(&self, count: u64) -> String {
-        match (count, self.holds) {
-            (1, "keys") => "1 key".to_owned(),
-            (1, "log entries") => "1 log entry".to_owned(),
-            (_, holds) => format!("{count} {holds}"),
-        }
+        counted(count, self.holds)
+    }
+
+    /// A difference of offsets with its unit, for sentences.
+    pub(crate) fn distance(&self, count: u64) -> String {
+        counted(count, self.unit)
     }
 
     /// How many pings of a master to its replicas make its offset grow by exactly this much; `None` if pings alone cannot.
@@ -67,6 +68,15 @@ impl Manners {
     /// How much of this growth of an offset may be writes. No write is as short as one ping; a small one is as long as two.
     pub(crate) fn possibly_written(&self, grown: u64) -> u64 {
         if self.pings_in(grown) == Some(1) { 0 } else { grown }
+    }
+}
+
+/// A number with its unit, which is given in the plural.
+pub(crate) fn counted(count: u64, unit: &str) -> String {
+    match (count, unit) {
+        (1, "log entries") => "1 log entry".to_owned(),
+        (1, _) => format!("1 {}", unit.trim_end_matches('s')),
+        _ => format!("{count} {unit}"),
     }
 }
 
@@ -148,5 +158,11 @@ mod tests {
     fn only_a_single_ping_is_certainly_no_write() {
         assert_eq!([0, 14, 17, 28].map(|grown| REDIS.possibly_written(grown)), [0, 0, 17, 28]);
         assert_eq!(LEDISDB.possibly_written(14), 14);
+    }
+
+    #[test]
+    fn one_of_a_unit_is_in_the_singular() {
+        assert_eq!([1, 2].map(|count| LEDISDB.distance(count)), ["1 log entry", "2 log entries"]);
+        assert_eq!([0, 1].map(|count| REDIS.amount(count)), ["0 keys", "1 key"]);
     }
 }

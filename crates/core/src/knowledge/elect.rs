@@ -6,6 +6,7 @@ use super::See;
 use super::contest::Contest;
 use super::lineage::{extent_in, has_unchecked_restart, history_age, lineage};
 use crate::addr::Addr;
+use crate::flavor::counted;
 use crate::instance::{Facts, ReplicationId};
 use crate::mutation::Mutation;
 use crate::record::RankedCandidate;
@@ -109,9 +110,10 @@ impl<'a> Eligible<'a> {
             more => more,
         };
         let unit = if self.counts_keys { "keys" } else { self.facts.flavor.manners().unit };
+        let behind = counted(behind, unit);
         format!(
             "{} is promoted instead of {}, which has the better priority ({} against {}) or is preferred, but is {behind} \
-             {unit} behind and would lose them",
+             behind and would lose them",
             self.addr, first.addr, first.priority, self.priority
         )
     }

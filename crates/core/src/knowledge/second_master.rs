@@ -190,8 +190,11 @@ impl SecondMaster {
             Some(bytes) if self.may_be_pings(now, bytes, ping_period_secs) => format!(
                 "{span}; its offset grew by {bytes} bytes, which may be only its own pings to its replicas"
             ),
+            Some(1) => {
+                format!("{span}; {} was written to it, and is lost", self.manners.distance(1))
+            }
             Some(bytes) => {
-                format!("{span}; {bytes} {} were written to it, and are lost", self.manners.unit)
+                format!("{span}; {} were written to it, and are lost", self.manners.distance(bytes))
             }
             None if self.counts => {
                 format!("{span}; the number of writes that are lost is unknown")

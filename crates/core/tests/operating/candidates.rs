@@ -45,3 +45,23 @@ fn a_replica_that_is_down_is_neither_suggested_nor_accepted_for_a_forced_failove
     assert!(matches!(desk.answers[..], [Answer::Refused { .. }]), "{:?}", desk.answers);
     assert_eq!(desk.entry().epoch, 0);
 }
+
+#[test]
+fn the_plan_of_a_failover_does_not_call_one_ping_a_lost_write() {
+    for (ahead, lost, sentence) in [
+        (0, 0, "it has all writes up to the last known offset"),
+        (14, 0, "it has all writes up to the last known offset"),
+        (60, 60, "it is 60 bytes behind the last known offset"),
+    ] {
+        let mut desk = Desk::new();
+        desk.server(1).offset += ahead;
+        desk.pass(3_000);
+        let (to, by) = (Some(addr(2)), None);
+        let request = Request::Failover { group: group(), to, force: true, dry_run: true, by };
+        desk.handle(Event::Request { id: 2, request });
+        desk.pass(100);
+        let Some(Answer::Replaced(answer)) = desk.answers.pop() else { panic!("it is refused") };
+        assert_eq!(answer.bytes_possibly_lost, Some(lost));
+        assert!(answer.plan[0].contains(sentence), "{}", answer.plan[0]);
+    }
+}

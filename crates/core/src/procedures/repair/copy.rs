@@ -59,10 +59,9 @@ impl Repair {
                 && (see.was_ahead_of_master(watch, facts) || self.drifts.contains(addr)) =>
             {
                 return Some(Defect::repoint_by_hand(format!(
-                    "{addr} had more data than its master {master}, or followed another master (it is at {} {}): its data \
+                    "{addr} had more data than its master {master}, or followed another master (it is at {}): its data \
                      differs from that of {master}",
-                    facts.offset,
-                    facts.flavor.manners().unit
+                    see.manners().distance(facts.offset)
                 )));
             }
             None | Some(FullCopy::Told | FullCopy::Parted) => return None,

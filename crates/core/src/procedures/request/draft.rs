@@ -61,7 +61,7 @@ pub(super) fn draft_switchover(
         )),
     }
     let lag = behind(see, target).unwrap_or_default();
-    plan.push(format!("{target} ({lag} {} behind now) catches up", manners.unit));
+    plan.push(format!("{target} ({} behind now) catches up", manners.distance(lag)));
     plan.push(match manners.pause_ends {
         true => {
             format!("{old} becomes a replica of {target}, and then {target} becomes the master")
@@ -192,14 +192,15 @@ pub(super) fn draft_failover(
     let against =
         see.facts_of(target).into_iter().flat_map(|facts| drawbacks(&contest, target, facts));
     warnings.extend(against.map(|why| format!("{target} {}", why.describe())));
-    let lost = behind(see, target);
+    let lost = behind(see, target).map(|lag| see.manners().possibly_written(lag));
     let mut plan = vec![match lost {
-        Some(lost) => {
-            format!(
-                "{target} is promoted; it is {lost} {} behind the last known offset of {old}, which may be lost",
-                see.manners().unit
-            )
+        Some(0) => {
+            format!("{target} is promoted; it has all writes up to the last known offset of {old}")
         }
+        Some(lost) => format!(
+            "{target} is promoted; it is {} behind the last known offset of {old}, and that may be lost",
+            see.manners().distance(lost)
+        ),
         None => format!(
             "{target} is promoted; how many of the last writes to {old} it lacks is unknown"
         ),

@@ -20,7 +20,7 @@ export function exact(ms) {
 }
 
 export function size(bytes, flavor) {
-  if (flavor === 'ledisdb') return `${bytes.toLocaleString('en')} log entries`;
+  if (flavor === 'ledisdb') return `${bytes.toLocaleString('en')} log ${bytes === 1 ? 'entry' : 'entries'}`;
   let unit = 0;
   let value = bytes;
   for (; value >= 1000 && unit < UNITS.length - 1; unit += 1) value /= 1000;
