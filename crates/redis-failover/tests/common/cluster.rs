@@ -506,7 +506,7 @@ impl Cluster {
         wait_until(&what, PATIENCE, || {
             let entries: Option<Vec<Value>> = self.answering().into_iter().map(newest).collect();
             let mut entries = entries?;
-            entries.dedup();
+            entries.dedup_by(|one, other| tell_the_same(one, other));
             (entries.len() == 1).then(|| entries.remove(0))
         })
     }
@@ -524,6 +524,15 @@ impl Cluster {
         let members = self.members(node);
         sorted(&members.iter().filter_map(|member| member["addr"].as_str()).collect::<Vec<_>>())
     }
+}
+
+/// Whether two objects agree in all fields of one of them. A node of a later release may have more fields.
+fn tell_the_same(one: &Value, other: &Value) -> bool {
+    let is_part = |part: &Value, whole: &Value| {
+        let fields = part.as_object().expect("an entry is an object");
+        fields.iter().all(|(name, value)| whole.get(name) == Some(value))
+    };
+    is_part(one, other) || is_part(other, one)
 }
 
 fn sorted(list: &[&str]) -> Vec<String> {
