@@ -772,3 +772,14 @@ fn the_instances_are_read_again_at_the_end_of_a_pause_that_was_resumed_and_renew
     assert_eq!(desk.ask(Request::Resume(group())), Answer::Done);
     assert_eq!((&desk.entry().status, desk.master()), (&Status::Active, 2));
 }
+
+#[test]
+fn the_entries_of_the_history_are_numbered_without_gaps() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    desk.pass(3000);
+    desk.start(1);
+    let history = desk.view().history;
+    let ids: Vec<_> = history.iter().map(|entry| entry.id.as_str()).collect();
+    assert_eq!(ids, ["127.0.0.1:1-2", "127.0.0.1:1-1"]);
+}

@@ -255,6 +255,22 @@ fn a_candidate_that_lets_only_another_node_in_is_commanded_through_it() {
 }
 
 #[test]
+fn a_replica_that_only_another_node_reaches_can_replace_a_master_that_restarted_empty() {
+    let mut desk = Desk::new();
+    desk.servers.insert(OTHER, Server::Silent);
+    desk.pass(3_500);
+    desk.emptied = true;
+    desk.servers.insert(REPLICA, replica(down()));
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    desk.pass(20);
+    let mut ahead = sight(OTHER, Role::Replica { master: addr(MASTER), link: down() });
+    ahead.facts.as_mut().expect("it was read").0.offset += 1_000;
+    desk.testify_with("b", 1, desk.now, Some(Death::Emptied), vec![ahead]);
+    desk.pass(20);
+    assert_eq!(desk.promotions(), [OTHER], "{}", desk.view().diagnosis.reason);
+}
+
+#[test]
 fn another_nodes_reading_from_before_the_masters_death_must_be_refreshed() {
     let mut desk = Desk::new();
     desk.servers.insert(OTHER, Server::Silent);
@@ -604,6 +620,18 @@ fn a_replica_that_was_asked_a_moment_ago_is_waited_for_when_a_silent_master_begi
     desk.testify("b", 1, desk.now, Some(Death::Refusing));
     desk.pass(170);
     assert_eq!(desk.promotions(), [REPLICA], "{}", desk.view().diagnosis.reason);
+}
+
+#[test]
+fn a_leader_that_alone_cannot_reach_the_master_leaves_the_links_of_the_replicas_alone() {
+    let mut desk = Desk::new();
+    desk.servers.insert(MASTER, Server::Unreachable);
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    for _ in 0..90 {
+        desk.pass(100);
+        desk.testify("b", 1, desk.now, None);
+    }
+    assert_eq!((desk.diagnosis(), &desk.commands), ("MasterUnreachableFromHere", &vec![]));
 }
 
 /// The host of an idle master disappears silently. Its replicas would report their links as up for

@@ -92,6 +92,26 @@ fn a_decision_is_undone_when_replicas_hear_from_the_unreachable_master_again() {
 }
 
 #[test]
+fn a_link_to_another_replica_does_not_undo_a_decision() {
+    let mut desk = Desk::new();
+    desk.slow = true;
+    desk.servers.insert(MASTER, Server::Unreachable);
+    for port in [REPLICA, OTHER] {
+        desk.servers.insert(port, replica(down()));
+    }
+    desk.pass(3_000);
+    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+    desk.pass(10);
+    let (id, changes) = desk.proposed.pop().expect("a decision");
+    desk.servers.insert(OTHER, Server::Is(Role::Replica { master: addr(REPLICA), link: up() }));
+    desk.pass(4_000);
+    desk.slow = false;
+    desk.handle(Event::Committed { id: Some(id), changes });
+    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+    assert_eq!((desk.promotions(), desk.epoch()), (vec![REPLICA], 1));
+}
+
+#[test]
 fn a_restarted_node_undoes_its_decision_when_replicas_hear_from_the_unreachable_master() {
     let mut desk = Desk::new();
     desk.decided_elsewhere();

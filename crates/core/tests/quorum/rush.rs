@@ -199,6 +199,20 @@ fn a_busy_follower_reads_the_replicas_only_when_the_leader_asks_again() {
 }
 
 #[test]
+fn a_hint_is_followed_while_many_masters_are_dead_unless_this_death_is_known() {
+    let mut site = Site::new(true);
+    site.handle(Event::Voters(["me", "b", "c"].map(node).into()));
+    site.kill(DYING);
+    site.pass(10);
+    let probed = [1, WELL].map(|master| {
+        site.asked.clear();
+        site.handle(Event::Hinted { group: GroupName::from(&addr(master)) });
+        site.asked.contains_key(&master)
+    });
+    assert_eq!(probed, [false, true]);
+}
+
+#[test]
 fn a_hint_does_not_repeat_a_pending_vote_request_while_many_masters_are_dead() {
     let asked = |dying: u16| {
         let mut site = Site::new(true);
