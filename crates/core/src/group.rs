@@ -306,8 +306,12 @@ impl Lead {
     fn maintain(&mut self, plan: &mut Plan<'_>) -> Option<String> {
         self.stop_exclusive(plan);
         self.failover.end_dissent();
-        if plan.see.watches.serving(&plan.see.record.master).is_some() {
+        if let Some(master) = plan.see.watches.serving(&plan.see.record.master) {
             self.failover.reset_hold();
+            if plan.see.restart_in_doubt().is_some() {
+                // The data that it lost may be on an instance that only another node reaches.
+                plan.read_through_voters(master.process_since());
+            }
         }
         if let Some(why) = self.repair.consider_master(plan) {
             self.replicas.look(plan);

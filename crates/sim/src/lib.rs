@@ -44,6 +44,7 @@ mod twin;
 pub mod world;
 
 pub use cores::{cores, on_all_cores};
+pub use network::Place;
 pub use shell::DriverMistake;
 
 use deed::Timed;

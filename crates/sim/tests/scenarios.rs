@@ -7,7 +7,7 @@ use failover_core::record::{Outcome, Phase, Status};
 use failover_sim::faults::Fault;
 use failover_sim::model_redis::ModelRole;
 use failover_sim::world::World;
-use failover_sim::{DriverMistake, Options};
+use failover_sim::{DriverMistake, Options, Place};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -244,4 +244,52 @@ fn a_driver_that_demotes_nobody_leaves_two_masters_and_is_caught() {
     world.inject(Fault::Return(0));
     world.run_for(SECOND * 20);
     assert_eq!(world.violation().map(|violation| violation.invariant), Some("one-master"));
+}
+
+/// Three nodes, one of which has lost its paths to both replicas.
+fn with_a_blind_node(seed: u64, node: usize) -> World {
+    let policy = Policy { max_down_time: SECOND, ..Policy::default() };
+    let mut world =
+        World::new(seed, &Options { nodes: Some(3), policy: Some(policy), ..options() });
+    world.run_for(SECOND * 5);
+    for replica in [1, 2] {
+        world.inject(Fault::Cut(Place::Node(node), Place::Server(replica)));
+    }
+    world.run_for(SECOND * 5 + Duration::from_millis(seed * 97));
+    world
+}
+
+/// Ten seeds for each of the three nodes, so that one of the blind nodes is the leader.
+fn seeds_and_nodes() -> impl Iterator<Item = (u64, usize)> {
+    (0..10).flat_map(|seed| (0..3).map(move |node| (seed, node)))
+}
+
+#[test]
+fn replicas_that_one_node_does_not_reach_save_the_data_of_a_master_that_restarted_empty() {
+    for (seed, node) in seeds_and_nodes() {
+        let mut world = with_a_blind_node(seed, node);
+        let written = world.server(1).data().len();
+        world.inject(Fault::Kill(0));
+        world.inject(Fault::ReturnEmpty(0));
+        world.run_for(SECOND * 10);
+        let master = world.recorded();
+        assert!(master != 0 && written > 0, "seed {seed}, node {node}: {:?}", world.view());
+        assert!(world.server(master).data().len() >= written, "seed {seed}, node {node}");
+        whole_again(world);
+    }
+}
+
+#[test]
+fn a_replica_that_one_node_does_not_reach_is_promoted_when_it_wakes_long_after_the_death() {
+    for (seed, node) in seeds_and_nodes() {
+        let mut world = with_a_blind_node(seed, node);
+        for fault in [Fault::Hang(1), Fault::Hang(2), Fault::Kill(0)] {
+            world.inject(fault);
+        }
+        world.run_for(SECOND * 8);
+        world.inject(Fault::Wake(1));
+        let took = until_replaced(&mut world, SECOND * 60);
+        assert!(took < SECOND * 2, "seed {seed}, node {node}: {took:?}");
+        whole_again(world);
+    }
 }

@@ -4,6 +4,7 @@ use super::{Context, Group};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Sight, Testimony};
+use crate::instance::Facts;
 use crate::node::{Leadership, NodeId, Token};
 use crate::time::{Time, micros, whole_millis};
 use crate::view::State;
@@ -65,14 +66,17 @@ impl Group {
     /// something newer.
     pub fn testify(&mut self, ctx: &Context<'_>) -> Testimony {
         let see = self.knowledge.see(ctx);
+        // The leader compares a restarted master with the instances that it does not reach itself by these key counts.
+        let restarted_at = see.master().map_or(ctx.now, Watch::process_since);
         let sight = |(addr, watch): (&Addr, &Watch)| Sight {
             addr: addr.clone(),
             state: watch.state(),
             how: watch.how(),
             age_ms: whole_millis(ctx.now.since(watch.last_reply().unwrap_or(watch.since()))),
-            facts: watch
-                .current()
-                .map(|facts| (Box::new(facts.clone()), micros(ctx.now.since(facts.asked_at)))),
+            facts: watch.current().map(|facts| {
+                let keys = facts.keys.or(watch.keys_since(restarted_at));
+                (Box::new(Facts { keys, ..facts.clone() }), micros(ctx.now.since(facts.asked_at)))
+            }),
         };
         let (master, sights) = (see.record.master.clone(), see.watches.iter().map(sight).collect());
         let dead = see.sees_dead().map(|seen| seen.death);

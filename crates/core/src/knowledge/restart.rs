@@ -102,13 +102,16 @@ impl See<'_> {
         let mut is_better_one_slow = false;
         let mut held = None;
         for (addr, other) in self.others().filter(|(addr, _)| self.may_hold_group_data(addr)) {
-            match self.compare(&new, other) {
+            match self.compare(&new, addr, other) {
                 Compared::NoMore => {}
                 Compared::Asked => ask.push(addr.clone()),
                 compared @ (Compared::Uncounted | Compared::Absent) => {
                     ask.extend(matches!(compared, Compared::Uncounted).then(|| addr.clone()));
                     lost_all |= misses(other.keys_since(Time::ZERO));
-                    is_better_one_slow |= other.state() == State::Up && self.is_ahead(watch, other);
+                    is_better_one_slow |= other.state() == State::Up
+                        && other.facts().is_some_and(|theirs| {
+                            self.is_ahead(watch, theirs, other.heard_master())
+                        });
                     absent.push(addr.to_string());
                 }
                 Compared::More { is_much } => match judge(&self.contest_if_emptied(), addr) {
@@ -163,13 +166,15 @@ impl See<'_> {
         })
     }
 
-    fn compare(&self, new: &NewProcess<'_>, other: &Watch) -> Compared {
+    fn compare(&self, new: &NewProcess<'_>, addr: &Addr, other: &Watch) -> Compared {
         let since = new.watch.process_since();
         // For an instance that has only just become suspect, its report from after the restart still counts, unless it was
         // loading then.
         let doubted = other.is_in_doubt() && other.loading_since().is_none();
         let says = |theirs: &&Facts| other.serves() || doubted && theirs.asked_at >= since;
-        let Some(theirs) = other.facts().filter(says) else { return Compared::Absent };
+        let Some(theirs) = other.facts().filter(says) else {
+            return self.compare_through_other_node(new, addr).unwrap_or(Compared::Absent);
+        };
         if same_process(new.facts, theirs) || is_copy(new.facts, theirs) {
             return Compared::NoMore;
         }
@@ -184,7 +189,29 @@ impl See<'_> {
         if theirs.asked_at < since || tells && count.is_none() {
             return Compared::Uncounted;
         }
-        // An instance without a key count is judged by its offset alone.
+        self.compare_data(new, theirs, count, other.heard_master())
+    }
+
+    /// Compares an instance that only another node reaches. That node may reach a different server at the address, so its
+    /// reading counts only if the instance can take over, and never as proof that nothing is lost.
+    fn compare_through_other_node(&self, new: &NewProcess<'_>, addr: &Addr) -> Option<Compared> {
+        let contest = self.contest_if_emptied();
+        self.reached_by(addr)?;
+        let theirs = judge(&contest, addr).ok()?;
+        let count = theirs.keys.filter(|_| theirs.asked_at >= new.watch.process_since())?;
+        let compared = self.compare_data(new, theirs, Some(count), None);
+        matches!(compared, Compared::More { .. }).then_some(compared)
+    }
+
+    /// Compares what an instance reported after the restart. Without a key count it is judged by its offset alone.
+    fn compare_data(
+        &self,
+        new: &NewProcess<'_>,
+        theirs: &Facts,
+        count: Option<u64>,
+        heard_master: Option<Time>,
+    ) -> Compared {
+        let since = new.watch.process_since();
         let is_nothing =
             |keys: Option<u64>| keys.zip(count).is_some_and(|(keys, of)| is_negligible(keys, of));
         let less = new.keys.zip(count).is_some_and(|(keys, of)| is_less(keys, of, EMPTY_SHARE));
@@ -192,7 +219,7 @@ impl See<'_> {
         // The data of an instance that was left behind long ago is no evidence against a master that has some data.
         let known_older = self.is_one_history(new.facts, theirs) || !nothing;
         let less = less && !(known_older && self.was_cut_off(since, theirs));
-        if !self.is_ahead(new.watch, other) && !less {
+        if !self.is_ahead(new.watch, theirs, heard_master) && !less {
             return Compared::NoMore;
         }
         // Clients may have written a little since, but that matters less than data that only this instance has.

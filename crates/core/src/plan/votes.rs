@@ -53,6 +53,11 @@ impl See<'_> {
         self.ctx.voters.iter().filter(|node| *node != self.ctx.me)
     }
 
+    /// Whether an instance other than the master is out of this node's reach.
+    fn is_blind(&self) -> bool {
+        self.others().any(|(_, watch)| watch.is_out_of_reach())
+    }
+
     /// This node's own vote: 1, or 0 if it is no voter.
     fn own_vote(&self) -> usize {
         usize::from(self.ctx.voters.contains(self.ctx.me))
@@ -175,12 +180,25 @@ impl Plan<'_> {
     /// when an instance can be reached only through one of them.
     pub(crate) fn ask_voters(&mut self, sign: Time) {
         let see = self.see;
-        let is_blind = see.others().any(|(_, watch)| watch.is_out_of_reach());
+        let is_blind = see.is_blind();
         for node in see.other_voters() {
             let agrees =
                 see.vote_of(node, sign).is_some_and(|vote| vote.renew_at(&see.policy) > see.now);
             if (is_blind || !agrees) && self.next_question_at(node, sign) <= see.now {
                 self.ask_voter(node);
+            }
+        }
+    }
+
+    /// Keeps asking the voters for readings since `since`, if an instance can be reached only through one of them. A voter
+    /// answers with what it has and probes only then, so a new reading takes two questions.
+    pub(crate) fn read_through_voters(&mut self, since: Time) {
+        let see = self.see;
+        if see.is_blind() {
+            self.ask_voters(since);
+            for node in see.other_voters() {
+                let due = self.next_question_at(node, since);
+                self.wake_at(due);
             }
         }
     }

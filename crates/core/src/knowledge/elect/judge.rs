@@ -184,10 +184,7 @@ fn judge_after_data_loss(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
         // What another node read may be another process than the one that was counted here.
         watch.facts().is_some_and(|here| here.run_id == facts.run_id)
     });
-    let keys = match counted {
-        Some(watch) => watch.keys_since(Time::ZERO),
-        None => facts.keys.or(Some(0)),
-    };
+    let keys = facts.keys.or_else(|| counted.map_or(Some(0), |watch| watch.keys_since(Time::ZERO)));
     if keys == Some(0) {
         return Err("has no keys either, as far as is known".to_owned());
     }

@@ -18,8 +18,14 @@ impl See<'_> {
 
     /// Whether an instance is further along the group's histories than the point from which the restarted master continued.
     /// A server reads the file that it finds, which may be of a history that ended several masters ago.
-    pub(super) fn is_ahead(&self, restarted: &Watch, instance: &Watch) -> bool {
-        let Some((master, other)) = restarted.facts().zip(instance.facts()) else { return false };
+    /// `heard_at`: when the instance last heard from its master, if this node knows.
+    pub(super) fn is_ahead(
+        &self,
+        restarted: &Watch,
+        other: &Facts,
+        heard_at: Option<Time>,
+    ) -> bool {
+        let Some(master) = restarted.facts() else { return false };
         let Some(origin) = loaded_history(master) else { return false };
         let lineage: Vec<&ReplicationId> = self.record.lineage.iter().collect();
         // A history that continues another one counts on from its end, whether or not that end was ever read.
@@ -31,7 +37,7 @@ impl See<'_> {
             Some(began) => history_age(&lineage, other) < began,
             None => {
                 other.replication_id.as_ref() == self.record.lineage.first()
-                    && self.unknown_dump_is_older(restarted, other.offset, instance.heard_master())
+                    && self.unknown_dump_is_older(restarted, other.offset, heard_at)
             }
         };
         is_newer && other.replication_id.is_some()

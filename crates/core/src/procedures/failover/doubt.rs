@@ -41,6 +41,9 @@ impl Failover {
             Evidence { see, relinks: &self.relinks, death, sign, asked_at, patient_until };
         let because = match (corroborate(&evidence), votes.why_no_quorum) {
             (Corroboration::Ask(questions), _) => {
+                if questions.iter().any(|question| see.reached_by(&question.addr).is_some()) {
+                    plan.read_through_voters(asked_at);
+                }
                 for question in questions {
                     plan.ask_at(&question.addr, question.at.max(now), question.since);
                 }
