@@ -150,6 +150,7 @@ impl Group {
         self.orders.begin_step(ctx.now);
         self.orders.mark_view_changed(self.knowledge.update(ctx));
         self.share_suspicion(ctx);
+        self.report_second_master(ctx);
         self.lead.expire(&self.knowledge.see(ctx), &mut self.orders);
         let because = self.run(ctx, Lead::act).unwrap_or_else(|| Some(self.lead.stand_by(ctx)));
         self.record_deliveries(ctx);

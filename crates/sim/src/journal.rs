@@ -93,7 +93,7 @@ pub(crate) fn event(event: &Event) -> String {
             None => format!("<- {node} does not see the master dead"),
         },
         Event::Configured(_) => "<- new configuration".to_owned(),
-        Event::Hinted { .. } => "<- a follower suspects the master".to_owned(),
+        Event::Hinted { .. } => "<- a follower hints".to_owned(),
         Event::NotCommitted { why, .. } => format!("<- not committed: {why}"),
         Event::Told { number, .. } => format!("hooks were notified of event {number}"),
         Event::Vetted { veto, .. } => match veto {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failover_core::policy::{OnFailedFailover, Policy};
-use failover_core::record::{Outcome, Phase, Status};
+use failover_core::record::{Kind, Outcome, Phase, Status};
 use failover_sim::faults::Fault;
 use failover_sim::model_redis::ModelRole;
 use failover_sim::world::World;
@@ -246,14 +246,14 @@ fn a_driver_that_demotes_nobody_leaves_two_masters_and_is_caught() {
     assert_eq!(world.violation().map(|violation| violation.invariant), Some("one-master"));
 }
 
-/// Three nodes, one of which has lost its paths to both replicas.
-fn with_a_blind_node(seed: u64, node: usize) -> World {
+/// Three nodes, one of which has lost its paths to these servers.
+fn with_a_blind_node(seed: u64, node: usize, servers: &[usize]) -> World {
     let policy = Policy { max_down_time: SECOND, ..Policy::default() };
     let mut world =
         World::new(seed, &Options { nodes: Some(3), policy: Some(policy), ..options() });
     world.run_for(SECOND * 5);
-    for replica in [1, 2] {
-        world.inject(Fault::Cut(Place::Node(node), Place::Server(replica)));
+    for server in servers {
+        world.inject(Fault::Cut(Place::Node(node), Place::Server(*server)));
     }
     world.run_for(SECOND * 5 + Duration::from_millis(seed * 97));
     world
@@ -267,7 +267,7 @@ fn seeds_and_nodes() -> impl Iterator<Item = (u64, usize)> {
 #[test]
 fn replicas_that_one_node_does_not_reach_save_the_data_of_a_master_that_restarted_empty() {
     for (seed, node) in seeds_and_nodes() {
-        let mut world = with_a_blind_node(seed, node);
+        let mut world = with_a_blind_node(seed, node, &[1, 2]);
         let written = world.server(1).data().len();
         world.inject(Fault::Kill(0));
         world.inject(Fault::ReturnEmpty(0));
@@ -282,7 +282,7 @@ fn replicas_that_one_node_does_not_reach_save_the_data_of_a_master_that_restarte
 #[test]
 fn a_replica_that_one_node_does_not_reach_is_promoted_when_it_wakes_long_after_the_death() {
     for (seed, node) in seeds_and_nodes() {
-        let mut world = with_a_blind_node(seed, node);
+        let mut world = with_a_blind_node(seed, node, &[1, 2]);
         for fault in [Fault::Hang(1), Fault::Hang(2), Fault::Kill(0)] {
             world.inject(fault);
         }
@@ -291,5 +291,46 @@ fn a_replica_that_one_node_does_not_reach_is_promoted_when_it_wakes_long_after_t
         let took = until_replaced(&mut world, SECOND * 60);
         assert!(took < SECOND * 2, "seed {seed}, node {node}: {took:?}");
         whole_again(world);
+    }
+}
+
+/// Lets the master fail and come back after it was replaced. Returns how long it was a second master then.
+fn second_master_for(mut world: World, [fails, returns]: [Fault; 2]) -> Duration {
+    world.inject(fails);
+    until_replaced(&mut world, SECOND * 20);
+    world.run_for(SECOND * 5);
+    world.inject(returns);
+    let (age, follows) = (world.age(), ModelRole::Replica(world.recorded()));
+    let is_demoted = world.run_until(SECOND * 60, |world| world.server(0).role() == follows);
+    assert!(is_demoted, "{:?}", world.view());
+    let took = world.age() - age;
+    world.run_for(SECOND * 5);
+    let history = world.view().expect("the group is guarded").history;
+    let demotions = history.iter().filter(|entry| entry.kind == Kind::Demotion);
+    assert_eq!(demotions.count(), 1, "{history:?}");
+    whole_again(world);
+    took
+}
+
+#[test]
+fn an_old_master_that_one_node_does_not_reach_is_demoted() {
+    for (seed, node) in seeds_and_nodes() {
+        for faults in [
+            [Fault::Kill(0), Fault::Return(0)],
+            [Fault::Kill(0), Fault::ReturnEmpty(0)],
+            [Fault::Hang(0), Fault::Wake(0)],
+        ] {
+            let took = second_master_for(with_a_blind_node(seed, node, &[0]), faults);
+            assert!(took < SECOND * 3, "seed {seed}, node {node}, {faults:?}: {took:?}");
+        }
+    }
+}
+
+/// The node has counted the keys of the new master last when the group had almost none.
+#[test]
+fn an_old_master_is_demoted_for_a_new_one_that_one_node_does_not_reach() {
+    for (seed, node) in seeds_and_nodes() {
+        let world = with_a_blind_node(seed, node, &[1, 2]);
+        second_master_for(world, [Fault::Hang(0), Fault::Wake(0)]);
     }
 }

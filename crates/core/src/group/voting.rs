@@ -5,7 +5,9 @@ use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::{Sight, Testimony};
 use crate::instance::Facts;
+use crate::knowledge::Knowledge;
 use crate::node::{Leadership, NodeId, Token};
+use crate::record::Known;
 use crate::time::{Time, micros, whole_millis};
 use crate::view::State;
 use crate::watch::Watch;
@@ -19,6 +21,8 @@ pub(super) struct Suspicion {
     announced_down: bool,
     /// The trouble for which it told the leader that the master is down.
     testified: Option<Time>,
+    /// When it last told the leader of an old master that is a master again.
+    reported_second_master: Time,
 }
 
 impl Group {
@@ -44,7 +48,29 @@ impl Group {
         }
     }
 
-    /// A follower suspects the master. Asks the master, and again every voter that did not see it down.
+    /// A follower hints the leader as long as it sees an old master accept writes, because the leader may not reach that one.
+    /// It counts the keys first: the leader changes no server without them.
+    pub(super) fn report_second_master(&mut self, ctx: &Context<'_>) {
+        let Leadership::Follower { leader } = ctx.leadership else { return };
+        let Knowledge { name, policy, record, watches, .. } = &mut self.knowledge;
+        let last = &mut self.suspicion.reported_second_master;
+        for (addr, watch) in watches.iter_mut() {
+            let was_master = || record.instances.get(addr).is_some_and(Known::may_return_as_master);
+            if *addr == record.master || !watch.takes_writes() || !was_master() {
+                continue;
+            }
+            if watch.keys_since(watch.answers_since()).is_none() {
+                if watch.keys_asked().is_none() {
+                    watch.ask_keys(ctx.now, ctx.now);
+                }
+            } else if record.saga.is_none() && ctx.now >= *last + policy.check_interval {
+                *last = ctx.now;
+                self.orders.push(Action::Hint { leader: leader.clone(), group: name.clone() });
+            }
+        }
+    }
+
+    /// A follower suspects the master, or sees a second one. Asks the master, and again every voter that did not see it down.
     pub fn hinted(&mut self, ctx: &Context<'_>) {
         let knowledge = &mut self.knowledge;
         // During a rush, skip probes whose result is already known.
@@ -59,6 +85,12 @@ impl Group {
             self.orders.voters.keep_only(&[]);
         }
         knowledge.term.distrust_denials();
+        self.run(ctx, |_, plan| {
+            // While the master is in trouble, the failover asks them.
+            if plan.see.is_blind() && plan.see.master().is_some_and(Watch::serves) {
+                plan.ask_voters(ctx.now);
+            }
+        });
         self.react(ctx);
     }
 
@@ -66,7 +98,8 @@ impl Group {
     /// something newer.
     pub fn testify(&mut self, ctx: &Context<'_>) -> Testimony {
         let see = self.knowledge.see(ctx);
-        // The leader compares a restarted master with the instances that it does not reach itself by these key counts.
+        // The leader compares the master with the instances that it does not reach itself by these key counts. One from before
+        // a restart of the master, or before an absence of the instance, says nothing.
         let restarted_at = see.master().map_or(ctx.now, Watch::process_since);
         let sight = |(addr, watch): (&Addr, &Watch)| Sight {
             addr: addr.clone(),
@@ -74,7 +107,7 @@ impl Group {
             how: watch.how(),
             age_ms: whole_millis(ctx.now.since(watch.last_reply().unwrap_or(watch.since()))),
             facts: watch.current().map(|facts| {
-                let keys = facts.keys.or(watch.keys_since(restarted_at));
+                let keys = facts.keys.or(watch.keys_since(restarted_at.max(watch.answers_since())));
                 (Box::new(Facts { keys, ..facts.clone() }), micros(ctx.now.since(facts.asked_at)))
             }),
         };

@@ -18,7 +18,7 @@ impl See<'_> {
             "{addr} has {}, but {master}, the recorded master, never had more than {}: it is not told to follow, \
              which would delete its data; a forced failover makes it the master, and forgetting it gives up its data",
             self.manners().amount(keys),
-            self.master()?.keys_most()
+            self.most_keys_of_master()
         ))
     }
 
@@ -31,7 +31,7 @@ impl See<'_> {
         let loaded =
             other.facts().filter(|_| self.manners().counts_alone).map(|facts| facts.offset);
         let (held, keys) = (master.keys_now()?, other.keys_now().or(loaded)?);
-        let missed = is_negligible(held.max(master.keys_most()), keys)
+        let missed = is_negligible(held.max(self.most_keys_of_master()), keys)
             && !self.policy.has(Mutation::EmptyIsFollowed);
         (missed && keys >= KEYS_MIN).then_some(keys)
     }

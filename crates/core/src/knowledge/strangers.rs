@@ -7,8 +7,10 @@
 
 use super::See;
 use super::amounts::{EMPTY_SHARE, KEYS_MIN, is_less};
+use super::identity::same_process;
 use super::second_master::SecondMaster;
 use crate::addr::Addr;
+use crate::formats::refuses_copy;
 use crate::instance::{Facts, ReplicationId, Role};
 use crate::mutation::Mutation;
 use crate::node::GroupName;
@@ -18,7 +20,7 @@ use crate::watch::Watch;
 impl Known {
     /// Whether the next process at this address may come back as a master although it is a replica by now: it was the
     /// recorded master, and could not persist its demotion.
-    fn may_return_as_master(&self) -> bool {
+    pub(crate) fn may_return_as_master(&self) -> bool {
         self.abandoned.is_some() || self.was_master && !self.role_written
     }
 }
@@ -97,6 +99,27 @@ impl See<'_> {
         }
     }
 
+    /// Whether what another node read at an address is an old master of the group that has to follow the recorded one. This
+    /// node cannot ask that server anything, so every doubt leaves it alone.
+    pub(crate) fn is_old_master(&self, addr: &Addr, facts: &Facts) -> bool {
+        let (Some(known), Some(master), Some(keys)) =
+            (self.record.instances.get(addr), self.facts_of(&self.record.master), facts.keys)
+        else {
+            return false;
+        };
+        let newest = self.record.lineage.first();
+        let was_made_by_hand = facts.second_replication_id.as_ref() == newest
+            || self.members.followed(addr).is_some() && facts.run_id == self.run_id_here(addr);
+        let may_be_another_server = self.other_group_of(facts).is_some()
+            || self.has_only_unknown_replicas(facts)
+            || self.exceeds_group(addr, keys).is_some();
+        let is_second = facts.is_master() && facts.run_id.is_some() && !same_process(facts, master);
+        is_second
+            && known.attached
+            && known.may_return_as_master()
+            && !(was_made_by_hand || may_be_another_server || refuses_copy(facts, master))
+    }
+
     /// Whether a new process answers at an address, and neither its history nor its master connects it with the group.
     pub(crate) fn is_unrelated(&self, addr: &Addr) -> bool {
         self.facts_of(addr).is_some_and(|facts| {
@@ -110,10 +133,20 @@ impl See<'_> {
     /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that
     /// loaded an append-only file cannot be identified in any other way.
     pub(crate) fn holds_more_than_ever(&self, addr: &Addr) -> Option<(u64, u64)> {
-        let (watch, master) = (self.watches.get(addr)?, self.master()?);
-        let most = master.keys_most().max(self.members.keys_left(addr));
-        let keys = watch.keys_now().filter(|keys| *keys >= KEYS_MIN)?;
-        is_less(most, keys, EMPTY_SHARE).then_some((keys, most))
+        self.exceeds_group(addr, self.watches.keys_now(addr)?)
+    }
+
+    fn exceeds_group(&self, addr: &Addr, keys: u64) -> Option<(u64, u64)> {
+        let most = self.most_keys_of_master().max(self.members.keys_left(addr));
+        (keys >= KEYS_MIN && is_less(most, keys, EMPTY_SHARE)).then_some((keys, most))
+    }
+
+    /// The highest key count of the recorded master. It may have grown since this node last reached it.
+    pub(super) fn most_keys_of_master(&self) -> u64 {
+        let elsewhere = self.facts_from_other_node(&self.record.master).map(|(_, facts)| facts);
+        let recorded = elsewhere.filter(|facts| facts.run_id == self.record.master_run_id);
+        let counted = recorded.and_then(|facts| facts.keys.or(facts.writes_counted()));
+        self.master().map_or(0, Watch::keys_most).max(counted.unwrap_or(0))
     }
 
     /// Whether the recorded master was counted before an instance was.

@@ -116,7 +116,10 @@ impl Term {
         policy: &Policy,
         addr: &Addr,
     ) -> Option<(&NodeId, &Facts)> {
-        let fresh = self.reports.iter().filter(|(_, report)| report.is_fresh(now, policy));
+        // A hint outdates the vote of a node, but not what it has read.
+        let age = |report: &PeerReport| now.since(report.answered_at) + report.took;
+        let fresh =
+            self.reports.iter().filter(|(_, report)| age(report) <= policy.testimony_age_max);
         let read = fresh.filter_map(|(node, report)| {
             let sight = report.sights.get(addr).filter(|sight| sight.state == State::Up)?;
             sight.facts.as_ref().map(|(facts, _)| (node, &**facts))

@@ -103,12 +103,17 @@ impl Plan<'_> {
         let (see, id, token) = (self.see, self.take_id(), self.token);
         let is_snapshot = matches!(command, Command::Snapshot);
         let within = if is_snapshot { SNAPSHOT_WITHIN } else { see.policy.command_timeout };
-        let decided = || see.record.target_process().filter(|_| see.record.target() == Some(addr));
-        let run_id = see.run_id_here(addr).or_else(|| decided().cloned());
+        let decided = see.record.target_process().filter(|_| see.record.target() == Some(addr));
+        let (via, decided) = (see.reached_by(addr).cloned(), decided.cloned());
+        // The process may have been replaced since this node last reached the address.
+        let run_id = match via {
+            Some(_) => decided.or_else(|| see.run_id_here(addr)),
+            None => see.run_id_here(addr).or(decided),
+        };
         self.push(Action::Command {
             group: see.name.clone(),
             id,
-            via: see.reached_by(addr).cloned(),
+            via,
             addr: addr.clone(),
             // A promotion already carries the run id of the elected process.
             run_id: run_id.filter(|_| !matches!(command, Command::Promote { .. })),

@@ -54,7 +54,7 @@ impl See<'_> {
     }
 
     /// Whether an instance other than the master is out of this node's reach.
-    fn is_blind(&self) -> bool {
+    pub(crate) fn is_blind(&self) -> bool {
         self.others().any(|(_, watch)| watch.is_out_of_reach())
     }
 

@@ -44,6 +44,8 @@ pub(crate) struct Repair {
     renewals: Renewals,
     /// The replica that was repaired last, and when: it may be loading a full copy.
     last_repaired: Option<(Addr, Time)>,
+    /// When the last repair ended. What other nodes read before that may have been repaired since.
+    ended_at: Time,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -98,6 +100,10 @@ impl Repair {
 
     fn wait_until(&mut self, deadline: Time, unknown_at: Option<Time>) {
         self.sent = Some(Awaited { deadline, unknown_at });
+    }
+
+    fn note_ended(&mut self, now: Time) {
+        self.ended_at = now;
     }
 
     fn note_repaired(&mut self, addr: &Addr, now: Time) {

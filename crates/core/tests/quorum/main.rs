@@ -8,6 +8,7 @@ mod resume;
 mod rush;
 mod slow;
 mod storm;
+mod unreached;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

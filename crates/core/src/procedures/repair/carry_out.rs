@@ -80,6 +80,14 @@ impl Repair {
         if see.watches.get(target).is_some_and(|watch| watch.how() == How::Loading) {
             return Err(format!("{target} is loading its data"));
         }
+        if let Some((node, facts)) = see.facts_from_other_node(target)
+            && facts.run_id != see.run_id_here(target)
+            && !see.is_old_master(target, facts)
+        {
+            return Err(format!(
+                "{target}, which only {node} reaches, has changed since this was decided"
+            ));
+        }
         if plan.awaits_key_counts(target) {
             return Ok(Next::Wait);
         }
@@ -137,6 +145,7 @@ impl Repair {
             Err(why) => self.close_unrepaired(plan, target, &why),
         };
         let Some((entry, history)) = closed else { return };
+        self.note_ended(plan.see.now);
         plan.ask(target, plan.see.now);
         plan.propose(format!("repair in {} ended", plan.see.name), entry, Some(history));
     }
@@ -202,7 +211,7 @@ impl Repair {
 /// Whether another process answers than the one for which the repair was decided. It may have another problem, or belong to
 /// another group.
 fn is_replaced(see: &See<'_>, target: &Addr) -> bool {
-    let processes = see.record.target_process().zip(see.run_id_here(target));
+    let processes = see.record.target_process().zip(see.run_id_of(target));
     processes.is_some_and(|(decided, found)| *decided != found)
 }
 

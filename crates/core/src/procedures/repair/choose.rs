@@ -22,6 +22,7 @@ impl Repair {
             return Some(why);
         }
         self.renewals.look(plan);
+        recount_master_for_unreached(plan);
         let master = &see.record.master;
         let master_read_at = see.facts_of(master).filter(|facts| facts.is_master())?.asked_at;
         let defects: Vec<(&Addr, Defect)> = see
@@ -133,7 +134,7 @@ impl Repair {
             steps: vec![Step { note, ..Step::first(name, addr, see.ctx.me) }],
             ..see.new_history(need.kind, need.why)
         };
-        let mut entry = see.record.open_saga(addr.clone(), see.run_id_here(addr), history);
+        let mut entry = see.record.open_saga(addr.clone(), see.run_id_of(addr), history);
         if need.by_hand {
             count_undone(&mut entry, see.now);
         }
@@ -142,5 +143,16 @@ impl Repair {
             see.owe_copies_of(addr, &mut entry);
         }
         plan.propose(what, entry, None);
+    }
+}
+
+/// A second master that only another node reaches is left alone if it has far more keys than the recorded one, which may only
+/// have been counted long ago.
+fn recount_master_for_unreached(plan: &mut Plan<'_>) {
+    let see = plan.see;
+    let counted_at = see.master().and_then(Watch::keys_counted_at);
+    let mut readings = see.others().filter_map(|(addr, _)| see.facts_from_other_node(addr));
+    if readings.any(|(_, facts)| facts.is_master() && Some(facts.asked_at) > counted_at) {
+        plan.ask_key_count(&see.record.master);
     }
 }

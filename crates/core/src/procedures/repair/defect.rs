@@ -40,11 +40,11 @@ impl Defect {
 }
 
 impl Repair {
-    /// What is wrong with an instance other than the recorded master; `None` if nothing is, or if it does not answer.
+    /// What is wrong with an instance other than the recorded master; `None` if nothing is, or if no node reaches it.
     pub(super) fn defect_of(&self, plan: &Plan<'_>, addr: &Addr) -> Option<Defect> {
         let see = plan.see;
         let (known, watch) = (see.record.instances.get(addr)?, see.watches.get(addr)?);
-        let facts = watch.current()?;
+        let Some(facts) = watch.current() else { return self.defect_seen_elsewhere(see, addr) };
         if let Some(why) = see.not_ours_because(addr) {
             return Some(Defect::LeaveAlone(why));
         }
@@ -60,6 +60,19 @@ impl Repair {
             None => of_second_master(see, addr, known, watch),
             Some(_) if is_copying() => None,
             Some(of) => of_replica(see, addr, of, watch, facts),
+        })
+    }
+
+    /// Of the instances that only another node reaches, only an old master is repaired: it accepts writes that will be lost.
+    fn defect_seen_elsewhere(&self, see: &See<'_>, addr: &Addr) -> Option<Defect> {
+        let (node, facts) = see.facts_from_other_node(addr)?;
+        let is_new = facts.asked_at >= self.ended_at.max(see.reign.since());
+        (is_new && see.is_old_master(addr, facts)).then(|| {
+            let master = &see.record.master;
+            let why = format!(
+                "{addr}, which {node} reaches, is still a master, but {master} is the recorded master"
+            );
+            Defect::Repair(Need { kind: Kind::Demotion, why, by_hand: false })
         })
     }
 }
