@@ -334,3 +334,23 @@ fn an_old_master_is_demoted_for_a_new_one_that_one_node_does_not_reach() {
         second_master_for(world, [Fault::Hang(0), Fault::Wake(0)]);
     }
 }
+
+#[test]
+fn a_leader_that_reaches_the_old_master_a_moment_later_tells_how_long_it_took_writes() {
+    for (seed, node) in seeds_and_nodes() {
+        let mut world = World::new(seed, &Options { nodes: Some(3), ..options() });
+        world.run_for(SECOND * 5);
+        world.inject(Fault::Kill(0));
+        world.run_for(SECOND);
+        world.inject(Fault::Cut(Place::Node(node), Place::Server(0)));
+        world.run_for(SECOND * 5);
+        world.inject(Fault::Return(0));
+        world.run_for(Duration::from_millis(700));
+        world.inject(Fault::Heal(Place::Node(node), Place::Server(0)));
+        world.run_for(SECOND * 3);
+        let history = world.view().expect("the group is guarded").history;
+        let demotion = history.iter().find(|entry| entry.kind == Kind::Demotion);
+        let reason = &demotion.expect("it was demoted").reason;
+        assert!(reason.contains("it accepted writes for"), "seed {seed}: {reason}");
+    }
+}

@@ -1,5 +1,7 @@
 //! What the nodes tell each other about a master in trouble. `plan/votes.rs` counts it.
 
+use std::time::Duration;
+
 use super::{Context, Group};
 use crate::action::Action;
 use crate::addr::Addr;
@@ -11,6 +13,10 @@ use crate::record::Known;
 use crate::time::{Time, micros, whole_millis};
 use crate::view::State;
 use crate::watch::Watch;
+
+/// How long a follower sees a second master before it hints the leader, and the pause between such hints. A leader that reaches
+/// the server has found it by then, and can also tell how much was written to it.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What this node has said under the present leadership. Each trouble of the master is known by its beginning.
 #[derive(Debug, Default)]
@@ -52,18 +58,19 @@ impl Group {
     /// It counts the keys first: the leader changes no server without them.
     pub(super) fn report_second_master(&mut self, ctx: &Context<'_>) {
         let Leadership::Follower { leader } = ctx.leadership else { return };
-        let Knowledge { name, policy, record, watches, .. } = &mut self.knowledge;
+        let Knowledge { name, record, watches, .. } = &mut self.knowledge;
         let last = &mut self.suspicion.reported_second_master;
         for (addr, watch) in watches.iter_mut() {
             let was_master = || record.instances.get(addr).is_some_and(Known::may_return_as_master);
-            if *addr == record.master || !watch.takes_writes() || !was_master() {
+            if *addr == record.master || !(watch.takes_writes() && was_master()) {
                 continue;
             }
+            let is_due = ctx.now >= watch.standing_since().max(*last) + REPORT_INTERVAL;
             if watch.keys_since(watch.answers_since()).is_none() {
                 if watch.keys_asked().is_none() {
                     watch.ask_keys(ctx.now, ctx.now);
                 }
-            } else if record.saga.is_none() && ctx.now >= *last + policy.check_interval {
+            } else if is_due && record.saga.is_none() {
                 *last = ctx.now;
                 self.orders.push(Action::Hint { leader: leader.clone(), group: name.clone() });
             }

@@ -379,6 +379,22 @@ fn promotes_through_a_peer(agree: Agree) {
     holds_quiet(&stage.cluster, &stage.name, &candidate, 1, 1);
 }
 
+#[test]
+fn a_leader_that_does_not_reach_the_old_master_demotes_it_through_a_peer() {
+    let Some(mut stage) = Stage::set(3, 1) else { return };
+    let leader = stage.cluster.leader();
+    let new = stage.group.replicas[0].addr();
+    stage.network.cut(stage.node_host(leader), stage.master_host());
+    stage.wait_for_state(leader, &stage.name, "down");
+    stage.group.master.kill9();
+    stage.cluster.wait_masters(&[&new], PATIENCE);
+    stage.group.master.restart();
+    stage.group.master.wait_for_role("slave");
+    stage.network.heal(stage.node_host(leader), stage.master_host());
+    let servers: Vec<&Server> = stage.group.servers().collect();
+    wait_until_settled(&stage.cluster, &stage.name, &servers, &new);
+}
+
 /// Three of five nodes are a majority and two are not, regardless of the previous leader. All nodes
 /// see the master die. Only one side may replace it, or there would be two masters.
 #[test]
