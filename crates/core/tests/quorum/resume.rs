@@ -507,3 +507,16 @@ fn hook_deliveries_are_recorded_while_only_this_node_sees_the_master_dead() {
     desk.handle(Event::Told { group: group(), number: 1, hook: None });
     assert!(untold(&desk).is_empty());
 }
+
+/// The replicas may have copied another server while no node was leading.
+#[test]
+fn a_new_leader_reads_the_replicas_again_before_it_elects() {
+    let mut desk = Desk::new();
+    desk.handle(Event::Leadership(Leadership::None));
+    desk.kill_master();
+    desk.pass(250);
+    desk.wiped = Some(REPLICA);
+    desk.lead(2);
+    desk.testify("b", 2, desk.now, Some(Death::Refusing));
+    assert_eq!(desk.promotions(), [OTHER]);
+}

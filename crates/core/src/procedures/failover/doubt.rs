@@ -122,6 +122,8 @@ fn reports_count_since(see: &See<'_>, death: Death, asked_at: Time) -> Time {
     // A network path that has recovered may have been down for the replicas too, and they may have caught up since.
     let missed = see.master().and_then(Watch::reached_at).is_some_and(|reached| reached > asked_at);
     let asked_at = if missed || see.now > asked_at + age_max { see.now } else { asked_at };
+    // This node did not follow the replicas closely while it was not the leader.
+    let asked_at = asked_at.max(see.term.since());
     // Reports from when the master was only silent do not confirm its crash. When a connection ends the replicas are asked at
     // once, a moment before the host refuses the next connection.
     let refused = see.master().and_then(Watch::refused_since);
