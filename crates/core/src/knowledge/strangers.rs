@@ -15,6 +15,7 @@ use crate::instance::{Facts, ReplicationId, Role};
 use crate::mutation::Mutation;
 use crate::node::GroupName;
 use crate::record::Known;
+use crate::view::How;
 use crate::watch::Watch;
 
 impl Known {
@@ -110,7 +111,11 @@ impl See<'_> {
         let newest = self.record.lineage.first();
         let was_made_by_hand = facts.second_replication_id.as_ref() == newest
             || self.members.followed(addr).is_some() && facts.run_id == self.run_id_here(addr);
-        let may_be_another_server = self.other_group_of(facts).is_some()
+        // Then the address may lead to different servers from the two nodes, and only a history can identify one.
+        let is_ambiguous = addr.is_loopback()
+            || self.watches.get(addr).is_some_and(|watch| watch.how() == How::Refusing);
+        let may_be_another_server = is_ambiguous && !self.record.shares_history(facts)
+            || self.other_group_of(facts).is_some()
             || self.has_only_unknown_replicas(facts)
             || self.exceeds_group(addr, keys).is_some();
         let is_second = facts.is_master() && facts.run_id.is_some() && !same_process(facts, master);

@@ -27,11 +27,12 @@ fn history(id: &str) -> Option<ReplicationId> {
     Some(ReplicationId(id.into()))
 }
 
-/// Node b reports a new process that is a master at this port, with facts that `change` alters.
+/// Node b reports a master at this port that has restarted with a dump of the group, with facts that `change` alters.
 fn report(desk: &mut Desk, port: u16, change: Alteration) {
     let mut seen = sight(port, Role::Master { replicas: Vec::new() });
     let (facts, _) = seen.facts.as_mut().expect("it was read");
     (facts.run_id, facts.replication_id) = (Some("again".into()), history("its own"));
+    facts.second_replication_id = history("h");
     change(facts);
     desk.testify_with("b", 1, desk.now, None, vec![seen]);
 }
@@ -58,11 +59,12 @@ fn after_a_hint_it_is_demoted_through_that_node() {
 
 #[test]
 fn it_is_left_alone_if_it_may_be_anything_else() {
-    let cases: [(&str, u16, Alteration); 8] = [
+    let cases: [(&str, u16, Alteration); 9] = [
         ("never the master", OTHER, |_| {}),
         ("not counted", MASTER, |facts| facts.keys = None),
         ("far more keys than the group", MASTER, |facts| facts.keys = Some(1_000)),
-        ("foreign replicas", MASTER, |facts| facts.role = Role::Master { replicas: vec![addr(9)] }),
+        ("a server of that node's host", MASTER, |facts| facts.second_replication_id = None),
+        ("a replica", MASTER, |facts| facts.role = Role::Replica { master: addr(9), link: up() }),
         ("promoted by hand", MASTER, |facts| facts.second_replication_id = history("new")),
         ("the new master", MASTER, |facts| facts.run_id = Some(REPLICA.to_string().into())),
         ("without a run id", MASTER, |facts| facts.run_id = None),
