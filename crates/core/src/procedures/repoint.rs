@@ -301,7 +301,7 @@ impl Progress {
 fn reason_to_stop(see: &See<'_>) -> Option<String> {
     let master = &see.record.master;
     if see.watches.is_down(master) && see.reached_by(master).is_none() {
-        return Some("the new master died while its replicas were repointed".to_owned());
+        return Some("the leader lost the new master while its replicas were repointed".to_owned());
     }
     let since = see.term.since().max(see.reign.since());
     let is_replica =
