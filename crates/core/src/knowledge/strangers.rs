@@ -111,7 +111,7 @@ impl See<'_> {
         let newest = self.record.lineage.first();
         let was_made_by_hand = facts.second_replication_id.as_ref() == newest
             || self.members.followed(addr).is_some() && facts.run_id == self.run_id_here(addr);
-        // Then the address may lead to different servers from the two nodes, and only a history can identify one.
+        // Such an address may lead to different servers from the two nodes, so only its history identifies a server.
         let is_ambiguous = addr.is_loopback()
             || self.watches.get(addr).is_some_and(|watch| watch.how() == How::Refusing);
         let may_be_another_server = is_ambiguous && !self.record.shares_history(facts)

@@ -69,8 +69,8 @@ fn a_resumed_failover_takes_the_replica_that_is_most_advanced_now() {
     assert_eq!(desk.promotions(), [OTHER]);
 }
 
-#[test]
-fn a_decision_is_undone_when_replicas_hear_from_the_unreachable_master_again() {
+/// The decision to replace an unreachable master is committed 4 s late, and these servers have changed meanwhile.
+fn committed_late(changed: &[(u16, Server)]) -> Desk {
     let mut desk = Desk::new();
     desk.slow = true;
     desk.servers.insert(MASTER, Server::Unreachable);
@@ -81,33 +81,24 @@ fn a_decision_is_undone_when_replicas_hear_from_the_unreachable_master_again() {
     desk.testify("b", 1, desk.now, Some(Death::Unreachable));
     desk.pass(10);
     let (id, changes) = desk.proposed.pop().expect("a decision");
-    for port in [REPLICA, OTHER] {
-        desk.servers.insert(port, replica(up()));
-    }
+    desk.servers.extend(changed.iter().cloned());
     desk.pass(4_000);
     desk.slow = false;
     desk.handle(Event::Committed { id: Some(id), changes });
     desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+    desk
+}
+
+#[test]
+fn a_decision_is_undone_when_replicas_hear_from_the_unreachable_master_again() {
+    let desk = committed_late(&[(REPLICA, replica(up())), (OTHER, replica(up()))]);
     assert_eq!((desk.view().history[0].outcome, desk.promotions()), (Outcome::Undone, vec![]));
 }
 
 #[test]
 fn a_link_to_another_replica_does_not_undo_a_decision() {
-    let mut desk = Desk::new();
-    desk.slow = true;
-    desk.servers.insert(MASTER, Server::Unreachable);
-    for port in [REPLICA, OTHER] {
-        desk.servers.insert(port, replica(down()));
-    }
-    desk.pass(3_000);
-    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
-    desk.pass(10);
-    let (id, changes) = desk.proposed.pop().expect("a decision");
-    desk.servers.insert(OTHER, Server::Is(Role::Replica { master: addr(REPLICA), link: up() }));
-    desk.pass(4_000);
-    desk.slow = false;
-    desk.handle(Event::Committed { id: Some(id), changes });
-    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+    let chained = Server::Is(Role::Replica { master: addr(REPLICA), link: up() });
+    let desk = committed_late(&[(OTHER, chained)]);
     assert_eq!((desk.promotions(), desk.epoch()), (vec![REPLICA], 1));
 }
 

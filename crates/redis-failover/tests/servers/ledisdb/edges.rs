@@ -134,7 +134,8 @@ fn a_dry_run_shows_the_steps_for_ledisdb() {
     let path = format!("/v1/groups/{name}/switchover");
     let dry = daemon.post(&path, r#"{"dry_run":true}"#);
     let plan = dry.json["plan"].to_string();
-    assert!(plan.contains("refuses writes") && plan.contains(" log entr"), "{plan}");
+    let tells_lag = plan.contains("log entries behind") || plan.contains("(1 log entry behind");
+    assert!(plan.contains("refuses writes") && tells_lag, "{plan}");
     assert_eq!(dry.json["warnings"], Value::Array(Vec::new()), "{}", dry.body);
     daemon.wait_for(&name, PATIENCE, |view| view["epoch"] == 0);
     assert_eq!(group.master.info("server")["readonly"], "false");
