@@ -307,13 +307,10 @@ impl Lead {
     fn maintain(&mut self, plan: &mut Plan<'_>) -> Option<String> {
         self.stop_exclusive(plan);
         self.failover.end_dissent();
-        if let Some(master) = plan.see.watches.serving(&plan.see.record.master) {
+        if plan.see.watches.serving(&plan.see.record.master).is_some() {
             self.failover.reset_hold();
-            if plan.see.restart_in_doubt().is_some() {
-                // The data that it lost may be on an instance that only another node reaches.
-                plan.read_through_voters(master.process_since());
-            }
         }
+        plan.seek_lost_data_through_voters();
         if let Some(why) = self.repair.consider_master(plan) {
             self.replicas.look(plan);
             return Some(why).filter(|_| !plan.is_proposing());

@@ -203,6 +203,16 @@ impl Plan<'_> {
         }
     }
 
+    /// The data that a restarted master has lost may be on an instance that only another node reaches.
+    pub(crate) fn seek_lost_data_through_voters(&mut self) {
+        let see = self.see;
+        if let Some(master) = see.watches.serving(&see.record.master)
+            && see.restart_in_doubt().is_some()
+        {
+            self.read_through_voters(master.process_since());
+        }
+    }
+
     /// When a node is to be asked next: at once, when it was not asked since the sign; after a pause, when it answered.
     fn next_question_at(&self, node: &NodeId, sign: Time) -> Time {
         let (now, policy) = (self.see.now, &self.see.policy);

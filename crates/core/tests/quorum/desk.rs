@@ -22,6 +22,8 @@ pub(crate) use failover_core::watch::Death;
 pub(crate) const MASTER: u16 = 1;
 pub(crate) const REPLICA: u16 = 2;
 pub(crate) const OTHER: u16 = 3;
+/// The only server that has a loopback address.
+pub(crate) const LOCAL: u16 = 60_000;
 
 /// How one server behaves for this node.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,7 +71,7 @@ pub(crate) struct Desk {
 }
 
 pub(crate) fn addr(port: u16) -> Addr {
-    Addr::new("127.0.0.1", port).expect("an address")
+    Addr::new(if port == LOCAL { "127.0.0.1" } else { "10.0.0.1" }, port).expect("an address")
 }
 
 pub(crate) fn node(name: &str) -> NodeId {

@@ -361,7 +361,7 @@ fn a_failover_halts_if_its_candidate_restarted_and_the_old_master_is_a_replica()
     let view = desk.view();
     assert_eq!((desk.promotions(), view.status), (vec![], StatusView::Halted), "a person decides");
     let reason = view.status_reason.expect("it says why");
-    assert!(reason.contains("answers again, as a replica of 127.0.0.1:2"), "{reason}");
+    assert!(reason.contains("answers again, as a replica of 10.0.0.1:2"), "{reason}");
 }
 
 #[test]

@@ -1,4 +1,8 @@
-//! A master at the address of the old one, which only another node reaches.
+//! Servers that only another node reaches: a master at the address of the old one, and a replica that has the only data.
+
+use std::sync::Arc;
+
+use failover_core::record::GroupEntry;
 
 use crate::desk::*;
 
@@ -21,6 +25,34 @@ fn after_a_failover() -> Desk {
     desk.commands.clear();
     desk.asked.clear();
     desk
+}
+
+/// The same, but the old master behaves like this for the leader.
+fn with_old_master(server: Server) -> Desk {
+    let mut desk = after_a_failover();
+    desk.servers.insert(MASTER, server);
+    desk.pass(70_000);
+    desk
+}
+
+fn commit(desk: &mut Desk, group: GroupName, entry: GroupEntry) {
+    let (expect, entry) = (desk.fleet.record().revision(&group), Some(Arc::new(entry)));
+    let change =
+        Change { group, expect, what: "the scene is set".to_owned(), entry, history: None };
+    desk.handle(Event::Committed { id: None, changes: vec![change] });
+    desk.pass(5_000);
+}
+
+/// Whether the master that node b reports at this port gets a command.
+fn demotes(mut desk: Desk, port: u16, change: Alteration) -> bool {
+    report(&mut desk, port, change);
+    desk.pass(500);
+    desk.commands.iter().any(|(to, ..)| *to == port)
+}
+
+/// It has loaded an append-only file, so it has no history of the group.
+fn forget_history(facts: &mut Facts) {
+    facts.second_replication_id = None;
 }
 
 fn history(id: &str) -> Option<ReplicationId> {
@@ -59,11 +91,10 @@ fn after_a_hint_it_is_demoted_through_that_node() {
 
 #[test]
 fn it_is_left_alone_if_it_may_be_anything_else() {
-    let cases: [(&str, u16, Alteration); 9] = [
+    let cases: [(&str, u16, Alteration); 8] = [
         ("never the master", OTHER, |_| {}),
         ("not counted", MASTER, |facts| facts.keys = None),
         ("far more keys than the group", MASTER, |facts| facts.keys = Some(1_000)),
-        ("a server of that node's host", MASTER, |facts| facts.second_replication_id = None),
         ("a replica", MASTER, |facts| facts.role = Role::Replica { master: addr(9), link: up() }),
         ("promoted by hand", MASTER, |facts| facts.second_replication_id = history("new")),
         ("the new master", MASTER, |facts| facts.run_id = Some(REPLICA.to_string().into())),
@@ -71,11 +102,86 @@ fn it_is_left_alone_if_it_may_be_anything_else() {
         ("too old to read a copy", MASTER, |facts| facts.version = "6.2.0".into()),
     ];
     for (what, port, change) in cases {
-        let mut desk = after_a_failover();
-        report(&mut desk, port, change);
-        desk.pass(500);
-        assert_eq!(desk.commands, [], "{what}");
+        assert!(!demotes(after_a_failover(), port, change), "{what}");
     }
+}
+
+#[test]
+fn where_only_the_leader_is_refused_it_needs_the_history_of_the_group() {
+    assert!(demotes(after_a_failover(), MASTER, forget_history));
+    assert!(!demotes(with_old_master(Server::Refuses), MASTER, forget_history));
+    assert!(demotes(with_old_master(Server::Refuses), MASTER, |_| {}));
+}
+
+#[test]
+fn at_a_loopback_address_it_needs_the_history_of_the_group() {
+    let with_a_local_one = || {
+        let mut desk = after_a_failover();
+        let mut entry = GroupEntry::clone(desk.fleet.record().entry(&group()).expect("an entry"));
+        entry.instances.insert(addr(LOCAL), entry.instances[&addr(MASTER)].clone());
+        desk.servers.insert(LOCAL, Server::Unreachable);
+        commit(&mut desk, group(), entry);
+        desk
+    };
+    assert!(!demotes(with_a_local_one(), LOCAL, forget_history));
+    assert!(demotes(with_a_local_one(), LOCAL, |_| {}));
+}
+
+#[test]
+fn it_is_left_alone_if_none_of_its_replicas_is_known() {
+    assert!(!demotes(after_a_failover(), MASTER, |facts| {
+        forget_history(facts);
+        facts.role = Role::Master { replicas: vec![addr(9)] };
+    }));
+    assert!(demotes(after_a_failover(), MASTER, |facts| {
+        forget_history(facts);
+        facts.role = Role::Master { replicas: vec![addr(9), addr(OTHER)] };
+    }));
+}
+
+#[test]
+fn it_is_left_alone_if_it_has_the_history_of_another_group() {
+    let mut desk = after_a_failover();
+    let mut other = GroupEntry::new(addr(9));
+    other.lineage.extend(history("its own"));
+    desk.servers.insert(9, Server::Unreachable);
+    commit(&mut desk, GroupName::from(&addr(9)), other);
+    assert!(!demotes(desk, MASTER, |_| {}));
+}
+
+#[test]
+fn a_process_that_followed_the_new_master_was_promoted_by_hand_and_is_left_alone() {
+    let after_following = || {
+        let follows = Role::Replica { master: addr(REPLICA), link: up() };
+        let mut desk = with_old_master(Server::Is(follows));
+        desk.servers.insert(MASTER, Server::Unreachable);
+        desk.pass(5_000);
+        desk
+    };
+    let same_process: Alteration = |facts| facts.run_id = Some(MASTER.to_string().into());
+    assert!(!demotes(after_following(), MASTER, same_process));
+    assert!(demotes(after_following(), MASTER, |_| {}), "it has restarted since");
+}
+
+#[test]
+fn a_follower_reports_it_after_a_second_and_then_once_a_second() {
+    let mut desk = after_a_failover();
+    desk.handle(Event::Leadership(Leadership::Follower { leader: node("b") }));
+    desk.restarted = Some(MASTER);
+    desk.servers.insert(MASTER, master(&[]));
+    let is_up = |desk: &Desk| {
+        let instances = desk.view().instances;
+        instances.iter().any(|seen| seen.addr == addr(MASTER) && seen.state == State::Up)
+    };
+    let is_found = (0..500).any(|_| {
+        desk.pass(10);
+        is_up(&desk)
+    });
+    assert!(is_found);
+    desk.pass(950);
+    assert_eq!(desk.hinted, [], "a leader that reaches it knows more, and goes first");
+    desk.pass(10_000);
+    assert!((5..=10).contains(&desk.hinted.len()), "{:?}", desk.hinted);
 }
 
 #[test]
@@ -92,4 +198,31 @@ fn it_is_not_demoted_if_it_has_changed_since_the_decision() {
         desk.handle(Event::Committed { id: Some(id), changes });
         assert_eq!((desk.commands.len(), desk.proposed.len()), (0, 1), "its end is proposed");
     }
+}
+
+#[test]
+fn a_rescue_asks_again_if_a_report_without_a_key_count_follows_its_decision() {
+    let mut desk = Desk::new();
+    desk.servers.extend([(REPLICA, Server::Unreachable), (OTHER, Server::Unreachable)]);
+    desk.pass(3_500);
+    desk.emptied = true;
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    desk.pass(5);
+    let testify = |desk: &mut Desk, by, keys| {
+        let mut seen = sight(REPLICA, Role::Replica { master: addr(MASTER), link: down() });
+        seen.facts.as_mut().expect("it was read").0.keys = keys;
+        desk.asked.clear();
+        desk.testify_with(by, 1, desk.now, keys.map(|_| Death::Emptied), vec![seen]);
+        desk.pass(1);
+    };
+    desk.slow = true;
+    testify(&mut desk, "b", Some(10));
+    let (id, changes) = desk.proposed.pop().expect("a decision");
+    // This node has only just seen the restart.
+    testify(&mut desk, "c", None);
+    desk.handle(Event::Committed { id: Some(id), changes });
+    desk.pass(50);
+    assert!(desk.asked.contains(&node("c")), "{:?}", desk.asked);
+    testify(&mut desk, "c", Some(10));
+    assert_eq!((desk.promotions(), desk.epoch()), (vec![REPLICA], 1));
 }

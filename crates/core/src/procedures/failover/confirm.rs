@@ -27,6 +27,7 @@ impl Failover {
         let Some(seen @ SeenDeath { death, sign, .. }) = see.sees_dead() else {
             // First wait for the master's next answer, or for its timeout.
             plan.wake_at(now + policy.check_interval);
+            plan.seek_lost_data_through_voters();
             self.undo_when_master_answers(plan);
             return false;
         };
