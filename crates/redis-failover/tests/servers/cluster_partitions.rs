@@ -51,12 +51,20 @@ impl Stage {
     fn set_by(agree: Agree, nodes: usize, replicas: usize) -> Option<Self> {
         // An idle master pings its replicas every second, so that they notice silence within the
         // time of a test.
-        Self::set_pinging(agree, nodes, replicas, "1")
+        let options = Options::new().set("repl-ping-replica-period", "1");
+        Self::set_with(agree, nodes, replicas, &options, &[])
     }
 
-    fn set_pinging(agree: Agree, nodes: usize, replicas: usize, secs: &str) -> Option<Self> {
+    /// The same with these settings for the servers, and these flags for the nodes.
+    fn set_with(
+        agree: Agree,
+        nodes: usize,
+        replicas: usize,
+        options: &Options,
+        args: &[&str],
+    ) -> Option<Self> {
         let network = Network::start(nodes + 1 + replicas)?;
-        let on = |host: &Host| Options::new().on(host).set("repl-ping-replica-period", secs);
+        let on = |host: &Host| options.clone().on(host);
         let servers: Vec<Options> = network.hosts()[nodes..].iter().map(on).collect();
         let group = Group::start_each(ServerKind::Redis, &servers[0], &servers[1..]);
         let name = group.master.addr();
@@ -67,7 +75,7 @@ impl Stage {
             Some(wire) => Cluster::plan_on_through(hosts, agree, &wire.addr()),
             None => Cluster::plan_on(hosts),
         };
-        let cluster = start_guard(cluster, &group, &[]);
+        let cluster = start_guard(cluster, &group, args);
         cluster.leader_of_all();
         Some(Self { cluster, group, network, nodes, name, _wire: wire })
     }
@@ -145,7 +153,8 @@ impl Stage {
 /// an idle master may be silent for ten seconds. So the replicas are told to reconnect.
 #[test]
 fn a_master_whose_host_is_gone_is_replaced_long_before_its_next_ping_is_due() {
-    let Some(stage) = Stage::set_pinging(Agree::Raft, 3, 2, "10") else { return };
+    let options = Options::new().set("repl-ping-replica-period", "10");
+    let Some(stage) = Stage::set_with(Agree::Raft, 3, 2, &options, &[]) else { return };
     let master = stage.master_host();
     for other in stage.network.hosts().iter().filter(|host| host.ip() != master.ip()) {
         stage.network.cut(master, other);
@@ -377,6 +386,30 @@ fn promotes_through_a_peer(agree: Agree) {
     assert_eq!((&entry["outcome"], &entry["epoch"]), (&"done".into(), &1.into()), "{entry:#}");
     wait_until_settled(&stage.cluster, &stage.name, &stage.replicas(), &candidate);
     holds_quiet(&stage.cluster, &stage.name, &candidate, 1, 1);
+}
+
+#[test]
+fn a_leader_that_reaches_no_replica_saves_the_data_of_a_master_that_restarts_empty() {
+    // The master is back before it counts as down, and waits before it sends its empty copy.
+    let options = Options::new().set("repl-diskless-sync-delay", "5");
+    let args = ["-max_down_time=3", "-crash_down_time=3"];
+    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 1, &options, &args) else { return };
+    let leader = stage.cluster.leader();
+    let new = stage.group.replicas[0].addr();
+    stage.group.master.cmd(&["SET", "kept", "1"]);
+    stage.group.wait_in_step();
+    stage.network.cut(stage.node_host(leader), stage.replica_host(0));
+    stage.wait_for_state(leader, &new, "down");
+    stage.group.master.kill9();
+    stage.group.master.restart();
+    let entry = stage.wait_for_failover_at(leader);
+    assert_eq!(entry["cause"], "MasterRestartedEmpty", "{entry:#}");
+    stage.cluster.wait_masters(&[&new], PATIENCE);
+    stage.network.heal(stage.node_host(leader), stage.replica_host(0));
+    let servers: Vec<&Server> = stage.group.servers().collect();
+    wait_until_settled(&stage.cluster, &stage.name, &servers, &new);
+    assert_eq!(stage.group.master.cmd(&["GET", "kept"]), "1");
+    holds_quiet(&stage.cluster, &stage.name, &new, 1, 1);
 }
 
 #[test]
