@@ -13,7 +13,7 @@ use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::event::{CommandResult, Event, Health, ProbeSeq, Probed};
 use failover_core::time::Time;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::AbortHandle;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::command::{ProbeReplies, REPLY_AGE_MAX, fault_before, run_command};
@@ -25,7 +25,7 @@ use super::login::Login;
 use super::order::Order;
 use super::resp::Frame;
 use super::slot::{Slot, TaskWork};
-use super::snapshot;
+use super::snapshot::Snapshots;
 use crate::fault;
 
 /// Time that a new connection may stay silent before another one is opened. It is longer than the limit for connecting.
@@ -56,7 +56,7 @@ impl ProbeTask {
             newest_probe: 0,
             fresh_timeout: FRESH_TIMEOUT_MIN,
             rewrite_timer: None,
-            snapshot: None,
+            snapshots: Snapshots::default(),
         };
         Self { slot, task: tokio::spawn(task.run()).abort_handle() }
     }
@@ -88,8 +88,7 @@ struct Task {
     newest_probe: ProbeSeq,
     /// Expires when a promoted server has to save its configuration, on a later connection if necessary.
     rewrite_timer: Option<Pin<Box<Sleep>>>,
-    /// A running request for a copy of all data.
-    snapshot: Option<JoinSet<()>>,
+    snapshots: Snapshots,
 }
 
 struct NewConnection {
@@ -137,10 +136,8 @@ impl Task {
                 }
                 match order {
                     Some(order) if matches!(order.command, Command::Snapshot) => {
-                        let (addr, login) = (self.addr.clone(), self.login.clone());
-                        let making =
-                            snapshot::make(addr, login, Arc::clone(&self.probe_context), order);
-                        self.snapshot.insert(JoinSet::new()).spawn(making);
+                        let Self { snapshots, addr, login, probe_context, .. } = self;
+                        snapshots.start(addr, login, probe_context, order).await;
                     }
                     Some(order) => self.handle_order(order).await,
                     None => {}

@@ -7,14 +7,44 @@ use std::sync::Arc;
 
 use failover_core::addr::Addr;
 use failover_core::event::CommandResult;
+use tokio::task::JoinSet;
 
 use super::context::ProbeContext;
 use super::interview::{Interview, InterviewError};
 use super::login::Login;
 use super::order::Order;
 
+/// How many requests may wait for one server. Each holds a connection, and makes the server write all its data.
+pub(super) const RUNNING_MAX: usize = 8;
+
+/// The running requests to one server. Dropping this ends them. Most servers never get one, and need no set.
+#[derive(Debug, Default)]
+pub(super) struct Snapshots(Option<JoinSet<()>>);
+
+impl Snapshots {
+    /// Starts a request, or refuses it if too many run. Earlier ones go on, because their senders wait for a result.
+    pub(super) async fn start(
+        &mut self,
+        addr: &Addr,
+        login: &Login,
+        probe_context: &Arc<ProbeContext>,
+        order: Order,
+    ) {
+        let running = self.0.get_or_insert_default();
+        while running.try_join_next().is_some() {}
+        if running.len() < RUNNING_MAX {
+            running.spawn(make(addr.clone(), login.clone(), Arc::clone(probe_context), order));
+        } else {
+            let why = format!(
+                "it has not answered {RUNNING_MAX} earlier requests for a copy; the command was not sent"
+            );
+            order.by.send_result(&probe_context.events, CommandResult::Refused(why)).await;
+        }
+    }
+}
+
 /// Carries out the order, and reports the result to its sender.
-pub(super) async fn make(addr: Addr, login: Login, probe_context: Arc<ProbeContext>, order: Order) {
+async fn make(addr: Addr, login: Login, probe_context: Arc<ProbeContext>, order: Order) {
     let deadline = probe_context.clock.instant(order.deadline);
     let made =
         tokio::time::timeout_at(deadline, request_snapshot(&addr, &login, &probe_context, &order))

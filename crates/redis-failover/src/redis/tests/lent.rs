@@ -17,6 +17,7 @@ use super::common::{Options, PATIENCE, Server, ServerKind};
 use crate::broker::{Broker, SOLO_TOKEN};
 use crate::clock::Clock;
 use crate::events::{EventReceivers, Events};
+use crate::redis::snapshot::RUNNING_MAX;
 use crate::redis::{
     Instances, Logins, Order, OrderedBy, ProbeContext, RewriteSchedule, Unannounced,
 };
@@ -197,6 +198,38 @@ fn a_command_for_another_process_changes_nothing() {
         assert_eq!(server.info("replication")["role"], "master");
         assert!(server.cmd(&["SET", "key", "value"]).contains("OK"), "nor is it paused or fenced");
     });
+}
+
+/// The core waits an hour for the result of a snapshot, and no replica gets a full copy meanwhile.
+#[tokio::test]
+async fn every_request_for_a_snapshot_gets_its_result() {
+    let server = Server::start(ServerKind::Ledisdb, &Options::new());
+    server.cmd(&["SET", "key", "value"]);
+    let mut driver = LendingLoop::of(&server);
+    for _ in 0..3 {
+        // No task runs before the test waits, so all requests overlap.
+        for id in (1..).take(RUNNING_MAX + 1) {
+            let order = Order {
+                run_id: None,
+                command: Command::Snapshot,
+                token: SOLO_TOKEN,
+                deadline: driver.clock.now() + PATIENCE,
+                by: OrderedBy::Loop(driver.group.clone(), id),
+            };
+            driver.instances.order(&driver.group, &driver.addr, order);
+        }
+        let (one_too_many, _) = driver.next().await;
+        let Event::Commanded { result: CommandResult::Refused(why), .. } = one_too_many else {
+            panic!("{one_too_many:?}")
+        };
+        assert!(why.contains("has not answered"), "{why}");
+        for _ in 0..RUNNING_MAX {
+            let (end, _) = driver.next().await;
+            let is_done =
+                matches!(end, Event::Commanded { result: CommandResult::Done { .. }, .. });
+            assert!(is_done, "{end:?}");
+        }
+    }
 }
 
 #[tokio::test]
