@@ -19,9 +19,13 @@ use failover_core::time::Time;
 use crate::model_redis::{Conn, Message, ServerMessage};
 use crate::twin::Twinned;
 
+mod in_flight;
 mod mistake;
+mod snapshot;
 
+use in_flight::CommandInFlight;
 pub use mistake::DriverMistake;
+use snapshot::Snapshot;
 
 /// If the last reply on a connection is older than this, the connection is probed before it carries
 /// a command.
@@ -70,8 +74,16 @@ struct ServerConnections {
     probe: Option<(ProbeSeq, bool)>,
     commands: VecDeque<SentCommand>,
     in_flight: Option<CommandInFlight>,
+    snapshots: Vec<Snapshot>,
     /// The replies that arrived while a command was in flight.
     held: Vec<ServerMessage>,
+}
+
+impl ServerConnections {
+    fn command(&self, id: CommandId) -> Option<&CommandInFlight> {
+        let snapshots = self.snapshots.iter().map(|snapshot| &snapshot.command);
+        self.in_flight.iter().chain(snapshots).find(|busy| busy.order.id == id)
+    }
 }
 
 /// A connection that is being opened, or was accepted and gave no answer yet.
@@ -98,14 +110,6 @@ impl MainConnection {
     }
 }
 
-/// The command on its way.
-#[derive(Debug)]
-struct CommandInFlight {
-    order: SentCommand,
-    /// When the command was written. A failure before that is a refusal; after that, the result is unknown.
-    written: Option<Time>,
-}
-
 /// The connections to all servers, and the core.
 #[derive(Debug)]
 pub(crate) struct Shell {
@@ -125,6 +129,7 @@ impl Shell {
             probe: None,
             commands: VecDeque::new(),
             in_flight: None,
+            snapshots: Vec::new(),
             held: Vec::new(),
         };
         Self { fleet, group, servers: addrs.iter().map(line).collect(), next_conn: base }
@@ -172,25 +177,15 @@ impl Shell {
         id: CommandId,
     ) -> Vec<ShellOutput> {
         let mut outputs = Vec::new();
-        let busy = self.servers[server].in_flight.as_ref().filter(|busy| busy.order.id == id);
-        if let Some(busy) = busy {
-            let result = if busy.written.is_some() {
-                CommandResult::Unknown("no reply came before the deadline".to_owned())
-            } else {
-                CommandResult::Refused(
-                    "the instance did not answer before the deadline; the command was not sent"
-                        .to_owned(),
-                )
-            };
-            self.finish_command(now, server, result, &mut outputs);
+        if let Some(result) = self.servers[server].command(id).map(CommandInFlight::overdue) {
+            self.give_up(now, server, id, result, &mut outputs);
         }
         outputs
     }
 
     /// The command that is being sent to a server.
     pub(crate) fn command_in_flight(&self, server: usize, id: CommandId) -> Option<&SentCommand> {
-        let busy = self.servers[server].in_flight.as_ref();
-        busy.map(|busy| &busy.order).filter(|order| order.id == id)
+        self.servers[server].command(id).map(|busy| &busy.order)
     }
 
     /// A command failed the lease check, and was not sent.
@@ -198,10 +193,27 @@ impl Shell {
         let mut outputs = Vec::new();
         if self.command_in_flight(server, id).is_some() {
             let why = "the lease ran out".to_owned();
-            self.finish_command(now, server, CommandResult::NotSent(why), &mut outputs);
+            self.give_up(now, server, id, CommandResult::NotSent(why), &mut outputs);
         }
         self.pump(now, server, &mut outputs);
         outputs
+    }
+
+    /// Ends this command, which is a snapshot or the command in flight.
+    fn give_up(
+        &mut self,
+        now: Time,
+        server: usize,
+        id: CommandId,
+        result: CommandResult,
+        outputs: &mut Vec<ShellOutput>,
+    ) {
+        let snapshots = &mut self.servers[server].snapshots;
+        let ended = snapshots.extract_if(.., |snapshot| snapshot.command.order.id == id).next();
+        match ended {
+            Some(snapshot) => outputs.push(snapshot.command.report(&self.group, result)),
+            None => self.finish_command(now, server, result, outputs),
+        }
     }
 
     /// Something arrives from a server.
@@ -213,6 +225,11 @@ impl Shell {
         outputs: &mut Vec<ShellOutput>,
     ) {
         let line = &mut self.servers[server];
+        line.snapshots.retain(|snapshot| {
+            let Some(result) = snapshot.result(now, &reply) else { return true };
+            outputs.push(snapshot.command.report(&self.group, result));
+            false
+        });
         if line.in_flight.is_none() {
             self.handle_reply(now, server, reply, outputs);
         } else if line.main.as_ref().is_some_and(|main| main.conn == reply.conn()) {
@@ -310,13 +327,14 @@ impl Shell {
             self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
             return;
         }
-        busy.written = Some(now);
-        let SentCommand { id, command, epoch, .. } = busy.order.clone();
         let conn = main.conn;
-        outputs.push(ShellOutput::Send {
-            conn,
-            message: Message::Command { conn, id, command, epoch },
-        });
+        outputs.push(busy.write(now, conn));
+        if let Some(command) =
+            line.in_flight.take_if(|busy| *busy.order.command == Command::Snapshot)
+        {
+            line.snapshots.push(Snapshot { conn, command });
+            self.handle_held_replies(now, server, outputs);
+        }
     }
 
     /// Something arrives on the connection that carries the command.
@@ -328,7 +346,8 @@ impl Shell {
         outputs: &mut Vec<ShellOutput>,
     ) {
         let line = &mut self.servers[server];
-        let written = line.in_flight.as_ref().and_then(|busy| busy.written);
+        let Some(busy) = &line.in_flight else { return };
+        let written = busy.written;
         match reply {
             ServerMessage::Accepted { .. } => {}
             ServerMessage::Refused { .. } => {
@@ -336,22 +355,10 @@ impl Shell {
                 let why = "its host refuses connections; the command was not sent";
                 self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
             }
-            ServerMessage::Lost { .. } if written.is_some() => {
-                // The daemon makes a snapshot on a connection of its own, so it also sees the main one end.
-                if line
-                    .in_flight
-                    .as_ref()
-                    .is_some_and(|busy| *busy.order.command == Command::Snapshot)
-                {
-                    outputs.push(ShellOutput::Event(Event::Ended { addr: line.addr.clone() }));
-                }
-                let why = "the connection ended after the command was sent";
-                self.finish_command(now, server, CommandResult::Unknown(why.to_owned()), outputs);
-            }
             ServerMessage::Lost { conn } => {
-                line.held.push(ServerMessage::Lost { conn });
-                let why = "the connection ended; the command was not sent";
-                self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
+                line.held.extend(written.is_none().then_some(ServerMessage::Lost { conn }));
+                let result = busy.broken();
+                self.finish_command(now, server, result, outputs);
             }
             ServerMessage::Answer { seq, health, facts, .. } => {
                 let facts = reported_facts(&health, facts);
@@ -368,16 +375,8 @@ impl Shell {
                 if let Some(main) = &mut line.main {
                     main.last_reply = Some(now);
                 }
-                if line.in_flight.as_ref().is_some_and(|busy| busy.order.id == id) {
-                    let result = match done {
-                        Ok(mut facts) => {
-                            facts.asked_at = written.unwrap_or(now);
-                            let why = "CONFIG REWRITE failed: it has no configuration file";
-                            let warnings = unwritten.then(|| why.to_owned()).into_iter().collect();
-                            CommandResult::Done { facts, warnings }
-                        }
-                        Err(why) => CommandResult::Refused(why.to_owned()),
-                    };
+                if busy.order.id == id {
+                    let result = busy.result(now, done, unwritten);
                     self.finish_command(now, server, result, outputs);
                 }
             }
@@ -463,11 +462,11 @@ impl Shell {
             // Late replies would be mistaken for replies to newer probes.
             outputs.extend(line.main.take().map(|main| ShellOutput::Abort(main.conn)));
         }
-        let id = busy.order.id;
-        outputs.push(match busy.order.by {
-            Some((to, life)) => ShellOutput::Answer { to, life, id, result },
-            None => ShellOutput::Event(Event::Commanded { group: self.group.clone(), id, result }),
-        });
+        outputs.push(busy.report(&self.group, result));
+        self.handle_held_replies(now, server, outputs);
+    }
+
+    fn handle_held_replies(&mut self, now: Time, server: usize, outputs: &mut Vec<ShellOutput>) {
         for reply in std::mem::take(&mut self.servers[server].held) {
             self.handle_reply(now, server, reply, outputs);
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use failover_core::action::Action;
+use failover_core::action::{Action, Command};
 use failover_core::addr::Addr;
 use failover_core::event::{CommandId, CommandResult, Event, Probed};
 use failover_core::fleet::Policies;
@@ -414,7 +414,9 @@ impl World {
                 }
                 ShellOutput::Abort(conn) => self.stuck.retain(|stuck| {
                     let WorldEvent::AtServer { message, .. } = stuck else { return true };
-                    !matches!(message, Message::Command { conn: on, .. } if *on == conn)
+                    // The daemon sends a snapshot on another connection.
+                    !matches!(message, Message::Command { conn: on, command, .. }
+                        if *on == conn && **command != Command::Snapshot)
                 }),
                 ShellOutput::Event(mut event) => {
                     let at = self.prepare_delivery(node, server, &mut event);
