@@ -138,6 +138,16 @@ impl Site {
         self.pass(ms);
         self.asked.get(&port).copied().unwrap_or(0)
     }
+
+    /// Whether the leader's question about this dead master makes the node probe its replica.
+    fn reads_replica_for_leader(&mut self, master: u16) -> bool {
+        self.asked.clear();
+        let group = GroupName::from(&addr(master));
+        let testimony = self.fleet.testify(self.now, &group).expect("it guards it");
+        assert!(testimony.dead.is_some());
+        self.drain();
+        self.asked.contains_key(&(master + 1))
+    }
 }
 
 #[test]
@@ -186,16 +196,24 @@ fn a_busy_follower_reads_the_replicas_only_when_the_leader_asks_again() {
     assert!(site.asked(1, 900) <= 3, "it is known to be dead");
     site.masters.remove(&WELL);
     site.handle(Event::Ended { addr: addr(WELL) });
-    let last = WELL;
-    let mut reads = || {
-        site.asked.clear();
-        let group = GroupName::from(&addr(last));
-        let testimony = site.fleet.testify(site.now, &group).expect("it guards it");
-        assert!(testimony.dead.is_some());
-        site.drain();
-        site.asked.contains_key(&(last + 1))
-    };
-    assert_eq!([reads(), reads()], [false, true]);
+    assert!(!site.reads_replica_for_leader(WELL));
+    assert!(site.reads_replica_for_leader(WELL));
+}
+
+#[test]
+fn a_follower_that_is_not_busy_reads_the_replicas_at_the_first_question() {
+    let mut site = Site::new(false);
+    site.kill(1);
+    site.pass(10);
+    assert!(site.reads_replica_for_leader(1));
+}
+
+#[test]
+fn a_hint_that_reaches_a_follower_causes_no_probe() {
+    let mut site = Site::new(false);
+    site.asked.clear();
+    site.handle(Event::Hinted { group: GroupName::from(&addr(WELL)) });
+    assert_eq!(site.asked, BTreeMap::new());
 }
 
 #[test]

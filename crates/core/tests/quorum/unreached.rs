@@ -90,6 +90,13 @@ fn after_a_hint_it_is_demoted_through_that_node() {
 }
 
 #[test]
+fn a_leader_that_reaches_every_server_asks_no_node_after_a_hint() {
+    let mut desk = Desk::new();
+    desk.handle(Event::Hinted { group: group() });
+    assert_eq!(desk.asked, []);
+}
+
+#[test]
 fn it_is_left_alone_if_it_may_be_anything_else() {
     let cases: [(&str, u16, Alteration); 8] = [
         ("never the master", OTHER, |_| {}),
