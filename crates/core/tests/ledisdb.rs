@@ -58,6 +58,8 @@ struct Desk {
     now: Time,
     servers: BTreeMap<u16, Server>,
     commands: Vec<(u16, Command)>,
+    /// If set, the results of snapshots wait here.
+    slow_snapshots: Option<Vec<Event>>,
     token: u64,
 }
 
@@ -117,6 +119,7 @@ impl Desk {
             now: Time::from_millis(1_000_000),
             servers: servers.into(),
             commands: Vec::new(),
+            slow_snapshots: None,
             token: 0,
         };
         desk.lead();
@@ -188,10 +191,14 @@ impl Desk {
                 }
                 Action::Command { group, id, addr, command, .. } => {
                     let result = self.obey(addr.port(), &command);
+                    let end = Event::Commanded { group, id, result };
                     if *command != Command::Snapshot {
                         self.commands.push((addr.port(), *command));
+                    } else if let Some(slow) = &mut self.slow_snapshots {
+                        slow.push(end);
+                        continue;
                     }
-                    Event::Commanded { group, id, result }
+                    end
                 }
                 Action::Vet { group, id, .. } => Event::Vetted { group, id, veto: None },
                 Action::Answer { .. }
@@ -1181,6 +1188,50 @@ fn a_replica_that_keeps_copying_the_previous_master_is_not_told_to_follow_an_emp
     (desk.server(3).stays, desk.server(3).offset) = (false, 100);
     desk.pass(30_000);
     assert_eq!((desk.server(3).follows, desk.server(3).offset), (Some(1), 100));
+}
+
+#[test]
+fn a_snapshot_of_the_previous_master_starts_no_copy() {
+    let mut desk = Desk::new();
+    desk.slow_snapshots = Some(Vec::new());
+    desk.kill(1);
+    desk.starts(1, None);
+    desk.pass(3000);
+    desk.kill(2);
+    desk.pass(3000);
+    let ends = desk.slow_snapshots.take().expect("it was set");
+    let [of_previous, of_present] = <[Event; 2]>::try_from(ends).expect("one of each master");
+    assert_eq!((desk.master(), desk.told(1)), (3, vec!["part"]));
+    desk.handle(of_previous);
+    desk.pass(3000);
+    assert!(desk.told(1).is_empty());
+    desk.handle(of_present);
+    desk.pass(500);
+    assert_eq!(desk.told(1), ["copy"]);
+}
+
+#[test]
+fn a_replica_that_began_to_copy_by_itself_gets_one_new_snapshot_after_link_timeout() {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    desk.starts(3, None);
+    desk.server(3).stays = true;
+    desk.pass(500);
+    desk.starts(3, Some(1));
+    (desk.server(3).link, desk.server(3).offset) = (Link::Syncing, 0);
+    desk.server(1).has_new_copy = false;
+    let made = [50_000, 20_000, 200_000].map(|ms| {
+        desk.pass(ms);
+        std::mem::take(&mut desk.server(1).has_new_copy)
+    });
+    assert_eq!(made, [false, true, false]);
+}
+
+#[test]
+fn a_copy_that_was_ordered_gets_no_second_snapshot_however_long_it_takes() {
+    let mut desk = copying();
+    desk.pass(200_000);
+    assert_eq!((desk.copy(1), desk.server(2).has_new_copy), (Some(FullCopy::Told), false));
 }
 
 /// A server that cannot reach its master answers nothing until its attempt to connect has timed out.

@@ -331,6 +331,18 @@ fn an_old_master_that_cannot_read_a_copy_of_the_new_one_keeps_its_data_and_takes
 }
 
 #[test]
+fn a_replica_that_cannot_read_a_copy_keeps_its_setting() {
+    let mut desk = Desk::new(1);
+    desk.server(1).version = "7.2.4";
+    desk.configure(Policy { fencing: Fencing::None, ..fenced() });
+    desk.pass(5000);
+    let replica = desk.server(2);
+    (replica.history, replica.copies) = ("another".to_owned(), true);
+    desk.pass(5000);
+    assert_eq!(desk.settings(), [FORMER, FORMER], "only a second master takes writes");
+}
+
+#[test]
 fn an_old_master_that_cannot_follow_does_not_keep_the_new_one_fenced() {
     let mut desk = Desk::new(2);
     for port in [2, 3] {

@@ -800,10 +800,9 @@ fn replicas_that_take_a_moment_to_answer_are_waited_for() {
     assert_eq!(desk.servers[&desk.master()].keys, 10);
 }
 
-#[test]
-fn a_stale_replica_does_not_replace_a_master_that_lost_nothing() {
-    // The group is a cache. The keys of the stale replica expired long ago, and its link has been
-    // down since then.
+/// The master restarts with these keys, from a dump of this history. Its only replica that answers has 100 keys of
+/// `stale_history`, and lost its link a day ago.
+fn restarted_beside_a_stale_replica(keys: u64, dump: &str, stale_history: &str) -> Desk {
     let mut desk = Desk::new();
     desk.server(2).mood = Mood::Refuses;
     desk.handle(Event::Ended { addr: addr(2) });
@@ -812,16 +811,36 @@ fn a_stale_replica_does_not_replace_a_master_that_lost_nothing() {
     stale.broken_secs = Some(86_400);
     stale.keys = 100;
     stale.offset = 50;
+    stale.history = stale_history.to_owned();
     desk.pass(5000);
     let master = desk.server(1);
-    master.keys = 10;
+    master.keys = keys;
     master.offset = 100;
     master.life += 1;
     master.history = "restarted".to_owned();
-    master.second = Some("h0".to_owned());
+    master.second = Some(dump.to_owned());
     desk.handle(Event::Ended { addr: addr(1) });
-    desk.pass(3000);
-    assert_eq!((desk.master(), desk.commands.len()), (1, 0), "it has all of its history");
+    // An empty master waits a minute for the other replica.
+    desk.pass(70_000);
+    desk
+}
+
+#[test]
+fn a_stale_replica_does_not_replace_a_master_that_lost_nothing() {
+    // The group is a cache. Most or all keys of the stale replica expired long ago.
+    for keys in [10, 0] {
+        let desk = restarted_beside_a_stale_replica(keys, "h0", "h0");
+        assert_eq!((desk.master(), desk.commands.len()), (1, 0), "it has all of its history");
+        assert_eq!(desk.view().diagnosis.name, "ReplicationBroken", "with {keys} keys");
+    }
+}
+
+#[test]
+fn a_stale_replica_replaces_an_empty_master_unless_both_have_the_newest_history() {
+    for (dump, stale) in [("unknown", "h0"), ("h0", "unknown"), ("unknown", "unknown")] {
+        let desk = restarted_beside_a_stale_replica(0, dump, stale);
+        assert_eq!((desk.master(), desk.servers[&3].keys), (3, 100), "{dump}, {stale}");
+    }
 }
 
 #[test]
