@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use failover_core::action::{Command, Keep};
 use failover_core::addr::Addr;
-use failover_core::event::{CommandResult, Event, ProbeSeq, Probed};
+use failover_core::event::{CommandId, CommandResult, Event, ProbeSeq, Probed};
 use failover_core::instance::MinReplicas;
 use failover_core::node::{GroupName, NodeId};
 use tokio::io::{AsyncReadExt as _, copy_bidirectional};
@@ -82,6 +82,18 @@ impl LendingLoop {
         tokio::time::timeout(PATIENCE, next).await.expect("something happens")
     }
 
+    /// Sends a command, which is only meant for the process `run_id` if that is given.
+    fn order(&mut self, id: CommandId, run_id: Option<&str>, command: Command) {
+        let order = Order {
+            run_id: run_id.map(Into::into),
+            command,
+            token: SOLO_TOKEN,
+            deadline: self.clock.now() + Duration::from_secs(10),
+            by: OrderedBy::Loop(self.group.clone(), id),
+        };
+        self.instances.order(&self.group, &self.addr, order);
+    }
+
     /// Probes the server, and returns whether the loop or the task received the reply.
     async fn ask(&mut self) -> By {
         self.seq += 1;
@@ -133,14 +145,7 @@ fn the_loop_probes_on_the_lent_connection_until_a_command_needs_it() {
             assert_eq!(driver.ask().await, By::Task, "it has to connect");
             driver.ask_until_lent().await;
 
-            let order = Order {
-                run_id: None,
-                command: Command::Promote { run_id: None, at_least: None, fence: None },
-                token: SOLO_TOKEN,
-                deadline: driver.clock.now() + Duration::from_secs(10),
-                by: OrderedBy::Loop(driver.group.clone(), 7),
-            };
-            driver.instances.order(&driver.group, &driver.addr, order);
+            driver.order(7, None, Command::Promote { run_id: None, at_least: None, fence: None });
             let (done, by) = driver.next().await;
             let is_done =
                 matches!(done, Event::Commanded { id: 7, result: CommandResult::Done { .. }, .. });
@@ -180,14 +185,7 @@ fn a_command_for_another_process_changes_nothing() {
                 Command::Fence { set },
             ];
             for (id, command) in (1..).zip(commands) {
-                let order = Order {
-                    run_id: Some("of the process before".into()),
-                    command,
-                    token: SOLO_TOKEN,
-                    deadline: driver.clock.now() + Duration::from_secs(10),
-                    by: OrderedBy::Loop(driver.group.clone(), id),
-                };
-                driver.instances.order(&driver.group, &driver.addr, order);
+                driver.order(id, Some("of the process before"), command);
                 let (end, _) = driver.next().await;
                 let Event::Commanded { result: CommandResult::Refused(why), .. } = end else {
                     panic!("{end:?}")
@@ -209,14 +207,7 @@ async fn every_request_for_a_snapshot_gets_its_result() {
     for _ in 0..3 {
         // No task runs before the test waits, so all requests overlap.
         for id in (1..).take(RUNNING_MAX + 1) {
-            let order = Order {
-                run_id: None,
-                command: Command::Snapshot,
-                token: SOLO_TOKEN,
-                deadline: driver.clock.now() + PATIENCE,
-                by: OrderedBy::Loop(driver.group.clone(), id),
-            };
-            driver.instances.order(&driver.group, &driver.addr, order);
+            driver.order(id, None, Command::Snapshot);
         }
         let (one_too_many, _) = driver.next().await;
         let Event::Commanded { result: CommandResult::Refused(why), .. } = one_too_many else {
