@@ -1,0 +1,210 @@
+//! A master that has less data than before.
+
+use super::desk::*;
+
+#[test]
+fn a_master_that_lost_data_is_replaced_by_a_replica_that_has_it() {
+    let mut desk = Desk::new();
+    desk.server(1).offset = 0;
+    blinks(&mut desk, 1);
+    desk.pass(1000);
+    assert_eq!(
+        (desk.master(), desk.of_kind(Kind::Failover)[0].cause.as_str()),
+        (2, "MasterRestartedEmpty")
+    );
+    assert_eq!((desk.told(1), desk.told(3)), (vec!["part", "copy"], vec!["follow"]));
+}
+
+#[test]
+fn a_replica_that_has_begun_to_copy_the_emptied_master_is_not_elected() {
+    let mut desk = Desk::new();
+    desk.server(1).offset = 0;
+    // It still has its data, until the copy has arrived.
+    desk.server(2).link = Link::Syncing;
+    blinks(&mut desk, 1);
+    desk.pass(1000);
+    assert_eq!(desk.master(), 3);
+}
+
+#[test]
+fn replicas_that_answer_after_the_emptied_master_still_count_as_having_the_data() {
+    let mut desk = Desk::new();
+    desk.server(1).offset = 0;
+    desk.fleet.handle(desk.now, Event::Ended { addr: addr(1) });
+    desk.now = desk.now + Duration::from_millis(100);
+    desk.fleet.handle_timeout(desk.now);
+    let actions: Vec<Action> = std::iter::from_fn(|| desk.fleet.poll()).collect();
+    let mut probes: Vec<_> = actions
+        .into_iter()
+        .filter_map(|action| {
+            let Action::Probe { addr, seq, .. } = action else { return None };
+            Some((Box::new(desk.facts(addr.port())), addr, seq))
+        })
+        .collect();
+    // All are asked at once. The master's answer arrives last.
+    probes.sort_by_key(|(_, addr, _)| std::cmp::Reverse(addr.port()));
+    desk.now = desk.now + Duration::from_millis(1);
+    for (facts, addr, seq) in probes {
+        let outcome = Probed::Replied { health: Health::Fine, facts: Some(facts), socket: None };
+        desk.handle(Event::Probed { addr, seq, outcome });
+    }
+    desk.pass(1000);
+    let outcomes: Vec<Outcome> = desk.of_kind(Kind::Failover).iter().map(|it| it.outcome).collect();
+    assert_eq!((desk.master(), outcomes), (2, vec![Outcome::Done]));
+}
+
+#[test]
+fn a_master_that_came_back_as_an_empty_replica_is_replaced_by_a_server_with_its_data() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    assert_eq!(desk.master(), 2);
+    desk.server(2).offset = 300;
+    desk.server(3).offset = 300;
+    desk.pass(1000);
+    desk.commands.clear();
+    // Its flags name the dead master, and its data is gone.
+    desk.starts(2, Some(1));
+    (desk.server(2).offset, desk.server(2).link) = (0, Link::Down { since_secs: None });
+    desk.server(3).link = LOST;
+    blinks(&mut desk, 2);
+    desk.pass(1000);
+    assert_eq!((desk.master(), desk.told(3), desk.told(2)), (3, vec!["promote"], vec!["copy"]));
+}
+
+#[test]
+fn a_replica_that_continues_behind_a_master_that_lost_its_data_takes_a_full_copy() {
+    let mut desk = Desk::new();
+    for port in [2, 3] {
+        desk.server(port).mood = Mood::Unreachable;
+    }
+    desk.pass(3000);
+    desk.server(1).offset = 3;
+    blinks(&mut desk, 1);
+    desk.pass(1000);
+    // The master gets more writes than it had before, until its replicas answer again.
+    desk.server(1).offset = 150;
+    for port in [2, 3] {
+        (desk.server(port).mood, desk.server(port).offset) = (Mood::Serves, 150);
+    }
+    desk.pass(5000);
+    assert_eq!((desk.master(), desk.told(1)), (1, vec![]));
+    assert_eq!((desk.copy(2), desk.copy(3)), (Some(FullCopy::Told), Some(FullCopy::Owed)));
+    desk.copied(2);
+    desk.pass(10_000);
+    desk.copied(3);
+    desk.pass(10_000);
+    let whole = vec!["copy", "part", "follow"];
+    assert_eq!((desk.told(2), desk.told(3)), (whole.clone(), whole));
+    desk.pass(3_600_000);
+    assert!(desk.commands.is_empty(), "{:?}", desk.commands);
+}
+
+#[test]
+fn a_master_that_its_users_flushed_stays_and_all_replicas_copy_it() {
+    let mut desk = Desk::new();
+    desk.server(1).offset = 3;
+    desk.pass(500);
+    assert_eq!((desk.master(), desk.told(1)), (1, vec![]));
+    assert_eq!((desk.copy(2), desk.copy(3)), (Some(FullCopy::Told), Some(FullCopy::Owed)));
+    desk.copied(2);
+    desk.pass(10_000);
+    desk.copied(3);
+    desk.pass(10_000);
+    let whole = vec!["copy", "part", "follow"];
+    assert_eq!((desk.told(2), desk.told(3)), (whole.clone(), whole));
+    desk.pass(3_600_000);
+    assert!(desk.commands.is_empty(), "{:?}", desk.commands);
+}
+
+#[test]
+fn a_copy_from_before_the_master_lost_its_data_is_repeated() {
+    let mut desk = parted();
+    desk.told(1);
+    desk.server(1).mood = Mood::Unreachable;
+    desk.server(2).offset = 60;
+    blinks(&mut desk, 2);
+    desk.pass(5000);
+    // The server gets more writes than it had before, until the other one answers again.
+    desk.server(2).offset = 150;
+    desk.server(1).mood = Mood::Serves;
+    desk.pass(60_000);
+    assert_eq!((desk.master(), desk.told(1)), (2, vec!["copy"]));
+}
+
+#[test]
+fn data_that_all_servers_lost_is_in_the_history_once() {
+    for has_replica in [true, false] {
+        let mut desk = Desk::unguarded();
+        let late = desk.servers.remove(&3).expect("a server");
+        desk.servers.retain(|port, _| *port == 1 || has_replica);
+        desk.add(Vec::new());
+        desk.pass(3000);
+        desk.servers.values_mut().for_each(|server| server.offset = 0);
+        blinks(&mut desk, 1);
+        desk.pass(3000);
+        assert_eq!(desk.of_kind(Kind::Failover).len(), 1, "{has_replica}");
+        desk.servers.insert(3, Server { offset: 0, ..late });
+        desk.pass(30_000);
+        assert!(desk.entry().instances.contains_key(&addr(3)));
+        assert_eq!(desk.of_kind(Kind::Failover).len(), 1, "{has_replica}");
+    }
+}
+
+#[test]
+fn what_a_new_master_reported_as_a_replica_does_not_make_it_an_emptied_master() {
+    let mut desk = Desk::new();
+    desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("other") }));
+    desk.kill(2);
+    desk.starts(2, Some(1));
+    desk.server(2).link = LOST;
+    desk.pass(3000);
+    // The leader promotes it after further writes, and it hangs before this node reads it again.
+    desk.server(2).mood = Mood::Hangs;
+    (desk.server(3).follows, desk.server(3).offset) = (Some(2), 102);
+    let before = desk.entry().clone();
+    let change = Change {
+        group: group(),
+        expect: desk.fleet.record().revision(&group()),
+        what: "a switchover".to_owned(),
+        entry: Some(GroupEntry { master: addr(2), epoch: before.epoch + 1, ..before }.into()),
+        history: None,
+    };
+    desk.handle(Event::Committed { id: None, changes: vec![change] });
+    for _ in 0..50 {
+        desk.pass(10);
+        assert_ne!(desk.view().diagnosis.name, "MasterRestartedEmpty");
+    }
+}
+
+#[test]
+fn no_backup_is_asked_for_while_a_replica_of_the_previous_master_has_the_data() {
+    let mut desk = Desk::new();
+    desk.server(3).stays = true;
+    desk.kill(1);
+    desk.pass(1000);
+    assert_eq!((desk.master(), desk.server(3).follows), (2, Some(1)));
+    desk.server(2).offset = 0;
+    blinks(&mut desk, 2);
+    desk.server(3).stays = false;
+    desk.pass(30_000);
+    let view = desk.view();
+    assert!(view.history.iter().all(|entry| !entry.reason.contains("backup")), "{view:#?}");
+    let why = view.diagnosis.not_acting_because.unwrap_or_default();
+    assert!(why.contains("127.0.0.1:3") && why.contains("forced failover"), "{why}");
+    assert_eq!(desk.server(3).follows, Some(1));
+}
+
+#[test]
+fn a_replica_that_keeps_copying_the_previous_master_is_not_told_to_follow_an_emptied_one() {
+    let mut desk = Desk::new();
+    desk.server(3).stays = true;
+    desk.kill(1);
+    // The loss of writes makes its earlier count outdated.
+    (desk.server(3).link, desk.server(3).offset) = (Link::Syncing, 0);
+    desk.pass(1000);
+    desk.server(2).offset = 0;
+    blinks(&mut desk, 2);
+    (desk.server(3).stays, desk.server(3).offset) = (false, 100);
+    desk.pass(30_000);
+    assert_eq!((desk.server(3).follows, desk.server(3).offset), (Some(1), 100));
+}

@@ -1,0 +1,10 @@
+//! Decisions for LedisDB. Its servers cannot find their common history, have no run ids, forget
+//! their roles, and report no useful link state.
+
+mod copies;
+mod desk;
+mod emptied;
+mod failovers;
+mod links;
+mod roles;
+mod switchovers;

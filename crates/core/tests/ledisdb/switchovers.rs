@@ -1,0 +1,45 @@
+//! Switchovers, which make the master read-only because it cannot pause writes.
+
+use super::desk::*;
+
+#[test]
+fn a_switchover_fences_first_and_copies_nothing() {
+    let mut desk = Desk::new();
+    let timeout = Duration::from_secs(2);
+    let request = Request::Switchover {
+        group: group(),
+        to: Some(addr(3)),
+        timeout,
+        dry_run: false,
+        by: None,
+    };
+    desk.handle(Event::Request { id: 2, request });
+    desk.pass(1000);
+    assert_eq!(desk.master(), 3);
+    let order: Vec<u16> = desk.commands.iter().map(|(to, _)| *to).collect();
+    assert_eq!(order[..3], [1, 1, 3], "{:?}", desk.commands);
+    assert_eq!(desk.told(1), ["pause", "demote", "follow"]);
+    assert_eq!((desk.told(3), desk.told(2)), (vec!["promote"], vec!["follow"]));
+    assert_eq!([1, 2, 3].map(|port| desk.copy(port)), [None; 3]);
+    desk.pass(60_000);
+    assert!(desk.commands.is_empty());
+}
+
+#[test]
+fn a_switchover_that_is_given_up_lets_writes_go_on() {
+    let mut desk = Desk::new();
+    // The replica never catches up completely.
+    desk.server(1).offset = 150;
+    let timeout = Duration::from_secs(2);
+    let request = Request::Switchover {
+        group: group(),
+        to: Some(addr(3)),
+        timeout,
+        dry_run: false,
+        by: None,
+    };
+    desk.handle(Event::Request { id: 2, request });
+    desk.pass(10_000);
+    assert_eq!((desk.master(), desk.told(1)), (1, vec!["pause", "unpause"]));
+    assert_eq!(desk.of_kind(Kind::Switchover)[0].outcome, Outcome::Undone);
+}

@@ -1,0 +1,8 @@
+//! Switchovers at the level of the fleet: each phase, each rollback, and changes of leader.
+
+mod desk;
+mod failovers;
+mod faults;
+mod next_leader;
+mod refusals;
+mod steps;
