@@ -150,6 +150,7 @@ impl Knowledge {
         self.members.note_entry(before, &self.record);
         if self.record.master != before.master {
             self.reign.succeed(now);
+            self.conclusion.forget_relapses();
         }
     }
 

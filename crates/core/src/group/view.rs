@@ -24,9 +24,13 @@ impl Group {
             && !see.master_needs_new_answer()
         {
             let (diagnosis, reason) = see.diagnose(self.lead.failover.dissent());
-            if let Some(until) = awaits_record_until(&see, diagnosis) {
+            if let Some(until) = awaits_record_until(&see, diagnosis)
+                .or_else(|| awaits_relapse_until(&see, diagnosis))
+            {
                 self.orders.wake_at(until);
-            } else if diagnosis != see.conclusion.diagnosis() && !awaits_master(&see, diagnosis) {
+            } else if diagnosis == see.conclusion.diagnosis() {
+                self.knowledge.conclusion.confirm(ctx.now);
+            } else if !awaits_master(&see, diagnosis) {
                 let name = diagnosis.name();
                 let what = What::Diagnosed {
                     name: name.to_owned(),
@@ -125,6 +129,13 @@ fn awaits_record_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
     }
     let changed_at = see.watches.values().map(Watch::follows_since).max()?;
     Some(changed_at + see.policy.testimony_age_max).filter(|until| see.now < *until)
+}
+
+/// A problem that comes and goes is not replaced by a milder diagnosis in its short breaks.
+fn awaits_relapse_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
+    let until = see.conclusion.over_at().filter(|until| see.now < *until)?;
+    let is_milder = next.severity(false) < see.conclusion.diagnosis().severity(false);
+    (is_milder && !see.watches.is_down(&see.record.master)).then_some(until)
 }
 
 /// How far an instance is behind the most advanced one; `None` if it has another history than the master.

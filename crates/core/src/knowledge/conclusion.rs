@@ -1,7 +1,17 @@
 //! What is concluded about the group and shown to people: the named diagnosis, its reason, and why nothing is done.
 
+use std::time::Duration;
+
 use super::diagnosis::Diagnosis;
 use crate::time::Time;
+use crate::view::Severity;
+
+/// The problems that come and go while a replica takes one full copy after another.
+const RESTLESS: [Diagnosis; 2] = [Diagnosis::NoEligibleReplica, Diagnosis::MasterRestartedEmpty];
+/// After so many relapses, a moment without the problem no longer ends its diagnosis.
+const RELAPSES_MAX: u32 = 5;
+/// How long such a problem must be absent to count as over.
+const OVER_AFTER: Duration = Duration::from_secs(10);
 
 /// The last conclusion.
 #[derive(Debug)]
@@ -10,6 +20,10 @@ pub(crate) struct Conclusion {
     /// The reason at the time of the diagnosis.
     reason: String,
     since: Time,
+    /// When the diagnosis was last found to hold.
+    found_at: Time,
+    /// How often a [`RESTLESS`] problem began under this master, with only short breaks and no other error in between.
+    relapses: u32,
     /// Why nothing is done although something is wrong.
     idle_because: Option<String>,
 }
@@ -44,6 +58,8 @@ impl Conclusion {
             diagnosis: Diagnosis::NotYetSeen,
             reason: "no server has answered yet".to_owned(),
             since: now,
+            found_at: now,
+            relapses: 0,
             idle_because: None,
         }
     }
@@ -64,9 +80,32 @@ impl Conclusion {
 
     /// Sets a new diagnosis.
     pub(crate) fn conclude(&mut self, now: Time, diagnosis: Diagnosis, reason: String) {
+        let was_break =
+            now < self.since + OVER_AFTER && self.diagnosis.severity(false) < Severity::Error;
+        if !was_break && !RESTLESS.contains(&self.diagnosis) {
+            self.forget_relapses();
+        }
+        self.relapses = self.relapses.saturating_add(u32::from(RESTLESS.contains(&diagnosis)));
         self.diagnosis = diagnosis;
         self.since = now;
+        self.found_at = now;
         self.reason = reason;
+    }
+
+    /// Notes that the diagnosis still holds.
+    pub(crate) fn confirm(&mut self, now: Time) {
+        self.found_at = now;
+    }
+
+    /// If the problem comes and goes: when it counts as over, unless it is found again.
+    pub(crate) fn over_at(&self) -> Option<Time> {
+        (self.relapses >= RELAPSES_MAX && RESTLESS.contains(&self.diagnosis))
+            .then(|| self.found_at + OVER_AFTER)
+    }
+
+    /// Lets the next problem count as the first.
+    pub(crate) fn forget_relapses(&mut self) {
+        self.relapses = 0;
     }
 
     /// Why nothing is done although something is wrong.

@@ -29,7 +29,8 @@ impl See<'_> {
     pub(crate) fn reason(&self, dissent: Option<&Dissent>) -> String {
         let (diagnosis, reason) = self.diagnose(dissent);
         let holds = diagnosis == self.conclusion.diagnosis();
-        let reason = if holds { reason } else { self.conclusion.reason().to_owned() };
+        let mut reason = if holds { reason } else { self.conclusion.reason().to_owned() };
+        reason.extend(self.conclusion.over_at().map(|_| "; this problem comes and goes"));
         match self.describe_fencing() {
             Some(fencing) => format!("{reason}; {fencing}"),
             None => reason,

@@ -41,3 +41,82 @@ fn a_link_that_is_up_for_a_moment_is_still_broken() {
     desk.pass(3000);
     assert_eq!(desk.view().diagnosis.name, "Healthy");
 }
+
+/// The only replica is linked for a moment between two full copies. Returns the diagnosis of that moment.
+fn copies_again(desk: &mut Desk, replica: u16) -> &'static str {
+    desk.server(replica).link = Link::Syncing;
+    desk.pass(1000);
+    assert_eq!(desk.view().diagnosis.name, "NoEligibleReplica");
+    desk.server(replica).link = UP;
+    desk.pass(300);
+    desk.view().diagnosis.name
+}
+
+/// Server 2 is the only replica, and has taken so many copies in a row that its warning stands.
+fn restless() -> Desk {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    desk.pass(2000);
+    let between: Vec<_> = (0..5).map(|_| copies_again(&mut desk, 2)).collect();
+    assert_eq!(between, ["Healthy", "Healthy", "Healthy", "Healthy", "NoEligibleReplica"]);
+    desk
+}
+
+#[test]
+fn a_warning_that_keeps_coming_back_stands_until_it_was_absent_for_ten_seconds() {
+    let mut desk = restless();
+    let since = desk.view().diagnosis.since_at;
+    for _ in 0..30 {
+        assert_eq!(copies_again(&mut desk, 2), "NoEligibleReplica");
+    }
+    desk.pass(9000);
+    let diagnosis = desk.view().diagnosis;
+    assert_eq!((diagnosis.name, diagnosis.since_at), ("NoEligibleReplica", since));
+    assert!(diagnosis.reason.contains("comes and goes"), "{}", diagnosis.reason);
+    desk.pass(1000);
+    assert_eq!(desk.view().diagnosis.name, "Healthy");
+    desk.pass(10_000);
+    assert_eq!(copies_again(&mut desk, 2), "Healthy", "a calm time lies between");
+}
+
+#[test]
+fn a_warning_that_stands_delays_no_failover_and_ends_with_its_master() {
+    let mut desk = restless();
+    desk.starts(3, Some(1));
+    desk.pass(3000);
+    assert_eq!(desk.view().diagnosis.name, "NoEligibleReplica");
+    desk.kill(1);
+    assert_eq!(desk.of_kind(Kind::Failover)[0].cause, "MasterCrashed");
+    desk.pass(3000);
+    let replica = if desk.master() == 2 { 3 } else { 2 };
+    assert_eq!(copies_again(&mut desk, replica), "Healthy");
+}
+
+/// A pause forbids the new snapshot that would end the loop.
+#[test]
+fn a_replica_that_keeps_loading_the_old_snapshot_of_an_emptied_master_gives_no_all_clear() {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    let request = Request::Pause { group: Some(group()), reason: None, until: None };
+    desk.handle(Event::Request { id: 2, request });
+    desk.server(1).offset = 60;
+    blinks(&mut desk, 1);
+    for round in 0..20 {
+        for (link, offset) in [(Link::Syncing, 0), (UP, 100)] {
+            (desk.server(2).link, desk.server(2).offset) = (link, offset);
+            desk.pass(400);
+            let name = desk.view().diagnosis.name;
+            assert!(round < 3 || name == "MasterRestartedEmpty", "{round}: {name}");
+        }
+    }
+}
+
+#[test]
+fn another_error_ends_a_warning_that_stands_at_once() {
+    let mut desk = restless();
+    desk.server(1).mood = Mood::ShutsOut;
+    desk.pass(300);
+    assert_eq!(desk.view().diagnosis.name, "AuthenticationFailed");
+    desk.server(1).mood = Mood::Serves;
+    assert_eq!(copies_again(&mut desk, 2), "Healthy");
+}
