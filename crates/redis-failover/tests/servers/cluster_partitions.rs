@@ -394,22 +394,27 @@ fn a_leader_that_reaches_no_replica_saves_the_data_of_a_master_that_restarts_emp
     let options = Options::new().set("repl-diskless-sync-delay", "5");
     let args = ["-max_down_time=3", "-crash_down_time=3"];
     let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 1, &options, &args) else { return };
-    let leader = stage.cluster.leader();
-    let new = stage.group.replicas[0].addr();
-    stage.group.master.cmd(&["SET", "kept", "1"]);
-    stage.group.wait_in_step();
-    stage.network.cut(stage.node_host(leader), stage.replica_host(0));
-    stage.wait_for_state(leader, &new, "down");
-    stage.group.master.kill9();
-    stage.group.master.restart();
-    let entry = stage.wait_for_failover_at(leader);
-    assert_eq!(entry["cause"], "MasterRestartedEmpty", "{entry:#}");
-    stage.cluster.wait_masters(&[&new], PATIENCE);
-    stage.network.heal(stage.node_host(leader), stage.replica_host(0));
-    let servers: Vec<&Server> = stage.group.servers().collect();
-    wait_until_settled(&stage.cluster, &stage.name, &servers, &new);
-    assert_eq!(stage.group.master.cmd(&["GET", "kept"]), "1");
-    holds_quiet(&stage.cluster, &stage.name, &new, 1, 1);
+    let mut hosts = [stage.replica_host(0).clone(), stage.master_host().clone()];
+    for round in 1..=3 {
+        let leader = stage.cluster.leader();
+        let new = stage.group.replicas[0].addr();
+        stage.group.master.cmd(&["INCR", "kept"]);
+        stage.group.wait_in_step();
+        stage.network.cut(stage.node_host(leader), &hosts[0]);
+        stage.wait_for_state(leader, &new, "down");
+        stage.group.master.kill9();
+        stage.group.master.restart();
+        stage.cluster.wait_masters(&[&new], PATIENCE);
+        let entry = stage.wait_for_failover_at(leader);
+        assert_eq!(entry["cause"], "MasterRestartedEmpty", "{entry:#}");
+        stage.network.heal(stage.node_host(leader), &hosts[0]);
+        let servers: Vec<&Server> = stage.group.servers().collect();
+        wait_until_settled(&stage.cluster, &stage.name, &servers, &new);
+        assert_eq!(stage.group.master.cmd(&["GET", "kept"]), round.to_string());
+        holds_quiet(&stage.cluster, &stage.name, &new, round as u64, round);
+        std::mem::swap(&mut stage.group.master, &mut stage.group.replicas[0]);
+        hosts.reverse();
+    }
 }
 
 #[test]
