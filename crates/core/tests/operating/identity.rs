@@ -70,6 +70,35 @@ fn another_server_at_the_address_of_a_dead_replica_is_not_wiped() {
 }
 
 #[test]
+fn only_a_server_with_the_groups_history_is_said_to_have_writes_to_keep() {
+    let stranger = given_to_another(|server| server.follows = None);
+    assert!(
+        why(&stranger).contains("5000 keys that this group may not have"),
+        "{}",
+        why(&stranger)
+    );
+    let promoted = given_to_another(|server| {
+        server.follows = None;
+        server.second = Some("h0".to_owned());
+        server.second_offset = Some(server.offset);
+        server.offset += 200;
+    });
+    assert!(why(&promoted).contains("keep them with a forced failover"), "{}", why(&promoted));
+}
+
+#[test]
+fn the_keys_of_another_server_do_not_make_a_restarted_master_an_emptied_one() {
+    let mut desk = given_to_another(|server| server.follows = None);
+    let master = desk.server(1);
+    master.life += 1;
+    master.history = "restarted".to_owned();
+    desk.handle(Event::Ended { addr: addr(1) });
+    desk.pass(3_000);
+    assert_eq!(desk.entry().master_run_id.as_deref(), Some("1-1"), "{}", why(&desk));
+    assert_eq!((desk.master(), told(&desk)), (1, vec![]));
+}
+
+#[test]
 fn an_empty_server_at_the_address_of_a_dead_replica_takes_its_place() {
     let desk = given_to_another(|server| {
         server.follows = None;
@@ -143,6 +172,15 @@ fn a_leader_that_finds_another_server_at_the_address_of_the_master_promotes_nobo
     desk.pass(60_000);
     assert_eq!((told(&desk), desk.master()), (vec![], 1));
     assert!(why(&desk).contains("another server"), "{}", why(&desk));
+}
+
+#[test]
+fn the_recorded_process_is_not_taken_for_another_server_whoever_feeds_it() {
+    let mut desk = Desk::new();
+    desk.servers.insert(99, desk.servers[&1].clone());
+    desk.server(1).follows = Some(99);
+    desk.pass(3_000);
+    assert!(why(&desk).contains("was made a replica of 127.0.0.1:99 by hand"), "{}", why(&desk));
 }
 
 /// One server is known by a host name.

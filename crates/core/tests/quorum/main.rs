@@ -815,3 +815,14 @@ fn a_report_of_another_node_gives_no_all_clear_for_replicas_that_are_down_here()
     desk.testify_with("b", 1, desk.now, None, vec![reached]);
     assert_eq!(desk.diagnosis(), "NoEligibleReplica");
 }
+
+/// Its keys were counted at another moment, for example just before clients flushed the master.
+#[test]
+fn a_replica_that_copies_the_restarted_master_has_nothing_that_the_master_lacks() {
+    let mut desk = Desk::new();
+    desk.emptied = true;
+    desk.of_history.extend([REPLICA, OTHER].map(|port| (port, "new".to_owned())));
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    desk.pass(3_000);
+    assert_eq!(desk.diagnosis(), "Healthy");
+}

@@ -114,6 +114,26 @@ fn it_is_left_alone_if_it_may_be_anything_else() {
 }
 
 #[test]
+fn its_keys_are_compared_with_what_that_node_counted_on_the_recorded_master() {
+    for (run_id, is_demoted) in [(REPLICA.to_string(), true), ("another".to_owned(), false)] {
+        let mut desk = after_a_failover();
+        desk.servers.insert(REPLICA, Server::Unreachable);
+        desk.pass(5_000);
+        let sights =
+            [(MASTER, "again", "h"), (REPLICA, &run_id, "new")].map(|(port, run_id, of)| {
+                let mut seen = sight(port, Role::Master { replicas: Vec::new() });
+                let (facts, _) = seen.facts.as_mut().expect("it was read");
+                (facts.run_id, facts.replication_id) = (Some(run_id.into()), history(of));
+                facts.keys = Some(1_000);
+                seen
+            });
+        desk.testify_with("b", 1, desk.now, None, sights.into());
+        desk.pass(500);
+        assert_eq!(desk.commands.iter().any(|(to, ..)| *to == MASTER), is_demoted, "{run_id}");
+    }
+}
+
+#[test]
 fn where_only_the_leader_is_refused_it_needs_the_history_of_the_group() {
     assert!(demotes(after_a_failover(), MASTER, forget_history));
     assert!(!demotes(with_old_master(Server::Refuses), MASTER, forget_history));
