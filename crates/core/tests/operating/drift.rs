@@ -130,6 +130,20 @@ fn a_manually_promoted_master_is_adopted_when_the_old_master_follows_it() {
     assert_eq!(desk.view().diagnosis.name, "Healthy");
 }
 
+#[test]
+fn a_replica_with_far_more_keys_prevents_an_adoption_only_while_it_answers() {
+    let mut desk = Desk::new();
+    (desk.server(3).broken, desk.server(3).keys) = (true, 5_000);
+    desk.promote_by_hand(2);
+    desk.server(1).follows = Some(2);
+    desk.pass(3_000);
+    assert_eq!(desk.master(), 1);
+    assert!(why(&desk).contains("much less data than 127.0.0.1:3"), "{}", why(&desk));
+    desk.kill(3);
+    desk.pass(3_000);
+    assert_eq!(desk.master(), 2, "{}", why(&desk));
+}
+
 /// No server accepts writes until the end of the chain is the recorded master.
 #[test]
 fn the_end_of_a_chain_is_adopted_when_the_master_has_copied_its_data() {

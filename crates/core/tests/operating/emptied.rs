@@ -396,6 +396,23 @@ fn a_master_that_was_filled_again_meanwhile_is_counted_before_it_is_replaced() {
 }
 
 #[test]
+fn a_new_key_count_of_a_master_that_answers_without_one_is_awaited_for_a_moment() {
+    for (late_ms, master) in [(150, 1), (250, 3)] {
+        let mut desk = wiped_or_gone();
+        desk.pass(3000);
+        (desk.server(1).keys, desk.server(1).tells_keys) = (100, false);
+        desk.pass(2000);
+        desk.server(3).mood = Mood::Serves;
+        desk.handle(Event::Ended { addr: addr(3) });
+        desk.pass(late_ms);
+        desk.server(1).tells_keys = true;
+        desk.handle(Event::Ended { addr: addr(1) });
+        desk.pass(3000);
+        assert_eq!(desk.master(), master, "after {late_ms} ms");
+    }
+}
+
+#[test]
 fn a_briefly_silent_master_is_not_replaced_because_of_an_old_key_count() {
     let mut desk = wiped_or_gone();
     desk.counting_always = false;
