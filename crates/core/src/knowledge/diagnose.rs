@@ -28,9 +28,11 @@ impl See<'_> {
     /// The reason of the current diagnosis, with current figures if the diagnosis still holds.
     pub(crate) fn reason(&self, dissent: Option<&Dissent>) -> String {
         let (diagnosis, reason) = self.diagnose(dissent);
-        let holds = diagnosis == self.conclusion.diagnosis();
-        let mut reason = if holds { reason } else { self.conclusion.reason().to_owned() };
-        reason.extend(self.conclusion.over_at().map(|_| "; this problem comes and goes"));
+        let reason = match self.conclusion.over_at() {
+            _ if diagnosis == self.conclusion.diagnosis() => reason,
+            Some(_) => format!("{}; this problem comes and goes", self.conclusion.reason()),
+            None => self.conclusion.reason().to_owned(),
+        };
         match self.describe_fencing() {
             Some(fencing) => format!("{reason}; {fencing}"),
             None => reason,

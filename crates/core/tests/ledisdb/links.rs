@@ -66,6 +66,9 @@ fn restless() -> Desk {
 fn a_warning_that_keeps_coming_back_stands_until_it_was_absent_for_ten_seconds() {
     let mut desk = restless();
     let since = desk.view().diagnosis.since_at;
+    desk.server(2).link = Link::Syncing;
+    desk.pass(60_000);
+    assert!(!desk.view().diagnosis.reason.contains("comes and goes"), "it has come to stay");
     for _ in 0..30 {
         assert_eq!(copies_again(&mut desk, 2), "NoEligibleReplica");
     }
