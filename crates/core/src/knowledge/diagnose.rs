@@ -28,10 +28,12 @@ impl See<'_> {
     /// The reason of the current diagnosis, with current figures if the diagnosis still holds.
     pub(crate) fn reason(&self, dissent: Option<&Dissent>) -> String {
         let (diagnosis, reason) = self.diagnose(dissent);
-        let reason = match self.conclusion.over_at() {
-            _ if diagnosis == self.conclusion.diagnosis() => reason,
-            Some(_) => format!("{}; this problem comes and goes", self.conclusion.reason()),
-            None => self.conclusion.reason().to_owned(),
+        let reason = if diagnosis == self.conclusion.diagnosis() {
+            reason
+        } else if self.conclusion.over_at().is_some() {
+            format!("{}; this problem comes and goes", self.conclusion.reason())
+        } else {
+            self.conclusion.reason().to_owned()
         };
         match self.describe_fencing() {
             Some(fencing) => format!("{reason}; {fencing}"),

@@ -20,6 +20,8 @@ pub(crate) use failover_core::record::{GroupEntry, HistoryEntry, Kind, Known, Ou
 pub(crate) use failover_core::time::Time;
 pub(crate) use failover_core::view::{GroupView, How, State};
 
+pub(crate) use crate::timers::Timers;
+
 /// The default setting of a server.
 pub(crate) const FORMER: MinReplicas = MinReplicas { to_write: 0, max_lag_secs: 10 };
 pub(crate) const ON: MinReplicas = MinReplicas { to_write: 1, max_lag_secs: 2 };
@@ -182,21 +184,6 @@ impl Desk {
         self.answers.pop().expect("an answer")
     }
 
-    pub(crate) fn pass(&mut self, ms: u64) {
-        let end = self.now + Duration::from_millis(ms);
-        let mut rounds = 0;
-        while let Some(at) = self.fleet.poll_timeout().filter(|at| *at <= end) {
-            rounds += 1;
-            assert!(rounds < 1_000_000, "a busy loop at {at}");
-            self.now = self.now.max(at);
-            self.fleet.handle_timeout(self.now);
-            self.drain();
-        }
-        self.now = end;
-        self.fleet.handle_timeout(self.now);
-        self.drain();
-    }
-
     /// Whether the leader dies before its next request is carried out.
     fn dies(&mut self) -> bool {
         match &mut self.dies_after {
@@ -205,67 +192,6 @@ impl Desk {
             None => {}
         }
         self.dead
-    }
-
-    fn drain(&mut self) {
-        while let Some(action) = self.fleet.poll() {
-            let event = match action {
-                _ if self.dead => continue,
-                Action::Propose { .. } | Action::Command { .. } if self.dies() => continue,
-                Action::Propose { id, changes, .. } => {
-                    let why = "as the test wants it".to_owned();
-                    match self.fates.pop_front().unwrap_or(Fate::Commit) {
-                        Fate::Commit => Event::Committed { id: Some(id), changes },
-                        Fate::Lose => Event::NotCommitted { id, why },
-                        Fate::Forget => Event::Unsettled { id, why },
-                        Fate::CommitUnheard => {
-                            self.fleet.handle(self.now, Event::Unsettled { id, why });
-                            Event::Committed { id: None, changes }
-                        }
-                    }
-                }
-                Action::Probe { addr, fresh: true, .. }
-                    if self.servers[&addr.port()].mood == Mood::Silent =>
-                {
-                    Event::Accepted { addr }
-                }
-                Action::Probe { addr, seq, .. } => {
-                    let Some(outcome) = self.probe(addr.port()) else { continue };
-                    Event::Probed { addr, seq, outcome }
-                }
-                Action::Command { group, id, addr, command, .. } => {
-                    let result = self.obey(addr.port(), &command);
-                    self.commands.push((addr.port(), *command));
-                    if self.unheard {
-                        continue;
-                    }
-                    Event::Commanded { group, id, result }
-                }
-                Action::Vet { group, id, .. } => Event::Vetted { group, id, veto: None },
-                Action::Answer { answer, .. } => {
-                    self.answers.push(answer);
-                    continue;
-                }
-                Action::Tell { .. } => continue,
-                Action::Publish(notice) => {
-                    self.told.push(notice.sentence);
-                    continue;
-                }
-                Action::AskPeer { node, token, .. } => {
-                    let Some(testimony) = self.testimony(&node) else { continue };
-                    let (group, asked_at) = (group(), self.now);
-                    Event::Testified {
-                        node,
-                        token,
-                        group,
-                        asked_at,
-                        testimony: Box::new(testimony),
-                    }
-                }
-                Action::Hint { .. } | Action::Forget { .. } => continue,
-            };
-            self.fleet.handle(self.now, event);
-        }
     }
 
     fn testimony(&self, node: &NodeId) -> Option<Testimony> {
@@ -457,6 +383,73 @@ impl Desk {
             | Command::Unpause => None,
         };
         self.commands.iter().filter_map(fence).collect()
+    }
+}
+
+impl Timers for Desk {
+    fn fleet_and_now(&mut self) -> (&mut Fleet, &mut Time) {
+        (&mut self.fleet, &mut self.now)
+    }
+
+    fn drain(&mut self) {
+        while let Some(action) = self.fleet.poll() {
+            let event = match action {
+                _ if self.dead => continue,
+                Action::Propose { .. } | Action::Command { .. } if self.dies() => continue,
+                Action::Propose { id, changes, .. } => {
+                    let why = "as the test wants it".to_owned();
+                    match self.fates.pop_front().unwrap_or(Fate::Commit) {
+                        Fate::Commit => Event::Committed { id: Some(id), changes },
+                        Fate::Lose => Event::NotCommitted { id, why },
+                        Fate::Forget => Event::Unsettled { id, why },
+                        Fate::CommitUnheard => {
+                            self.fleet.handle(self.now, Event::Unsettled { id, why });
+                            Event::Committed { id: None, changes }
+                        }
+                    }
+                }
+                Action::Probe { addr, fresh: true, .. }
+                    if self.servers[&addr.port()].mood == Mood::Silent =>
+                {
+                    Event::Accepted { addr }
+                }
+                Action::Probe { addr, seq, .. } => {
+                    let Some(outcome) = self.probe(addr.port()) else { continue };
+                    Event::Probed { addr, seq, outcome }
+                }
+                Action::Command { group, id, addr, command, .. } => {
+                    let result = self.obey(addr.port(), &command);
+                    self.commands.push((addr.port(), *command));
+                    if self.unheard {
+                        continue;
+                    }
+                    Event::Commanded { group, id, result }
+                }
+                Action::Vet { group, id, .. } => Event::Vetted { group, id, veto: None },
+                Action::Answer { answer, .. } => {
+                    self.answers.push(answer);
+                    continue;
+                }
+                Action::Tell { .. } => continue,
+                Action::Publish(notice) => {
+                    self.told.push(notice.sentence);
+                    continue;
+                }
+                Action::AskPeer { node, token, .. } => {
+                    let Some(testimony) = self.testimony(&node) else { continue };
+                    let (group, asked_at) = (group(), self.now);
+                    Event::Testified {
+                        node,
+                        token,
+                        group,
+                        asked_at,
+                        testimony: Box::new(testimony),
+                    }
+                }
+                Action::Hint { .. } | Action::Forget { .. } => continue,
+            };
+            self.fleet.handle(self.now, event);
+        }
     }
 }
 

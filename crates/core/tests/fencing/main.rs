@@ -2,6 +2,8 @@
 //! Fencing must never block a healthy master; the desk asserts that for each command.
 
 mod desk;
+#[path = "../common/timers.rs"]
+mod timers;
 
 use desk::*;
 

@@ -37,12 +37,7 @@ fn a_detached_replica_that_refuses_the_login_does_not_block_the_others() {
 /// The command that ends the order to copy would freeze it.
 #[test]
 fn a_replica_that_receives_writes_after_its_copy_is_not_detached_and_can_take_over() {
-    let mut desk = Desk::new();
-    desk.kill(3);
-    desk.kill(1);
-    desk.starts(1, None);
-    desk.pass(500);
-    desk.copied(1);
+    let mut desk = just_copied();
     for _ in 0..40 {
         desk.writes(2);
         desk.writes(1);

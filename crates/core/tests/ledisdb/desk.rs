@@ -397,15 +397,20 @@ impl Desk {
     }
 }
 
-/// The old master 1 has returned, has its full copy, and is briefly detached from the new master.
-/// Server 3 is dead.
-pub(crate) fn parted() -> Desk {
+/// The old master 1 has returned, and has just completed its full copy. Server 3 is dead.
+pub(crate) fn just_copied() -> Desk {
     let mut desk = Desk::new();
     desk.kill(3);
     desk.kill(1);
     desk.starts(1, None);
     desk.pass(500);
     desk.copied(1);
+    desk
+}
+
+/// The same a little later, when it is briefly detached from the new master.
+pub(crate) fn parted() -> Desk {
+    let mut desk = just_copied();
     desk.pass(2000);
     assert_eq!(desk.copy(1), Some(FullCopy::Parted));
     desk

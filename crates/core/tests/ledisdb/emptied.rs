@@ -2,6 +2,20 @@
 
 use super::desk::*;
 
+/// The replicas take a full copy of server 1, one after the other, and then nothing more happens.
+fn assert_master_stays_and_is_copied(mut desk: Desk) {
+    assert_eq!((desk.master(), desk.told(1)), (1, vec![]));
+    assert_eq!((desk.copy(2), desk.copy(3)), (Some(FullCopy::Told), Some(FullCopy::Owed)));
+    desk.copied(2);
+    desk.pass(10_000);
+    desk.copied(3);
+    desk.pass(10_000);
+    let whole = vec!["copy", "part", "follow"];
+    assert_eq!((desk.told(2), desk.told(3)), (whole.clone(), whole));
+    desk.pass(3_600_000);
+    assert!(desk.commands.is_empty(), "{:?}", desk.commands);
+}
+
 #[test]
 fn a_master_that_lost_data_is_replaced_by_a_replica_that_has_it() {
     let mut desk = Desk::new();
@@ -87,16 +101,7 @@ fn a_replica_that_continues_behind_a_master_that_lost_its_data_takes_a_full_copy
         (desk.server(port).mood, desk.server(port).offset) = (Mood::Serves, 150);
     }
     desk.pass(5000);
-    assert_eq!((desk.master(), desk.told(1)), (1, vec![]));
-    assert_eq!((desk.copy(2), desk.copy(3)), (Some(FullCopy::Told), Some(FullCopy::Owed)));
-    desk.copied(2);
-    desk.pass(10_000);
-    desk.copied(3);
-    desk.pass(10_000);
-    let whole = vec!["copy", "part", "follow"];
-    assert_eq!((desk.told(2), desk.told(3)), (whole.clone(), whole));
-    desk.pass(3_600_000);
-    assert!(desk.commands.is_empty(), "{:?}", desk.commands);
+    assert_master_stays_and_is_copied(desk);
 }
 
 #[test]
@@ -104,16 +109,7 @@ fn a_master_that_its_users_flushed_stays_and_all_replicas_copy_it() {
     let mut desk = Desk::new();
     desk.server(1).offset = 3;
     desk.pass(500);
-    assert_eq!((desk.master(), desk.told(1)), (1, vec![]));
-    assert_eq!((desk.copy(2), desk.copy(3)), (Some(FullCopy::Told), Some(FullCopy::Owed)));
-    desk.copied(2);
-    desk.pass(10_000);
-    desk.copied(3);
-    desk.pass(10_000);
-    let whole = vec!["copy", "part", "follow"];
-    assert_eq!((desk.told(2), desk.told(3)), (whole.clone(), whole));
-    desk.pass(3_600_000);
-    assert!(desk.commands.is_empty(), "{:?}", desk.commands);
+    assert_master_stays_and_is_copied(desk);
 }
 
 #[test]

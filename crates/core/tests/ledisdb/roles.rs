@@ -120,12 +120,7 @@ fn a_second_master_is_retried_soon_however_often_it_refused() {
 
 #[test]
 fn a_second_master_refuses_writes_while_another_server_is_being_parted() {
-    let mut desk = Desk::new();
-    desk.kill(3);
-    desk.kill(1);
-    desk.starts(1, None);
-    desk.pass(500);
-    desk.copied(1);
+    let mut desk = just_copied();
     desk.pass(1500);
     assert_eq!(desk.copy(1), Some(FullCopy::Parted));
     desk.starts(3, None);

@@ -2,18 +2,22 @@
 
 use super::desk::*;
 
-#[test]
-fn a_switchover_fences_first_and_copies_nothing() {
-    let mut desk = Desk::new();
+fn switch_over(desk: &mut Desk, to: u16) {
     let timeout = Duration::from_secs(2);
     let request = Request::Switchover {
         group: group(),
-        to: Some(addr(3)),
+        to: Some(addr(to)),
         timeout,
         dry_run: false,
         by: None,
     };
     desk.handle(Event::Request { id: 2, request });
+}
+
+#[test]
+fn a_switchover_fences_first_and_copies_nothing() {
+    let mut desk = Desk::new();
+    switch_over(&mut desk, 3);
     desk.pass(1000);
     assert_eq!(desk.master(), 3);
     let order: Vec<u16> = desk.commands.iter().map(|(to, _)| *to).collect();
@@ -30,15 +34,7 @@ fn a_switchover_that_is_given_up_lets_writes_go_on() {
     let mut desk = Desk::new();
     // The replica never catches up completely.
     desk.server(1).offset = 150;
-    let timeout = Duration::from_secs(2);
-    let request = Request::Switchover {
-        group: group(),
-        to: Some(addr(3)),
-        timeout,
-        dry_run: false,
-        by: None,
-    };
-    desk.handle(Event::Request { id: 2, request });
+    switch_over(&mut desk, 3);
     desk.pass(10_000);
     assert_eq!((desk.master(), desk.told(1)), (1, vec!["pause", "unpause"]));
     assert_eq!(desk.of_kind(Kind::Switchover)[0].outcome, Outcome::Undone);

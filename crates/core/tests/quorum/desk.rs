@@ -19,6 +19,8 @@ pub(crate) use failover_core::time::Time;
 pub(crate) use failover_core::view::{How, State};
 pub(crate) use failover_core::watch::Death;
 
+pub(crate) use crate::timers::Timers;
+
 pub(crate) const MASTER: u16 = 1;
 pub(crate) const REPLICA: u16 = 2;
 pub(crate) const OTHER: u16 = 3;
@@ -200,50 +202,6 @@ impl Desk {
         self.drain();
     }
 
-    pub(crate) fn pass(&mut self, ms: u64) {
-        let end = self.now + Duration::from_millis(ms);
-        let mut rounds = 0;
-        while let Some(at) = self.fleet.poll_timeout().filter(|at| *at <= end) {
-            rounds += 1;
-            assert!(rounds < 1_000_000, "a busy loop at {at}");
-            self.now = self.now.max(at);
-            self.fleet.handle_timeout(self.now);
-            self.drain();
-        }
-        self.now = end;
-        self.fleet.handle_timeout(self.now);
-        self.drain();
-    }
-
-    pub(crate) fn drain(&mut self) {
-        while let Some(action) = self.fleet.poll() {
-            match action {
-                Action::Propose { id, changes, .. } if self.slow => {
-                    self.proposed.push((id, changes));
-                }
-                Action::Propose { id, changes, .. } => {
-                    self.fleet.handle(self.now, Event::Committed { id: Some(id), changes });
-                }
-                Action::Probe { addr, seq, fresh, .. } => match &mut self.probes {
-                    Some(probes) => probes.push((addr.port(), seq, fresh)),
-                    None => self.probed(addr.port(), seq),
-                },
-                Action::AskPeer { node, .. } => self.asked.push(node),
-                Action::Hint { leader, .. } => self.hinted.push(leader),
-                Action::Command { id, addr, command, via, .. } => {
-                    self.commands.push((addr.port(), *command, via, id));
-                }
-                Action::Vet { group, id, .. } => {
-                    self.fleet.handle(self.now, Event::Vetted { group, id, veto: None });
-                }
-                Action::Answer { answer, .. } => self.answers.push(answer),
-                Action::Tell { .. } => {}
-                Action::Publish(notice) => self.notices.push(*notice),
-                Action::Forget { .. } => {}
-            }
-        }
-    }
-
     /// What a server of this group reports now.
     pub(crate) fn facts(&self, port: u16, role: Role) -> Facts {
         let facts = Facts { flavor: self.flavor, ..facts(self.now, port, role) };
@@ -390,6 +348,41 @@ impl Desk {
         self.handle(Event::Leadership(Leadership::None));
         self.handle(Event::Restored(record));
         self.lead(2);
+    }
+}
+
+impl Timers for Desk {
+    fn fleet_and_now(&mut self) -> (&mut Fleet, &mut Time) {
+        (&mut self.fleet, &mut self.now)
+    }
+
+    fn drain(&mut self) {
+        while let Some(action) = self.fleet.poll() {
+            match action {
+                Action::Propose { id, changes, .. } if self.slow => {
+                    self.proposed.push((id, changes));
+                }
+                Action::Propose { id, changes, .. } => {
+                    self.fleet.handle(self.now, Event::Committed { id: Some(id), changes });
+                }
+                Action::Probe { addr, seq, fresh, .. } => match &mut self.probes {
+                    Some(probes) => probes.push((addr.port(), seq, fresh)),
+                    None => self.probed(addr.port(), seq),
+                },
+                Action::AskPeer { node, .. } => self.asked.push(node),
+                Action::Hint { leader, .. } => self.hinted.push(leader),
+                Action::Command { id, addr, command, via, .. } => {
+                    self.commands.push((addr.port(), *command, via, id));
+                }
+                Action::Vet { group, id, .. } => {
+                    self.fleet.handle(self.now, Event::Vetted { group, id, veto: None });
+                }
+                Action::Answer { answer, .. } => self.answers.push(answer),
+                Action::Tell { .. } => {}
+                Action::Publish(notice) => self.notices.push(*notice),
+                Action::Forget { .. } => {}
+            }
+        }
     }
 }
 

@@ -8,6 +8,8 @@ mod resume;
 mod rush;
 mod slow;
 mod storm;
+#[path = "../common/timers.rs"]
+mod timers;
 mod unreached;
 
 use std::collections::BTreeSet;

@@ -16,6 +16,8 @@ pub(crate) use failover_core::record::{HistoryEntry, Kind, Outcome, Phase};
 pub(crate) use failover_core::time::Time;
 pub(crate) use failover_core::view::{GroupView, StatusView};
 
+pub(crate) use crate::timers::Timers;
+
 pub(crate) const MASTER: u16 = 1;
 pub(crate) const REPLICA: u16 = 2;
 pub(crate) const OTHER: u16 = 3;
@@ -145,56 +147,6 @@ impl Desk {
     pub(crate) fn handle(&mut self, event: Event) {
         self.fleet.handle(self.now, event);
         self.drain();
-    }
-
-    pub(crate) fn pass(&mut self, ms: u64) {
-        let end = self.now + Duration::from_millis(ms);
-        let mut rounds = 0;
-        while let Some(at) = self.fleet.poll_timeout().filter(|at| *at <= end) {
-            rounds += 1;
-            assert!(rounds < 100_000, "a busy loop at {at}");
-            self.now = self.now.max(at);
-            self.fleet.handle_timeout(self.now);
-            self.drain();
-        }
-        self.now = end;
-        self.fleet.handle_timeout(self.now);
-        self.drain();
-    }
-
-    fn drain(&mut self) {
-        while let Some(action) = self.fleet.poll() {
-            match action {
-                Action::Propose { id, changes, .. } if !self.dead => {
-                    let phase = changes
-                        .iter()
-                        .find_map(|change| change.entry.as_ref()?.saga.as_ref())
-                        .map(|saga| saga.phase);
-                    self.dead = phase.is_some() && phase == self.dies_at;
-                    self.fleet.handle(self.now, Event::Committed { id: Some(id), changes });
-                }
-                Action::Command { id, addr, command, .. } if !self.dead => {
-                    let port = addr.port();
-                    self.told.push((word(&command), port));
-                    let result = self.obey(port % TLS, &command);
-                    // The reply comes a moment later, as from a real server.
-                    self.now = self.now + Duration::from_micros(200);
-                    self.fleet.handle(self.now, Event::Commanded { group: group(), id, result });
-                }
-                Action::Probe { addr, seq, .. } => self.probed(addr.port(), seq),
-                Action::Vet { group, id, .. } => {
-                    self.fleet.handle(self.now, Event::Vetted { group, id, veto: None });
-                }
-                Action::Answer { answer, .. } => self.answers.push(answer),
-                Action::Propose { .. }
-                | Action::Command { .. }
-                | Action::AskPeer { .. }
-                | Action::Hint { .. }
-                | Action::Tell { .. }
-                | Action::Publish(_)
-                | Action::Forget { .. } => {}
-            }
-        }
     }
 
     fn obey(&mut self, port: u16, command: &Command) -> CommandResult {
@@ -364,5 +316,46 @@ impl Desk {
         let paused = self.told.iter().rposition(|told| *told == ("pause", MASTER));
         let unpaused = self.told.iter().rposition(|told| *told == ("unpause", MASTER));
         assert!(unpaused >= paused, "{:?}", self.told);
+    }
+}
+
+impl Timers for Desk {
+    fn fleet_and_now(&mut self) -> (&mut Fleet, &mut Time) {
+        (&mut self.fleet, &mut self.now)
+    }
+
+    fn drain(&mut self) {
+        while let Some(action) = self.fleet.poll() {
+            match action {
+                Action::Propose { id, changes, .. } if !self.dead => {
+                    let phase = changes
+                        .iter()
+                        .find_map(|change| change.entry.as_ref()?.saga.as_ref())
+                        .map(|saga| saga.phase);
+                    self.dead = phase.is_some() && phase == self.dies_at;
+                    self.fleet.handle(self.now, Event::Committed { id: Some(id), changes });
+                }
+                Action::Command { id, addr, command, .. } if !self.dead => {
+                    let port = addr.port();
+                    self.told.push((word(&command), port));
+                    let result = self.obey(port % TLS, &command);
+                    // The reply comes a moment later, as from a real server.
+                    self.now = self.now + Duration::from_micros(200);
+                    self.fleet.handle(self.now, Event::Commanded { group: group(), id, result });
+                }
+                Action::Probe { addr, seq, .. } => self.probed(addr.port(), seq),
+                Action::Vet { group, id, .. } => {
+                    self.fleet.handle(self.now, Event::Vetted { group, id, veto: None });
+                }
+                Action::Answer { answer, .. } => self.answers.push(answer),
+                Action::Propose { .. }
+                | Action::Command { .. }
+                | Action::AskPeer { .. }
+                | Action::Hint { .. }
+                | Action::Tell { .. }
+                | Action::Publish(_)
+                | Action::Forget { .. } => {}
+            }
+        }
     }
 }

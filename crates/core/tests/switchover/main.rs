@@ -6,3 +6,5 @@ mod faults;
 mod next_leader;
 mod refusals;
 mod steps;
+#[path = "../common/timers.rs"]
+mod timers;
