@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::addr::Addr;
 use crate::instance::{Facts, Role};
 use crate::knowledge::watches::Watches;
-use crate::record::GroupEntry;
+use crate::record::{GroupEntry, Known};
 
 /// A master lists a replica as soon as that acknowledged something, which it does each second.
 const LISTED_WITHIN: Duration = Duration::from_secs(5);
@@ -184,17 +184,27 @@ pub(crate) fn merge_instances(entry: &mut GroupEntry, stays: &Addr, goes: &Addr)
     for known in entry.instances.values_mut() {
         known.aliases.remove(goes);
     }
-    if let Some(known) = entry.instances.get_mut(stays) {
-        known.attached |= twin.attached;
-        known.listed |= twin.listed;
-        known.was_master |= twin.was_master;
-        known.rule = known.rule.take().or(twin.rule);
-        known.abandoned = known.abandoned.max(twin.abandoned);
-        known.fenced = known.fenced.take().or(twin.fenced);
-        known.aliases.extend(twin.aliases);
-        known.names.extend(twin.names);
-        known.aliases.insert(goes.clone());
-    }
+    let is_master = *stays == entry.master;
+    entry.edit(stays, |known| {
+        // Every field is named, so that a new one cannot be forgotten.
+        *known = Known {
+            aliases: known.aliases.union(&twin.aliases).chain([goes]).cloned().collect(),
+            names: &known.names | &twin.names,
+            attached: known.attached || twin.attached,
+            was_master: known.was_master || twin.was_master,
+            role_written: if known.was_master || !twin.was_master {
+                known.role_written
+            } else {
+                twin.role_written
+            },
+            listed: known.listed || twin.listed,
+            abandoned: known.abandoned.max(twin.abandoned),
+            trouble: known.trouble.or(twin.trouble),
+            rule: known.rule.or(twin.rule),
+            fenced: known.fenced.take().or(twin.fenced),
+            copy: if is_master { None } else { known.copy.or(twin.copy) },
+        };
+    });
 }
 
 #[cfg(test)]
@@ -202,7 +212,7 @@ mod tests {
     use super::*;
     use crate::instance::Link;
     use crate::policy::Policy;
-    use crate::record::Known;
+    use crate::record::{FullCopy, Trouble};
     use crate::sample::{addr, at, id, master, replica, reply};
     use crate::watch::Watch;
 
@@ -243,6 +253,17 @@ mod tests {
         let name = Addr::new("10.0.0.1", 1).expect("an address");
         entry.add_master_name(&name);
         assert_eq!(entry.address_for(&elsewhere, &addr(1)), Some(name));
+    }
+
+    #[test]
+    fn an_instance_keeps_its_past_under_a_new_name() {
+        let (copy, trouble) = (Some(FullCopy::Owed), Some(Trouble::Link));
+        let known =
+            Known { was_master: true, role_written: true, copy, trouble, ..Known::default() };
+        let mut entry = GroupEntry::new(addr(1));
+        entry.instances.extend([(addr(2), known.clone()), (addr(3), Known::default())]);
+        merge_instances(&mut entry, &addr(3), &addr(2));
+        assert_eq!(entry.instances[&addr(3)], Known { aliases: [addr(2)].into(), ..known });
     }
 
     #[test]
