@@ -29,6 +29,8 @@ use crate::tls::{NearEnds, TlsSession};
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// If sent bytes are not acknowledged for this time, the host is gone.
 const USER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the host is asked whether it still has a connection on which a slow reply is awaited.
+const KEEPALIVE: Duration = Duration::from_secs(1);
 /// Size of a read buffer.
 const READ_BYTES: usize = 4 * 1024;
 
@@ -158,6 +160,9 @@ impl ServerConnection {
 
     /// Waits for the beginning of a reply that is too long to read. Returns the text of a refusal.
     pub(super) async fn wait_for_reply_start(&mut self) -> Result<Option<String>, Broken> {
+        // Nothing is sent meanwhile, so a host that is gone would not be noticed otherwise.
+        let keepalive = socket2::TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+        let _ = socket2::SockRef::from(&self.stream).set_tcp_keepalive(&keepalive);
         while self.dialogue.input.is_empty() {
             poll_fn(|cx| self.poll_read(cx)).await?;
         }
@@ -320,4 +325,27 @@ fn broken(error: Option<&io::Error>, tls: &Option<TlsSession>) -> Broken {
     let why = error.filter(is_garbage).map(ToString::to_string);
     let why = why.or_else(|| tls.as_ref()?.why_ended());
     why.map_or(Broken::Ended, Broken::Garbage)
+}
+
+#[cfg(test)]
+mod tests {
+    use socket2::{SockFilter, SockRef};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_wait_for_a_slow_reply_ends_only_if_the_host_is_gone() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let addr = listener.local_addr().expect("an address");
+        let stream = TcpStream::connect(addr).await.expect("a connection");
+        let (server, _) = listener.accept().await.expect("its other end");
+        let mut connection = ServerConnection::new(stream, addr);
+        let mut wait = std::pin::pin!(connection.wait_for_reply_start());
+        assert!(tokio::time::timeout(USER_TIMEOUT + KEEPALIVE * 2, &mut wait).await.is_err());
+
+        // The BPF instruction "return 0" drops every packet.
+        SockRef::from(&server).attach_filter(&[SockFilter::new(0x06, 0, 0, 0)]).expect("a filter");
+        let end = tokio::time::timeout(USER_TIMEOUT * 4, wait).await;
+        assert!(matches!(end, Ok(Err(_))), "{end:?}");
+    }
 }
