@@ -511,3 +511,24 @@ fn a_new_leader_reads_the_replicas_again_before_it_elects() {
     desk.testify("b", 2, desk.now, Some(Death::Refusing));
     assert_eq!(desk.promotions(), [OTHER]);
 }
+
+#[test]
+fn the_voters_get_time_to_answer_when_the_master_fails_again_after_the_decision() {
+    let mut desk = Desk::new();
+    let record = desk.decided_elsewhere();
+    desk.succeed(record);
+    desk.pass(500);
+    // It answers without its role, and then falls silent.
+    desk.servers.insert(MASTER, Server::Denies);
+    desk.pass(2_000);
+    desk.servers.insert(MASTER, Server::Silent);
+    for _ in 0..300 {
+        desk.pass(10);
+        if desk.view().instances[0].state == State::Down {
+            desk.testify("b", 2, desk.now, Some(Death::Hung));
+            break;
+        }
+    }
+    desk.pass(10);
+    assert_eq!((desk.promotions(), desk.epoch()), (vec![REPLICA], 1));
+}

@@ -24,7 +24,7 @@ impl Failover {
         if saga.forced || policy.has(Mutation::DecisionsKeep) {
             return true;
         }
-        let Some(seen @ SeenDeath { death, sign, .. }) = see.sees_dead() else {
+        let Some(seen @ SeenDeath { death, sign, down }) = see.sees_dead() else {
             // First wait for the master's next answer, or for its timeout.
             plan.wake_at(now + policy.check_interval);
             plan.seek_lost_data_through_voters();
@@ -36,8 +36,9 @@ impl Failover {
             return true;
         }
         let votes = plan.count_votes(sign);
-        // A voter that sees it down only by its silence needs this long.
-        let until = self.noticed_at(now) + policy.max_down_time + policy.corroboration_timeout;
+        // A voter that sees it down only by its silence needs this long, also if the master has failed for a second time.
+        let until =
+            self.noticed_at(now).max(down) + policy.max_down_time + policy.corroboration_timeout;
         self.keep_doubting(plan);
         let Some(missing) = votes.why_no_quorum else {
             self.end_dissent();
