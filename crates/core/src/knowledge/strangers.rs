@@ -57,9 +57,7 @@ impl See<'_> {
         let master = &self.record.master;
         match &facts.role {
             Role::Replica { master: of, .. } => {
-                let ours =
-                    self.record.shares_history(facts) || self.record.instance_called(of).is_some();
-                (!ours).then(|| {
+                (!self.is_related(facts)).then(|| {
                     format!(
                         "{addr} follows {of}, which does not belong to this group, and may be a different server now: \
                          forget it, or point it at {master}"
@@ -109,8 +107,9 @@ impl See<'_> {
             return false;
         };
         let newest = self.record.lineage.first();
-        let was_made_by_hand = facts.second_replication_id.as_ref() == newest
+        let was_promoted = facts.second_replication_id.as_ref() == newest
             || self.members.followed(addr).is_some() && facts.run_id == self.run_id_here(addr);
+        let was_made_by_hand = was_promoted && known.abandoned.is_none();
         // Such an address may lead to different servers from the two nodes, so only its history identifies a server.
         let is_ambiguous = addr.is_loopback()
             || self.watches.get(addr).is_some_and(|watch| watch.how() == How::Refusing);
@@ -130,9 +129,15 @@ impl See<'_> {
         self.facts_of(addr).is_some_and(|facts| {
             facts.replication_id.is_some()
                 && facts.run_id != self.record.master_run_id
-                && !self.record.shares_history(facts)
-                && self.record.followed_by(facts).is_none()
+                && !self.is_related(facts)
         })
+    }
+
+    /// Whether a server has the group's history, or follows one of its members. An address that was only listed, or that a
+    /// registration passed through, may be the master of another group.
+    fn is_related(&self, facts: &Facts) -> bool {
+        self.record.shares_history(facts)
+            || self.record.followed_by(facts).is_some_and(|of| self.record.is_attached(of))
     }
 
     /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that

@@ -70,6 +70,15 @@ fn another_server_at_the_address_of_a_dead_replica_is_not_wiped() {
 }
 
 #[test]
+fn another_server_is_not_wiped_for_following_an_address_that_was_only_listed() {
+    let mut desk = given_to_another(|server| (server.follows, server.keys) = (Some(99), 50));
+    desk.servers.insert(99, Server { follows: None, ..desk.servers[&2].clone() });
+    desk.commit(|entry| entry.instances.entry(addr(99)).or_default().listed = true);
+    desk.pass(60_000);
+    assert_eq!((told(&desk), desk.servers[&2].keys), (vec![], 50), "{}", why(&desk));
+}
+
+#[test]
 fn only_a_server_with_the_groups_history_is_said_to_have_writes_to_keep() {
     let stranger = given_to_another(|server| server.follows = None);
     assert!(
