@@ -13,6 +13,7 @@ use crate::node::{GroupName, NodeId};
 use crate::policy::Policy;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Revision};
 use crate::time::Time;
+use crate::view::State;
 use crate::watch::Watch;
 
 // What is remembered: each file owns one type.
@@ -258,6 +259,17 @@ impl See<'_> {
     /// Whether an instance answers this node, or one that reaches it.
     pub(crate) fn serves(&self, addr: &Addr) -> bool {
         self.watches.serving(addr).is_some() || self.reached_by(addr).is_some()
+    }
+
+    /// Whether an instance is up for this node or for another one, although it may not answer at the moment.
+    pub(crate) fn is_up(&self, addr: &Addr) -> bool {
+        self.watches.get(addr).is_some_and(|watch| watch.state() == State::Up)
+            || self.term.sights_up(self.now, &self.policy, addr).next().is_some()
+    }
+
+    /// Whether an instance is away for this node, and no other node is known to reach it.
+    pub(crate) fn is_away(&self, addr: &Addr) -> bool {
+        self.watches.get(addr).is_some_and(Watch::away) && self.reached_by(addr).is_none()
     }
 
     /// The process at an address, as it was last read here or by the node that reaches it.

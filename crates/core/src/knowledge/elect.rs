@@ -28,7 +28,7 @@ impl See<'_> {
 
     /// Whether the instance answers and belongs to the group. That is enough if the operator forces this instance.
     pub(crate) fn could_serve(&self, addr: &Addr) -> bool {
-        self.watches.current(addr).is_some() && self.record.is_attached(addr)
+        self.serves(addr) && self.record.is_attached(addr)
     }
 }
 

@@ -116,15 +116,24 @@ impl Term {
         policy: &Policy,
         addr: &Addr,
     ) -> Option<(&NodeId, &Facts)> {
-        // A hint outdates the vote of a node, but not what it has read.
-        let age = |report: &PeerReport| now.since(report.answered_at) + report.took;
-        let fresh =
-            self.reports.iter().filter(|(_, report)| age(report) <= policy.testimony_age_max);
-        let read = fresh.filter_map(|(node, report)| {
-            let sight = report.sights.get(addr).filter(|sight| sight.state == State::Up)?;
-            sight.facts.as_ref().map(|(facts, _)| (node, &**facts))
-        });
+        let up = self.sights_up(now, policy, addr);
+        let read = up.filter_map(|(node, sight)| Some((node, &*sight.facts.as_ref()?.0)));
         read.max_by_key(|(_, facts)| facts.asked_at)
+    }
+
+    /// The nodes for which an instance is up by a fresh report. It may be too slow or too busy to give them facts.
+    pub(super) fn sights_up<'a>(
+        &'a self,
+        now: Time,
+        policy: &Policy,
+        addr: &Addr,
+    ) -> impl Iterator<Item = (&'a NodeId, &'a Sight)> {
+        self.reports.iter().filter_map(move |(node, report)| {
+            // A hint outdates the vote of a node, but not what it has read.
+            let is_fresh = now.since(report.answered_at) + report.took <= policy.testimony_age_max;
+            let sight = report.sights.get(addr)?;
+            (is_fresh && sight.state == State::Up).then_some((node, sight))
+        })
     }
 
     /// What the other nodes said of an instance when they were asked last, for people.

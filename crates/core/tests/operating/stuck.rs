@@ -83,6 +83,19 @@ fn the_only_candidate_is_awaited_until_the_failover_times_out() {
 }
 
 #[test]
+fn the_only_candidate_is_also_awaited_beside_a_replica_that_cannot_be_promoted() {
+    let mut desk = Desk::new();
+    desk.server(3).priority = 0;
+    desk.pass(3_000);
+    desk.server(2).ignores_commands = true;
+    desk.kill(1);
+    desk.pass(10_000);
+    desk.server(2).ignores_commands = false;
+    desk.pass(3_000);
+    assert_eq!((desk.view().status, desk.master()), (StatusView::Active, 2));
+}
+
+#[test]
 fn the_only_candidate_is_also_awaited_when_the_master_died_long_before_the_decision() {
     let mut desk = Desk::new();
     desk.kill(3);

@@ -3,6 +3,7 @@
 mod desk;
 mod latency;
 mod overload;
+mod relayed;
 mod requested;
 mod resume;
 mod rush;

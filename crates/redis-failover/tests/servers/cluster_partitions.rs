@@ -4,8 +4,11 @@
 //! A cut looks like silence, never like a refusal. So every cause here is `unreachable` or
 //! `silent`, and each needs `max_down_time` (1 s) and the agreement of a majority.
 
+mod relayed;
+
 use crate::common;
 
+use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -364,73 +367,39 @@ fn a_replica_that_is_cut_off_comes_back() {
     holds_quiet(&stage.cluster, &stage.name, &new, 1, 1);
 }
 
-/// The leader cannot reach the only candidate, but its peers can. It uses their reports, and sends
-/// the command through one of them, which checks the term against its own.
 #[test]
-fn a_leader_that_does_not_reach_the_candidate_promotes_it_through_a_peer() {
-    common::store::on_each_broker(promotes_through_a_peer);
-}
-
-fn promotes_through_a_peer(agree: Agree) {
-    let Some(mut stage) = Stage::set_by(agree, 3, 1) else { return };
-    let leader = stage.cluster.leader();
-    let candidate = stage.group.replicas[0].addr();
-    stage.network.cut(stage.node_host(leader), stage.replica_host(0));
-    stage.wait_for_state(leader, &candidate, "down");
-    stage.group.master.kill9();
-    stage.cluster.wait_masters(&[&candidate], PATIENCE);
-    stage.group.replicas[0].wait_for_role("master");
-    assert_promoted_once(&stage.replicas(), &candidate);
-    stage.network.heal(stage.node_host(leader), stage.replica_host(0));
-    let entry = stage.cluster.wait_for_failover(&stage.name);
-    assert_eq!((&entry["outcome"], &entry["epoch"]), (&"done".into(), &1.into()), "{entry:#}");
-    wait_until_settled(&stage.cluster, &stage.name, &stage.replicas(), &candidate);
-    holds_quiet(&stage.cluster, &stage.name, &candidate, 1, 1);
-}
-
-#[test]
-fn a_leader_that_reaches_no_replica_saves_the_data_of_a_master_that_restarts_empty() {
-    // The master is back before it counts as down, and waits before it sends its empty copy.
-    let options = Options::new().set("repl-diskless-sync-delay", "5");
-    let args = ["-max_down_time=3", "-crash_down_time=3"];
-    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 1, &options, &args) else { return };
-    let mut hosts = [stage.replica_host(0).clone(), stage.master_host().clone()];
-    for round in 1..=3 {
-        let leader = stage.cluster.leader();
-        let new = stage.group.replicas[0].addr();
-        stage.group.master.cmd(&["INCR", "kept"]);
-        stage.group.wait_in_step();
-        stage.network.cut(stage.node_host(leader), &hosts[0]);
-        stage.wait_for_state(leader, &new, "down");
-        stage.group.master.kill9();
-        stage.group.master.restart();
+fn a_slow_candidate_is_awaited_if_the_other_replica_may_not_be_promoted() {
+    // The hook runs the prepared command once, between the election and the promotion.
+    let dir = tempfile::tempdir().expect("a directory");
+    let script = dir.path().join("hook");
+    std::fs::write(&script, "#!/bin/sh\nmv \"$0.next\" \"$0.now\" && . \"$0.now\"\nexit 0\n")
+        .expect("a file");
+    std::fs::set_permissions(&script, PermissionsExt::from_mode(0o755)).expect("it may run");
+    let hook = format!("-before_failover_script={}", script.display());
+    let args = ["-max_down_time=10", &hook];
+    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 2, &Options::new(), &args) else {
+        return;
+    };
+    let backup = stage.group.replicas[1].addr();
+    stage.group.replicas[1].cmd(&["CONFIG", "SET", "replica-priority", "0"]);
+    wait_until("the priority is known", PATIENCE, || {
+        (instance(&stage.view(stage.cluster.leader()), &backup)?["priority"] == 0).then_some(())
+    });
+    for _ in 0..3 {
+        let slow = &stage.group.replicas[0];
+        let (new, pause) = (
+            slow.addr(),
+            format!("redis-cli -h {} -p {} CLIENT PAUSE 2500", slow.ip(), slow.port()),
+        );
+        std::fs::write(script.with_extension("next"), pause).expect("a file");
+        let killed_at = stage.group.master.kill9();
         stage.cluster.wait_masters(&[&new], PATIENCE);
-        let entry = stage.wait_for_failover_at(leader);
-        assert_eq!(entry["cause"], "MasterRestartedEmpty", "{entry:#}");
-        stage.network.heal(stage.node_host(leader), &hosts[0]);
+        assert!(killed_at.elapsed() > Duration::from_secs(2), "the candidate was not paused");
+        stage.group.master.restart();
         let servers: Vec<&Server> = stage.group.servers().collect();
         wait_until_settled(&stage.cluster, &stage.name, &servers, &new);
-        assert_eq!(stage.group.master.cmd(&["GET", "kept"]), round.to_string());
-        holds_quiet(&stage.cluster, &stage.name, &new, round as u64, round);
         std::mem::swap(&mut stage.group.master, &mut stage.group.replicas[0]);
-        hosts.reverse();
     }
-}
-
-#[test]
-fn a_leader_that_does_not_reach_the_old_master_demotes_it_through_a_peer() {
-    let Some(mut stage) = Stage::set(3, 1) else { return };
-    let leader = stage.cluster.leader();
-    let new = stage.group.replicas[0].addr();
-    stage.network.cut(stage.node_host(leader), stage.master_host());
-    stage.wait_for_state(leader, &stage.name, "down");
-    stage.group.master.kill9();
-    stage.cluster.wait_masters(&[&new], PATIENCE);
-    stage.group.master.restart();
-    stage.group.master.wait_for_role("slave");
-    stage.network.heal(stage.node_host(leader), stage.master_host());
-    let servers: Vec<&Server> = stage.group.servers().collect();
-    wait_until_settled(&stage.cluster, &stage.name, &servers, &new);
 }
 
 /// Three of five nodes are a majority and two are not, regardless of the previous leader. All nodes

@@ -29,6 +29,8 @@ pub(super) enum Corroboration {
         again_at: Time,
         /// Replicas that have a link and no news: they would know more if they reconnected.
         silent: Vec<Addr>,
+        /// The replicas that have to be asked all the same, because their time to answer is running.
+        ask: Vec<WantedProbe>,
     },
 }
 
@@ -130,7 +132,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
         }
     }
     match dissent {
-        Some((why, again_at)) => Corroboration::Contradicted { why, again_at, silent },
+        Some((why, again_at)) => Corroboration::Contradicted { why, again_at, silent, ask },
         None if ask.is_empty() => Corroboration::Dead,
         None => Corroboration::Ask(ask),
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::corroborate::{Corroboration, Evidence, corroborate};
+use super::corroborate::{Corroboration, Evidence, WantedProbe, corroborate};
 use super::{Failover, Stage};
 use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
@@ -41,19 +41,15 @@ impl Failover {
             Evidence { see, relinks: &self.relinks, death, sign, asked_at, patient_until };
         let because = match (corroborate(&evidence), votes.why_no_quorum) {
             (Corroboration::Ask(questions), _) => {
-                if questions.iter().any(|question| see.reached_by(&question.addr).is_some()) {
-                    plan.read_through_voters(asked_at);
-                }
-                for question in questions {
-                    plan.ask_at(&question.addr, question.at.max(now), question.since);
-                }
+                send_questions(plan, questions, asked_at);
                 "asking the replicas".to_owned()
             }
-            (Corroboration::Contradicted { why, again_at: at, silent }, missing) => {
+            (Corroboration::Contradicted { why, again_at: at, silent, ask }, missing) => {
                 again_at = at;
                 if missing.is_none() && now >= sign + policy.max_down_time {
                     self.relinks.order(plan, sign, silent);
                 }
+                send_questions(plan, ask, asked_at);
                 plan.ask_replicas(at);
                 self.contradict(Dissent::Contradicted(why.clone()));
                 format!("the master may be alive: {why}")
@@ -96,6 +92,17 @@ impl Failover {
     pub(super) fn keep_doubting(&mut self, plan: &mut Plan<'_>) {
         let (noticed_at, asked_at) = (self.noticed_at(plan.see.now), plan.see.now);
         self.enter(plan, Stage::Doubting(Doubt { noticed_at, asked_at }));
+    }
+}
+
+/// Probes the replicas, through the other nodes where this one does not reach them.
+fn send_questions(plan: &mut Plan<'_>, questions: Vec<WantedProbe>, asked_at: Time) {
+    let see = plan.see;
+    if questions.iter().any(|question| see.reached_by(&question.addr).is_some()) {
+        plan.read_through_voters(asked_at);
+    }
+    for question in questions {
+        plan.ask_at(&question.addr, question.at.max(see.now), question.since);
     }
 }
 

@@ -6,7 +6,6 @@ use crate::knowledge::See;
 use crate::plan::backoff::Backoff;
 use crate::record::Attempt;
 use crate::time::Time;
-use crate::watch::Watch;
 
 /// The wait before the next attempt.
 #[derive(Debug, Default)]
@@ -31,7 +30,7 @@ impl Hold {
     /// Ends the hold when its time is over, or when all its candidates went away: they may be eligible when they come back.
     pub(super) fn expire(&mut self, see: &See<'_>) {
         let had_candidates = !self.tried.is_empty();
-        self.tried.retain(|attempt| !see.watches.get(&attempt.addr).is_some_and(Watch::away));
+        self.tried.retain(|attempt| !see.is_away(&attempt.addr));
         if self.until.is_some_and(|until| until <= see.now)
             || had_candidates && self.tried.is_empty()
         {

@@ -8,14 +8,13 @@ use crate::event::CommandResult;
 use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::contest::Contest;
-use crate::knowledge::elect::elect_successor;
+use crate::knowledge::elect::{elect, elect_successor};
 use crate::mutation::Mutation;
 use crate::plan::commands::Owner;
 use crate::plan::{Orders, Plan};
 use crate::policy::{OnFailedFailover, Policy};
 use crate::record::{Attempt, GroupEntry, Outcome, Saga, Status};
 use crate::time::Time;
-use crate::view::State;
 
 /// How far the promotion of a candidate is.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +52,7 @@ impl Failover {
     fn advance_promotion(&mut self, plan: &mut Plan<'_>, saga: &Saga) {
         let (see, target) = (plan.see, &saga.target);
         let Stage::Promoting(told @ Promotion::Told { since, unknown_at }) = self.stage else {
-            if self.resolve_earlier_promotion(plan, target) && self.confirm_death(plan, saga) {
+            if self.resolve_earlier_promotion(plan, saga) && self.confirm_death(plan, saga) {
                 plan.step("promote_sent", target, None);
                 self.send_promotion(
                     plan,
@@ -79,7 +78,7 @@ impl Failover {
             }
             _ if see.now < told.deadline(&see.policy, plan) => {}
             // Only the wait begins again, and the command in flight is still awaited.
-            _ if is_only_candidate(see, target) => self.change_told(|since, _| *since = see.now),
+            _ if is_only_candidate(see, saga) => self.change_told(|since, _| *since = see.now),
             _ => {
                 self.abandon(
                     plan,
@@ -92,8 +91,8 @@ impl Failover {
 
     /// A promotion that this leadership did not begin may have happened already, or may be about to. So the candidate is read
     /// first, and recorded if it is the master, or given up if it stays silent. Returns whether it is certainly a replica.
-    fn resolve_earlier_promotion(&mut self, plan: &mut Plan<'_>, target: &Addr) -> bool {
-        let see = plan.see;
+    fn resolve_earlier_promotion(&mut self, plan: &mut Plan<'_>, saga: &Saga) -> bool {
+        let (see, target) = (plan.see, &saga.target);
         if self.candidate != Candidate::Unknown {
             return true;
         }
@@ -112,7 +111,7 @@ impl Failover {
                 return true;
             }
             None if see.now < since + see.policy.promote_timeout => {}
-            None if is_only_candidate(see, target) => self.read_candidate_again(plan),
+            None if is_only_candidate(see, saga) => self.read_candidate_again(plan),
             None => {
                 let ms = see.policy.promote_timeout.as_millis();
                 let why = format!(
@@ -300,9 +299,11 @@ fn is_in_flight(orders: &Orders) -> bool {
 
 /// Whether it would be useless to give up a slow candidate: it is up, and there is no other one. A failover that ends without
 /// a master needs a person, and costs more than the wait.
-fn is_only_candidate(see: &See<'_>, target: &Addr) -> bool {
-    let up = see.others().filter(|(_, watch)| watch.state() == State::Up);
-    up.map(|(addr, _)| addr).eq([target])
+fn is_only_candidate(see: &See<'_>, saga: &Saga) -> bool {
+    let rest =
+        Contest { tried: &saga.attempts, left_out: &[&saga.target], ..see.contest_since_trouble() };
+    see.is_up(&saga.target)
+        && elect(&rest).chosen.is_none()
         && see.record.decision_age(see.now) < see.policy.failover_timeout
 }
 

@@ -241,7 +241,7 @@ fn successor_named<'a>(see: &'a See<'_>, to: &Addr) -> Result<&'a Addr, Refusal>
 
 /// How far an instance is behind the last known offset of the master.
 fn behind(see: &See<'_>, addr: &Addr) -> Option<u64> {
-    let (master, replica) = (see.master_facts()?, see.watches.facts(addr)?);
+    let (master, replica) = (see.master_facts()?, see.facts_of(addr)?);
     (master.replication_id == replica.replication_id)
         .then(|| master.offset.saturating_sub(replica.offset))
 }
@@ -250,7 +250,7 @@ fn rest_of_plan(see: &See<'_>, target: &Addr, old_follows: bool) -> impl Iterato
     let old = &see.record.master;
     let (mut others, mut later) = (Vec::new(), Vec::new());
     for (addr, watch) in see.others().filter(|(addr, _)| *addr != target) {
-        if watch.away() && see.reached_by(addr).is_none() {
+        if watch.away() {
             later.push(format!("{addr} does not answer, and follows {target} when it is back"));
         } else {
             others.push(addr.to_string());

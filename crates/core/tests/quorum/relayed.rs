@@ -1,0 +1,158 @@
+//! A candidate that only node b reaches is treated like one that the leader reaches.
+
+use failover_core::event::Replacement;
+use failover_core::view::StatusView;
+
+use crate::desk::*;
+
+/// The leader does not reach `REPLICA`, and no node reaches `OTHER`.
+fn with_one_candidate() -> Desk {
+    let mut desk = Desk::new();
+    desk.servers.extend([(REPLICA, Server::Unreachable), (OTHER, Server::Refuses)]);
+    desk.pass(5_000);
+    desk
+}
+
+/// The same, when the master has died and the promotion is sent.
+fn while_it_is_promoted() -> Desk {
+    let mut desk = with_one_candidate();
+    desk.kill_master_alone();
+    pass_with_reports(&mut desk, 50, &orphan());
+    assert_eq!(desk.promotions(), [REPLICA]);
+    desk
+}
+
+fn orphan() -> Sight {
+    sight(REPLICA, Role::Replica { master: addr(MASTER), link: down() })
+}
+
+fn orphan_with(change: impl FnOnce(&mut Facts)) -> Sight {
+    let mut seen = orphan();
+    change(&mut seen.facts.as_mut().expect("it was read").0);
+    seen
+}
+
+fn promoted() -> Sight {
+    orphan_with(|facts| {
+        facts.role = Role::Master { replicas: Vec::new() };
+        facts.second_replication_id = facts.replication_id.replace(ReplicationId("new".into()));
+        facts.second_offset = Some(facts.offset);
+    })
+}
+
+/// Time passes, and node b answers each question with this sight.
+fn pass_with_reports(desk: &mut Desk, ms: u64, seen: &Sight) {
+    let dead = (desk.servers[&MASTER] == Server::Refuses).then_some(Death::Refusing);
+    for _ in 0..ms {
+        desk.pass(1);
+        if std::mem::take(&mut desk.asked).contains(&node("b")) {
+            desk.testify_with("b", 1, desk.now, dead, vec![seen.clone()]);
+        }
+    }
+}
+
+fn end_commands(desk: &mut Desk, result: &CommandResult) {
+    for (.., id) in std::mem::take(&mut desk.commands) {
+        desk.handle(Event::Commanded { group: group(), id, result: result.clone() });
+    }
+}
+
+#[test]
+fn one_that_refuses_its_promotion_is_tried_again_after_growing_pauses() {
+    let attempts = [Server::Unreachable, replica(down())].map(|for_the_leader| {
+        let mut desk = with_one_candidate();
+        desk.servers.insert(REPLICA, for_the_leader);
+        desk.pass(2_000);
+        desk.kill_master_alone();
+        for _ in 0..2_000 {
+            pass_with_reports(&mut desk, 10, &orphan());
+            end_commands(&mut desk, &CommandResult::Refused("NOPERM".to_owned()));
+        }
+        desk.epoch()
+    });
+    assert!(attempts[0] == attempts[1] && attempts[0] > 1, "{attempts:?}");
+}
+
+#[test]
+fn the_only_one_is_awaited_while_it_is_slow() {
+    let mut desk = while_it_is_promoted();
+    end_commands(&mut desk, &CommandResult::Unknown("no reply".to_owned()));
+    let slow = Sight { how: How::Silent, facts: None, ..orphan() };
+    pass_with_reports(&mut desk, 2_500, &slow);
+    assert_eq!(desk.view().status, StatusView::FailingOver);
+    pass_with_reports(&mut desk, 600, &promoted());
+    assert_eq!((desk.view().master, desk.epoch()), (addr(REPLICA), 1));
+}
+
+#[test]
+fn one_that_obeys_an_abandoned_promotion_is_demoted() {
+    let mut desk = while_it_is_promoted();
+    end_commands(&mut desk, &CommandResult::Unknown("no reply".to_owned()));
+    desk.servers.insert(MASTER, master(&[]));
+    let lost = Sight { state: State::Down, how: How::Silent, facts: None, ..orphan() };
+    pass_with_reports(&mut desk, 5_000, &lost);
+    assert_eq!((desk.view().status, desk.view().master), (StatusView::Active, addr(MASTER)));
+    desk.handle(Event::Hinted { group: group() });
+    pass_with_reports(&mut desk, 500, &promoted());
+    let is_demoted = matches!(desk.commands[..], [(REPLICA, Command::Follow { .. }, Some(_), _)]);
+    assert!(is_demoted, "{:?}", desk.commands);
+}
+
+/// The master has died, and the failover waits for the vote of node c.
+fn waiting_for_a_vote(seen: &Sight) -> Desk {
+    let mut desk = Desk::with(Policy { quorum: 3, ..Policy::default() }, Flavor::Redis, &[]);
+    desk.servers.insert(REPLICA, Server::Unreachable);
+    desk.pass(10_000);
+    desk.servers.insert(OTHER, replica(down()));
+    desk.kill_master_alone();
+    pass_with_reports(&mut desk, 30_100, seen);
+    desk
+}
+
+/// The plan of a failover on request.
+fn dry_run(seen: &Sight, to: Option<u16>, force: bool) -> Replacement {
+    let mut desk = waiting_for_a_vote(seen);
+    let (to, by) = (to.map(addr), None);
+    let request = Request::Failover { group: group(), to, force, dry_run: true, by };
+    desk.handle(Event::Request { id: 2, request });
+    pass_with_reports(&mut desk, 500, seen);
+    match desk.answers.pop() {
+        Some(Answer::Replaced(plan)) => *plan,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_failover_on_request_chooses_it_if_it_is_the_most_advanced() {
+    let ahead = orphan_with(|facts| facts.offset += 50);
+    assert_eq!(dry_run(&ahead, None, false).new_master, addr(REPLICA));
+}
+
+#[test]
+fn a_failover_can_be_forced_to_it_and_says_what_it_lacks() {
+    let unfit = orphan_with(|facts| (facts.priority, facts.offset) = (0, 40));
+    assert_eq!(dry_run(&unfit, Some(REPLICA), true).bytes_possibly_lost, Some(60));
+}
+
+#[test]
+fn the_plan_of_a_failover_does_not_promise_to_repoint_it() {
+    let plan = dry_run(&orphan(), Some(OTHER), false).plan.join("; ");
+    assert!(plan.contains("10.0.0.1:2 does not answer, and follows"), "{plan}");
+}
+
+#[test]
+fn while_it_hears_the_master_the_other_replicas_are_still_asked_in_time_for_an_election() {
+    for ms in (5_000..6_000).step_by(50) {
+        let mut desk = Desk::new();
+        desk.servers.extend([(MASTER, Server::Unreachable), (REPLICA, Server::Unreachable)]);
+        desk.ahead.insert(OTHER, 50);
+        let linked = sight(REPLICA, Role::Replica { master: addr(MASTER), link: up() });
+        pass_with_reports(&mut desk, ms, &linked);
+        desk.servers.insert(OTHER, replica(down()));
+        for _ in 0..200 {
+            desk.testify_with("b", 1, desk.now, Some(Death::Refusing), vec![orphan()]);
+            desk.pass(5);
+        }
+        assert_eq!(desk.promotions(), [OTHER], "the master died after {ms} ms");
+    }
+}
