@@ -3,6 +3,7 @@
 CARGO ?= cargo
 SEEDS ?= 3000
 LATE_SEEDS ?= 1000
+CUT_SEEDS ?= 1000
 COVERAGE_SEEDS ?= 400
 # More threads than cores, because these tests wait for servers most of the time.
 TEST_THREADS ?= 5
@@ -82,6 +83,7 @@ soak: deps
 sim:
 	$(CARGO) run --release -p failover-sim -- --seeds $(SEEDS) --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(LATE_SEEDS) --late-commits --shrink
+	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(CUT_SEEDS) --cut-leader --shrink
 	$(CARGO) test --release -p failover-sim --test mutations
 
 # Reports the lines of the core that no simulated run reaches. It is slow, and enforces no minimum.

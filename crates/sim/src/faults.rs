@@ -269,6 +269,13 @@ fn draw_path_cuts(rng: &mut Rng, scene: &FaultTargets) -> Vec<Planned> {
     planned
 }
 
+/// The leader does not reach one server during the next incidents.
+pub(crate) fn draw_leader_cut(rng: &mut Rng, scene: &FaultTargets) -> [Planned; 2] {
+    let (leader, server) = (Place::Node(scene.leader), Place::Server(rng.usize(..scene.servers)));
+    let long = Duration::from_millis(rng.u64(10_000..90_000));
+    [(Duration::ZERO, Fault::Cut(leader, server)), (long, Fault::Heal(leader, server))]
+}
+
 /// A duration close to `max_down_time` or to the command timeout, or much longer.
 fn hang_time(rng: &mut Rng) -> Duration {
     match rng.u8(..10) {

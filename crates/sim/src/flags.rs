@@ -5,7 +5,7 @@ use failover_core::mutation::Mutation;
 use failover_sim::{DriverMistake, cores, scenario};
 
 pub(crate) const USAGE: &str = "\
-usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--mutation NAME] [--shrink]
+usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--cut-leader] [--mutation NAME] [--shrink]
        failover-sim --seeds N [--from N] [--jobs N] [--digests], and the flags of --seed
        failover-sim --scenario FILE [--shrink]
        failover-sim --journal FILE
@@ -20,6 +20,7 @@ usage: failover-sim --seed N [--minutes M] [--flavor NAME] [--late-commits] [--m
   --jobs N         seeds at the same time (default: all cores)
   --flavor NAME    the kind of servers: redis or ledisdb (default: drawn from the seed)
   --late-commits   the broker often reports an outcome as unknown, and commits the proposal later
+  --cut-leader     the leader of several nodes is cut off from a server most of the time
   --mutation NAME  make this mistake on purpose
   --digests        print one number for each seed: equal numbers of two builds mean equal decisions
   --shrink         print what fails as a scenario file with as little in it as possible
@@ -35,6 +36,7 @@ pub(crate) struct SimOptions {
     pub(crate) shrink: bool,
     pub(crate) digests: bool,
     pub(crate) late_commits: bool,
+    pub(crate) cut_leader: bool,
 }
 
 #[derive(Debug)]
@@ -59,7 +61,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
     let (mut seed, mut seeds, mut from, mut minutes, mut jobs) = (None, None, None, None, None);
     let (mut scenario, mut journal, mut mistake, mut flavor) = (None, None, None, None);
     let (mut list, mut help, mut shrink, mut digests) = (false, false, false, false);
-    let mut late_commits = false;
+    let (mut late_commits, mut cut_leader) = (false, false);
     while let Some(arg) = args.next() {
         let (flag, value) = match arg.split_once('=') {
             Some((flag, value)) => (flag.to_owned(), Some(value.to_owned())),
@@ -80,6 +82,10 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
             }
             "--digests" => {
                 digests = true;
+                continue;
+            }
+            "--cut-leader" => {
+                cut_leader = true;
                 continue;
             }
             "--late-commits" => {
@@ -110,10 +116,11 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
             value.parse().map_err(|_| format!("{flag} needs a number, not {value:?}"))?;
         *place = Some(number);
     }
-    let has_seed_flags = minutes.is_some() || flavor.is_some() || mistake.is_some() || late_commits;
+    let has_seed_flags =
+        minutes.is_some() || flavor.is_some() || mistake.is_some() || late_commits || cut_leader;
     if has_seed_flags && (scenario.is_some() || journal.is_some()) {
         return Err(
-            "--minutes, --flavor, --late-commits and --mutation need --seed or --seeds".to_owned()
+            "--minutes, --flavor, --late-commits, --cut-leader and --mutation need --seed or --seeds".to_owned()
         );
     }
     if shrink && matches!(mistake, Some(Mistake::Driver(_))) {
@@ -146,7 +153,7 @@ pub(crate) fn parse(mut args: impl Iterator<Item = String>) -> Result<SimOptions
             );
         }
     };
-    Ok(SimOptions { task, minutes, flavor, mistake, shrink, digests, late_commits })
+    Ok(SimOptions { task, minutes, flavor, mistake, shrink, digests, late_commits, cut_leader })
 }
 
 fn flavor_of(name: &str) -> Result<Flavor, String> {

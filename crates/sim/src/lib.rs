@@ -81,6 +81,8 @@ pub struct Options {
     pub draw: bool,
     /// Whether the broker often reports the outcome of a proposal as unknown, and commits it up to 300 ms later.
     pub late_commits: bool,
+    /// Whether the leader of several nodes is cut off from a server most of the time.
+    pub cut_leader: bool,
     /// A mistake that the driver makes on purpose.
     pub wrong: Option<DriverMistake>,
     /// A mistake that the core makes on purpose.
@@ -116,6 +118,7 @@ impl Default for Options {
             flavor: None,
             draw: true,
             late_commits: false,
+            cut_leader: false,
             wrong: None,
             deeds: None,
         }

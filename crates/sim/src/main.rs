@@ -93,8 +93,17 @@ fn options(args: &SimOptions) -> Options {
         None => (None, None),
     };
     let faults_for = Duration::from_secs(args.minutes * 60);
-    let (flavor, digest, late_commits) = (args.flavor, args.digests, args.late_commits);
-    Options { faults_for, mutation, wrong, flavor, digest, late_commits, ..Options::default() }
+    let SimOptions { flavor, digests: digest, late_commits, cut_leader, .. } = *args;
+    Options {
+        faults_for,
+        mutation,
+        wrong,
+        flavor,
+        digest,
+        late_commits,
+        cut_leader,
+        ..Options::default()
+    }
 }
 
 fn list(say: &mut impl FnMut(&str)) {

@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::instance::{Flavor, MinReplicas};
 use failover_core::time::Time;
@@ -140,6 +141,8 @@ pub struct Server {
     loading: bool,
     /// It accepts no new connections.
     refusing: bool,
+    /// When that ended last.
+    listens_since: Option<Time>,
     /// It cannot save.
     misconfigured: bool,
     /// The delay of each answer.
@@ -209,6 +212,7 @@ impl Server {
             since: now,
             loading: false,
             refusing: false,
+            listens_since: None,
             misconfigured: false,
             slow_by: Duration::ZERO,
             next_reply_at: now,
@@ -253,10 +257,10 @@ impl Server {
         out: &mut Vec<Effect>,
     ) {
         if self.running == ProcessState::Dead
-            || self.refusing && opens_connection(&message)
+            || self.refusing && conns::opens_connection(&message)
             || self.rejects_connection(&message)
         {
-            refuse(&message, out);
+            conns::refuse(&message, out);
             return;
         }
         // The host accepts connections even if the server hangs.
@@ -287,6 +291,12 @@ impl Server {
         match message {
             Message::Probe { conn, connect, seq, asked_at } => {
                 self.answer_probe(now, conn, connect, (seq, asked_at), out);
+            }
+            // Its host resets a connection that it has dropped. Other commands time out soon enough without that.
+            Message::Command { conn, command, .. }
+                if *command == Command::Snapshot && !self.conns.contains_key(&conn) =>
+            {
+                out.push(Effect::Reply(ServerMessage::Lost { conn }));
             }
             Message::Command { conn, id, command, epoch } => {
                 if self.conns.contains_key(&conn) && self.is_ledisdb() {
@@ -436,8 +446,8 @@ impl Server {
     }
 
     /// Sets whether the server refuses new connections. Open connections are not affected.
-    pub(crate) fn set_refusing(&mut self, refusing: bool) {
-        self.refusing = refusing;
+    pub(crate) fn set_refusing(&mut self, now: Time, refusing: bool) {
+        (self.refusing, self.listens_since) = (refusing, (!refusing).then_some(now));
     }
 
     /// Sets whether saving fails.
@@ -460,41 +470,5 @@ impl Server {
         self.prioritised_at = now;
         self.settings.priority = priority;
         self.file.settings.priority = priority;
-    }
-}
-
-/// Whether it is the first message of a connection.
-fn opens_connection(message: &Message) -> bool {
-    matches!(message, Message::Probe { connect: true, .. } | Message::Psync { .. })
-}
-
-/// The answer of a host on which no process listens.
-fn refuse(message: &Message, out: &mut Vec<Effect>) {
-    match message {
-        Message::Probe { conn, connect: true, .. } => {
-            out.push(Effect::Reply(ServerMessage::Refused { conn: *conn }));
-        }
-        Message::Psync { from, link, .. } => {
-            out.push(Effect::Send { to: *from, message: Message::Rejected { link: *link } });
-        }
-        Message::Probe { .. }
-        | Message::Command { .. }
-        | Message::Write { .. }
-        | Message::Ack { .. }
-        | Message::Detach { .. }
-        | Message::Copied { .. }
-        | Message::Loaded { .. }
-        | Message::Quick { .. }
-        | Message::DelayedReply { .. }
-        | Message::PauseOver
-        | Message::Continue { .. }
-        | Message::FullSync { .. }
-        | Message::Snapshot { .. }
-        | Message::Ahead { .. }
-        | Message::Retry { .. }
-        | Message::CopyLoaded { .. }
-        | Message::Rejected { .. }
-        | Message::Stream { .. }
-        | Message::LinkLost { .. } => {}
     }
 }

@@ -49,9 +49,6 @@ use node::ModelNode;
 use role_name::RoleName;
 use strangers::Strangers;
 
-/// How often in a row the core may ask to be woken at once before that counts as a loop.
-const WAKES_AT_ONCE_MAX: u32 = 20;
-
 /// How long the group must have been healthy to count as settled.
 const SETTLED_FOR: Duration = Duration::from_secs(3);
 
@@ -154,6 +151,8 @@ pub struct World {
     /// The unrelated servers that have the addresses of dead servers.
     strangers: Strangers,
     role_name: RoleName,
+    /// The generator for the cuts of [`Options::cut_leader`], if the run has them.
+    cut_rng: Option<Rng>,
     network: ModelNetwork,
     broker: ModelBroker,
     /// The recorded master, while there is one.
@@ -260,6 +259,7 @@ impl World {
             servers,
             strangers: Strangers::draw(seed, flavor, options.draw),
             role_name: RoleName::draw(seed, options.draw),
+            cut_rng: (options.cut_leader && count > 1).then(|| Rng::with_seed(seed ^ 0xc071)),
             broker: ModelBroker::new(nodes.len(), options.late_commits),
             recorded: None,
             nodes,

@@ -19,18 +19,30 @@ fn three_hundred_seeds_have_no_violation() {
     });
 }
 
-/// In seeds 25 and 113 the leader closes a change with an unknown outcome, and must not command a server for it again.
+/// `flags` are the same options on the command line.
+fn assert_no_violation(seeds: impl IntoIterator<Item = u64>, options: &Options, flags: &str) {
+    on_all_cores(&Vec::from_iter(seeds), |seed| {
+        assert_eq!(run(*seed, options).violation, None, "failover-sim {flags} --seed {seed}");
+    });
+}
+
+/// In seeds 25 and 113 the leader closes a change with an unknown outcome, and must not command a server for it again. In
+/// seed 24901 a second group has the servers for a moment.
 #[test]
 fn seeds_hold_when_proposals_are_committed_after_their_outcome_was_unknown() {
     let options = Options { late_commits: true, ..Options::default() };
-    let seeds: Vec<u64> = (0..40).chain([113]).collect();
-    on_all_cores(&seeds, |seed| {
-        assert_eq!(
-            run(*seed, &options).violation,
-            None,
-            "failover-sim --late-commits --seed {seed}"
-        );
-    });
+    assert_no_violation((0..40).chain([113, 24_901]), &options, "--late-commits");
+}
+
+#[test]
+fn seeds_hold_when_the_leader_is_cut_off_from_servers() {
+    let options = Options { cut_leader: true, ..Options::default() };
+    assert_no_violation(0..40, &options, "--cut-leader");
+}
+
+#[test]
+fn a_master_that_listens_again_just_before_the_election_is_no_false_alarm() {
+    assert_no_violation([70_341], &Options::default(), "");
 }
 
 #[test]

@@ -92,7 +92,9 @@ impl NoFalseAlarm {
                 && server.is_link_up()
                 && server.is_serving()
         };
-        let seems_gone = master.is_refusing() && !truth.servers.iter().any(linked);
+        let refuses = master.is_refusing()
+            || master.listens_since().is_some_and(|at| truth.now.since(at) <= TRANSIT_MAX);
+        let seems_gone = refuses && !truth.servers.iter().any(linked);
         // If the process is dead or has restarted, no minimum silence is required.
         let ended = master.running() == ProcessState::Dead
             || master.life() != self.last_healthy_life[recorded]

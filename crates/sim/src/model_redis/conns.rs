@@ -1,8 +1,8 @@
-//! The numbers of the connections of nodes, and the connections that a model server knows of.
+//! The numbers of the connections of nodes, and the connections that a model server accepts or refuses.
 
 use failover_core::time::Time;
 
-use super::{Conn, Server};
+use super::{Conn, Effect, Message, Server, ServerMessage};
 
 /// The connection limit. Each node has two connections, plus a few that it abandoned during a hang.
 const CONNS_MAX: usize = 256;
@@ -39,5 +39,41 @@ impl Server {
             self.conns.remove(&oldest);
         }
         self.conns.insert(conn, OpenConnection { since: now, keys_at: asked_at });
+    }
+}
+
+/// Whether it is the first message of a connection.
+pub(super) fn opens_connection(message: &Message) -> bool {
+    matches!(message, Message::Probe { connect: true, .. } | Message::Psync { .. })
+}
+
+/// The answer of a host on which no process listens.
+pub(super) fn refuse(message: &Message, out: &mut Vec<Effect>) {
+    match message {
+        Message::Probe { conn, connect: true, .. } => {
+            out.push(Effect::Reply(ServerMessage::Refused { conn: *conn }));
+        }
+        Message::Psync { from, link, .. } => {
+            out.push(Effect::Send { to: *from, message: Message::Rejected { link: *link } });
+        }
+        Message::Probe { .. }
+        | Message::Command { .. }
+        | Message::Write { .. }
+        | Message::Ack { .. }
+        | Message::Detach { .. }
+        | Message::Copied { .. }
+        | Message::Loaded { .. }
+        | Message::Quick { .. }
+        | Message::DelayedReply { .. }
+        | Message::PauseOver
+        | Message::Continue { .. }
+        | Message::FullSync { .. }
+        | Message::Snapshot { .. }
+        | Message::Ahead { .. }
+        | Message::Retry { .. }
+        | Message::CopyLoaded { .. }
+        | Message::Rejected { .. }
+        | Message::Stream { .. }
+        | Message::LinkLost { .. } => {}
     }
 }

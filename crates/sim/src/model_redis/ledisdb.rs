@@ -268,7 +268,7 @@ impl Server {
         self.ledisdb.waiting.clear();
         for message in self.inbox.drain(..) {
             if let Message::Psync { .. } = message {
-                super::refuse(&message, out);
+                super::conns::refuse(&message, out);
             }
         }
     }

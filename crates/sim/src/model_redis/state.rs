@@ -102,6 +102,11 @@ impl Server {
         self.refusing
     }
 
+    /// Since when it accepts new connections again, if it refused them while it ran.
+    pub(crate) fn listens_since(&self) -> Option<Time> {
+        self.listens_since
+    }
+
     /// Whether it cannot save.
     pub fn is_misconfigured(&self) -> bool {
         self.misconfigured

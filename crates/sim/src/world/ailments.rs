@@ -55,8 +55,8 @@ impl World {
             }
             Ailment::ReturnSaved => self.start_server(whom, Disk::Saved, Duration::ZERO),
             Ailment::Save => server.save(),
-            Ailment::Refuse => server.set_refusing(true),
-            Ailment::Listen => server.set_refusing(false),
+            Ailment::Refuse => server.set_refusing(self.now, true),
+            Ailment::Listen => server.set_refusing(self.now, false),
             Ailment::BreakDisk => server.set_misconfigured(true),
             Ailment::MendDisk => server.set_misconfigured(false),
             Ailment::Slow { ms } => {

@@ -96,6 +96,8 @@ impl World {
         let besides = self.draw_rare(&scene);
         let rare = besides.into_iter().chain(self.draw_rarest(&scene));
         let rare = rare.chain(self.draw_stranger(&scene)).chain(self.draw_role_name(recorded));
+        let cuts = self.cut_rng.iter_mut().flat_map(|rng| faults::draw_leader_cut(rng, &scene));
+        let rare = rare.chain(cuts.map(|(wait, fault)| (wait, Deed::Fault(fault))));
         for (wait, deed) in rare.collect::<Vec<Timed>>() {
             self.schedule_after(wait, WorldEvent::Due { deed, round, drawn: false });
         }

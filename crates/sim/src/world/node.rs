@@ -12,7 +12,7 @@ use failover_core::time::Time;
 
 use super::drawn::Objection;
 use super::pace::Pace;
-use super::{NodeInput, WAKES_AT_ONCE_MAX, World, WorldEvent};
+use super::{NodeInput, World, WorldEvent};
 use crate::faults::Clock;
 use crate::invariants::Observation;
 use crate::journal;
@@ -22,6 +22,9 @@ use crate::shell::{DriverMistake, SentCommand, Shell, ShellOutput};
 use crate::twin::{divergence, twinned};
 
 mod commands;
+
+/// How often in a row the core may ask to be woken at once before that counts as a loop.
+const WAKES_AT_ONCE_MAX: u32 = 20;
 
 /// A server whose answers take longer is in doubt again and again.
 const SLOW: Duration = Duration::from_millis(200);
@@ -148,6 +151,10 @@ impl World {
                 {
                     let took = self.local(node).since(*asked_at);
                     self.observe(&Observation::TestimonyArrived { node: voter, took });
+                }
+                if let Event::Probed { outcome: Probed::Replied { .. }, .. } = event {
+                    // After a hang many replies arrive at once, and each may set a timer. That is no loop.
+                    self.nodes[node].wakes_at_once = 0;
                 }
                 self.pass_to_core(node, event);
             }
@@ -323,6 +330,12 @@ impl World {
                 }
             }
             Action::Propose { id, token, changes } => self.propose(node, id, token, changes),
+            // The shells and the invariants model one group. Another one has its servers only until it is added again.
+            Action::Command { group, id, .. } if group != self.group => {
+                let result = CommandResult::NotSent("this group is not modelled".to_owned());
+                let event = Event::Commanded { group, id, result };
+                self.schedule_for_node(node, Duration::ZERO, NodeInput::Event(event));
+            }
             Action::Command { id, addr, run_id, command, token, via, deadline, .. } => {
                 let via = via.and_then(|via| self.node_index(&via));
                 let epoch = self.committed_entry().map_or(0, |entry| entry.epoch);
