@@ -55,7 +55,8 @@ mod probing;
 mod requests;
 mod voting;
 
-// What operators see: the sentences in the log, and the view.
+// What operators see: the diagnosis, the sentences in the log, and the view.
+mod conclude;
 mod notices;
 mod view;
 

@@ -1,59 +1,20 @@
-//! What operators see of a group: its diagnosis, and its view.
+//! What operators see of a group.
 
 use std::sync::Arc;
 
-use super::{Context, Diagnosis, Group};
+use super::{Context, Group};
 use crate::addr::Addr;
 use crate::instance::{Facts, Link, Role};
 use crate::knowledge::See;
 use crate::knowledge::elect::{Election, elect_successor};
-use crate::notice::What;
 use crate::record::{HistoryEntry, Kind, Rule, Status};
-use crate::time::{Time, whole_millis};
+use crate::time::whole_millis;
 use crate::view::{
     DiagnosisView, FencingView, GroupView, How, InstanceView, NodeView, Severity, State, StatusView,
 };
 use crate::watch::Watch;
 
 impl Group {
-    /// Diagnoses the group, and publishes the diagnosis if it changed. `because` is why the leader does nothing.
-    pub(super) fn conclude(&mut self, ctx: &Context<'_>, because: Option<String>) {
-        let see = self.knowledge.see(ctx);
-        if !see.record.roles_are_changing()
-            && see.record.leaving.is_none()
-            && !see.master_needs_new_answer()
-        {
-            let (diagnosis, reason) = see.diagnose(self.lead.failover.dissent());
-            if let Some(until) = awaits_record_until(&see, diagnosis)
-                .or_else(|| awaits_relapse_until(&see, diagnosis))
-            {
-                self.orders.wake_at(until);
-            } else if diagnosis == see.conclusion.diagnosis() {
-                self.knowledge.conclusion.confirm(ctx.now);
-            } else if !awaits_master(&see, diagnosis) {
-                let name = diagnosis.name();
-                let what = What::Diagnosed {
-                    name: name.to_owned(),
-                    healthy: diagnosis == Diagnosis::Healthy,
-                };
-                self.orders.announce(&see, [(what, format!("{name}: {reason}"))]);
-                self.orders.mark_view_changed(true);
-                self.knowledge.conclusion.conclude(ctx.now, diagnosis, reason);
-            }
-        }
-        let diagnosis = self.knowledge.conclusion.diagnosis();
-        let is_idle =
-            self.is_idle() || self.lead.failover.is_doubting() && self.entry().saga.is_none();
-        let flapping =
-            || self.knowledge.failovers.describe_flapping(ctx.now, &self.knowledge.policy);
-        let because = match because {
-            _ if diagnosis == Diagnosis::Healthy => None,
-            None if is_idle => diagnosis.why_idle().map(str::to_owned).or_else(flapping),
-            because => because,
-        };
-        self.knowledge.conclusion.note_idle(because);
-    }
-
     /// Whether anything other than ages changed since the last call.
     pub fn take_changed(&mut self) -> bool {
         self.orders.take_view_changed()
@@ -109,33 +70,6 @@ impl Group {
             (_, _) => (StatusView::Active, None),
         }
     }
-}
-
-/// Whether the present problem stands until the master answers or is down. A master that answers late would otherwise end
-/// it with every probe, and bring it back with every answer.
-fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
-    let is_doubted = |master: &Watch| master.trouble_since().is_some() && master.death().is_none();
-    let present = see.conclusion.diagnosis();
-    see.master().is_some_and(is_doubted)
-        && !matches!(present, Diagnosis::Healthy | Diagnosis::NotYetSeen)
-        && ![present, next].contains(&Diagnosis::QuorumLost)
-}
-
-/// A follower may see a new role before the commit that explains it, and waits for that before it reports a problem.
-fn awaits_record_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
-    use Diagnosis::{MasterBecameReplica, ReplicaOfWrongMaster, TwoMasters};
-    if see.ctx.leads() || !matches!(next, TwoMasters | MasterBecameReplica | ReplicaOfWrongMaster) {
-        return None;
-    }
-    let changed_at = see.watches.values().map(Watch::follows_since).max()?;
-    Some(changed_at + see.policy.testimony_age_max).filter(|until| see.now < *until)
-}
-
-/// A problem that comes and goes is not replaced by a milder diagnosis in its short breaks.
-fn awaits_relapse_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
-    let until = see.conclusion.over_at().filter(|until| see.now < *until)?;
-    let is_milder = next.severity(false) < see.conclusion.diagnosis().severity(false);
-    (is_milder && !see.watches.is_down(&see.record.master)).then_some(until)
 }
 
 /// How far an instance is behind the most advanced one; `None` if it has another history than the master.

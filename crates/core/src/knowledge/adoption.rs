@@ -7,6 +7,7 @@ use super::elect::judge_heir;
 use super::identity::same_process;
 use crate::addr::Addr;
 use crate::instance::Facts;
+use crate::knowledge::amounts::is_copy;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Step};
 use crate::time::Time;
 use crate::view::State;
@@ -33,11 +34,7 @@ impl See<'_> {
         let recorded = self.master()?;
         let recorded_facts = read(&self.record.master);
         // The recorded master cannot lose data that it has already replicated, directly or through another server.
-        let taken_over = recorded_facts.is_some_and(|facts| {
-            facts.link_up()
-                && facts.replication_id.is_some()
-                && facts.replication_id == heir.replication_id
-        });
+        let taken_over = recorded_facts.is_some_and(|facts| is_copy(heir, facts));
         let followed = match recorded_facts {
             Some(facts) => taken_over || self.record.followed_by(facts) == Some(*addr),
             None => recorded.state() == State::Down,

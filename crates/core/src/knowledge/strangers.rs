@@ -107,9 +107,9 @@ impl See<'_> {
             return false;
         };
         let newest = self.record.lineage.first();
-        let was_promoted = facts.second_replication_id.as_ref() == newest
-            || self.members.followed(addr).is_some() && facts.run_id == self.run_id_here(addr);
-        let was_made_by_hand = was_promoted && known.abandoned.is_none();
+        let was_made_by_hand = known.abandoned.is_none()
+            && facts.second_replication_id.as_ref() == newest
+            || self.was_promoted_by_hand(addr) && facts.run_id == self.run_id_here(addr);
         // Such an address may lead to different servers from the two nodes, so only its history identifies a server.
         let is_ambiguous = addr.is_loopback()
             || self.watches.get(addr).is_some_and(|watch| watch.how() == How::Refusing);
@@ -167,10 +167,14 @@ impl See<'_> {
 
     /// Whether an instance that followed the recorded master was made a master by hand, and was one while that one was down.
     pub(crate) fn was_interim_master(&self, addr: &Addr) -> bool {
-        let by_hand =
-            self.record.instances.get(addr).is_some_and(|known| known.abandoned.is_none());
         let was_alone = self.members.second_master(addr).is_some_and(SecondMaster::was_alone);
-        by_hand && was_alone && self.members.followed(addr).is_some()
+        was_alone && self.was_promoted_by_hand(addr)
+    }
+
+    /// Whether a second master followed the recorded one before, and no promotion of this program explains its role.
+    pub(crate) fn was_promoted_by_hand(&self, addr: &Addr) -> bool {
+        self.members.followed(addr).is_some()
+            && self.record.instances.get(addr).is_some_and(|known| known.abandoned.is_none())
     }
 
     /// Whether the replica that this node finds at the address of the recorded master is another server than the recorded one,

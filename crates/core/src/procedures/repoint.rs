@@ -211,17 +211,13 @@ impl Progress {
         }
         let mut returned = Vec::new();
         for (addr, watch) in see.others().filter(|(_, watch)| watch.takes_writes()) {
-            let Some(known) = see.record.instances.get(addr).filter(|known| known.attached) else {
-                continue;
-            };
-            let by_hand = !watch.returned()
-                && see.members.followed(addr).is_some()
-                && known.abandoned.is_none();
+            let by_hand = !watch.returned() && see.was_promoted_by_hand(addr);
             // An earlier failure does not count if the instance has come back since.
             let has_failed = self.failed.get(addr).is_some_and(|at| back_since(watch) <= *at);
             if !self.active.contains_key(addr)
                 && !has_failed
                 && !by_hand
+                && see.record.is_attached(addr)
                 && see.is_ours(addr)
                 && plan.may_follow(addr)
             {
