@@ -1,13 +1,13 @@
 //! Masters that were made by hand: whether one has the data of the group, and the entry that makes it the recorded master.
 
 use super::See;
+use super::amounts::is_copy;
 use super::contest::Contest;
 use super::diagnosis::Diagnosis;
 use super::elect::judge_heir;
 use super::identity::same_process;
 use crate::addr::Addr;
 use crate::instance::Facts;
-use crate::knowledge::amounts::is_copy;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Step};
 use crate::time::Time;
 use crate::view::State;

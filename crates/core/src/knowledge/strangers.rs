@@ -156,7 +156,10 @@ impl See<'_> {
         let elsewhere = self.facts_from_other_node(&self.record.master).map(|(_, facts)| facts);
         let recorded = elsewhere.filter(|facts| facts.run_id == self.record.master_run_id);
         let counted = recorded.and_then(|facts| facts.keys.or(facts.writes_counted()));
-        self.master().map_or(0, Watch::keys_most).max(counted.unwrap_or(0))
+        // The process that this node read last at that address may have been another server.
+        let is_the_same =
+            recorded.is_none_or(|facts| facts.run_id == self.run_id_here(&self.record.master));
+        self.master().filter(|_| is_the_same).map_or(0, Watch::keys_most).max(counted.unwrap_or(0))
     }
 
     /// Whether the recorded master was counted before an instance was.

@@ -134,6 +134,30 @@ fn its_keys_are_compared_with_what_that_node_counted_on_the_recorded_master() {
 }
 
 #[test]
+fn the_keys_of_an_earlier_server_at_the_masters_address_do_not_vouch_for_it() {
+    let mut desk = after_a_failover();
+    // The last server that the leader read at the address of the next master had many keys.
+    (desk.emptied, desk.keys_left) = (true, 1_000);
+    desk.servers.insert(MASTER, Server::Is(Role::Replica { master: addr(9), link: up() }));
+    desk.pass(5_000);
+    desk.servers.extend([(MASTER, Server::Unreachable), (REPLICA, Server::Unreachable)]);
+    desk.pass(5_000);
+    let mut entry = GroupEntry::clone(desk.fleet.record().entry(&group()).expect("an entry"));
+    entry.succeed(&addr(MASTER));
+    entry.master_run_id = Some(MASTER.to_string().into());
+    commit(&mut desk, group(), entry);
+    desk.commands.clear();
+    let mut sights =
+        [MASTER, REPLICA].map(|port| sight(port, Role::Master { replicas: Vec::new() }));
+    let (foreign, _) = sights[1].facts.as_mut().expect("it was read");
+    (foreign.run_id, foreign.replication_id) = (Some("foreign".into()), history("its own"));
+    foreign.keys = Some(1_000);
+    desk.testify_with("b", 1, desk.now, None, sights.into());
+    desk.pass(500);
+    assert!(desk.commands.is_empty(), "{:?}", desk.commands);
+}
+
+#[test]
 fn where_only_the_leader_is_refused_it_needs_the_history_of_the_group() {
     assert!(demotes(after_a_failover(), MASTER, forget_history));
     assert!(!demotes(with_old_master(Server::Refuses), MASTER, forget_history));
