@@ -27,11 +27,11 @@ fn assert_no_violation(seeds: impl IntoIterator<Item = u64>, options: &Options, 
 }
 
 /// In seeds 25 and 113 the leader closes a change with an unknown outcome, and must not command a server for it again. In
-/// seed 24901 a second group has the servers for a moment.
+/// seed 3271 two errors take turns, and must not flood the log. In seed 24901 a second group has the servers for a moment.
 #[test]
 fn seeds_hold_when_proposals_are_committed_after_their_outcome_was_unknown() {
     let options = Options { late_commits: true, ..Options::default() };
-    assert_no_violation((0..40).chain([113, 24_901]), &options, "--late-commits");
+    assert_no_violation((0..40).chain([113, 3271, 24_901]), &options, "--late-commits");
 }
 
 #[test]

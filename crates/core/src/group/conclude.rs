@@ -69,6 +69,6 @@ fn awaits_record_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
 /// A problem that comes and goes is not replaced by a milder diagnosis in its short breaks.
 fn awaits_relapse_until(see: &See<'_>, next: Diagnosis) -> Option<Time> {
     let until = see.conclusion.over_at().filter(|until| see.now < *until)?;
-    let is_milder = next.severity(false) < see.conclusion.diagnosis().severity(false);
+    let is_milder = next.is_milder_than(see.conclusion.diagnosis());
     (is_milder && !see.watches.is_down(&see.record.master)).then_some(until)
 }

@@ -80,8 +80,9 @@ impl Conclusion {
 
     /// Sets a new diagnosis.
     pub(crate) fn conclude(&mut self, now: Time, diagnosis: Diagnosis, reason: String) {
-        let was_break =
-            now < self.since + OVER_AFTER && self.diagnosis.severity(false) < Severity::Error;
+        let was_break = now < self.since + OVER_AFTER
+            && (self.diagnosis.severity(false) < Severity::Error
+                || self.diagnosis.is_milder_than(diagnosis));
         if !was_break && !RESTLESS.contains(&self.diagnosis) {
             self.forget_relapses();
         }

@@ -100,6 +100,13 @@ impl Diagnosis {
         }
     }
 
+    /// Whether this diagnosis may only be what is left in a short break of another one. A master that restarted empty as a
+    /// replica has both problems.
+    pub(crate) fn is_milder_than(self, other: Self) -> bool {
+        self.severity(false) < other.severity(false)
+            || (self, other) == (Self::MasterBecameReplica, Self::MasterRestartedEmpty)
+    }
+
     /// Why nothing is done about it, where the diagnosis itself is the reason.
     pub(crate) const fn why_idle(self) -> Option<&'static str> {
         match self {
