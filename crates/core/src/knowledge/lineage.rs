@@ -84,10 +84,10 @@ fn history_of_complete_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replicat
         // history.
         let is_newer =
             || newest_since(entry, watches).is_none_or(|since| watch.history_since() >= since);
-        (fits && is_its && is_newer()).then_some((facts.asked_at, id))
+        (fits && is_its && is_newer()).then_some((watch.history_since(), id))
     };
     let copies = watches.values().filter_map(of_copy).filter(|_| !contest.emptied);
-    copies.max_by_key(|(asked_at, _)| *asked_at).map(|(_, id)| id)
+    copies.max_by_key(|(since, _)| *since).map(|(_, id)| id)
 }
 
 /// When any instance was first read on the newest history that the record knows.

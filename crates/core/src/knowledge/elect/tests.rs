@@ -239,6 +239,26 @@ fn a_complete_copy_from_a_restarted_master_counts_as_its_newest_history() {
     }
 }
 
+#[test]
+fn of_two_unrecorded_copies_the_later_one_wins_whichever_replica_answered_last() {
+    for last in [2, 3] {
+        let mut case = Case::new();
+        for port in [2, 3] {
+            let copy = Facts {
+                run_id: Some(format!("run-{port}").into()),
+                replication_id: Some(id(&format!("copy-{port}"))),
+                keys: Some(10),
+                ..replica(at(port.into()), &addr(1), Link::Up { last_io_secs: 0 })
+            };
+            case.hear(port, copy.clone());
+            let asked_at = at(if port == last { 10 } else { 9 });
+            let watch = case.watches.get_mut(&addr(port)).expect("it was heard");
+            watch.read(asked_at, Facts { asked_at, ..copy });
+        }
+        assert_eq!(case.chosen(), Some(3), "{last} answered last");
+    }
+}
+
 /// The third server hung with the data of a process of the master that was never recorded, and answers only after the restart.
 #[test]
 fn a_copy_is_older_than_the_history_that_the_master_reported_after_it() {
