@@ -371,7 +371,7 @@ impl Watch {
     }
 
     /// When the oldest unanswered probe was sent, unless the instance is already known to be away.
-    fn waits_since(&self) -> Option<Time> {
+    pub(crate) fn waits_since(&self) -> Option<Time> {
         self.schedule.unanswered().next().filter(|_| !self.away())
     }
 }

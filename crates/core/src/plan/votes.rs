@@ -156,7 +156,10 @@ impl Plan<'_> {
         self.ask_voters(since);
         let (mut votes, mut may_disagree) = (see.own_vote(), false);
         for node in see.other_voters() {
-            match see.report_since(node, since).and_then(|report| report.sees_lost(lost)) {
+            match see
+                .report_since(node, since)
+                .and_then(|report| report.sees_lost(&see.record, lost))
+            {
                 Some(true) => votes += 1,
                 Some(false) => may_disagree = true,
                 // It gets time to answer.
@@ -190,16 +193,23 @@ impl Plan<'_> {
         }
     }
 
-    /// Keeps asking the voters for readings since `since`, if an instance can be reached only through one of them. A voter
-    /// answers with what it has and probes only then, so a new reading takes two questions.
-    pub(crate) fn read_through_voters(&mut self, since: Time) {
+    /// Keeps asking the voters for readings since `since`. A voter answers with what it has and probes only then, so a new
+    /// reading takes two questions.
+    pub(crate) fn keep_asking_voters(&mut self, since: Time) {
         let see = self.see;
-        if see.is_blind() {
-            self.ask_voters(since);
-            for node in see.other_voters() {
-                let due = self.next_question_at(node, since);
-                self.wake_at(due);
+        for node in see.other_voters() {
+            if self.next_question_at(node, since) <= see.now {
+                self.ask_voter(node);
             }
+            let due = self.next_question_at(node, since);
+            self.wake_at(due);
+        }
+    }
+
+    /// The same, if an instance can be reached only through one of them.
+    pub(crate) fn read_through_voters(&mut self, since: Time) {
+        if self.see.is_blind() {
+            self.keep_asking_voters(since);
         }
     }
 

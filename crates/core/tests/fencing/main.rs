@@ -277,6 +277,18 @@ fn unfencing_needs_a_quorum_that_sees_the_replica_down_and_no_node_that_sees_it_
 }
 
 #[test]
+fn a_foreign_server_that_only_other_nodes_reach_does_not_keep_the_master_fenced() {
+    let mut desk = desk_of_three(Some(State::Up), Some(State::Up));
+    desk.kill(2);
+    desk.server(2).follows = None;
+    desk.pass(20_000);
+    assert!(!desk.takes_writes(1), "with the history of the group it could take over");
+    desk.server(2).history = "foreign".to_owned();
+    desk.pass(5_000);
+    assert!(desk.takes_writes(1));
+}
+
+#[test]
 fn a_server_that_is_probed_late_has_time_to_answer() {
     for before in (1_500..2_200).step_by(20) {
         let mut desk = desk_of_three(Some(State::Down), Some(State::Up));

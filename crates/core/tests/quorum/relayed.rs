@@ -156,3 +156,52 @@ fn while_it_hears_the_master_the_other_replicas_are_still_asked_in_time_for_an_e
         assert_eq!(desk.promotions(), [OTHER], "the master died after {ms} ms");
     }
 }
+
+#[test]
+fn it_is_elected_although_the_leader_has_not_noticed_yet_that_it_lost_the_path() {
+    for ms in (0..3_500).step_by(250) {
+        let mut desk = Desk::with(Policy::default(), Flavor::Redis, &[]);
+        desk.servers.insert(REPLICA, Server::Silent);
+        desk.pass(ms);
+        desk.servers.insert(OTHER, replica(down()));
+        desk.kill_master_alone();
+        // A node votes before its own probes of the replicas are answered.
+        let mut old = orphan();
+        old.facts.as_mut().expect("it was read").1 = 500_000;
+        pass_with_reports(&mut desk, 1, &old);
+        pass_with_reports(&mut desk, 1_100, &orphan_with(|facts| facts.offset += 50));
+        assert_eq!(desk.promotions(), [REPLICA], "the master died {ms} ms after the cut");
+    }
+}
+
+#[test]
+fn one_that_no_node_has_read_since_the_death_is_not_awaited() {
+    let mut desk = Desk::with(Policy::default(), Flavor::Redis, &[]);
+    desk.servers.extend([(REPLICA, Server::Silent), (OTHER, replica(down()))]);
+    desk.kill_master_alone();
+    let mut old = orphan();
+    old.facts.as_mut().expect("it was read").1 = 500_000;
+    pass_with_reports(&mut desk, 210, &old);
+    assert_eq!(desk.promotions(), [OTHER]);
+}
+
+#[test]
+fn a_follow_command_names_its_present_process() {
+    let mut desk = Desk::new();
+    desk.servers.insert(REPLICA, Server::Unreachable);
+    desk.pass(5_000);
+    desk.servers.insert(OTHER, replica(down()));
+    desk.kill_master_alone();
+    let [elected, promoted] = [orphan(), promoted()].map(|mut seen| {
+        let (facts, _) = seen.facts.as_mut().expect("it was read");
+        (facts.run_id, facts.offset) = (Some("restarted".into()), 150);
+        seen
+    });
+    pass_with_reports(&mut desk, 50, &elected);
+    end_commands(&mut desk, &CommandResult::Unknown("no reply".to_owned()));
+    pass_with_reports(&mut desk, 600, &promoted);
+    let [(OTHER, Command::Follow { master_run_id, .. }, ..)] = &desk.commands[..] else {
+        panic!("{:?}", desk.commands)
+    };
+    assert_eq!(master_run_id.as_deref(), Some("restarted"));
+}

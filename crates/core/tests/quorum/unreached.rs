@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use failover_core::record::GroupEntry;
+use failover_core::record::{GivenRule, GroupEntry, Known, Rule};
 
 use crate::desk::*;
 
@@ -276,4 +276,87 @@ fn a_rescue_asks_again_if_a_report_without_a_key_count_follows_its_decision() {
     assert!(desk.asked.contains(&node("c")), "{:?}", desk.asked);
     testify(&mut desk, "c", Some(10));
     assert_eq!((desk.promotions(), desk.epoch()), (vec![REPLICA], 1));
+}
+
+/// The leader has read neither address, so it has not merged them.
+#[test]
+fn a_server_that_cannot_be_promoted_is_not_elected_under_a_second_address() {
+    const SECOND: u16 = 9;
+    let follows = Role::Replica { master: addr(MASTER), link: down() };
+    for (port, role) in [(MASTER, Role::Master { replicas: Vec::new() }), (REPLICA, follows)] {
+        let mut desk = Desk::new();
+        desk.servers.extend([MASTER, REPLICA, SECOND].map(|port| (port, Server::Unreachable)));
+        desk.servers.insert(OTHER, replica(down()));
+        let mut entry = GroupEntry::clone(desk.fleet.record().entry(&group()).expect("an entry"));
+        entry.instances.insert(addr(SECOND), Known { listed: true, ..Known::default() });
+        let never = GivenRule { rule: Rule::Never, expires_at: None };
+        entry.instances.get_mut(&addr(REPLICA)).expect("a replica").rule = Some(never);
+        commit(&mut desk, group(), entry);
+        let sights = [port, SECOND].map(|port| {
+            let mut seen = sight(port, role.clone());
+            let (facts, _) = seen.facts.as_mut().expect("it was read");
+            (facts.run_id, facts.offset) = (Some("again".into()), 150);
+            seen
+        });
+        desk.testify_with("c", 1, desk.now, None, sights.into());
+        desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+        assert_eq!(desk.promotions(), [OTHER], "a second address of {port}");
+    }
+}
+
+/// The master has restarted with a dump of an earlier history while the leader did not reach it. Returns its answer, which
+/// was held up for `ms` milliseconds.
+fn restart_unseen(desk: &mut Desk, ms: u64) -> Event {
+    let facts = Facts {
+        run_id: Some("again".into()),
+        replication_id: history("new"),
+        second_replication_id: history("earlier"),
+        second_offset: Some(50),
+        ..facts(desk.now - Duration::from_millis(ms), MASTER, Role::Master { replicas: Vec::new() })
+    };
+    let outcome =
+        Probed::Replied { health: Health::Fine, facts: Some(Box::new(facts)), socket: None };
+    Event::Probed { addr: addr(MASTER), seq: u64::MAX, outcome }
+}
+
+fn with_unreached_master(lineage: &[&str], replicas: &Server) -> Desk {
+    let mut desk = Desk::new();
+    desk.servers.extend([REPLICA, OTHER].map(|port| (port, replicas.clone())));
+    desk.servers.insert(MASTER, Server::Silent);
+    desk.pass(5_000);
+    let mut entry = GroupEntry::clone(desk.fleet.record().entry(&group()).expect("an entry"));
+    entry.lineage = lineage.iter().copied().filter_map(history).collect();
+    commit(&mut desk, group(), entry);
+    desk
+}
+
+#[test]
+fn a_replica_that_has_copied_a_restarted_master_does_not_have_what_that_one_lost() {
+    for (of, is_promoted) in [("h", true), ("new", false)] {
+        let mut desk = with_unreached_master(&["new", "h", "earlier"], &replica(down()));
+        desk.of_history.extend([REPLICA, OTHER].map(|port| (port, of.to_owned())));
+        let answer = restart_unseen(&mut desk, 0);
+        desk.handle(answer);
+        desk.pass(5);
+        desk.testify("b", 1, desk.now, Some(Death::Emptied));
+        assert_eq!(!desk.promotions().is_empty(), is_promoted, "history {of}");
+    }
+}
+
+#[test]
+fn a_rescue_needs_a_reading_from_after_the_master_was_reached_again() {
+    let mut desk = with_unreached_master(&["h", "earlier"], &Server::Unreachable);
+    let testify = |desk: &mut Desk, age_us, dead| {
+        let mut seen = sight(REPLICA, Role::Replica { master: addr(MASTER), link: down() });
+        seen.facts.as_mut().expect("it was read").1 = age_us;
+        desk.testify_with("b", 1, desk.now, dead, vec![seen]);
+    };
+    testify(&mut desk, 0, None);
+    desk.pass(10);
+    let answer = restart_unseen(&mut desk, 500);
+    desk.handle(answer);
+    testify(&mut desk, 10_000, Some(Death::Emptied));
+    assert_eq!((desk.diagnosis(), desk.promotions()), ("MasterRestartedEmpty", vec![]));
+    testify(&mut desk, 0, Some(Death::Emptied));
+    assert_eq!(desk.promotions(), [REPLICA]);
 }

@@ -28,6 +28,9 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     if contest.master_facts().is_some_and(|master| same_process(master, facts)) {
         return Err("is the recorded master under another address".into());
     }
+    if let Some(member) = attached_twin(contest, addr, facts) {
+        return Err(format!("is {member} under another address"));
+    }
     if facts.is_clustered {
         return Err(IN_CLUSTER_MODE.into());
     }
@@ -56,6 +59,18 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
         ));
     }
     Ok(facts)
+}
+
+/// The instance of the group that also answers at an address which is only listed. The leader merges the two only when it
+/// reads both itself.
+fn attached_twin<'a>(contest: &'a Contest<'_>, addr: &Addr, facts: &Facts) -> Option<&'a Addr> {
+    if contest.record.is_attached(addr) {
+        return None;
+    }
+    contest.watches.keys().find(|other| {
+        contest.could_serve(other)
+            && contest.facts_of(other).is_some_and(|its| same_process(its, facts))
+    })
 }
 
 /// What an instance reported, to this node or to one that reaches it.

@@ -28,8 +28,12 @@ impl See<'_> {
         let Some(master) = restarted.facts() else { return false };
         let Some(origin) = loaded_history(master) else { return false };
         let lineage: Vec<&ReplicationId> = self.record.lineage.iter().collect();
-        // A history that continues another one counts on from its end, whether or not that end was ever read.
         let ids = [&other.replication_id, &other.second_replication_id];
+        if master.is_master() && ids.contains(&&master.replication_id) {
+            // Its data are a copy of the restarted master's.
+            return false;
+        }
+        // A history that continues another one counts on from its end, whether or not that end was ever read.
         if ids.into_iter().flatten().any(|id| id == origin) {
             return extent_in(&lineage, other) > master.offset;
         }

@@ -54,7 +54,7 @@ pub(super) struct Evidence<'a> {
     pub(super) sign: Time,
     /// When the replicas were asked. Earlier reports do not count.
     pub(super) asked_at: Time,
-    /// Replicas that have not answered by then are ignored.
+    /// Replicas that have answered no node by then are not awaited any longer.
     pub(super) patient_until: Time,
 }
 
@@ -96,12 +96,13 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
                     .filter(|facts| watch.state() == State::Up && facts.asked_at >= asked_at),
             ),
         };
-        // An old reading cannot be used to elect, so without a newer one another replica would be promoted. A replica that
-        // does not answer in time is ignored.
+        // An old reading cannot be used to elect, so without a newer one another replica would be promoted.
         let is_awaited =
             facts.map_or_else(|| may_answer(watch, asked_at), |facts| facts.asked_at < asked_at);
-        if is_awaited && now < patient_until {
+        if is_awaited && (now < patient_until || answers_other_nodes(evidence, addr, watch)) {
             ask(now, asked_at);
+        } else if facts.is_none() && links_count && death != Death::Refusing {
+            dissent = dissent.or_else(|| earlier_sign_of_life(evidence, addr, watch));
         }
         let Some(facts) = facts else { continue };
         let relinked_at = evidence.relinks.counts_at(addr, sign).filter(|_| node.is_none());
@@ -146,6 +147,26 @@ fn may_answer(watch: &Watch, asked_at: Time) -> bool {
         // A node that has just started knows nothing of instances that have not answered yet.
         State::Down | State::Unknown => watch.is_unheard(),
     }
+}
+
+/// Whether another node has a new reading of a replica that owes this node an answer. That reading is used once the answer
+/// is overdue.
+fn answers_other_nodes(evidence: &Evidence<'_>, addr: &Addr, watch: &Watch) -> bool {
+    let Evidence { see, asked_at, .. } = *evidence;
+    let theirs = see.term.facts(see.now, &see.policy, addr);
+    watch.waits_since().is_some() && theirs.is_some_and(|(_, facts)| facts.asked_at >= asked_at)
+}
+
+/// The evidence of a slow replica that has received data from the master since this node lost it.
+fn earlier_sign_of_life(
+    evidence: &Evidence<'_>,
+    addr: &Addr,
+    watch: &Watch,
+) -> Option<(String, Time)> {
+    let facts = watch.facts().filter(|_| watch.serves() || watch.is_in_doubt())?;
+    let is_linked = facts.link_up() && evidence.see.follows_recorded(addr, facts);
+    let heard = watch.heard_master().filter(|at| is_linked && *at > evidence.sign)?;
+    sign_of_life(evidence, facts, &addr.to_string(), Some(heard))
 }
 
 /// The evidence that the master is alive, from a replica whose link is up, and when to check again.

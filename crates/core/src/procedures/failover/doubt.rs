@@ -95,11 +95,19 @@ impl Failover {
     }
 }
 
-/// Probes the replicas, through the other nodes where this one does not reach them.
+/// Probes the replicas, through the other nodes where this one does not reach them, or may have just lost them.
 fn send_questions(plan: &mut Plan<'_>, questions: Vec<WantedProbe>, asked_at: Time) {
     let see = plan.see;
-    if questions.iter().any(|question| see.reached_by(&question.addr).is_some()) {
-        plan.read_through_voters(asked_at);
+    let open =
+        questions.iter().filter_map(|question| see.watches.get(&question.addr)?.waits_since());
+    // During a rush all answers are late.
+    let late_at =
+        open.min().filter(|_| !see.ctx.rushes).map(|at| at + see.policy.corroboration_timeout / 4);
+    let is_relayed = questions.iter().any(|question| see.reached_by(&question.addr).is_some());
+    if is_relayed || late_at.is_some_and(|at| see.now >= at) {
+        plan.keep_asking_voters(asked_at);
+    } else if let Some(at) = late_at {
+        plan.wake_at(at);
     }
     for question in questions {
         plan.ask_at(&question.addr, question.at.max(see.now), question.since);
@@ -131,6 +139,9 @@ fn reports_count_since(see: &See<'_>, death: Death, asked_at: Time) -> Time {
     let asked_at = if missed || see.now > asked_at + age_max { see.now } else { asked_at };
     // This node did not follow the replicas closely while it was not the leader.
     let asked_at = asked_at.max(see.term.since());
+    // Replicas may have copied an emptied master while this node did not reach it.
+    let back_since = see.master().filter(|_| death == Death::Emptied).map(Watch::since);
+    let asked_at = back_since.map_or(asked_at, |since| asked_at.max(since));
     // Reports from when the master was only silent do not confirm its crash. When a connection ends the replicas are asked at
     // once, a moment before the host refuses the next connection.
     let refused = see.master().and_then(Watch::refused_since);

@@ -96,3 +96,33 @@ fn a_candidate_that_refuses_a_relayed_promotion_is_not_tried_in_a_loop() {
         hosts.reverse();
     }
 }
+
+#[test]
+fn the_most_advanced_replica_is_promoted_although_the_leader_has_only_just_lost_it() {
+    let args = ["-check_interval=1000", "-max_down_time=3"];
+    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 2, &Options::new(), &args) else {
+        return;
+    };
+    let mut hosts = [stage.replica_host(0).clone(), stage.master_host().clone()];
+    for round in 1..=3 {
+        let leader = stage.cluster.leader();
+        let new = stage.group.replicas[0].addr();
+        stage.network.cut(&hosts[1], stage.replica_host(1));
+        stage.group.replicas[1].cmd(&["CLIENT", "KILL", "TYPE", "master"]);
+        stage.group.master.cmd(&["INCR", "kept"]);
+        wait_until("one replica has the write", PATIENCE, || {
+            (stage.group.replicas[0].cmd(&["GET", "kept"]) == round.to_string()).then_some(())
+        });
+        stage.network.cut(stage.node_host(leader), &hosts[0]);
+        stage.group.master.kill9();
+        stage.cluster.wait_masters(&[&new], PATIENCE);
+        stage.network.heal(stage.node_host(leader), &hosts[0]);
+        stage.network.heal(&hosts[1], stage.replica_host(1));
+        stage.group.master.restart();
+        let servers: Vec<&Server> = stage.group.servers().collect();
+        wait_until_settled(&stage.cluster, &stage.name, &servers, &new);
+        assert_eq!(stage.group.replicas[1].cmd(&["GET", "kept"]), round.to_string());
+        std::mem::swap(&mut stage.group.master, &mut stage.group.replicas[0]);
+        hosts.reverse();
+    }
+}

@@ -196,3 +196,14 @@ fn a_hung_master_that_turns_unreachable_is_alive_while_a_replica_hears_from_it()
     case.hear(2, &[up(9_000, 9, 900)]);
     assert_eq!(case.verdict(Death::Hung, 9_000, 9_001), Corroboration::Dead, "the news is older");
 }
+
+#[test]
+fn a_replica_that_has_heard_the_master_still_objects_while_its_next_answer_is_late() {
+    let mut case = Replicas::new();
+    case.hear(2, &[down(1_101)]).hear(3, &[up(200, 0, 100), up(900, 0, 150)]);
+    let verdict = case.verdict(Death::Unreachable, 1_100, 1_300);
+    assert!(matches!(verdict, Corroboration::Contradicted { .. }), "{verdict:?}");
+    assert_eq!(case.verdict(Death::Unreachable, 1_100, 12_200), Corroboration::Dead, "it expires");
+    case.hear(3, &[up(200, 0, 100), up(900, 0, 100)]);
+    assert_eq!(case.verdict(Death::Unreachable, 1_100, 1_300), Corroboration::Dead, "no news");
+}
