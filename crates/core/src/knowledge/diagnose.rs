@@ -142,7 +142,7 @@ impl See<'_> {
         }
         let sign = watch.trouble_since().unwrap_or(watch.since());
         let is_flapping = self.failovers.is_flapping(self.now, &self.policy);
-        match self.failovers.delay(self.now, &self.policy, death, sign) {
+        match self.failover_delay(death, sign) {
             Some((_, why)) if is_flapping && self.now < sign + self.policy.max_down_time => {
                 (Diagnosis::Flapping, format!("{died}; {why}"))
             }

@@ -88,7 +88,7 @@ impl RecentFailovers {
     }
 
     /// Until when, and why, a master that is dead since `sign` is not replaced yet because of the failovers before.
-    pub(crate) fn delay(
+    pub(super) fn delay(
         &self,
         now: Time,
         policy: &Policy,

@@ -13,7 +13,7 @@ use crate::node::NodeId;
 use crate::policy::Policy;
 use crate::record::GroupEntry;
 use crate::time::{Time, whole_millis};
-use crate::view::{NodeView, State};
+use crate::view::{Death, NodeView, State};
 
 /// The present leadership.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct PeerReport {
     took: Duration,
     /// The master that it had in its record.
     master: Addr,
-    sees_dead: bool,
+    dead: Option<Death>,
     sights: BTreeMap<Addr, Sight>,
 }
 
@@ -67,7 +67,7 @@ impl Term {
             }
             (sight.addr.clone(), sight)
         });
-        let (master, sees_dead, sights) = (said.master, said.dead.is_some(), sights.collect());
+        let (master, dead, sights) = (said.master, said.dead, sights.collect());
         let (before, took) = (self.report(&node), now.since(asked_at));
         let report = PeerReport {
             asked_at,
@@ -75,7 +75,7 @@ impl Term {
             round_trip: before.map_or(Duration::ZERO, |before| before.took.min(took)),
             took,
             master,
-            sees_dead,
+            dead,
             sights,
         };
         let is_news = before.is_none_or(|before| !before.shows_the_same(&report));
@@ -85,18 +85,27 @@ impl Term {
 
     /// Whether every node that has answered sees the master dead.
     pub(crate) fn all_see_dead(&self) -> bool {
-        self.reports.values().all(|report| report.sees_dead)
+        self.reports.values().all(|report| report.dead.is_some())
+    }
+
+    /// Whether another node reports that the process of this master has ended.
+    pub(super) fn has_seen_crash(&self, now: Time, policy: &Policy, master: &Addr) -> bool {
+        self.reports.values().any(|report| {
+            let has_ended =
+                matches!(report.dead, Some(Death::Refusing | Death::Loading | Death::Emptied));
+            has_ended && report.master == *master && report.is_fresh(now, policy)
+        })
     }
 
     /// The longest [`PeerReport::round_trip`] of the nodes that see the master dead.
     pub(crate) fn slowest_vote(&self) -> Duration {
-        let votes = self.reports.values().filter(|report| report.sees_dead);
+        let votes = self.reports.values().filter(|report| report.dead.is_some());
         votes.map(|vote| vote.round_trip).max().unwrap_or_default()
     }
 
     /// Marks the reports that see the master alive as outdated, so that these nodes are asked again.
     pub(crate) fn distrust_denials(&mut self) {
-        for report in self.reports.values_mut().filter(|report| !report.sees_dead) {
+        for report in self.reports.values_mut().filter(|report| report.dead.is_none()) {
             report.asked_at = Time::ZERO;
         }
     }
@@ -170,7 +179,7 @@ impl PeerReport {
     /// Whether it says since `sign` that this master is dead. A report about the previous master does not count, as from a
     /// node whose record is behind.
     pub(crate) fn says_dead(&self, master: &Addr, sign: Time, policy: &Policy) -> bool {
-        self.sees_dead
+        self.dead.is_some()
             && (self.master == *master || policy.has(Mutation::VotesForAnother))
             && (self.asked_at >= sign || policy.has(Mutation::StaleVotes))
     }

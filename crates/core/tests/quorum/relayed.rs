@@ -205,3 +205,23 @@ fn a_follow_command_names_its_present_process() {
     };
     assert_eq!(master_run_id.as_deref(), Some("restarted"));
 }
+
+#[test]
+fn as_the_new_master_it_is_replaced_within_the_cooldown_if_another_node_sees_it_crash() {
+    for (death, is_replaced) in
+        [(Death::Refusing, true), (Death::Emptied, true), (Death::Hung, false)]
+    {
+        let mut desk = while_it_is_promoted();
+        end_commands(&mut desk, &CommandResult::Unknown("no reply".to_owned()));
+        pass_with_reports(&mut desk, 600, &promoted());
+        assert_eq!(desk.view().master, addr(REPLICA));
+        desk.servers
+            .insert(OTHER, Server::Is(Role::Replica { master: addr(REPLICA), link: down() }));
+        desk.pass(5_000);
+        for _ in 0..5 {
+            desk.testify("b", 1, desk.now, Some(death));
+            desk.pass(50);
+        }
+        assert_eq!(desk.promotions() == [OTHER], is_replaced, "{death:?}");
+    }
+}

@@ -68,7 +68,7 @@ impl Failover {
             }
             (Corroboration::Dead, None) => {
                 self.end_dissent();
-                if let Some((until, why)) = see.failovers.delay(now, policy, death, sign) {
+                if let Some((until, why)) = see.failover_delay(death, sign) {
                     again_at = again_at.min(until);
                     why
                 } else if death == Death::Emptied && recount_master(plan) {

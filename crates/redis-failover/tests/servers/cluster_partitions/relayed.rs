@@ -126,3 +126,26 @@ fn the_most_advanced_replica_is_promoted_although_the_leader_has_only_just_lost_
         hosts.reverse();
     }
 }
+
+#[test]
+fn a_crash_that_only_the_other_nodes_see_does_not_wait_for_the_cooldown() {
+    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 1, &Options::new(), &["-cooldown=300"])
+    else {
+        return;
+    };
+    let mut hosts = [stage.master_host().clone(), stage.replica_host(0).clone()];
+    for _ in 0..3 {
+        let leader = stage.cluster.leader();
+        let new = stage.group.replicas[0].addr();
+        stage.network.cut(stage.node_host(leader), &hosts[0]);
+        stage.wait_for_state(leader, &stage.group.master.addr(), "down");
+        stage.group.master.kill9();
+        stage.cluster.wait_masters(&[&new], PATIENCE);
+        stage.network.heal(stage.node_host(leader), &hosts[0]);
+        stage.group.master.restart();
+        let servers: Vec<&Server> = stage.group.servers().collect();
+        wait_until_settled(&stage.cluster, &stage.name, &servers, &new);
+        std::mem::swap(&mut stage.group.master, &mut stage.group.replicas[0]);
+        hosts.reverse();
+    }
+}
