@@ -153,7 +153,9 @@ impl BestPromoted {
         // If every path to the server has been cut since it returned, no node can know that it returned.
         let unheard = truth.servers[chosen].running() == ProcessState::Up
             && truth.reachability.lost_for(chosen, truth.now) >= since;
-        let settled = since > RECENT && !unheard;
+        // A reading from before a copy arrived is still valid. The server gets no command while it loads that copy.
+        let settled =
+            since > RECENT && !unheard && !truth.servers[chosen].has_just_dropped_its_data();
         // If the master restarted empty, the data that a replica loaded from its own disk is the better choice.
         let emptied = truth.had_lost_its_data(master, truth.now - RECENT_IF_EMPTIED);
         let kept = truth.servers[chosen].data().len();

@@ -16,6 +16,8 @@ pub(super) struct LoadingCopy {
     data: Vec<StoredWrite>,
     /// The connection that delivered the copy has since been closed.
     is_cut: bool,
+    /// The replica had finished a sync before this one.
+    was_synced: bool,
 }
 
 impl Server {
@@ -56,14 +58,21 @@ impl Server {
         out: &mut Vec<Effect>,
     ) {
         self.replace_data(Vec::new(), out);
-        self.synced = false;
-        self.ledisdb.loading_copy = Some(LoadingCopy { data, is_cut: false });
+        let was_synced = std::mem::take(&mut self.synced);
+        self.ledisdb.loading_copy = Some(LoadingCopy { data, is_cut: false, was_synced });
         out.push(Effect::Timer { after: COPY_LOAD_TIME, message: Message::CopyLoaded { link } });
+    }
+
+    /// Whether it has dropped synced data for a copy, less than [`COPY_LOAD_TIME`] ago.
+    pub(crate) fn has_just_dropped_its_data(&self) -> bool {
+        self.ledisdb.loading_copy.as_ref().is_some_and(|copy| copy.was_synced)
     }
 
     /// Finishes loading the copy, and requests the writes since.
     pub(super) fn finish_loading_copy(&mut self, now: Time, link: u64, out: &mut Vec<Effect>) {
-        let Some(LoadingCopy { data, is_cut }) = self.ledisdb.loading_copy.take() else { return };
+        let Some(LoadingCopy { data, is_cut, .. }) = self.ledisdb.loading_copy.take() else {
+            return;
+        };
         self.store_copy(now, data, out);
         if is_cut {
             self.down_since.get_or_insert(now);
