@@ -34,10 +34,12 @@ fn seeds_hold_when_proposals_are_committed_after_their_outcome_was_unknown() {
     assert_no_violation((0..40).chain([113, 3271, 24_901]), &options, "--late-commits");
 }
 
+/// In seed 3558 a replica wakes up after an abandoned promotion, and reads old data of the master. In seed 9134 a LedisDB
+/// replica begins to load a copy between its reading and the election.
 #[test]
 fn seeds_hold_when_the_leader_is_cut_off_from_servers() {
     let options = Options { cut_leader: true, ..Options::default() };
-    assert_no_violation(0..40, &options, "--cut-leader");
+    assert_no_violation((0..40).chain([3558, 9134]), &options, "--cut-leader");
 }
 
 #[test]

@@ -69,6 +69,18 @@ impl See<'_> {
         (report.asked_at >= since && report.is_fresh(self.now, &self.policy)).then_some(report)
     }
 
+    /// Whether another node has read the recorded master as a master since `since`, and too few vote against it.
+    pub(crate) fn master_serves_others(&self, since: Time) -> bool {
+        let votes_against = |node| self.vote_of(node, Time::ZERO).is_some();
+        let was_read =
+            self.facts_from_other_node(&self.record.master).is_some_and(|(node, facts)| {
+                facts.takes_writes() && facts.asked_at > since && !votes_against(node)
+            });
+        let votes =
+            self.own_vote() + self.other_voters().filter(|node| votes_against(node)).count();
+        was_read && self.policy.quorum_of(self.ctx.voters.len()).is_ok_and(|quorum| votes < quorum)
+    }
+
     /// Whether a node has answered since `sign`, without a vote. That holds while it is asked again because of a hint.
     fn denies(&self, node: &NodeId, sign: Time) -> bool {
         let since = sign.max(self.now - self.policy.testimony_age_max);

@@ -1,5 +1,6 @@
 //! Several voters, at the level of the fleet: which votes count, and how a new leader continues.
 
+mod abandoned;
 mod desk;
 mod latency;
 mod overload;

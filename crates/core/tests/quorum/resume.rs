@@ -70,7 +70,8 @@ fn a_resumed_failover_takes_the_replica_that_is_most_advanced_now() {
 }
 
 /// The decision to replace an unreachable master is committed 4 s late, and these servers have changed meanwhile.
-fn committed_late(changed: &[(u16, Server)]) -> Desk {
+/// `sights`: what node b reports with its vote after the commit.
+fn committed_late(changed: &[(u16, Server)], sights: Vec<Sight>) -> Desk {
     let mut desk = Desk::new();
     desk.slow = true;
     desk.servers.insert(MASTER, Server::Unreachable);
@@ -85,20 +86,20 @@ fn committed_late(changed: &[(u16, Server)]) -> Desk {
     desk.pass(4_000);
     desk.slow = false;
     desk.handle(Event::Committed { id: Some(id), changes });
-    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+    desk.testify_with("b", 1, desk.now, Some(Death::Unreachable), sights);
     desk
 }
 
 #[test]
 fn a_decision_is_undone_when_replicas_hear_from_the_unreachable_master_again() {
-    let desk = committed_late(&[(REPLICA, replica(up())), (OTHER, replica(up()))]);
+    let desk = committed_late(&[(REPLICA, replica(up())), (OTHER, replica(up()))], Vec::new());
     assert_eq!((desk.view().history[0].outcome, desk.promotions()), (Outcome::Undone, vec![]));
 }
 
 #[test]
 fn a_link_to_another_replica_does_not_undo_a_decision() {
     let chained = Server::Is(Role::Replica { master: addr(REPLICA), link: up() });
-    let desk = committed_late(&[(OTHER, chained)]);
+    let desk = committed_late(&[(OTHER, chained)], Vec::new());
     assert_eq!((desk.promotions(), desk.epoch()), (vec![REPLICA], 1));
 }
 
@@ -531,4 +532,12 @@ fn the_voters_get_time_to_answer_when_the_master_fails_again_after_the_decision(
     }
     desk.pass(10);
     assert_eq!((desk.promotions(), desk.epoch()), (vec![REPLICA], 1));
+}
+
+#[test]
+fn a_decision_is_undone_when_a_replica_that_only_another_node_reaches_hears_from_the_master() {
+    let linked = sight(OTHER, Role::Replica { master: addr(MASTER), link: up() });
+    let desk = committed_late(&[(OTHER, Server::Unreachable)], vec![linked]);
+    assert_eq!(desk.promotions(), [0; 0]);
+    assert_eq!(desk.view().history[0].outcome, Outcome::Undone);
 }

@@ -1,9 +1,9 @@
 //! Whether a promotion that was decided is still due when it is about to be sent, and taking the decision back.
 
 use super::Failover;
-use super::promote::note_attempt;
+use super::corroborate::silence_max;
+use super::promote::{master_serves, may_have_changed, note_attempt};
 use crate::addr::Addr;
-use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::contest::Contest;
@@ -13,7 +13,8 @@ use crate::knowledge::reign::Restarted;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Kind, Outcome, Saga};
-use crate::watch::{Death, Watch};
+use crate::time::Time;
+use crate::watch::Death;
 
 impl Failover {
     /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
@@ -41,31 +42,78 @@ impl Failover {
             self.noticed_at(now).max(down) + policy.max_down_time + policy.corroboration_timeout;
         self.keep_doubting(plan);
         let Some(missing) = votes.why_no_quorum else {
-            self.end_dissent();
-            // The master may have come back and accepted writes since another leader decided.
-            let is_resumed = self.candidate.may_be_promoted();
-            if is_resumed && !plan.read_all(see.term.since()) {
-                return false;
-            }
-            if let Some(why) = why_outdated(see, saga, seen, now >= until, is_resumed) {
-                self.undo(plan, &why);
-                return false;
-            }
-            return !plan.renews_old_votes(seen);
+            return self.confirm_replicas(plan, saga, seen, now >= until)
+                && !plan.renews_old_votes(seen);
         };
         // Voters that do not answer are busy: this node would not lead if they were gone. A new decision would cost them
         // more work than this one.
         let are_busy = votes.silent && death == Death::Refusing;
         let may_wait = are_busy && see.record.decision_age(now) < policy.failover_timeout;
-        if now >= until && !may_wait {
-            // If the other nodes see the master alive, it accepts writes, and the most advanced replica may change.
-            self.undo(plan, &missing);
+        // If the other nodes see the master alive, it accepts writes, and the most advanced replica may change.
+        if now >= until && !may_wait && self.end_unconfirmed(plan, &missing) {
             return false;
         }
-        let later = if may_wait { now + policy.check_interval } else { until };
+        let later = if may_wait || now >= until { now + policy.check_interval } else { until };
         plan.wake_at(votes.again_at.map_or(later, |at| at.min(later)));
         self.contradict(Dissent::of_voters(votes.silent, missing));
         false
+    }
+
+    /// Whether the replicas still support the decision. `is_late`: the votes took so long that any other choice counts.
+    fn confirm_replicas(
+        &mut self,
+        plan: &mut Plan<'_>,
+        saga: &Saga,
+        seen: SeenDeath,
+        is_late: bool,
+    ) -> bool {
+        let see = plan.see;
+        self.end_dissent();
+        // The master may have come back and accepted writes since another leader decided.
+        let is_resumed = self.candidate.may_be_promoted();
+        if is_resumed && !plan.read_all(see.term.since()) {
+            return false;
+        }
+        let age = see.record.decision_age(see.now);
+        let is_old = age > silence_max(see);
+        if seen.death == Death::Unreachable
+            && let Some(addr) = replica_with_news(see, see.now - age.min(silence_max(see)))
+        {
+            let why = format!("its replica {addr} receives data from it again");
+            if !self.end_unconfirmed(plan, &why) {
+                plan.wake_at(see.now + see.policy.check_interval);
+                self.contradict(Dissent::Contradicted(why));
+            }
+            return false;
+        }
+        if !(is_late || is_old || is_resumed || may_have_changed(saga)) {
+            return true;
+        }
+        let Some(why) = why_outdated(see, saga, seen, is_late) else { return true };
+        match may_have_changed(saga) {
+            true => self.abandon(plan, is_resumed, why),
+            false => self.undo(plan, &why),
+        }
+        false
+    }
+
+    /// Ends a failover whose master may be alive, and returns whether it did. One that may have changed a server is undone
+    /// only for a verified master. Without one it stays open, so that it can still succeed, and fails when its time is over.
+    fn end_unconfirmed(&mut self, plan: &mut Plan<'_>, why: &str) -> bool {
+        let see = plan.see;
+        let Some(mut saga) =
+            plan.saga().filter(|saga| may_have_changed(saga) && !master_serves(see))
+        else {
+            self.undo(plan, why);
+            return true;
+        };
+        if see.record.decision_age(see.now) < see.policy.failover_timeout {
+            return false;
+        }
+        let (mut entry, why) = (see.record.draft(), format!("the master may be alive: {why}"));
+        note_attempt(&mut entry, &mut saga, self.candidate.may_be_promoted(), why.clone());
+        self.fail(plan, entry, saga, &why);
+        true
     }
 
     /// Undoes the decision if the master answers. If its state is unclear, the next probe decides.
@@ -97,7 +145,7 @@ impl Failover {
         }
         let why = format!("{master} answers again, as a replica of {of}");
         // No instance is a master then, or a candidate was promoted and not seen as one.
-        match saga.attempts.iter().any(|attempt| attempt.changed) {
+        match may_have_changed(&saga) {
             true => self.fail(plan, entry, saga, &why),
             false => self.undo(plan, &why),
         }
@@ -116,28 +164,20 @@ impl Failover {
     }
 }
 
-/// Why the replicas no longer support a decision. `is_late`: the votes took so long that any other choice counts.
-/// `is_resumed`: this leadership did not make it, and only a candidate with other data counts.
-fn why_outdated(
-    see: &See<'_>,
-    saga: &Saga,
-    seen: SeenDeath,
-    is_late: bool,
-    is_resumed: bool,
-) -> Option<String> {
-    if seen.death == Death::Unreachable {
-        let decided_at = see.now - see.record.decision_age(see.now);
-        let hears_master = |(addr, watch): &(&Addr, &Watch)| {
-            let is_linked = |facts: &Facts| facts.link_up() && see.follows_recorded(addr, facts);
-            watch.current().is_some_and(is_linked) && watch.heard_master() > Some(decided_at)
+/// A replica that has received data from the master after `since`.
+fn replica_with_news<'a>(see: &'a See<'_>, since: Time) -> Option<&'a Addr> {
+    see.others().find_map(|(addr, watch)| {
+        let (facts, heard) = match see.facts_from_other_node(addr) {
+            Some((_, facts)) => (facts, facts.news_of_master(None)),
+            None => (watch.current()?, watch.heard_master()),
         };
-        if let Some((addr, _)) = see.others().find(hears_master) {
-            return Some(format!("its replica {addr} receives data from it again"));
-        }
-    }
-    if !is_late && !is_resumed {
-        return None;
-    }
+        (facts.link_up() && see.follows_recorded(addr, facts) && heard > Some(since))
+            .then_some(addr)
+    })
+}
+
+/// Why the election no longer holds. Only a candidate with more data counts, unless `is_late`.
+fn why_outdated(see: &See<'_>, saga: &Saga, seen: SeenDeath, is_late: bool) -> Option<String> {
     let contest = Contest { tried: &saga.attempts, ..see.contest(Some(seen.sign)) };
     let best = elect_successor(&contest).chosen;
     if is_late && best.as_ref() != Some(&saga.target) {

@@ -177,9 +177,7 @@ fn sign_of_life(
     heard: Option<Time>,
 ) -> Option<(String, Time)> {
     let Evidence { see, death, sign, .. } = *evidence;
-    let told = see.master_facts().and_then(|master| master.ping_period_secs);
-    let silence =
-        told.map_or(see.policy.ping_period, |secs| Duration::from_secs(secs.into())) + PING_MARGIN;
+    let silence = silence_max(see);
     let again_at = see.now + see.policy.check_interval;
     // Evidence expires: a master that was heard after this node lost contact may have died since.
     if let Some(heard) = heard.filter(|at| *at > sign && see.now < *at + silence) {
@@ -195,6 +193,12 @@ fn sign_of_life(
         "the link of its replica {replica} is up, and an idle master may be silent until {until}"
     );
     Some((why, until.min(again_at)))
+}
+
+/// For how long an idle master may send nothing to its replicas.
+pub(super) fn silence_max(see: &See<'_>) -> Duration {
+    let told = see.master_facts().and_then(|master| master.ping_period_secs);
+    told.map_or(see.policy.ping_period, |secs| Duration::from_secs(secs.into())) + PING_MARGIN
 }
 
 #[cfg(test)]

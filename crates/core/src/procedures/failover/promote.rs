@@ -205,7 +205,7 @@ impl Failover {
 
     /// Gives the candidate up, and decides for the next one under a new epoch, or ends the failover. `changed`: it may have
     /// become a master.
-    fn abandon(&mut self, plan: &mut Plan<'_>, changed: bool, why: String) {
+    pub(super) fn abandon(&mut self, plan: &mut Plan<'_>, changed: bool, why: String) {
         let see = plan.see;
         let Some(open) = &see.record.saga else { return };
         let (target, mut saga, mut entry) = (&open.target, open.clone(), see.record.draft());
@@ -256,7 +256,7 @@ impl Failover {
         why: &str,
     ) {
         let see = plan.see;
-        let changed = saga.attempts.iter().any(|attempt| attempt.changed);
+        let changed = may_have_changed(&saga);
         let mut history = saga.history.ended(see.now, Outcome::Failed);
         history.add_reason(&format!("no candidate could be verified as the new master: {why}"));
         entry.saga = None;
@@ -293,6 +293,11 @@ pub(super) fn note_attempt(entry: &mut GroupEntry, saga: &mut Saga, changed: boo
     saga.attempts.push(Attempt { addr, epoch, changed, reason });
 }
 
+/// Whether a candidate that was abandoned may have become a master.
+pub(super) fn may_have_changed(saga: &Saga) -> bool {
+    saga.attempts.iter().any(|attempt| attempt.changed)
+}
+
 fn is_in_flight(orders: &Orders) -> bool {
     orders.commands.sent_at(|owner| owner == Owner::Failover).is_some()
 }
@@ -309,6 +314,8 @@ fn is_only_candidate(see: &See<'_>, saga: &Saga) -> bool {
 
 /// Whether the recorded master came back with its data while its candidates failed. Then no other instance is promoted, and
 /// any that was already promoted is demoted.
-fn master_serves(see: &See<'_>) -> bool {
-    !see.reign.is_emptied() && see.watches.current_master(&see.record.master).is_some()
+pub(super) fn master_serves(see: &See<'_>) -> bool {
+    let serves_here = see.watches.current_master(&see.record.master).is_some();
+    let decided_at = see.now - see.record.decision_age(see.now);
+    !see.reign.is_emptied() && (serves_here || see.master_serves_others(decided_at))
 }
