@@ -172,7 +172,8 @@ pub enum Keep {
     /// The data it shares with its new master, as negotiated by the two servers.
     #[default]
     Common,
-    /// All data, because the master started from the same data, provided that its offset does not exceed this value.
+    /// All data, because the master started from the same data, provided that it accepts no writes and that its offset does
+    /// not exceed this value.
     UpTo(u64),
     /// Nothing: it loads a full copy.
     Nothing,

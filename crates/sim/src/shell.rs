@@ -355,10 +355,11 @@ impl Shell {
                 let why = "its host refuses connections; the command was not sent";
                 self.finish_command(now, server, CommandResult::Refused(why.to_owned()), outputs);
             }
-            ServerMessage::Lost { conn } => {
-                line.held.extend(written.is_none().then_some(ServerMessage::Lost { conn }));
-                let result = busy.broken();
+            ServerMessage::Lost { .. } => {
+                let (result, addr) = (busy.broken(), line.addr.clone());
+                line.main = None;
                 self.finish_command(now, server, result, outputs);
+                outputs.push(ShellOutput::Event(Event::Ended { addr }));
             }
             ServerMessage::Answer { seq, health, facts, .. } => {
                 let facts = reported_facts(&health, facts);

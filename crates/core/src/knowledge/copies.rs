@@ -116,6 +116,15 @@ impl See<'_> {
             && !awaits_full_copy(self.copy_state(addr))
     }
 
+    /// Whether an instance may have got other data than the master since the open change began, without detecting that itself.
+    pub(crate) fn has_left_history(&self, addr: &Addr) -> bool {
+        let began_at = self.now - self.record.saga_age(self.now);
+        let has_lost = |watch: &Watch| {
+            watch.is_master() && watch.lost_writes() && watch.process_since() >= began_at
+        };
+        self.members.has_diverged(addr) || self.watches.get(addr).is_some_and(has_lost)
+    }
+
     /// Whether an instance has the data of the previous master, up to an offset between `from` and `at`.
     fn has_prefix(&self, addr: &Addr, from: u64, at: u64) -> bool {
         let watch = self.watches.serving(addr);

@@ -224,10 +224,7 @@ impl Progress {
                 returned.push(addr);
             }
         }
-        // A delayed answer does not prove that there is a master now.
-        if returned.is_empty()
-            || plan.read(&see.record.master, see.now - see.policy.testimony_age_max).is_none()
-        {
+        if returned.is_empty() || !confirm_master(plan) {
             return;
         }
         self.waiting.retain(|addr| !returned.contains(&addr));
@@ -243,12 +240,17 @@ impl Progress {
 
     fn start_next(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
-        while self.count_syncs(see) < see.policy.parallel_syncs
+        while !self.waiting.is_empty()
+            && self.count_syncs(see) < see.policy.parallel_syncs
+            && confirm_master(plan)
             && let Some(addr) = self.take_next(plan)
         {
             // Another server may have got the address while it waited. And the new master may have copied, right before it
             // was promoted, what a master without its data had.
-            if see.is_ours(&addr) && see.data_at_risk(&addr).is_none() {
+            if see.is_ours(&addr)
+                && see.data_at_risk(&addr).is_none()
+                && !see.has_left_history(&addr)
+            {
                 self.send_follow(plan, addr);
             }
         }
@@ -291,6 +293,12 @@ impl Progress {
         );
         plan.publish(What::RepointFailed { addr: addr.clone() }, sentence);
     }
+}
+
+/// Whether the new master was read a moment ago; asks it if not. One that is silent may be dead, and come back empty.
+fn confirm_master(plan: &mut Plan<'_>) -> bool {
+    let see = plan.see;
+    plan.read_anywhere(&see.record.master, see.now - see.policy.testimony_age_max).is_some()
 }
 
 /// Why no more replicas are pointed at the new master.

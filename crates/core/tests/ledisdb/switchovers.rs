@@ -39,3 +39,18 @@ fn a_switchover_that_is_given_up_lets_writes_go_on() {
     assert_eq!((desk.master(), desk.told(1)), (1, vec!["pause", "unpause"]));
     assert_eq!(desk.of_kind(Kind::Switchover)[0].outcome, Outcome::Undone);
 }
+
+#[test]
+fn an_old_master_that_restarts_empty_before_it_follows_gets_a_full_copy() {
+    let mut desk = Desk::new();
+    // The old master goes last, so it waits for this replica.
+    desk.server(2).is_deaf = true;
+    switch_over(&mut desk, 3);
+    desk.pass(50);
+    assert_eq!((desk.master(), desk.told(1)), (3, vec!["pause", "demote"]));
+    desk.kill(1);
+    desk.starts(1, None);
+    desk.server(1).offset = 1;
+    desk.pass(10_000);
+    assert_eq!(desk.told(1), ["part", "copy"]);
+}

@@ -206,3 +206,30 @@ fn a_crashed_master_is_not_called_healthy_before_its_data_were_compared() {
     desk.pass(200);
     assert_eq!(desk.diagnosis(), "MasterRestartedEmpty");
 }
+
+/// It may be dead, and come back without its data.
+#[test]
+fn no_further_replica_is_pointed_at_a_new_master_that_has_become_silent() {
+    let policy = Policy { max_down_time: Duration::from_secs(10), ..Policy::default() };
+    let mut desk = Desk::with(policy, Flavor::Redis, &[]);
+    desk.servers.extend([(MASTER, master(&[REPLICA, OTHER, 4])), (4, replica(up()))]);
+    desk.pass(5_000);
+    desk.servers.insert(4, replica(down()));
+    desk.decided_elsewhere();
+    let obey = |desk: &mut Desk, role: Role| {
+        let (port, .., id) = desk.commands.pop().expect("a command");
+        desk.servers.insert(port, Server::Is(role.clone()));
+        let facts = Box::new(desk.facts(port, role));
+        let result = CommandResult::Done { facts, warnings: Vec::new() };
+        desk.handle(Event::Commanded { group: group(), id, result });
+        desk.pass(10);
+    };
+    obey(&mut desk, Role::Master { replicas: Vec::new() });
+    obey(&mut desk, Role::Replica { master: addr(REPLICA), link: down() });
+    desk.servers.insert(REPLICA, Server::Silent);
+    desk.pass(5_000);
+    assert_eq!(desk.commands, []);
+    desk.servers.insert(REPLICA, master(&[]));
+    desk.pass(1_200);
+    assert!(matches!(desk.commands[..], [(4, Command::Follow { .. }, ..)]), "{:?}", desk.commands);
+}

@@ -296,6 +296,11 @@ impl CommandExchange<'_> {
                      copy and was not told to follow yet"
                 )));
             }
+            if matches!(keep, Keep::UpTo(_)) && facts.takes_writes() {
+                let why = "it accepts writes that its new master does not have, so it needs a full copy and was not told to \
+                           follow yet";
+                return Ok(Err(why.to_owned()));
+            }
             if keep != Keep::Nothing && facts.follows() == Some(master) {
                 // Repeating the command could remove the replica from its master's list.
                 return Ok(Ok((facts, Vec::new())));

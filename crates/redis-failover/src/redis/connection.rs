@@ -48,6 +48,7 @@ pub(super) struct ServerConnection {
     /// The TLS session, if there is one.
     tls: Option<TlsSession>,
     pub(super) dialogue: Box<Dialogue>,
+    has_ended: bool,
 }
 
 /// A connection that is lent to the loop. Dropping it closes it.
@@ -70,7 +71,12 @@ impl ServerConnection {
         let _ = raw.set_tcp_user_timeout(Some(USER_TIMEOUT));
         // Closing the connection discards unsent data. A late command must not arrive after a newer one.
         let _ = raw.set_linger(Some(Duration::ZERO));
-        Self { stream, tls: None, dialogue: Box::new(Dialogue::new(socket)) }
+        Self { stream, tls: None, dialogue: Box::new(Dialogue::new(socket)), has_ended: false }
+    }
+
+    /// Whether a write, or [`Self::receive`], has found that the connection has ended.
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended
     }
 
     /// Which certificates of the connection need to be renewed.
@@ -129,12 +135,17 @@ impl ServerConnection {
     async fn write(&mut self, text: &[u8]) -> Result<(), Broken> {
         let out = &*encrypted(&mut self.tls, text);
         // Usually the socket accepts everything at once, and no timer is needed.
-        let taken = self.try_write(out).map_err(|_| Broken::Ended)?;
+        let taken = self.try_write(out).map_err(|_| self.end())?;
         let Some(rest) = out.get(taken..).filter(|rest| !rest.is_empty()) else { return Ok(()) };
         match tokio::time::timeout(WRITE_TIMEOUT, self.write_all(rest)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Broken::Ended),
+            Ok(Err(_)) | Err(_) => Err(self.end()),
         }
+    }
+
+    fn end(&mut self) -> Broken {
+        self.has_ended = true;
+        Broken::Ended
     }
 
     /// Writes as much as the socket accepts at once.
@@ -155,7 +166,9 @@ impl ServerConnection {
 
     /// Waits for the next reply. Cancel safe.
     pub(super) async fn receive(&mut self) -> Result<Frame, Broken> {
-        poll_fn(|cx| self.poll_receive(cx)).await
+        let frame = poll_fn(|cx| self.poll_receive(cx)).await;
+        self.has_ended |= matches!(frame, Err(Broken::Ended));
+        frame
     }
 
     /// Waits for the beginning of a reply that is too long to read. Returns the text of a refusal.
@@ -245,7 +258,7 @@ impl LentConnection {
     /// Returns the connection to its task.
     pub(super) fn give_back(self) -> io::Result<ServerConnection> {
         let stream = TcpStream::from_std(self.stream)?;
-        Ok(ServerConnection { stream, tls: self.tls, dialogue: self.dialogue })
+        Ok(ServerConnection { stream, tls: self.tls, dialogue: self.dialogue, has_ended: false })
     }
 
     /// Sends a probe. Returns false if the connection no longer works; the next read reports its end.

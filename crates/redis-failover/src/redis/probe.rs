@@ -325,7 +325,8 @@ impl Task {
                     .to_owned(),
             ),
         };
-        if matches!(result, CommandResult::Unknown(_)) {
+        let has_ended = self.main.as_ref().is_some_and(ServerConnection::has_ended);
+        if has_ended || matches!(result, CommandResult::Unknown(_)) {
             // Late replies would be mistaken for answers to newer questions.
             self.main = None;
         }
@@ -335,6 +336,9 @@ impl Task {
             }
         }
         order.by.send_result(&self.probe_context.events, result).await;
+        if has_ended {
+            self.send(Event::Ended { addr: self.addr.clone() }).await;
+        }
     }
 
     async fn execute(
@@ -349,8 +353,9 @@ impl Task {
             return late();
         }
         if let Err(why) = self.ensure_responsive(answered).await {
-            // The remaining replies cannot be told from others, so the connection is closed.
-            self.main = None;
+            // The remaining replies cannot be told from others, so the connection is closed. The caller reports one that
+            // has ended.
+            self.main.take_if(|main| !main.has_ended());
             return CommandResult::Refused(format!("{why}; the command was not sent"));
         }
         let point = fault_before(&order.command);

@@ -35,6 +35,7 @@ const NO_FENCE: &str = "ledisdb 0.5 has no setting for how many replicas must ac
 const BEHIND_ELECTED_OFFSET: &str = "it has less than when it was elected";
 const LOADING_COPY: &str =
     "it reads a full copy, and would end its process if it was told anything now";
+const HAS_OWN_WRITES: &str = "it accepts writes that its new master does not have";
 const AHEAD_OF_NEW_MASTER: &str = "it is beyond the place at which its new master began";
 
 /// The state specific to a LedisDB server.
@@ -190,6 +191,7 @@ impl Server {
                 };
                 match keep {
                     Keep::UpTo(at) if was > *at => return Err(AHEAD_OF_NEW_MASTER),
+                    Keep::UpTo(_) if self.takes_writes() => return Err(HAS_OWN_WRITES),
                     Keep::UpTo(_) if self.role == ModelRole::Replica(of) => return Ok(None),
                     Keep::UpTo(_) | Keep::Nothing | Keep::Common => {}
                 }

@@ -242,3 +242,52 @@ async fn a_probe_on_a_connection_that_is_replaced_is_still_answered() {
     }
     driver.relay_until_answered(&mut new, &server, 3).await;
 }
+
+/// Nothing else shows that LedisDB may have restarted, and a crash would be noticed only by the next probe.
+#[tokio::test]
+async fn the_end_of_a_connection_during_a_command_is_reported() {
+    let server = Server::start(ServerKind::Redis, &Options::new());
+    let relay = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let addr = relay.local_addr().expect("it listens").to_string().parse().expect("an address");
+    let mut driver = LendingLoop { addr, ..LendingLoop::of(&server) };
+    // On a connection that has not answered lately, a probe comes before the command.
+    for (id, is_known) in [(1, true), (2, false)] {
+        match is_known {
+            true => driver.instances.probe(&driver.group, &driver.addr, id, true),
+            false => driver.order(id, None, Command::Unpause),
+        }
+        let (mut connection, _) = relay.accept().await.expect("a connection");
+        if is_known {
+            driver.relay_until_answered(&mut connection, &server, id).await;
+            driver.order(id, None, Command::Unpause);
+        }
+        let mut asked = Vec::new();
+        while !asked.ends_with(b"UNPAUSE") && !asked.ends_with(b"PING") {
+            asked.push(connection.read_u8().await.expect("it is used"));
+        }
+        drop(connection);
+        let events = [driver.next().await.0, driver.next().await.0];
+        assert!(matches!(events, [Event::Commanded { .. }, Event::Ended { .. }]), "{events:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_ledisdb_server_that_accepts_writes_does_not_follow_with_its_own_data() {
+    let server = Server::start(ServerKind::Ledisdb, &Options::new());
+    server.cmd(&["SET", "key", "value"]);
+    let mut driver = LendingLoop::of(&server);
+    driver.ask().await;
+    let other = Server::start(ServerKind::Ledisdb, &Options::new());
+    let master = other.addr().parse().expect("an address");
+    driver.order(1, None, Command::Follow { master, master_run_id: None, keep: Keep::UpTo(100) });
+    let result = loop {
+        if let (Event::Commanded { result, .. }, _) = driver.next().await {
+            break result;
+        }
+    };
+    assert!(
+        matches!(&result, CommandResult::Refused(why) if why.contains("full copy")),
+        "{result:?}"
+    );
+    assert_eq!(server.info("replication")["role"], "master");
+}
