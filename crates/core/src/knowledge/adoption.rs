@@ -1,7 +1,7 @@
 //! Masters that were made by hand: whether one has the data of the group, and the entry that makes it the recorded master.
 
 use super::See;
-use super::amounts::is_copy;
+use super::amounts::{EMPTY_SHARE, NOTHING_SHARE, is_copy};
 use super::contest::Contest;
 use super::diagnosis::Diagnosis;
 use super::elect::judge_heir;
@@ -11,6 +11,7 @@ use crate::instance::Facts;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Step};
 use crate::time::Time;
 use crate::view::State;
+use crate::watch::Watch;
 
 impl See<'_> {
     /// The master that was made by hand, when there is no doubt: it is the only one, the recorded master follows it or is
@@ -46,6 +47,25 @@ impl See<'_> {
             .is_some_and(|(watch, of)| watch.has_old_role(of));
         let fits = taken_over || !has_old_role && self.is_heir(heir);
         (followed && fits).then_some(*addr)
+    }
+
+    /// An instance with so much more data that the server which the recorded master follows is not adopted, and its key count.
+    pub(crate) fn outweighs_heir(&self, heir: &Addr) -> Option<(&Addr, u64)> {
+        self.watches.serving(&self.record.master)?;
+        // After a restart an old configuration file, not an operator, chose the data of that server.
+        self.holder_of_more(
+            heir,
+            if self.has_role_by_restart() { EMPTY_SHARE } else { NOTHING_SHARE },
+        )
+    }
+
+    /// Whether the recorded master has got its present role by a restart.
+    pub(crate) fn has_role_by_restart(&self) -> bool {
+        match self.manners().keeps_role {
+            true => self.run_id_here(&self.record.master) != self.record.master_run_id,
+            // Without a run id, check whether it was away and came back in this role.
+            false => self.master().is_some_and(Watch::came_back_so),
+        }
     }
 
     /// Whether a master that was made by hand has the data of the group's masters.

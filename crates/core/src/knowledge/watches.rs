@@ -101,7 +101,10 @@ impl Watches {
         let Some(watch) = self.get_mut(addr) else { return };
         let has_run_id = watch.facts().map(|facts| facts.run_id.is_some());
         match result {
-            CommandResult::Done { facts, .. } => _ = watch.read(now, Facts::clone(facts)),
+            CommandResult::Done { facts, .. } => {
+                watch.read(now, Facts::clone(facts));
+                watch.recheck_trouble(now);
+            }
             // Its connection is gone, and a server without a run id may have restarted since.
             CommandResult::Unknown(_) if has_run_id == Some(false) => watch.ended(now),
             // It may be another process than the one that was read last.

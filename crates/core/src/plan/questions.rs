@@ -121,6 +121,21 @@ impl<'a> Plan<'a> {
         true
     }
 
+    /// Whether to wait for key counts before a master is adopted. One without the group's history is compared with all other
+    /// instances, whose last counts may be days old.
+    pub(crate) fn awaits_counts_to_adopt(&mut self, heir: &Addr, since: Time) -> bool {
+        let see = self.see;
+        if see.watches.facts(heir).is_some_and(|facts| see.is_heir(facts)) {
+            return false;
+        }
+        let mut is_awaited = false;
+        for (addr, watch) in see.watches.iter() {
+            is_awaited |=
+                watch.serves() && watch.keys_since(since).is_none() && self.ask_key_count(addr);
+        }
+        is_awaited
+    }
+
     /// Asks an instance how much it holds. Returns false when it was asked for long enough.
     pub(crate) fn ask_key_count(&mut self, addr: &Addr) -> bool {
         let (now, timeout) = (self.see.now, self.see.policy.corroboration_timeout);

@@ -56,9 +56,13 @@ impl Pause {
         if !plan.read_all(since) {
             return;
         }
+        let heir = see.made_by_hand(since);
+        if heir.is_some_and(|heir| plan.awaits_counts_to_adopt(heir, since)) {
+            return;
+        }
         self.ending_since = None;
-        let (entry, history) = see
-            .made_by_hand(since)
+        let (entry, history) = heir
+            .filter(|heir| see.outweighs_heir(heir).is_none())
             .map(|master| see.adopt(master, see.conclusion.diagnosis()))
             .unzip();
         let entry =

@@ -24,6 +24,13 @@ impl Watch {
         self.schedule.ask(at, since, self.condition(), no_facts_at);
     }
 
+    /// There is a sign of life. Only the answer to a probe ends a silence, and the next regular one may come too late.
+    pub(crate) fn recheck_trouble(&mut self, now: Time) {
+        if self.trouble.is_some() {
+            self.schedule.reconnect_now(now);
+        }
+    }
+
     /// Whether the answer that [`Self::ask`] wanted has come. True once for each question.
     pub fn take_awaited(&mut self) -> bool {
         self.facts.as_ref().is_some_and(|facts| self.schedule.take_awaited(facts.asked_at))

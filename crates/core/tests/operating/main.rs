@@ -7,6 +7,7 @@ mod drift;
 mod emptied;
 mod hooks;
 mod identity;
+mod meanwhile;
 mod stuck;
 
 use desk::*;

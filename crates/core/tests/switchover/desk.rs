@@ -14,7 +14,7 @@ pub(crate) use failover_core::instance::{Facts, Flavor, Link, Memory, Replicatio
 pub(crate) use failover_core::node::{GroupName, Leadership, NodeId, Token};
 pub(crate) use failover_core::record::{HistoryEntry, Kind, Outcome, Phase};
 pub(crate) use failover_core::time::Time;
-pub(crate) use failover_core::view::{GroupView, StatusView};
+pub(crate) use failover_core::view::{GroupView, How, StatusView};
 
 pub(crate) use crate::timers::Timers;
 

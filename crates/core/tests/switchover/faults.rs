@@ -257,3 +257,43 @@ fn a_switchover_halts_the_group_if_the_role_of_its_candidate_stays_unknown() {
     assert!(why.contains("the role of 127.0.0.1:2 could not be read"), "{why}");
     assert_eq!(desk.told, []);
 }
+
+#[test]
+fn the_old_master_is_not_demoted_if_either_server_changes_while_the_candidate_catches_up() {
+    type Change = fn(&mut Desk);
+    let changes: [(Change, &str); 5] = [
+        (|desk| desk.server(REPLICA).run_id = 1, "restarted"),
+        (|desk| desk.server(REPLICA).of = Some(OTHER), "does not follow"),
+        (|desk| desk.server(REPLICA).link = Link::Down { since_secs: Some(0) }, "lost its link"),
+        (|desk| desk.server(MASTER).of = Some(OTHER), "is not a master any more"),
+        (|desk| desk.server(MASTER).history = "new", "did not catch up"),
+    ];
+    for (change, why) in changes {
+        let mut desk = Desk::new();
+        desk.server(REPLICA).offset = 50;
+        desk.switch_over(Some(REPLICA), false);
+        change(&mut desk);
+        desk.pass(1_100);
+        desk.server(REPLICA).offset = 100;
+        desk.pass(1_000);
+        assert!(!desk.told.contains(&("demote", MASTER)), "{why}: {:?}", desk.told);
+        let reason = desk.replaced().reason;
+        assert!(reason.contains(why), "{reason}");
+    }
+}
+
+#[test]
+fn a_silent_master_that_answers_a_command_is_probed_at_once() {
+    let mut desk = Desk::new();
+    desk.server(REPLICA).offset = 50;
+    desk.switch_over(Some(REPLICA), false);
+    desk.server(MASTER).silent = true;
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    desk.pass(1_100);
+    desk.server(MASTER).silent = false;
+    desk.pass(600);
+    desk.assert_undone();
+    assert_eq!(desk.view().diagnosis.name, "Healthy");
+    let master = desk.view().instances.into_iter().find(|it| it.addr == addr(MASTER));
+    assert_eq!(master.expect("it is listed").views[0].how, How::Replied);
+}

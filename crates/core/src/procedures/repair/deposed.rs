@@ -5,7 +5,7 @@ use super::defect::Need;
 use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::knowledge::See;
-use crate::knowledge::amounts::{EMPTY_SHARE, NOTHING_SHARE};
+use crate::knowledge::amounts::NOTHING_SHARE;
 use crate::knowledge::diagnosis::Diagnosis;
 use crate::plan::Plan;
 use crate::record::Kind;
@@ -55,11 +55,7 @@ impl Repair {
                  every node"
             ));
         }
-        let restarted = match see.manners().keeps_role {
-            true => facts.run_id != see.record.master_run_id,
-            // Without a run id, check whether it was away and came back in this role.
-            false => watch.came_back_so(),
-        };
+        let restarted = see.has_role_by_restart();
         let what = match restarted {
             true => format!("{master} restarted as a replica of {of}"),
             false => format!("{master} was made a replica of {of} by hand"),
@@ -70,10 +66,10 @@ impl Repair {
             return Err(format!("{what}; asking every instance for its role"));
         }
         if let Some(heir) = see.made_by_hand(since) {
-            // After a restart an old configuration file, not an operator, chose the data of that server.
-            if let Some((other, keys)) =
-                see.holder_of_more(heir, if restarted { EMPTY_SHARE } else { NOTHING_SHARE })
-            {
+            if plan.awaits_counts_to_adopt(heir, since) {
+                return Err(format!("{what}; asking every instance how much data it has"));
+            }
+            if let Some((other, keys)) = see.outweighs_heir(heir) {
                 return Err(format!(
                     "{what}, which has much less data than {other} with {keys} {holds}: choose the master with a failover"
                 ));

@@ -1,0 +1,133 @@
+//! A server changes between a decision and its command.
+
+use crate::desk::*;
+
+/// Another process answers at the address, as a master with this many keys of its own.
+fn replace(desk: &mut Desk, port: u16, keys: u64) {
+    let server = desk.server(port);
+    (server.mood, server.follows, server.keys) = (Mood::Serves, None, keys);
+    (server.history, server.second) = (format!("own{port}"), None);
+    server.life += 1;
+    desk.handle(Event::Ended { addr: addr(port) });
+}
+
+fn was_commanded(desk: &Desk, port: u16) -> bool {
+    desk.commands.iter().any(|(to, _)| *to == port)
+}
+
+#[test]
+fn a_candidate_that_becomes_unfit_while_hooks_are_asked_is_not_promoted() {
+    let changes: [fn(&mut Server); 2] = [|it| it.priority = 0, |it| it.mood = Mood::Loads];
+    for change in changes {
+        let mut desk = Desk::new();
+        desk.unvetted = Some(Vec::new());
+        desk.kill(1);
+        change(desk.server(2));
+        desk.handle(Event::Ended { addr: addr(2) });
+        desk.pass(100);
+        let id = desk.unvetted.take().expect("they are slow")[0];
+        desk.handle(Event::Vetted { group: group(), id, veto: None });
+        desk.pass(2_000);
+        assert_eq!((desk.master(), desk.entry().epoch), (3, 1));
+    }
+}
+
+#[test]
+fn a_change_of_the_record_while_hooks_are_asked_is_kept() {
+    let mut desk = Desk::new();
+    desk.unvetted = Some(Vec::new());
+    desk.kill(1);
+    desk.commit(|entry| drop(entry.instances.remove(&addr(3))));
+    for id in desk.unvetted.take().expect("they are slow") {
+        desk.handle(Event::Vetted { group: group(), id, veto: None });
+    }
+    desk.pass(2_000);
+    assert_eq!((desk.master(), was_commanded(&desk, 3)), (2, false));
+}
+
+#[test]
+fn a_master_that_restarts_empty_is_replaced_at_once_although_the_group_is_flapping() {
+    let mut desk = Desk::new();
+    for _ in 0..3 {
+        let old = desk.master();
+        desk.kill(old);
+        desk.start(old);
+    }
+    assert_eq!(desk.view().diagnosis.name, "Flapping");
+    let old = desk.master();
+    desk.servers.values_mut().for_each(|server| server.broken = true);
+    replace(&mut desk, old, 0);
+    desk.pass(50);
+    assert_ne!(desk.master(), old);
+}
+
+#[test]
+fn an_emptied_master_that_clients_fill_during_a_halt_is_counted_again() {
+    let mut desk = Desk::new();
+    desk.counting_always = false;
+    let halted = Status::Halted { reason: "a failover failed".to_owned(), at: desk.now };
+    desk.commit(|entry| entry.status = halted);
+    desk.servers.values_mut().for_each(|server| server.broken = true);
+    replace(&mut desk, 1, 0);
+    desk.pass(700);
+    desk.server(1).keys = 10;
+    desk.resume();
+    assert_eq!((desk.master(), desk.entry().epoch), (1, 0));
+}
+
+#[test]
+fn a_failover_does_not_repoint_a_server_that_got_the_address_of_a_replica() {
+    let mut desk = Desk::new();
+    replace(&mut desk, 3, 500);
+    desk.pass(2_000);
+    desk.kill(1);
+    desk.pass(30_000);
+    assert_eq!((desk.master(), was_commanded(&desk, 3)), (2, false));
+}
+
+#[test]
+fn a_switchover_is_refused_while_a_restarted_master_may_lack_its_data() {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    replace(&mut desk, 1, 0);
+    desk.pass(2_000);
+    let (group, timeout) = (group(), Duration::from_secs(2));
+    let request = Request::Switchover { group, to: None, timeout, dry_run: false, by: None };
+    desk.handle(Event::Request { id: 1, request });
+    desk.pass(1_000);
+    let Some(Answer::Refused { message, .. }) = desk.answers.pop() else { panic!("it was done") };
+    assert!(message.contains("may have its data"), "{message}");
+}
+
+#[test]
+fn a_halted_group_refuses_a_failover() {
+    let mut desk = Desk::new();
+    let halted = Status::Halted { reason: "a failover failed".to_owned(), at: desk.now };
+    desk.commit(|entry| entry.status = halted);
+    let request =
+        Request::Failover { group: group(), to: None, force: true, dry_run: false, by: None };
+    let answer = desk.ask(request);
+    assert!(matches!(answer, Answer::Refused { code: RefusalCode::Halted, .. }), "{answer:?}");
+}
+
+/// The replica's keys were last counted when the group had few.
+#[test]
+fn an_emptied_server_that_the_master_has_copied_is_not_adopted_while_a_replica_has_the_data() {
+    for (is_paused, keys_left) in [(true, 0), (true, 10), (false, 10)] {
+        let mut desk = Desk::new();
+        desk.counting_always = false;
+        if is_paused {
+            desk.pause(None);
+        }
+        (desk.server(3).broken, desk.server(3).keys) = (true, 5_000);
+        replace(&mut desk, 2, keys_left);
+        (desk.server(1).follows, desk.server(1).life) = (Some(2), 1);
+        desk.handle(Event::Ended { addr: addr(1) });
+        if is_paused {
+            desk.resume();
+        }
+        desk.pass(30_000);
+        assert_ne!(desk.master(), 2, "paused: {is_paused}, {keys_left} keys");
+        assert_eq!(desk.servers[&3].keys, 5_000);
+    }
+}
