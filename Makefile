@@ -4,6 +4,8 @@ CARGO ?= cargo
 SEEDS ?= 3000
 LATE_SEEDS ?= 1000
 CUT_SEEDS ?= 1000
+# How often `make sim` repeats the scripted incidents, each time with other seeds.
+ROUNDS ?= 5
 COVERAGE_SEEDS ?= 400
 # More threads than cores, because these tests wait for servers most of the time.
 TEST_THREADS ?= 5
@@ -78,13 +80,13 @@ bench: deps
 soak: deps
 	$(CARGO) test -p redis-failover --bench soak
 
-# Runs the core in the simulator, once per seed. A failing run is printed and shortened, and can be replayed. Then the mutation
-# tests add mistakes on purpose, and the simulator must find each of them.
+# Runs the core in the simulator, once per seed. A failing run is printed and shortened, and can be replayed. Then procedures
+# are interrupted at each step, and the mutation tests add mistakes on purpose, and the simulator must find each of them.
 sim:
 	$(CARGO) run --release -p failover-sim -- --seeds $(SEEDS) --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(LATE_SEEDS) --late-commits --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(CUT_SEEDS) --cut-leader --shrink
-	$(CARGO) test --release -p failover-sim --test mutations
+	ROUNDS=$(ROUNDS) $(CARGO) test --release -p failover-sim --test incidents --test mutations
 
 # Reports the lines of the core that no simulated run reaches. It is slow, and enforces no minimum.
 coverage:

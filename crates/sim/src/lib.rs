@@ -79,6 +79,8 @@ pub struct Options {
     pub flavor: Option<Flavor>,
     /// Whether rules, priorities and the behavior of clients are drawn from the seed.
     pub draw: bool,
+    /// Whether the servers cannot save their role, and restart in their initial one, as in containers.
+    pub read_only_config: bool,
     /// Whether the broker often reports the outcome of a proposal as unknown, and commits it up to 300 ms later.
     pub late_commits: bool,
     /// Whether the leader of several nodes is cut off from a server most of the time.
@@ -117,6 +119,7 @@ impl Default for Options {
             nodes: None,
             flavor: None,
             draw: true,
+            read_only_config: false,
             late_commits: false,
             cut_leader: false,
             wrong: None,

@@ -205,7 +205,8 @@ impl World {
             _ => Settings::default().backlog_bytes_max,
         };
         let flavor = flavor_of(seed, options);
-        let settings = Settings { flavor, backlog_bytes_max, ..Settings::default() };
+        let rewrites = !options.read_only_config;
+        let settings = Settings { flavor, backlog_bytes_max, rewrites, ..Settings::default() };
         let mut servers: Vec<Server> = (0..SERVERS)
             .map(|index| {
                 let id = rng.u64(..);

@@ -1,5 +1,7 @@
-//! Saved runs, each with its expected trace. They check cases that could violate an invariant.
-//! `BLESS=1` saves the actual traces.
+//! Saved runs, each with its expected trace. `BLESS=1` saves the actual traces.
+//!
+//! The text of a file describes the run as it was saved. Its faults come at fixed times, so with another trace it may no
+//! longer reach that case. A case that has to stay tested belongs in `incidents`, or in the tests of the core.
 
 use std::path::PathBuf;
 

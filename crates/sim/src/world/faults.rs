@@ -10,6 +10,11 @@ use crate::model_redis::{Disk, ModelRole, ProcessState};
 use crate::network::Place;
 
 impl World {
+    /// The node that leads, as a target for faults.
+    pub fn leader(&self) -> Option<usize> {
+        self.broker.leader()
+    }
+
     /// Begins or ends a fault.
     pub fn inject(&mut self, fault: Fault) {
         let possible = match fault {

@@ -1,0 +1,143 @@
+//! One scripted run, and the installations in which a script is played.
+
+use std::ops::{Deref, DerefMut};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+pub(crate) use std::time::Duration;
+
+pub(crate) use failover_core::instance::Flavor;
+use failover_core::policy::Policy;
+pub(crate) use failover_core::record::Phase;
+pub(crate) use failover_sim::Place;
+pub(crate) use failover_sim::faults::{Ailment, Fault};
+pub(crate) use failover_sim::model_redis::ModelRole;
+pub(crate) use failover_sim::operations::Operation;
+pub(crate) use failover_sim::world::World;
+use failover_sim::{Options, on_all_cores};
+
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+
+/// This many seeds in a row cover all installations of [`options`].
+pub(crate) const INSTALLATIONS: u64 = 4;
+
+/// The longest wait for something that has to happen.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// The kind of servers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Servers {
+    Redis,
+    /// They cannot save their role: after a restart server 0 is a master, and the others follow it.
+    RedisInContainers,
+    /// They never save their role.
+    Ledisdb,
+}
+
+impl Servers {
+    pub(crate) const ALL: [Self; 3] = [Self::Redis, Self::RedisInContainers, Self::Ledisdb];
+}
+
+/// A world with three servers. At first they are healthy, and server 0 is the master.
+pub(crate) struct Incident(World);
+
+/// How often each case is repeated.
+pub(crate) fn rounds() -> u64 {
+    std::env::var("ROUNDS").map_or(1, |rounds| rounds.parse().expect("ROUNDS is a number"))
+}
+
+/// Plays a script with each kind of these servers, and with several seeds.
+pub(crate) fn play(kinds: &[Servers], script: impl Fn(&mut Incident) + Sync) {
+    let seeds: Vec<u64> = (0..rounds() * INSTALLATIONS * 4).collect();
+    for servers in kinds {
+        assert_all(&on_all_cores(&seeds, |seed| passes(*servers, *seed, &script)));
+    }
+}
+
+pub(crate) fn assert_all(passed: &[bool]) {
+    let failed = passed.iter().filter(|passed| !**passed).count();
+    assert!(failed == 0 && !passed.is_empty(), "{failed} of {} runs failed", passed.len());
+}
+
+/// Plays a script. Then all faults end, and the group has to recover with all invariants kept. A run that fails is repeated,
+/// to save its events in a file.
+pub(crate) fn passes(servers: Servers, seed: u64, mut script: impl FnMut(&mut Incident)) -> bool {
+    let options = options(servers, seed);
+    if Incident(World::new(seed, &options)).survives(seed, &mut script) {
+        return true;
+    }
+    let mut again = Incident(World::new(seed, &Options { journal: true, ..options }));
+    again.survives(seed, script);
+    let file = format!("{}/incident-{servers:?}-{seed}.txt", env!("CARGO_TARGET_TMPDIR"));
+    std::fs::write(&file, again.0.into_journal().0.join("\n")).expect("it can be written");
+    println!("a run failed; its events are in {file}");
+    false
+}
+
+/// The seed chooses one node or three, and a `check_interval` of 100 ms or 1 s.
+fn options(servers: Servers, seed: u64) -> Options {
+    let check_interval = if seed & 2 == 0 { SECOND / 10 } else { SECOND };
+    Options {
+        draw: false,
+        nodes: Some(if seed & 1 == 0 { 1 } else { 3 }),
+        flavor: matches!(servers, Servers::Ledisdb).then_some(Flavor::Ledisdb),
+        read_only_config: matches!(servers, Servers::RedisInContainers),
+        policy: Some(Policy { check_interval, ..Policy::default() }),
+        ..Options::default()
+    }
+}
+
+impl Incident {
+    fn survives(&mut self, seed: u64, script: impl FnOnce(&mut Self)) -> bool {
+        let whole_run = || {
+            // With fewer than 100 keys, no server is protected from a copy.
+            self.wait_for("data", |world| (0..3).all(|at| world.server(at).data().len() > 200));
+            self.run_for(Duration::from_millis(seed * 137 % 1_000));
+            script(self);
+            self.end_faults();
+            self.require_settled();
+            assert_eq!(self.violation(), None);
+        };
+        catch_unwind(AssertUnwindSafe(whole_run)).is_ok()
+    }
+
+    pub(crate) fn wait_for(&mut self, what: &str, fact: impl Fn(&World) -> bool) {
+        let happened = self.run_until(PATIENCE, fact);
+        assert_eq!(self.violation(), None);
+        assert!(happened, "waited for {what}: {:?}", self.view().map(|view| view.diagnosis));
+    }
+
+    pub(crate) fn inject_all(&mut self, faults: &[Fault]) {
+        for fault in faults {
+            self.inject(*fault);
+        }
+    }
+
+    /// The target of the open change.
+    pub(crate) fn candidate(&self) -> usize {
+        let target = &self.entry().saga.as_ref().expect("a change is open").target;
+        (0..3).find(|at| self.server(*at).addr() == target).expect("one of the servers")
+    }
+
+    /// Kills the master, and returns its successor when the failover is finished.
+    pub(crate) fn fail_over(&mut self) -> usize {
+        let old = self.recorded();
+        self.inject(Fault::Kill(old));
+        self.wait_for("a failover", |world| {
+            world.recorded() != old && world.entry().saga.is_none()
+        });
+        self.recorded()
+    }
+}
+
+impl Deref for Incident {
+    type Target = World;
+
+    fn deref(&self) -> &World {
+        &self.0
+    }
+}
+
+impl DerefMut for Incident {
+    fn deref_mut(&mut self) -> &mut World {
+        &mut self.0
+    }
+}

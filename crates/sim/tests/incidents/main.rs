@@ -1,0 +1,8 @@
+//! Faults that happen at a given point of a procedure. Each test waits for that point, and not for a time, so it still tests
+//! the same case when the core becomes faster or probes in another rhythm.
+//!
+//! `ROUNDS=20` repeats each case with more seeds.
+
+mod every_step;
+mod incident;
+mod returns;

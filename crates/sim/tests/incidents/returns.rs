@@ -1,0 +1,94 @@
+//! Servers come back with an old role, or without their data.
+
+use crate::incident::*;
+
+fn keys(world: &World, at: usize) -> usize {
+    world.server(at).data().len()
+}
+
+fn follows(world: &World, at: usize, master: usize) -> bool {
+    world.server(at).role() == ModelRole::Replica(master) && world.server(at).is_link_up()
+}
+
+/// Server 0 is dead and replaced. Returns the new master and its replica.
+fn after_a_failover(run: &mut Incident) -> (usize, usize) {
+    let master = run.fail_over();
+    run.wait_for("a replica", |world| follows(world, 3 - master, master));
+    run.run_for(SECOND * 3);
+    (master, 3 - master)
+}
+
+#[test]
+fn the_last_copy_is_not_wiped_for_an_empty_master() {
+    play(&[Servers::Redis], |run| {
+        let (master, replica) = after_a_failover(run);
+        let had = keys(run, 0);
+        run.inject_all(&[Fault::Kill(replica), Fault::Kill(master)]);
+        run.inject_all(&[
+            Fault::ReturnEmpty(master),
+            Fault::ReturnEmpty(replica),
+            Fault::Return(0),
+        ]);
+        assert!(!run.run_until(SECOND * 5, |world| keys(world, 0) < had));
+    });
+}
+
+#[test]
+fn an_empty_old_master_is_not_adopted_while_a_replica_has_the_data() {
+    play(&[Servers::RedisInContainers], |run| {
+        let (master, replica) = after_a_failover(run);
+        run.operate(Operation::Pause { ms: None });
+        run.run_for(SECOND);
+        run.inject(Fault::Cut(Place::Server(replica), Place::Server(master)));
+        run.inject_all(&[Fault::ReturnEmpty(0), Fault::Kill(master), Fault::Return(master)]);
+        run.wait_for("a copy of the empty server", |world| follows(world, master, 0));
+        let had = keys(run, replica);
+        run.operate(Operation::Resume);
+        assert!(!run.run_until(SECOND * 15, |world| world.recorded() == 0));
+        assert!(keys(run, replica) >= had);
+    });
+}
+
+#[test]
+fn a_master_that_restarts_as_a_replica_again_and_again_is_no_conflict_with_an_operator() {
+    play(&[Servers::RedisInContainers, Servers::Ledisdb], |run| {
+        let (master, replica) = after_a_failover(run);
+        run.inject(Fault::Kill(replica));
+        for _ in 0..5 {
+            run.inject_all(&[Fault::Kill(master), Fault::Return(master)]);
+            assert_eq!(run.server(master).role(), ModelRole::Replica(0));
+            run.run_for(SECOND * 3);
+            assert_eq!(run.server(master).role(), ModelRole::Master);
+        }
+    });
+}
+
+#[test]
+fn an_old_master_is_demoted_at_once_while_a_replica_gets_no_link() {
+    play(&[Servers::Redis, Servers::RedisInContainers], |run| {
+        let [one, two] = [1, 2].map(Place::Server);
+        run.inject_all(&[Fault::Cut(one, two), Fault::Cut(two, one), Fault::Kill(0)]);
+        run.wait_for("a new master", |world| world.recorded() != 0);
+        run.run_for(SECOND / 2);
+        run.inject(Fault::Return(0));
+        assert!(run.run_until(SECOND / 5, |world| world.server(0).role() != ModelRole::Master));
+        assert_eq!(run.entry().saga.as_ref().map(|saga| saga.phase), Some(Phase::Promoted));
+    });
+}
+
+#[test]
+fn a_replica_that_slept_through_many_masters_is_not_elected() {
+    play(&[Servers::Redis], |run| {
+        run.inject(Fault::Hang(2));
+        run.run_for(SECOND * 5);
+        for _ in 0..6 {
+            let (old, new) = (run.recorded(), run.fail_over());
+            run.inject(Fault::Return(old));
+            run.wait_for("a replica", |world| follows(world, old, new));
+            run.run_for(SECOND * 25);
+        }
+        run.inject(Fault::Wake(2));
+        run.wait_for("its copy to begin", |world| world.server(2).is_syncing());
+        assert_eq!(run.fail_over(), 1);
+    });
+}
