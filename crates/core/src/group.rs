@@ -46,6 +46,7 @@ use crate::procedures::switchover::Switchover;
 use crate::record::outbox::Deliveries;
 use crate::record::{GroupEntry, Kind, Phase, Revision, Saga};
 use crate::time::Time;
+use crate::watch::Watch;
 
 // The events that arrive.
 mod commits;
@@ -310,6 +311,10 @@ impl Lead {
         self.failover.end_dissent();
         if plan.see.watches.serving(&plan.see.record.master).is_some() {
             self.failover.reset_hold();
+        }
+        if let Some(since) = plan.see.master().and_then(Watch::loading_since) {
+            let dead_at = since + plan.see.policy.max_loading_time;
+            plan.wake_at(dead_at);
         }
         plan.seek_lost_data_through_voters();
         if let Some(why) = self.repair.consider_master(plan) {

@@ -309,7 +309,7 @@ impl Watch {
             return false;
         }
         if let Some(before) = &self.facts {
-            facts.keep_priority(before);
+            facts.keep_unreported(before);
         }
         if !facts.is_master() && facts.asked_at >= self.answers_since {
             self.returned = false;

@@ -144,7 +144,13 @@ impl See<'_> {
     fn is_same_side_of_loss(&self, addr: &Addr, at: u64) -> bool {
         let master = self.master().filter(|watch| watch.lost_writes());
         let Some(master) = master.and_then(Watch::facts) else { return true };
-        self.survivors().any(|other| other == addr) == (at > master.offset)
+        let survived = self.survivors().any(|other| other == addr);
+        // The master goes on accepting writes, so an offset above its last reading may still be from after the loss.
+        let is_certain =
+            self.watches.get(addr).zip(self.watches.facts(addr)).is_some_and(|(watch, facts)| {
+                facts.offset == at || self.was_ahead_of_master(watch, facts)
+            });
+        if at > master.offset { survived && is_certain } else { !survived }
     }
 
     /// Whether a replica said that it had more than its master has, before that one was asked.

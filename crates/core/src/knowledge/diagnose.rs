@@ -79,7 +79,7 @@ impl See<'_> {
                 (Diagnosis::MasterMisconfigured, why)
             }
             How::Loading => {
-                let since = ago(self.now, watch.since());
+                let since = ago(self.now, watch.loading_began_at().unwrap_or(self.now));
                 let why = format!("the master {master} has been loading its data for {since}");
                 (Diagnosis::MasterLoading, why)
             }

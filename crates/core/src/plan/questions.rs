@@ -122,7 +122,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Whether to wait for key counts before a master is adopted. One without the group's history is compared with all other
-    /// instances, whose last counts may be days old.
+    /// instances, whose last counts may be outdated.
     pub(crate) fn awaits_counts_to_adopt(&mut self, heir: &Addr, since: Time) -> bool {
         let see = self.see;
         if see.watches.facts(heir).is_some_and(|facts| see.is_heir(facts)) {

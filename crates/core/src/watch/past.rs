@@ -181,8 +181,12 @@ impl Facts {
         said.max(grown.map(|before| before.asked_at))
     }
 
-    /// A master does not report its priority, so the value that it reported as a replica is kept.
-    pub(super) fn keep_priority(&mut self, before: &Self) {
+    /// A master does not report its priority, so the value that it reported as a replica is kept. So is the memory
+    /// usage, which the first answer on a connection lacks.
+    pub(super) fn keep_unreported(&mut self, before: &Self) {
+        if self.run_id == before.run_id {
+            self.memory = self.memory.or(before.memory);
+        }
         if self.is_master() {
             self.priority = before.priority;
         }

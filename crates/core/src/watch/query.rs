@@ -135,6 +135,11 @@ impl Watch {
         self.loading.filter(|loading| loading.restarted).map(|loading| loading.since)
     }
 
+    /// Since when the instance has been loading its data, also without a restart.
+    pub(crate) fn loading_began_at(&self) -> Option<Time> {
+        self.loading.map(|loading| loading.since)
+    }
+
     /// Where an instance that is known by a name answered the last probe.
     pub(crate) fn socket(&self) -> Option<&Addr> {
         self.socket.as_deref()

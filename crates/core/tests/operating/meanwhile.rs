@@ -131,3 +131,43 @@ fn an_emptied_server_that_the_master_has_copied_is_not_adopted_while_a_replica_h
         assert_eq!(desk.servers[&3].keys, 5_000);
     }
 }
+
+/// The other replica would copy the empty master long before the silent one counts as down.
+#[test]
+fn a_silent_replica_does_not_delay_the_replacement_of_an_emptied_master() {
+    for silent_for in [0, 500, 5_000] {
+        let mut desk =
+            Desk::with(Policy { max_down_time: Duration::from_secs(30), ..Policy::default() });
+        desk.hang(2);
+        desk.pass(silent_for);
+        desk.server(3).broken = true;
+        replace(&mut desk, 1, 0);
+        desk.pass(300);
+        assert_eq!(desk.master(), 3, "silent for {silent_for} ms");
+    }
+}
+
+#[test]
+fn the_loading_time_of_a_master_that_was_never_down_begins_with_its_restart() {
+    let mut desk = Desk::new();
+    desk.pass(60_000);
+    (desk.server(1).mood, desk.server(1).life) = (Mood::Loads, 1);
+    desk.handle(Event::Ended { addr: addr(1) });
+    desk.pass(1);
+    let reason = desk.view().diagnosis.reason;
+    assert!(reason.contains("loading its data for") && reason.ends_with(" ms"), "{reason}");
+}
+
+#[test]
+fn a_master_that_loads_is_replaced_when_its_time_is_over_and_not_at_the_next_check() {
+    let mut desk =
+        Desk::with(Policy { max_loading_time: Duration::from_millis(2_010), ..Policy::default() });
+    (desk.server(1).mood, desk.server(1).life) = (Mood::Loads, 1);
+    desk.handle(Event::Ended { addr: addr(1) });
+    desk.pass(2_000);
+    assert_eq!(desk.master(), 1);
+    desk.pass(20);
+    assert_eq!(desk.master(), 2);
+    let reason = &desk.of_kind(Kind::Failover)[0].reason;
+    assert!(reason.contains("loading its data for 2010 ms"), "{reason}");
+}

@@ -152,3 +152,14 @@ fn a_paused_group_is_left_alone() {
     let (code, why) = desk.refused();
     assert!(code == RefusalCode::Refused && why.contains("resume it first"), "{why}");
 }
+
+#[test]
+fn an_answer_without_the_memory_usage_is_no_change_of_the_server() {
+    let mut desk = Desk::new();
+    desk.server(REPLICA).memory = Some(Memory { used: 1_000, max: 1_000_000, evicts: false });
+    desk.pass(3_000);
+    assert_eq!(desk.fleet.take_changed().len(), 1);
+    desk.server(REPLICA).memory = None;
+    desk.pass(3_000);
+    assert_eq!(desk.fleet.take_changed().len(), 0);
+}

@@ -198,3 +198,23 @@ fn the_history_records_the_loss_when_all_replicas_were_already_wiped() {
     );
     daemon.wait_for(&name, PATIENCE, |view| view["diagnosis"]["name"] == "Healthy");
 }
+
+/// The replica that answers copies the empty master after 5 s, long before the other one counts as down.
+#[test]
+fn every_key_survives_a_master_that_restarts_empty_while_a_replica_hangs() {
+    let options = Options::new().set("repl-diskless-sync-delay", "5");
+    let mut group = filled(ServerKind::Redis, 2, &options);
+    let name = group.master.addr();
+    let daemon = guard(&group, &["-check_interval=100", "-crash_down_time=3", "-max_down_time=30"]);
+    settle(&daemon, &name, &group);
+    group.replicas[0].stop();
+    crash(&mut group.master);
+    let survivor = &group.replicas[1];
+    wait_until("it is promoted or wiped", PATIENCE, || {
+        let is_wiped = survivor.try_cmd(&["DBSIZE"]).is_ok_and(|keys| keys != KEYS);
+        (is_wiped || survivor.role() == "master").then_some(())
+    });
+    assert_eq!(survivor.cmd(&["DBSIZE"]), KEYS);
+    group.replicas[0].cont();
+    wait_until_whole(&daemon, &name, &group);
+}

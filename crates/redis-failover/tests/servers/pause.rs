@@ -140,3 +140,30 @@ fn a_pause_outlasts_a_restart_of_the_program() {
         daemon.wait_for_master(&group.replicas[0].addr(), PATIENCE);
     });
 }
+
+#[test]
+fn an_emptied_server_is_not_adopted_after_a_pause_while_a_replica_has_the_data() {
+    on_each_kind(|kind| {
+        let group = Group::start(kind, 2);
+        let name = group.master.addr();
+        let daemon = guard(&group, &[]);
+        group.master.cmd(&["EVAL", "for i = 1, 500 do redis.call('SET', i, i) end", "0"]);
+        group.wait_in_step();
+        post(&daemon, &format!("/v1/groups/{name}/pause"), "");
+        // With a wrong password it does not copy what its master gets.
+        group.replicas[1].cmd(&["CONFIG", "SET", "masterauth", "wrong"]);
+        group.replicas[0].promote_by_hand();
+        group.replicas[0].cmd(&["FLUSHALL"]);
+        // Its history is then unrelated to the group, as after a restart.
+        group.replicas[0].cmd(&["DEBUG", "CHANGE-REPL-ID"]);
+        group.master.replica_of(&group.replicas[0]);
+        group.master.wait_for_link(&group.replicas[0]);
+        post(&daemon, &format!("/v1/groups/{name}/resume"), "");
+        daemon.wait_for(&name, PATIENCE, |view| {
+            let why = view["diagnosis"]["not_acting_because"].as_str();
+            why.is_some_and(|why| why.contains("has much less data than"))
+        });
+        assert_eq!(daemon.get("/master").body, name);
+        assert_eq!(group.replicas[1].cmd(&["GET", "500"]), "500");
+    });
+}

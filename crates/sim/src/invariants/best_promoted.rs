@@ -59,11 +59,8 @@ impl BestPromoted {
         }
     }
 
-    pub(crate) fn observe(
-        &mut self,
-        seen: &Observation<'_>,
-        truth: &Truth<'_>,
-    ) -> Result<(), String> {
+    /// Notes the histories that belong to the group now.
+    pub(super) fn note_histories(&mut self, truth: &Truth<'_>) {
         let recorded = truth.recorded;
         if truth.entry.is_none() {
             self.unmonitored_at = truth.now;
@@ -97,6 +94,14 @@ impl BestPromoted {
         {
             self.lineage.insert(truth.servers[target].replid());
         }
+    }
+
+    pub(crate) fn observe(
+        &mut self,
+        seen: &Observation<'_>,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
+        self.note_histories(truth);
         match seen {
             Observation::Vetted { candidate, .. } => self.check_election(candidate, &[], truth),
             Observation::Proposed { changes } => {

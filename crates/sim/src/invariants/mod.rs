@@ -437,6 +437,11 @@ impl Invariants {
         self.best_promoted.forbids_all(entry, addrs)
     }
 
+    /// A server begins a copy. For its first one a master begins a new history, and may die before anything else happens.
+    pub(crate) fn note_copy(&mut self, truth: &Truth<'_>) {
+        self.best_promoted.note_histories(truth);
+    }
+
     /// Runs the checks that are due at the end of a run.
     pub(crate) fn finish(&mut self, truth: &Truth<'_>) -> CheckResult {
         self.kept_writes.check(truth).map_err(|sentence| ("kept-writes", sentence))?;

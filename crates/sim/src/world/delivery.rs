@@ -39,6 +39,10 @@ impl World {
                     self.schedule_at(at, WorldEvent::AtNode { node, life, what });
                 }
                 Effect::Copy { to, link } => {
+                    self.check(|invariants, truth| {
+                        invariants.note_copy(truth);
+                        Ok(())
+                    });
                     let micros = match self.rng.u8(..20) {
                         0 => self.rng.u64(500_000..5_000_000),
                         1.. => self.rng.u64(3_000..500_000),

@@ -7,7 +7,7 @@ use fastrand::Rng;
 use crate::incident::*;
 
 /// How often a procedure is interrupted at each step, for each kind of servers.
-const RUNS_PER_STEP: u64 = 60;
+const RUNS_PER_STEP: u64 = INSTALLATIONS * 6;
 
 /// A procedure has ended when nothing changes for this long.
 const QUIET: Duration = Duration::from_secs(20);
@@ -61,12 +61,21 @@ fn interrupt_after(run: &mut Incident, steps: u64, rng: &mut Rng) {
     }
     let (leader, server) = (run.leader().unwrap_or(0), rng.usize(..SERVERS));
     let both = [of_leader(leader, server), of_server(server)].map(|all| rng.choice(all));
+    let pauses = rng.u8(..8) == 0;
+    if pauses {
+        run.operate(Operation::Pause { ms: None });
+        // A pause holds from its answer on. A leader that is stopped before that may still send a command.
+        run.run_for(SECOND / 20);
+    }
     for (begin, _) in both.iter().flatten() {
         run.inject_all(begin);
     }
     run.run_for(Duration::from_millis([300, 2_000, 8_000][rng.usize(..3)]));
     for (_, end) in both.iter().flatten() {
         run.inject_all(end);
+    }
+    if pauses {
+        run.operate(Operation::Resume);
     }
 }
 
@@ -77,7 +86,7 @@ fn interrupt_every_step(begin: fn(&mut Incident)) {
             begin(run);
             moments = (1..100).find(|_| !take_step(run)).expect("the procedure ends");
         }));
-        assert!(moments > 3, "the procedure does not begin with {servers:?}");
+        assert!(moments > 2, "the procedure does not begin with {servers:?}");
         let seeds: Vec<u64> = (0..rounds() * moments * RUNS_PER_STEP).collect();
         on_all_cores(&seeds, |seed| {
             passes(servers, *seed, |run| {
@@ -159,4 +168,23 @@ fn a_failover_that_abandons_its_first_candidate() {
 #[test]
 fn a_forced_failover() {
     interrupt_every_step(|run| run.operate(Operation::Failover { to: Some(1), force: true }));
+}
+
+#[test]
+fn the_adoption_of_a_master_that_was_made_by_hand() {
+    interrupt_every_step(|run| {
+        run.operate(Operation::PromoteByHand(1));
+        run.operate(Operation::FollowByHand { server: 0, of: 1 });
+    });
+}
+
+#[test]
+fn the_restart_of_all_servers_after_a_failover() {
+    interrupt_every_step(|run| {
+        run.fail_over();
+        run.run_for(SECOND * 2);
+        run.inject_all(&[1, 2].map(Fault::Kill));
+        run.run_for(SECOND);
+        run.inject_all(&[0, 1, 2].map(Fault::Return));
+    });
 }

@@ -2,10 +2,11 @@
 
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU32, Ordering};
 pub(crate) use std::time::Duration;
 
 pub(crate) use failover_core::instance::Flavor;
-use failover_core::policy::Policy;
+use failover_core::policy::{Fencing, Policy};
 pub(crate) use failover_core::record::Phase;
 pub(crate) use failover_sim::Place;
 pub(crate) use failover_sim::faults::{Ailment, Fault};
@@ -17,10 +18,13 @@ use failover_sim::{Options, on_all_cores};
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 /// This many seeds in a row cover all installations of [`options`].
-pub(crate) const INSTALLATIONS: u64 = 4;
+pub(crate) const INSTALLATIONS: u64 = 8;
 
 /// The longest wait for something that has to happen.
 const PATIENCE: Duration = Duration::from_secs(90);
+
+/// Numbers the files of failed runs, because all tests use the same seeds.
+static FAILURES: AtomicU32 = AtomicU32::new(0);
 
 /// The kind of servers.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +50,7 @@ pub(crate) fn rounds() -> u64 {
 
 /// Plays a script with each kind of these servers, and with several seeds.
 pub(crate) fn play(kinds: &[Servers], script: impl Fn(&mut Incident) + Sync) {
-    let seeds: Vec<u64> = (0..rounds() * INSTALLATIONS * 4).collect();
+    let seeds: Vec<u64> = (0..rounds() * INSTALLATIONS * 2).collect();
     for servers in kinds {
         assert_all(&on_all_cores(&seeds, |seed| passes(*servers, *seed, &script)));
     }
@@ -66,21 +70,23 @@ pub(crate) fn passes(servers: Servers, seed: u64, mut script: impl FnMut(&mut In
     }
     let mut again = Incident(World::new(seed, &Options { journal: true, ..options }));
     again.survives(seed, script);
-    let file = format!("{}/incident-{servers:?}-{seed}.txt", env!("CARGO_TARGET_TMPDIR"));
+    let (folder, number) = (env!("CARGO_TARGET_TMPDIR"), FAILURES.fetch_add(1, Ordering::Relaxed));
+    let file = format!("{folder}/incident-{number}-{servers:?}-{seed}.txt");
     std::fs::write(&file, again.0.into_journal().0.join("\n")).expect("it can be written");
     println!("a run failed; its events are in {file}");
     false
 }
 
-/// The seed chooses one node or three, and a `check_interval` of 100 ms or 1 s.
+/// The seed chooses one node or three, a `check_interval` of 100 ms or 1 s, and whether masters are fenced.
 fn options(servers: Servers, seed: u64) -> Options {
     let check_interval = if seed & 2 == 0 { SECOND / 10 } else { SECOND };
+    let fencing = if seed & 4 == 0 { Fencing::None } else { Fencing::MinReplicas };
     Options {
         draw: false,
         nodes: Some(if seed & 1 == 0 { 1 } else { 3 }),
         flavor: matches!(servers, Servers::Ledisdb).then_some(Flavor::Ledisdb),
         read_only_config: matches!(servers, Servers::RedisInContainers),
-        policy: Some(Policy { check_interval, ..Policy::default() }),
+        policy: Some(Policy { check_interval, fencing, ..Policy::default() }),
         ..Options::default()
     }
 }

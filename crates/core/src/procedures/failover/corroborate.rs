@@ -6,6 +6,8 @@ use super::relink::Relinks;
 use crate::addr::Addr;
 use crate::instance::Facts;
 use crate::knowledge::See;
+use crate::knowledge::contest::Contest;
+use crate::knowledge::elect::elect_successor;
 use crate::mutation::Mutation;
 use crate::time::Time;
 use crate::view::State;
@@ -67,7 +69,7 @@ pub(super) struct Evidence<'a> {
 /// - *Unreachable*, or a refusal that a replica contradicts for a long time: a replica with its link up prevents the failover
 ///   while it hears from the master, and an idle master may be silent for one ping period.
 pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
-    let Evidence { see, death, sign, asked_at, patient_until, .. } = *evidence;
+    let Evidence { see, death, sign, asked_at, .. } = *evidence;
     let (now, policy) = (see.now, &see.policy);
     let was_heard =
         see.record.master_run_id.is_some() || see.master().and_then(Watch::last_reply).is_some();
@@ -99,7 +101,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
         // An old reading cannot be used to elect, so without a newer one another replica would be promoted.
         let is_awaited =
             facts.map_or_else(|| may_answer(watch, asked_at), |facts| facts.asked_at < asked_at);
-        if is_awaited && (now < patient_until || answers_other_nodes(evidence, addr, watch)) {
+        if is_awaited && has_time_to_answer(evidence, addr, watch) {
             ask(now, asked_at);
         } else if facts.is_none() && links_count && death != Death::Refusing {
             dissent = dissent.or_else(|| earlier_sign_of_life(evidence, addr, watch));
@@ -147,6 +149,20 @@ fn may_answer(watch: &Watch, asked_at: Time) -> bool {
         // A node that has just started knows nothing of instances that have not answered yet.
         State::Down | State::Unknown => watch.is_unheard(),
     }
+}
+
+/// Whether a replica that owes a report is still awaited.
+fn has_time_to_answer(evidence: &Evidence<'_>, addr: &Addr, watch: &Watch) -> bool {
+    let Evidence { see, death, sign, asked_at, patient_until, .. } = *evidence;
+    if death != Death::Emptied {
+        return see.now < patient_until || answers_other_nodes(evidence, addr, watch);
+    }
+    // The other replicas are about to be wiped. Their reports are renewed so often that `patient_until` keeps moving.
+    let silent_since = watch.trouble_since().or(watch.waits_since());
+    let is_late = see.reached_by(addr).is_none()
+        && silent_since.is_some_and(|since| see.now >= since + see.policy.corroboration_timeout);
+    let contest = Contest { read_after: Some(asked_at), ..see.contest(Some(sign)) };
+    see.now < patient_until && !(is_late && elect_successor(&contest).chosen.is_some())
 }
 
 /// Whether another node has a new reading of a replica that owes this node an answer. That reading is used once the answer
