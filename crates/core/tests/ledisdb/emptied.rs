@@ -212,15 +212,14 @@ fn a_replica_that_may_have_only_writes_from_after_the_loss_takes_a_full_copy() {
     desk.kill(3);
     (desk.server(1).offset, desk.server(2).is_deaf) = (0, true);
     blinks(&mut desk, 1);
-    desk.pass(2);
     assert!(desk.server(2).late.is_some(), "it is elected, and its promotion will be repeated");
-    desk.server(1).offset = 12;
-    desk.starts(3, Some(1));
-    desk.server(3).offset = 12;
-    blinks(&mut desk, 3);
     (desk.server(2).mood, desk.server(2).is_deaf) = (Mood::Serves, false);
     blinks(&mut desk, 2);
+    desk.pass(3);
+    desk.starts(3, Some(1));
+    (desk.server(1).offset, desk.server(3).offset) = (12, 12);
+    blinks(&mut desk, 3);
+    assert_eq!(desk.master(), 1);
     desk.pass(10);
-    assert_eq!((desk.master(), desk.told(3)), (2, vec![]));
-    assert_eq!(desk.copy(3), Some(FullCopy::Owed));
+    assert_eq!((desk.master(), desk.told(3), desk.copy(3)), (2, vec![], Some(FullCopy::Owed)));
 }
