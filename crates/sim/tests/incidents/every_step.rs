@@ -80,16 +80,16 @@ fn interrupt_after(run: &mut Incident, steps: u64, rng: &mut Rng) {
 }
 
 fn interrupt_every_step(begin: fn(&mut Incident)) {
-    let passed = Servers::ALL.map(|servers| {
+    let runs = Servers::ALL.map(|servers| {
         let mut moments = 0;
-        assert!(passes(servers, 0, |run| {
+        assert_all(&[play_once(servers, 0, |run| {
             begin(run);
             moments = (1..100).find(|_| !take_step(run)).expect("the procedure ends");
-        }));
+        })]);
         assert!(moments > 2, "the procedure does not begin with {servers:?}");
         let seeds: Vec<u64> = (0..rounds() * moments * RUNS_PER_STEP).collect();
         on_all_cores(&seeds, |seed| {
-            passes(servers, *seed, |run| {
+            play_once(servers, *seed, |run| {
                 let mut rng = Rng::with_seed(*seed);
                 begin(run);
                 interrupt_after(run, seed / INSTALLATIONS % moments, &mut rng);
@@ -101,7 +101,7 @@ fn interrupt_every_step(begin: fn(&mut Incident)) {
             })
         })
     });
-    assert_all(&passed.concat());
+    assert_all(&runs.concat());
 }
 
 #[test]

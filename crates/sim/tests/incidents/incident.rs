@@ -52,29 +52,36 @@ pub(crate) fn rounds() -> u64 {
 pub(crate) fn play(kinds: &[Servers], script: impl Fn(&mut Incident) + Sync) {
     let seeds: Vec<u64> = (0..rounds() * INSTALLATIONS * 2).collect();
     for servers in kinds {
-        assert_all(&on_all_cores(&seeds, |seed| passes(*servers, *seed, &script)));
+        assert_all(&on_all_cores(&seeds, |seed| play_once(*servers, *seed, &script)));
     }
 }
 
-pub(crate) fn assert_all(passed: &[bool]) {
-    let failed = passed.iter().filter(|passed| !**passed).count();
-    assert!(failed == 0 && !passed.is_empty(), "{failed} of {} runs failed", passed.len());
+pub(crate) fn assert_all(runs: &[Result<(), String>]) {
+    let files: Vec<&String> = runs.iter().filter_map(|run| run.as_ref().err()).collect();
+    let (failed, all) = (files.len(), runs.len());
+    assert!(
+        failed == 0 && all > 0,
+        "{failed} of {all} runs failed; their events are in {files:#?}"
+    );
 }
 
 /// Plays a script. Then all faults end, and the group has to recover with all invariants kept. A run that fails is repeated,
-/// to save its events in a file.
-pub(crate) fn passes(servers: Servers, seed: u64, mut script: impl FnMut(&mut Incident)) -> bool {
+/// to save its events in a file. The error is the name of that file.
+pub(crate) fn play_once(
+    servers: Servers,
+    seed: u64,
+    mut script: impl FnMut(&mut Incident),
+) -> Result<(), String> {
     let options = options(servers, seed);
     if Incident(World::new(seed, &options)).survives(seed, &mut script) {
-        return true;
+        return Ok(());
     }
     let mut again = Incident(World::new(seed, &Options { journal: true, ..options }));
     again.survives(seed, script);
     let (folder, number) = (env!("CARGO_TARGET_TMPDIR"), FAILURES.fetch_add(1, Ordering::Relaxed));
     let file = format!("{folder}/incident-{number}-{servers:?}-{seed}.txt");
     std::fs::write(&file, again.0.into_journal().0.join("\n")).expect("it can be written");
-    println!("a run failed; its events are in {file}");
-    false
+    Err(file)
 }
 
 /// The seed chooses one node or three, a `check_interval` of 100 ms or 1 s, and whether masters are fenced.
