@@ -81,7 +81,7 @@ soak: deps
 	$(CARGO) test -p redis-failover --bench soak
 
 # Runs the core in the simulator, once per seed. A failing run is printed and shortened, and can be replayed. Then procedures
-# are interrupted at each step, and the mutation tests add mistakes on purpose, and the simulator must find each of them.
+# are interrupted at each step. At last the mutation tests add mistakes on purpose, and the simulator must find each of them.
 sim:
 	$(CARGO) run --release -p failover-sim -- --seeds $(SEEDS) --shrink
 	$(CARGO) run --release -p failover-sim -- --from $(SEEDS) --seeds $(LATE_SEEDS) --late-commits --shrink

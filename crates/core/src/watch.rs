@@ -326,8 +326,8 @@ impl Watch {
             self.process_since = facts.asked_at;
         }
         if another {
+            self.past.ended(before, self.keys_since(Time::ZERO), &facts);
             self.keys.begin_process(now);
-            self.past.ended(before, &facts);
         }
         self.past.note_role(&facts);
         if self.keys.update(before, &facts, self.how == How::Loading, self.flushed_at().is_some()) {

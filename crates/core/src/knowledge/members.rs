@@ -78,7 +78,8 @@ impl Members {
                 let (run_id, since) = (facts.run_id.clone(), watch.answers_since());
                 member.followed = Some(Followed { of, run_id, since });
             }
-            if let Some((last, keys)) = watch.previous_position().zip(watch.keys_before(Time::ZERO))
+            if let Some(last) = watch.previous_position()
+                && let Some(keys) = last.keys
                 && last.history.as_ref().is_none_or(|id| entry.lineage.contains(id))
             {
                 member.keys_left = keys;

@@ -8,6 +8,9 @@ use crate::time::Time;
 use crate::view::State;
 use crate::watch::Watch;
 
+/// A key count needs a new connection: TCP, TLS, the login, the question, and one to spare.
+const ROUND_TRIPS_TO_COUNT: u32 = 5;
+
 impl<'a> Plan<'a> {
     /// Probes an instance now, unless a probe that was sent at `since` or later is on its way.
     pub(crate) fn ask(&mut self, addr: &Addr, since: Time) {
@@ -138,8 +141,11 @@ impl<'a> Plan<'a> {
 
     /// Asks an instance how much it holds. Returns false when it was asked for long enough.
     pub(crate) fn ask_key_count(&mut self, addr: &Addr) -> bool {
-        let (now, timeout) = (self.see.now, self.see.policy.corroboration_timeout);
+        let (now, policy) = (self.see.now, &self.see.policy);
         let Some(watch) = self.see.watches.get(addr) else { return false };
+        // The answer that ends a hang has taken as long as the hang.
+        let round_trip = watch.round_trip().unwrap_or_default().min(policy.command_timeout);
+        let timeout = policy.corroboration_timeout.max(round_trip * ROUND_TRIPS_TO_COUNT);
         let until = watch.keys_asked().unwrap_or(now) + timeout;
         if now >= until {
             return false;

@@ -29,6 +29,8 @@ pub(crate) struct Position {
     pub(crate) second: Option<ReplicationId>,
     /// The offset, which both histories share.
     pub(crate) offset: u64,
+    /// The last key count of that very process.
+    pub(crate) keys: Option<u64>,
     pub(crate) read_at: Time,
 }
 
@@ -50,8 +52,8 @@ pub(super) struct Past {
 }
 
 impl Past {
-    /// The process that reported `last` has ended, and the next one reports `first`.
-    pub(super) fn ended(&mut self, last: Option<&Facts>, first: &Facts) {
+    /// The process that reported `last` and `keys` has ended, and the next one reports `first`.
+    pub(super) fn ended(&mut self, last: Option<&Facts>, keys: Option<u64>, first: &Facts) {
         self.began_as_master = first.is_master();
         self.was_master_at = None;
         self.previous_position = last.map(|facts| {
@@ -59,6 +61,7 @@ impl Past {
                 history: facts.replication_id.clone(),
                 second: facts.second_replication_id.clone(),
                 offset: facts.offset,
+                keys,
                 read_at: facts.asked_at,
             })
         });

@@ -171,3 +171,72 @@ fn a_master_that_loads_is_replaced_when_its_time_is_over_and_not_at_the_next_che
     let reason = &desk.of_kind(Kind::Failover)[0].reason;
     assert!(reason.contains("loading its data for 2010 ms"), "{reason}");
 }
+
+#[test]
+fn the_keys_of_a_foreign_server_do_not_count_for_an_uncounted_one_of_the_group() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    let old_master = Server { life: 10, tells_keys: false, ..desk.servers[&1].clone() };
+    replace(&mut desk, 1, 150);
+    desk.pass(3_000);
+    desk.kill(1);
+    desk.servers.insert(1, Server { mood: Mood::Loads, ..old_master });
+    desk.pass(3_000);
+    desk.kill(1);
+    desk.commands.clear();
+    desk.server(1).tells_keys = true;
+    replace(&mut desk, 1, 150);
+    desk.pass(3_000);
+    assert!(!was_commanded(&desk, 1), "{:?}", desk.commands);
+}
+
+/// The master was filled, hung, and was replaced. Now it has answered on the old connection, which brings no key count.
+fn with_uncounted_old_master(check_interval: Duration) -> Desk {
+    let mut desk = Desk::with(Policy { check_interval, ..Policy::default() });
+    desk.counting_always = false;
+    desk.servers.values_mut().for_each(|server| server.broken = true);
+    desk.server(1).keys = 5_000;
+    desk.hang(1);
+    desk.pass(5_000);
+    desk.servers.values_mut().for_each(|server| server.broken = false);
+    desk.pass(5_000);
+    assert_eq!((desk.master(), desk.entry().saga.is_some()), (2, false));
+    desk.commands.clear();
+    answer_without_count(&mut desk);
+    desk
+}
+
+fn answer_without_count(desk: &mut Desk) {
+    let facts = Facts { keys: None, ..desk.facts(1) };
+    desk.answer_late(1, facts);
+}
+
+#[test]
+fn an_old_master_that_keeps_hanging_before_it_is_counted_does_not_stay_a_second_master() {
+    let mut desk = with_uncounted_old_master(Duration::from_millis(100));
+    for _ in 0..3 {
+        desk.pass(2_700);
+        answer_without_count(&mut desk);
+    }
+    assert!(was_commanded(&desk, 1));
+}
+
+#[test]
+fn a_distant_old_master_gets_the_time_for_a_new_connection_to_report_its_keys() {
+    let mut desk = with_uncounted_old_master(Duration::from_secs(1));
+    desk.pass(600);
+    desk.server(1).mood = Mood::Serves;
+    let facts = desk.facts(1);
+    desk.answer_late(1, facts);
+    desk.pass(3_000);
+    assert!(!was_commanded(&desk, 1), "{:?}", desk.commands);
+}
+
+#[test]
+fn an_old_master_that_answers_but_is_never_counted_does_not_stay_a_second_master() {
+    let mut desk = with_uncounted_old_master(Duration::from_secs(1));
+    (desk.server(1).mood, desk.server(1).tells_keys) = (Mood::Serves, false);
+    answer_without_count(&mut desk);
+    desk.pass(300);
+    assert_eq!(desk.servers[&1].follows, Some(2));
+}
