@@ -305,7 +305,10 @@ impl Watch {
 
     /// Stores facts from a probe or read right after a command. Returns whether more than ages and offsets changed.
     pub fn read(&mut self, now: Time, mut facts: Facts) -> bool {
-        if self.facts.as_ref().is_some_and(|before| before.asked_at > facts.asked_at) {
+        if let Some(newer) = self.facts.as_ref().filter(|known| known.asked_at > facts.asked_at) {
+            if self.how != How::Loading {
+                self.keys.note_overtaken(&facts, newer);
+            }
             return false;
         }
         if let Some(before) = &self.facts {

@@ -99,11 +99,24 @@ impl KeyCounts {
             // It holds only part of its data, so a count means nothing, and neither does a missing one.
             self.asked = None;
         } else if let Some(keys) = facts.keys.or(counted) {
-            self.last = Some((keys, facts.asked_at));
-            self.first.get_or_insert(keys);
-            (self.outdated, self.asked) = (false, None);
-            self.most = self.most.max(keys);
+            self.note_count(keys, facts.asked_at);
         }
         replaced.is_some() && self.last.is_some_and(|(_, asked_at)| asked_at < facts.asked_at)
+    }
+
+    /// Takes the count from an answer that arrived after a `newer` reading. The result of a command has no count of its own.
+    pub(super) fn note_overtaken(&mut self, late: &Facts, newer: &Facts) {
+        let is_same_data = late.run_id == newer.run_id && !newer.is_other_data(late);
+        let is_latest = self.last.is_none_or(|(_, asked_at)| asked_at < late.asked_at);
+        if let Some(keys) = late.keys.filter(|_| is_same_data && is_latest) {
+            self.note_count(keys, late.asked_at);
+        }
+    }
+
+    fn note_count(&mut self, keys: u64, asked_at: Time) {
+        self.last = Some((keys, asked_at));
+        self.first.get_or_insert(keys);
+        (self.outdated, self.asked) = (false, None);
+        self.most = self.most.max(keys);
     }
 }

@@ -459,3 +459,23 @@ fn a_refusal_queued_while_this_node_was_paused_does_not_date_the_comeback() {
     let comeback = watch.comeback().expect("it was away");
     assert_eq!((comeback.earliest, comeback.seen_at), (Some(at(10)), at(5051)));
 }
+
+#[test]
+fn the_key_count_in_an_overtaken_answer_is_kept_if_it_is_of_the_same_data() {
+    let count_after = |change: fn(&mut Facts)| {
+        let mut watch = Watch::new(at(0), &addr(1), &policy());
+        for ms in [0, 20] {
+            watch.read(at(ms), Facts { keys: None, ..master(at(ms)) });
+        }
+        for (ms, keys) in [(10, 7), (5, 3)] {
+            let mut late = Facts { keys: Some(keys), ..master(at(ms)) };
+            change(&mut late);
+            watch.read(at(30), late);
+        }
+        assert_eq!(watch.facts().map(|facts| facts.asked_at), Some(at(20)));
+        watch.keys_now()
+    };
+    assert_eq!(count_after(|_| ()), Some(7));
+    assert_eq!(count_after(|late| late.run_id = Some("earlier".into())), None);
+    assert_eq!(count_after(|late| late.replication_id = Some(crate::sample::id("earlier"))), None);
+}

@@ -25,7 +25,9 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
         return Err(format!("was already tried in this failover: {}", attempt.reason));
     }
     let facts = read(contest, addr)?;
-    if contest.master_facts().is_some_and(|master| same_process(master, facts)) {
+    if contest.is_the_master_itself(addr)
+        || contest.master_facts().is_some_and(|master| same_process(master, facts))
+    {
         return Err("is the recorded master under another address".into());
     }
     if let Some(member) = attached_twin(contest, addr, facts) {

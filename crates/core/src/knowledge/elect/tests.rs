@@ -1,5 +1,5 @@
 use super::*;
-use crate::event::Probed;
+use crate::event::{Health, Probed};
 use crate::instance::{Flavor, Link, Memory, Role};
 use crate::knowledge::watches::Watches;
 use crate::policy::{AcrossLocations, InstancePolicy, Policy};
@@ -594,4 +594,28 @@ fn a_server_in_cluster_mode_is_refused_since_it_refuses_to_be_promoted() {
     case.replica(2, |facts| facts.is_clustered = true);
     assert_eq!(case.chosen(), None);
     assert!(case.refusal(2).contains("cluster mode"));
+}
+
+#[test]
+fn a_restarted_master_that_is_read_first_by_its_host_name_does_not_replace_itself() {
+    let mut case = Case::new();
+    let restarted = Facts {
+        run_id: Some("again".into()),
+        replication_id: Some(id("new")),
+        second_replication_id: Some(id("h")),
+        ..master(at(10))
+    };
+    case.hear(2, restarted.clone());
+    assert_eq!(case.chosen(), Some(2), "another server with these facts is a candidate");
+    let watch = case.watches.get_mut(&addr(2)).expect("it is watched");
+    watch.ask(at(10), at(10));
+    let (seq, _) = watch.due(at(10), &case.policy).expect("asked");
+    let (facts, socket) = (Some(Box::new(restarted)), Some(addr(1).into()));
+    watch.probed(
+        at(10),
+        seq,
+        Probed::Replied { health: Health::Fine, facts, socket },
+        &case.policy,
+    );
+    assert_eq!(case.refusal(2), "is the recorded master under another address");
 }
