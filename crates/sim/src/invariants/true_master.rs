@@ -6,6 +6,7 @@ use std::time::Duration;
 use failover_core::action::Command;
 use failover_core::policy::{OnFailedFailover, Policy};
 use failover_core::record::{Kind, Phase, Status};
+use failover_core::time::Time;
 
 use super::{Observation, Truth};
 use crate::model_redis::{ModelRole, ProcessState};
@@ -20,16 +21,24 @@ pub(crate) struct TrueMaster {
     answered_before: Duration,
     /// The processes that were sent a promotion during the current failover.
     sent: Vec<(usize, u32)>,
+    /// When the last proposal was made. A leader cannot take it back for what it learns before the commit.
+    proposed_at: Time,
 }
 
 impl TrueMaster {
     pub(crate) fn new(policy: Policy) -> Self {
-        Self { answered_before: policy.check_interval * 3, policy, sent: Vec::new() }
+        Self {
+            answered_before: policy.check_interval * 3,
+            policy,
+            sent: Vec::new(),
+            proposed_at: Time::ZERO,
+        }
     }
 
-    /// Whether the leader had time to notice a restart of this age. After a pause it relies on an answer for a little longer.
-    fn could_be_known(&self, age: Duration, truth: &Truth<'_>) -> bool {
-        let was_paused = truth.reachability.all_awake_for(truth.now) < age;
+    /// Whether the leader had time to notice a restart. After a pause it relies on an answer for a little longer.
+    fn could_be_known(&self, restart: Time, truth: &Truth<'_>) -> bool {
+        let was_paused = truth.reachability.all_awake_for(truth.now) < truth.now.since(restart);
+        let age = self.proposed_at.since(restart);
         age > if was_paused { self.policy.testimony_age_max } else { RESTARTED_BEFORE }
     }
 
@@ -51,6 +60,9 @@ impl TrueMaster {
         {
             self.sent.push((server, truth.servers[server].life()));
         }
+        if let Observation::Proposed { .. } = seen {
+            self.proposed_at = truth.now;
+        }
         let Observation::Committed { before: Some(before) } = seen else { return Ok(()) };
         let Some(entry) = truth.entry else { return Ok(()) };
         if entry.master != before.master
@@ -58,7 +70,7 @@ impl TrueMaster {
             && truth.servers[new].role() != ModelRole::Master
             // Changes since the server was read do not count.
             && truth.servers[new].running() == ProcessState::Up
-            && self.could_be_known(truth.now.since(truth.servers[new].state_since()), truth)
+            && self.could_be_known(truth.servers[new].state_since(), truth)
             && !truth.changed_by_hand[new]
         {
             return Err(format!("{} is recorded as the master, but is a replica", entry.master));
