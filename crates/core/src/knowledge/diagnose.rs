@@ -136,7 +136,7 @@ impl See<'_> {
             };
             return (Diagnosis::WholeGroupUnreachable, why);
         }
-        if let Some(reasons) = self.why_no_candidate() {
+        if let Some(reasons) = self.why_no_candidate().filter(|_| !self.is_candidate_promoted()) {
             let why = format!("{died}, and no replica can take over: {reasons}");
             return (Diagnosis::NoEligibleReplica, why);
         }
@@ -149,6 +149,15 @@ impl See<'_> {
             Some((_, why)) => (Diagnosis::of_death(death), format!("{died}; {why}")),
             None => (Diagnosis::of_death(death), died),
         }
+    }
+
+    /// Whether the elected process answers as a master, which the record does not say yet.
+    fn is_candidate_promoted(&self) -> bool {
+        let saga = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Decided);
+        saga.filter(|saga| saga.history.kind.promotes()).is_some_and(|saga| {
+            let facts = self.watches.current_master(&saga.target);
+            facts.is_some_and(|facts| facts.run_id == saga.target_run_id)
+        })
     }
 
     /// What is wrong with a master that answers, before its replicas are looked at.

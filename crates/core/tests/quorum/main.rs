@@ -830,3 +830,36 @@ fn a_replica_that_copies_the_restarted_master_has_nothing_that_the_master_lacks(
     desk.pass(3_000);
     assert_eq!(desk.diagnosis(), "Healthy");
 }
+
+#[test]
+fn voters_that_are_asked_again_after_a_slow_decision_get_time_to_answer() {
+    let mut desk = Desk::new();
+    desk.kill_master();
+    desk.slow = true;
+    desk.testify("b", 1, desk.now, Some(Death::Refusing));
+    desk.pass(1_200);
+    let (id, changes) = desk.proposed.remove(0);
+    desk.handle(Event::Committed { id: Some(id), changes });
+    desk.pass(900);
+    assert_eq!((desk.epoch(), desk.promotions()), (1, vec![]), "the vote is too old");
+    assert_eq!(desk.diagnosis(), "MasterCrashed");
+    desk.pass(300);
+    assert_eq!(desk.diagnosis(), "QuorumLost");
+}
+
+#[test]
+fn a_promotion_that_is_not_recorded_yet_is_no_lack_of_candidates() {
+    let mut desk = Desk::new();
+    desk.servers.extend([(REPLICA, replica(down())), (OTHER, Server::Refuses)]);
+    desk.kill_master_alone();
+    desk.testify("b", 1, desk.now, Some(Death::Refusing));
+    assert_eq!(desk.promotions(), [REPLICA]);
+    desk.handle(Event::Leadership(Leadership::Follower { leader: node("b") }));
+    desk.servers.insert(REPLICA, master(&[]));
+    desk.of_history.insert(REPLICA, "promoted".to_owned());
+    desk.handle(Event::Ended { addr: addr(REPLICA) });
+    assert_eq!(desk.diagnosis(), "MasterCrashed");
+    desk.restarted = Some(REPLICA);
+    desk.handle(Event::Ended { addr: addr(REPLICA) });
+    assert_eq!(desk.diagnosis(), "NoEligibleReplica", "another process was not promoted");
+}

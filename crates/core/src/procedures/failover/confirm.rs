@@ -55,7 +55,10 @@ impl Failover {
         }
         let later = if may_wait || now >= until { now + policy.check_interval } else { until };
         plan.wake_at(votes.again_at.map_or(later, |at| at.min(later)));
-        self.contradict(Dissent::of_voters(votes.silent, missing));
+        // The votes may have expired during a slow hook or commit, and the voters were only just asked again.
+        if !votes.silent || now >= self.noticed_at(now) + policy.testimony_age_max {
+            self.contradict(Dissent::of_voters(votes.silent, missing));
+        }
         false
     }
 
