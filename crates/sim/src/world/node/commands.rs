@@ -68,7 +68,7 @@ impl World {
         self.handle_shell_outputs(node, server, outputs);
     }
 
-    /// Checks the lease right before the write. Returns the token and the command if the command may be sent.
+    /// Checks the deadline and the lease right before the write. Returns the token and the command if it may be sent.
     pub(super) fn command_if_allowed(
         &self,
         node: usize,
@@ -78,6 +78,9 @@ impl World {
         let order = self.nodes[node].shell.command_in_flight(server, id)?;
         if self.wrong == Some(DriverMistake::IgnoreLease) {
             return Some((order.token, order.command.clone()));
+        }
+        if self.local(node) >= order.deadline {
+            return None;
         }
         let may = match order.by {
             None => self.broker.allows(node, order.token, self.now),
