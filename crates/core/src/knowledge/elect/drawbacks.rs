@@ -38,9 +38,9 @@ impl Drawback {
 /// others cannot copy from.
 pub(crate) fn penalty(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> (bool, bool, usize) {
     // The master may be too small itself. An instance of its size is no worse then, but one that fits the data is better.
-    let used = contest.master_facts().and_then(|master| master.memory);
+    let used = contest.master_facts().and_then(|master| master.memory).map(|memory| memory.used);
     let is_full =
-        facts.memory.zip(used).is_some_and(|(own, of)| !own.evicts && own.is_exceeded_by(of.used))
+        facts.memory.is_some_and(|own| !own.evicts && own.is_exceeded_by(used.unwrap_or(own.used)))
             && !contest.policy.has(Mutation::MemoryIgnored);
     (too_small(contest, facts).is_some(), is_full, cannot_read(contest, addr, facts).count())
 }

@@ -568,7 +568,11 @@ fn a_replica_with_too_little_memory_ranks_last_among_equals_but_is_eligible() {
     assert!(election.note.is_some_and(|note| note.contains("maxmemory")));
     // Promoting a replica that is behind would lose writes, so the small one wins.
     assert_eq!(case(uses(60, 0)).replica(3, |facts| facts.offset = 90).chosen(), Some(2));
-    assert_eq!(case(None).replica(3, |_| ()).chosen(), Some(2), "the size of the data is unknown");
+    assert_eq!(
+        case(None).replica(3, |_| ()).chosen(),
+        Some(3),
+        "without the master's size, its own shows that it is full"
+    );
     assert_eq!(case(uses(60, 50)).replica(3, |_| ()).chosen(), Some(3), "the master was full too");
     // A cache that evicts keys already goes on doing so.
     let cache = Some(Memory { used: 60, max: 50, evicts: true });
