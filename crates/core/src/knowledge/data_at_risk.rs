@@ -30,7 +30,9 @@ impl See<'_> {
         // A server that is busy with a full copy reports no count, but has at least what it has loaded.
         let loaded =
             other.facts().filter(|_| self.manners().counts_alone).map(|facts| facts.offset);
-        let (held, keys) = (master.keys_now()?, other.keys_now().or(loaded)?);
+        let elsewhere = |addr| self.facts_from_other_node(addr)?.1.keys;
+        let held = master.keys_now().or_else(|| elsewhere(&self.record.master))?;
+        let keys = elsewhere(addr).or(other.keys_now()).or(loaded)?;
         let missed = is_negligible(held.max(self.most_keys_of_master()), keys)
             && !self.policy.has(Mutation::EmptyIsFollowed);
         (missed && keys >= KEYS_MIN).then_some(keys)

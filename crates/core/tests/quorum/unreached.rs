@@ -8,7 +8,10 @@ use crate::desk::*;
 
 /// The master died and was replaced. Its host does not answer the leader any more.
 fn after_a_failover() -> Desk {
-    let mut desk = Desk::new();
+    fail_over(Desk::new())
+}
+
+fn fail_over(mut desk: Desk) -> Desk {
     desk.kill_master();
     desk.testify("b", 1, desk.now, Some(Death::Refusing));
     let (.., id) = desk.commands.remove(0);
@@ -130,6 +133,59 @@ fn its_keys_are_compared_with_what_that_node_counted_on_the_recorded_master() {
         desk.testify_with("b", 1, desk.now, None, sights.into());
         desk.pass(500);
         assert_eq!(desk.commands.iter().any(|(to, ..)| *to == MASTER), is_demoted, "{run_id}");
+    }
+}
+
+/// After a failover from a master with 5,000 keys to a replica with 10.
+fn after_a_failover_from_a_full_master() -> Desk {
+    let mut desk = Desk::new();
+    desk.probes = Some(Vec::new());
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    let full =
+        Facts { keys: Some(5_000), ..desk.facts(MASTER, Role::Master { replicas: Vec::new() }) };
+    for (port, seq, _) in desk.probes.take().expect("they wait") {
+        let facts = Some(Box::new(full.clone()));
+        let outcome = Probed::Replied { health: Health::Fine, facts, socket: None };
+        match port {
+            MASTER => desk.handle(Event::Probed { addr: addr(port), seq, outcome }),
+            _ => desk.probed(port, seq),
+        }
+    }
+    let mut desk = fail_over(desk);
+    // The leader loses the next process before it can count its keys.
+    for server in [Server::Loads, Server::Unreachable] {
+        desk.servers.insert(MASTER, server);
+        desk.pass(5_000);
+    }
+    desk
+}
+
+#[test]
+fn it_keeps_its_data_if_the_recorded_master_has_almost_none() {
+    const UNREACHED: u16 = 9;
+    for recorded in [REPLICA, UNREACHED] {
+        for (keys, is_demoted) in [(5_000, false), (500, true)] {
+            let mut desk = after_a_failover_from_a_full_master();
+            if recorded == UNREACHED {
+                desk.servers.extend([REPLICA, UNREACHED].map(|port| (port, Server::Unreachable)));
+                let mut entry =
+                    GroupEntry::clone(desk.fleet.record().entry(&group()).expect("an entry"));
+                entry
+                    .instances
+                    .insert(addr(UNREACHED), Known { attached: true, ..Known::default() });
+                entry.succeed(&addr(UNREACHED));
+                entry.master_run_id = Some(UNREACHED.to_string().into());
+                commit(&mut desk, group(), entry);
+            }
+            let mut sights =
+                [MASTER, recorded].map(|port| sight(port, Role::Master { replicas: Vec::new() }));
+            let (old, _) = sights[0].facts.as_mut().expect("it was read");
+            (old.run_id, old.keys) = (Some("again".into()), Some(keys));
+            desk.testify_with("b", 1, desk.now, None, sights.into());
+            desk.pass(500);
+            let was_told = desk.commands.iter().any(|(to, ..)| *to == MASTER);
+            assert_eq!(was_told, is_demoted, "{keys} keys, master {recorded}");
+        }
     }
 }
 
