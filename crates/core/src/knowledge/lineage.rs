@@ -21,7 +21,7 @@ pub(crate) fn lineage<'a>(contest: &'a Contest<'_>) -> Vec<&'a ReplicationId> {
         .facts_as_master()
         .and_then(|facts| facts.replication_id.as_ref())
         // If the record lists the id as an older one, the reading predates the last update of the record.
-        .filter(|id| !contest.emptied && !contest.record.lineage.contains(id));
+        .filter(|id| !contest.emptied && contest.record.is_new_history(id));
     let recorded = contest.record.lineage.iter();
     if has_unchecked_restart(contest) {
         // The master may have lost everything, and so may its replicas, unless one of them shows otherwise.
@@ -57,7 +57,7 @@ fn history_of_first_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replication
             read_at < copied.at && (copied.was_seen || in_time)
         })
         .max_by_key(|copied| copied.at)?;
-    let fits = !contest.record.lineage.contains(&newest.id)
+    let fits = contest.record.is_new_history(&newest.id)
         && !is_foreign_history(&contest.record, &contest.watches, &newest.id);
     fits.then_some(&newest.id)
 }
@@ -74,14 +74,14 @@ fn history_of_complete_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replicat
     let of_copy = |watch: &'a Watch| {
         let facts = watch.facts().filter(|facts| !facts.is_master())?;
         let follows = entry.follows_master(facts);
-        let id = facts.replication_id.as_ref().filter(|id| !entry.lineage.contains(id))?;
+        let id = facts.replication_id.as_ref().filter(|id| entry.is_new_history(id))?;
         let went_on = facts.second_replication_id.as_ref();
         let is_other = !went_on.is_some_and(|id| entry.lineage.contains(id));
         let is_whole = !is_less(watch.keys_now()?, most, EMPTY_SHARE);
         let fits = follows && facts.was_linked() && is_other && is_whole;
         let is_its = was_fed(watch, facts) && !is_foreign_history(entry, watches, id);
-        // The record drops old histories, and an instance that was down during several failovers comes back with such a
-        // history.
+        // An instance that was down during several failovers may come back with a history that left the record before this
+        // node started.
         let is_newer =
             || newest_since(entry, watches).is_none_or(|since| watch.history_since() >= since);
         (fits && is_its && is_newer()).then_some((watch.history_since(), id))

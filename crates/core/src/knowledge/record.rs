@@ -6,11 +6,16 @@ use std::time::Duration;
 
 use super::context::Context;
 use crate::addr::Addr;
+use crate::instance::ReplicationId;
+use crate::limits::LINEAGE_MAX;
 use crate::node::NodeId;
 use crate::record::{
     GroupEntry, HistoryEntry, Kind, Known, Outcome, Phase, Revision, Saga, Status, Step,
 };
 use crate::time::Time;
+
+/// How many histories a node remembers after they have left the record. One restart of a master can begin three.
+const DROPPED_HISTORIES_MAX: usize = 32;
 
 /// The committed entry of the group. Only a commit replaces it.
 #[derive(Debug)]
@@ -23,6 +28,8 @@ pub(crate) struct RecordedGroup {
     gave_up_at: Time,
     /// When this node heard which process is the master.
     process_known_at: Time,
+    /// The histories that newer ones have pushed out of the entry, newest first.
+    dropped_histories: Vec<ReplicationId>,
 }
 
 impl Deref for RecordedGroup {
@@ -35,7 +42,14 @@ impl Deref for RecordedGroup {
 
 impl RecordedGroup {
     pub(crate) fn new(now: Time, entry: Arc<GroupEntry>, revision: Revision) -> Self {
-        Self { entry, revision, began: None, gave_up_at: now, process_known_at: now }
+        Self {
+            entry,
+            revision,
+            began: None,
+            gave_up_at: now,
+            process_known_at: now,
+            dropped_histories: Vec::new(),
+        }
     }
 
     /// The revision of the committed entry.
@@ -92,6 +106,12 @@ impl RecordedGroup {
         self.process_known_at
     }
 
+    /// Whether this node has never seen a history in the record. Only such a one can be newer than all recorded ones: a full
+    /// copy can stall for a minute, and then deliver a history that is long over.
+    pub(crate) fn is_new_history(&self, id: &ReplicationId) -> bool {
+        !self.lineage.contains(id) && !self.dropped_histories.contains(id)
+    }
+
     /// Applies a committed change. Returns the entry before it.
     pub(crate) fn commit(
         &mut self,
@@ -128,7 +148,18 @@ impl RecordedGroup {
             self.began = None;
         }
         self.date_saga(ctx.now, ctx.me);
+        self.note_dropped_histories(&before);
         before
+    }
+
+    fn note_dropped_histories(&mut self, before: &GroupEntry) {
+        // With room left, a history is missing only because the group was registered again, and may still be the newest.
+        if self.lineage.len() < LINEAGE_MAX {
+            return;
+        }
+        let dropped = before.lineage.iter().filter(|id| !self.entry.lineage.contains(id));
+        self.dropped_histories.splice(..0, dropped.cloned());
+        self.dropped_histories.truncate(DROPPED_HISTORIES_MAX);
     }
 
     /// Notes when the open change began. Two nodes' clocks cannot be compared, so the age of a change that another leader

@@ -147,6 +147,7 @@ fn learn_from_replicas(see: &See<'_>, entry: &mut GroupEntry) {
         let is_back = facts.asked_at >= watch.answers_since();
         if let Some(id) =
             facts.replication_id.as_ref().filter(|_| is_checked && is_back && facts.link_up())
+            && see.record.is_new_history(id)
             && !entry.lineage.contains(id)
             && !is_foreign_history(entry, &see.watches, id)
         {

@@ -200,6 +200,43 @@ fn a_late_answer_of_a_hung_replica_does_not_change_the_masters_history() {
 }
 
 #[test]
+fn a_stalled_copy_of_a_history_that_has_left_the_record_is_not_the_newest() {
+    for fail in [Desk::hang, Desk::kill] {
+        let mut desk = restarted(10, |desk| desk.server(2).broken = false);
+        for history in ["stalled", "one", "two", "three", "four"] {
+            desk.server(1).history = history.to_owned();
+            desk.pass(3000);
+        }
+        assert!(!desk.entry().lineage.contains(&ReplicationId("stalled".into())));
+        let late = desk.server(3);
+        (late.history, late.offset) = ("stalled".to_owned(), 200);
+        fail(&mut desk, 1);
+        desk.pass(3000);
+        assert_eq!(desk.master(), 2, "3 lacks all that was written in four histories");
+    }
+}
+
+#[test]
+fn a_replica_whose_link_outlived_its_history_does_not_bring_it_back_into_the_record() {
+    let mut desk = restarted(10, |desk| desk.server(2).broken = false);
+    for history in ["stalled", "one", "two", "three", "four"] {
+        desk.server(1).history = history.to_owned();
+        desk.pass(3000);
+    }
+    let before = desk.entry().lineage.clone();
+    desk.hang(3);
+    while !desk.unanswered.contains_key(&3) {
+        desk.pass(1);
+    }
+    let mut facts = desk.facts(3);
+    facts.role = Role::Replica { master: addr(1), link: Link::Up { last_io_secs: 0 } };
+    facts.replication_id = Some(ReplicationId("stalled".into()));
+    desk.answer_late(3, facts);
+    desk.pass(100);
+    assert_eq!(desk.entry().lineage, before);
+}
+
+#[test]
 fn a_master_that_went_back_to_an_old_snapshot_is_replaced_and_one_that_lacks_nothing_is_not() {
     for (offset, master) in [(100, 1), (60, 2)] {
         let mut desk = restarted(10, |desk| {
