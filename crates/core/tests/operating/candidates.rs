@@ -1,4 +1,6 @@
-//! Candidates that fail, and those that must not be promoted even by force.
+//! The successor that a group shows, candidates that fail, and those that must not be promoted even by force.
+
+use failover_core::view::Severity;
 
 use super::desk::*;
 
@@ -64,4 +66,70 @@ fn the_plan_of_a_failover_does_not_call_one_ping_a_lost_write() {
         assert_eq!(answer.bytes_possibly_lost, Some(lost));
         assert!(answer.plan[0].contains(sentence), "{}", answer.plan[0]);
     }
+}
+
+#[test]
+fn a_group_shows_its_successor_and_its_severity() {
+    let mut desk = Desk::new();
+    let healthy = desk.view();
+    assert_eq!(healthy.severity, Severity::Ok);
+    desk.pause(None);
+    desk.kill(1);
+    desk.pass(3000);
+    let dead = desk.view();
+    assert_eq!((dead.severity, &dead.successor), (Severity::Error, &healthy.successor));
+
+    desk.resume();
+    desk.pass(3000);
+    let replaced = desk.view();
+    assert_eq!(Some(&replaced.master), healthy.successor.as_ref());
+    assert_eq!((replaced.diagnosis.name, replaced.severity), ("Healthy", Severity::Warning));
+    desk.start(1);
+    assert_eq!(desk.view().severity, Severity::Ok);
+}
+
+#[test]
+fn writes_between_two_readings_are_no_lag_and_do_not_change_the_successor() {
+    let mut desk = Desk::new();
+    desk.server(3).priority = 10;
+    // After their returns the replicas are read at other times than the master.
+    for port in [2, 3] {
+        desk.kill(port);
+        desk.pass(333);
+        desk.start(port);
+    }
+    desk.pass(5000);
+    let lags = |desk: &Desk| -> Vec<Option<u64>> {
+        desk.view().instances.iter().map(|instance| instance.lag_bytes).collect()
+    };
+    for _ in 0..300 {
+        desk.servers.values_mut().for_each(|server| server.offset += 1000);
+        desk.pass(10);
+        assert_eq!((lags(&desk), desk.view().successor), (vec![Some(0); 3], Some(addr(3))));
+    }
+    desk.server(1).offset += 70;
+    desk.server(2).offset += 70;
+    desk.pass(2500);
+    assert_eq!(lags(&desk), [0, 0, 70].map(Some));
+    assert_eq!(desk.view().successor, Some(addr(2)));
+}
+
+#[test]
+fn a_candidate_that_refuses_is_not_retried_in_a_busy_loop_while_another_is_in_doubt() {
+    let policy = Policy {
+        max_down_time: Duration::from_secs(2),
+        crash_down_time: Duration::from_secs(2),
+        ..Policy::default()
+    };
+    let mut desk = Desk::with(policy);
+    desk.server(3).refuses_commands = true;
+    desk.hang(1);
+    desk.pass(2_000);
+    desk.server(2).mood = Mood::Refuses;
+    desk.handle(Event::Ended { addr: addr(2) });
+    desk.pass(10_000);
+    assert!((2..60).contains(&desk.commands.len()), "{} commands", desk.commands.len());
+    let failed = desk.of_kind(Kind::Failover);
+    assert!((1..=5).contains(&failed.len()), "{} failovers", failed.len());
+    assert!(failed.iter().all(|entry| entry.outcome == Outcome::Failed));
 }

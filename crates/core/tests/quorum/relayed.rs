@@ -225,3 +225,129 @@ fn as_the_new_master_it_is_replaced_within_the_cooldown_if_another_node_sees_it_
         assert_eq!(desk.promotions() == [OTHER], is_replaced, "{death:?}");
     }
 }
+
+#[test]
+fn a_candidate_that_only_another_node_reaches_is_commanded_through_it() {
+    let mut desk = Desk::new();
+    desk.servers.insert(REPLICA, Server::Silent);
+    desk.servers.insert(OTHER, Server::Silent);
+    desk.servers.insert(MASTER, Server::Refuses);
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    desk.pass(1_500);
+    let role = Role::Replica { master: addr(MASTER), link: down() };
+    let reached = sight(OTHER, role);
+    desk.testify_with("b", 1, desk.now, Some(Death::Refusing), vec![reached]);
+    let (port, command, via, id) = desk.commands.last().expect("a command").clone();
+    assert_eq!((port, via), (OTHER, Some(node("b"))));
+    assert!(matches!(command, Command::Promote { .. }));
+    let promoted = facts(desk.now, OTHER, Role::Master { replicas: Vec::new() });
+    let result = CommandResult::Done { facts: Box::new(promoted), warnings: Vec::new() };
+    desk.handle(Event::Commanded { group: group(), id, result });
+    assert_eq!(desk.view().master, addr(OTHER));
+
+    // The old master returns as a master, and the leader still cannot reach the new master.
+    desk.commands.clear();
+    desk.servers.insert(MASTER, master(&[]));
+    for _ in 0..50 {
+        desk.pass(100);
+        let sights = vec![sight(OTHER, Role::Master { replicas: Vec::new() })];
+        desk.testify_with("b", 1, desk.now, None, sights);
+    }
+    let told = desk.commands.iter().find(|(port, ..)| *port == MASTER);
+    let follow = |command: &Command| matches!(command, Command::Follow { master, .. } if *master == addr(OTHER));
+    assert!(told.is_some_and(|(_, command, ..)| follow(command)), "{:?}", desk.view().diagnosis);
+}
+
+#[test]
+fn a_candidate_that_lets_only_another_node_in_is_commanded_through_it() {
+    let mut desk = Desk::new();
+    desk.servers.insert(REPLICA, Server::Denies);
+    desk.servers.insert(OTHER, Server::Denies);
+    desk.pass(3_500);
+    desk.kill_master_alone();
+    assert!(desk.promotions().is_empty());
+    let reached = vec![sight(OTHER, Role::Replica { master: addr(MASTER), link: down() })];
+    desk.testify_with("b", 1, desk.now, Some(Death::Refusing), reached);
+    let (port, command, via, _) = desk.commands.last().expect("a command").clone();
+    assert_eq!((port, via), (OTHER, Some(node("b"))));
+    assert!(matches!(command, Command::Promote { .. }));
+}
+
+#[test]
+fn a_replica_that_only_another_node_reaches_can_replace_a_master_that_restarted_empty() {
+    let mut desk = Desk::new();
+    desk.servers.insert(OTHER, Server::Silent);
+    desk.pass(3_500);
+    desk.emptied = true;
+    desk.servers.insert(REPLICA, replica(down()));
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    desk.pass(20);
+    let mut ahead = sight(OTHER, Role::Replica { master: addr(MASTER), link: down() });
+    ahead.facts.as_mut().expect("it was read").0.offset += 1_000;
+    desk.testify_with("b", 1, desk.now, Some(Death::Emptied), vec![ahead]);
+    desk.pass(20);
+    assert_eq!(desk.promotions(), [OTHER], "{}", desk.view().diagnosis.reason);
+}
+
+#[test]
+fn another_nodes_reading_from_before_the_masters_death_must_be_refreshed() {
+    let mut desk = Desk::new();
+    desk.servers.insert(OTHER, Server::Silent);
+    desk.pass(3_500);
+    desk.servers.insert(MASTER, Server::Refuses);
+    desk.servers.insert(REPLICA, replica(down()));
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    let reached = |age_us: u64| {
+        let role = Role::Replica { master: addr(MASTER), link: down() };
+        let mut sight = sight(OTHER, role);
+        if let Some((facts, age)) = &mut sight.facts {
+            facts.offset += 1_000;
+            *age = age_us;
+        }
+        vec![sight]
+    };
+    desk.testify_with("b", 1, desk.now, Some(Death::Refusing), reached(900_000));
+    desk.pass(20);
+    assert!(desk.promotions().is_empty(), "the one that is ahead was read before the death");
+    desk.testify_with("b", 1, desk.now, Some(Death::Refusing), reached(0));
+    assert_eq!(desk.promotions(), [OTHER], "{}", desk.view().diagnosis.reason);
+}
+
+#[test]
+fn another_nodes_reading_from_before_a_candidate_was_lost_must_be_refreshed() {
+    let mut desk = Desk::new();
+    desk.kill_master();
+    desk.servers.insert(REPLICA, Server::Refuses);
+    desk.servers.insert(OTHER, Server::Refuses);
+    let asked_at = desk.now;
+    desk.pass(20);
+    for port in [REPLICA, OTHER] {
+        desk.handle(Event::Ended { addr: addr(port) });
+    }
+    desk.pass(20);
+    let reached = || vec![sight(OTHER, Role::Replica { master: addr(MASTER), link: down() })];
+    desk.testify_with("b", 1, asked_at, Some(Death::Refusing), reached());
+    desk.pass(20);
+    assert!(desk.promotions().is_empty(), "it died after it was read there");
+    desk.testify_with("b", 1, desk.now, Some(Death::Refusing), reached());
+    assert_eq!(desk.promotions(), [OTHER], "{}", desk.view().diagnosis.reason);
+}
+
+#[test]
+fn a_replica_that_only_another_node_reaches_can_veto() {
+    let mut desk = Desk::new();
+    for port in [MASTER, REPLICA, OTHER] {
+        desk.servers.insert(port, Server::Silent);
+    }
+    desk.pass(5_000);
+    // No node reaches the master, and this node does not reach the replicas. They keep following
+    // the master.
+    for _ in 0..600 {
+        let follows = || Role::Replica { master: addr(MASTER), link: up() };
+        let sights = vec![sight(REPLICA, follows()), sight(OTHER, follows())];
+        desk.testify_with("b", 1, desk.now, Some(Death::Unreachable), sights);
+        desk.pass(100);
+    }
+    assert_eq!((desk.epoch(), desk.promotions()), (0, vec![]));
+    assert_eq!(desk.diagnosis(), "MasterUnreachableFromHere");
+}

@@ -82,3 +82,18 @@ fn a_switchover_that_loses_to_a_forgotten_replica_is_not_answered_as_done() {
         matches!(desk.answers[..], [Answer::Refused { code: RefusalCode::Busy, .. }, Answer::Done]);
     assert!(is_refused, "{:?}", desk.answers);
 }
+
+#[test]
+fn a_switchover_request_that_waits_for_silent_replicas_causes_no_busy_loop() {
+    let mut desk = Desk::new();
+    for port in [REPLICA, OTHER] {
+        desk.servers.insert(port, Server::Silent);
+    }
+    desk.kill_master_alone();
+    desk.pass(100);
+    let (group, to, timeout) = (group(), None, Duration::from_secs(2));
+    let request = Request::Switchover { group, to, timeout, dry_run: false, by: None };
+    desk.handle(Event::Request { id: 7, request });
+    desk.pass(500);
+    assert!(matches!(desk.answers.last(), Some(Answer::Refused { .. })), "{:?}", desk.answers);
+}

@@ -541,3 +541,41 @@ fn a_decision_is_undone_when_a_replica_that_only_another_node_reaches_hears_from
     assert_eq!(desk.promotions(), [0; 0]);
     assert_eq!(desk.view().history[0].outcome, Outcome::Undone);
 }
+
+#[test]
+fn a_candidate_is_not_given_up_for_a_lease_that_ran_out_for_a_moment() {
+    let mut desk = Desk::new();
+    desk.kill_master();
+    desk.testify("b", 1, desk.now, Some(Death::Refusing));
+    for round in 1..5 {
+        assert_eq!(desk.promotions(), vec![REPLICA; round]);
+        let id = desk.commands.last().expect("a command").3;
+        let result = CommandResult::NotSent("the lease ran out".to_owned());
+        desk.handle(Event::Commanded { group: group(), id, result });
+        assert_eq!(desk.promotions(), vec![REPLICA; round], "not in a busy loop");
+        desk.testify("b", 1, desk.now, Some(Death::Refusing));
+        desk.pass(250);
+    }
+    assert_eq!(desk.epoch(), 1);
+}
+
+#[test]
+fn a_repoint_that_was_not_sent_is_retried_without_a_busy_loop() {
+    let mut desk = Desk::new();
+    desk.kill_master();
+    desk.testify("b", 1, desk.now, Some(Death::Refusing));
+    let promoted = facts(desk.now, REPLICA, Role::Master { replicas: Vec::new() });
+    desk.servers.insert(REPLICA, master(&[]));
+    let id = desk.commands.last().expect("a promotion").3;
+    let result = CommandResult::Done { facts: Box::new(promoted), warnings: Vec::new() };
+    desk.handle(Event::Commanded { group: group(), id, result });
+    for _ in 0..3 {
+        let (port, _, _, id) = desk.commands.pop().expect("a command");
+        assert_eq!(port, OTHER);
+        desk.commands.clear();
+        let result = CommandResult::NotSent("the lease ran out".to_owned());
+        desk.handle(Event::Commanded { group: group(), id, result });
+        desk.pass(250);
+    }
+    assert_eq!(desk.commands.len(), 1, "it is sent again");
+}
