@@ -167,6 +167,9 @@ impl Watch {
     /// to answer the probe on this connection. Returns whether this is new information.
     pub fn accepted(&mut self, now: Time, policy: &Policy) -> bool {
         let before = self.signs();
+        if self.unreached() {
+            self.detail = None;
+        }
         if let Some(trouble) = &mut self.trouble {
             trouble.note_accepted(now, self.state == State::Down, policy);
             if self.how == How::Refusing {

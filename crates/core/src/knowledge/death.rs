@@ -73,6 +73,9 @@ impl See<'_> {
                     "the master {master} crashed or was shut down: connection refused for {since}"
                 )
             }
+            Death::Hung if watch.unreached() => format!(
+                "the master {master} has not sent a valid reply for {since}, and is unreachable now{detail}"
+            ),
             Death::Hung if watch.last_reply().is_none() => format!(
                 "the master {master} accepts connections, but has never sent this node a valid reply: it hangs, only one side \
                  uses TLS, or another program uses the port{detail}"

@@ -97,3 +97,20 @@ fn a_promotion_that_is_not_recorded_yet_is_no_lack_of_candidates() {
     desk.handle(Event::Ended { addr: addr(REPLICA) });
     assert_eq!(desk.diagnosis(), "NoEligibleReplica", "another process was not promoted");
 }
+
+#[test]
+fn a_master_is_not_said_to_accept_connections_and_to_be_unreachable_at_once() {
+    let mut desk = Desk::new();
+    desk.servers.insert(MASTER, Server::Unreachable);
+    desk.pass(2_000);
+    desk.servers.insert(MASTER, Server::Silent);
+    desk.handle(Event::Accepted { addr: addr(MASTER) });
+    desk.pass(2_000);
+    let why = desk.view().diagnosis.reason;
+    assert!(why.contains("it accepts connections") && !why.contains("(no answer)"), "{why}");
+
+    desk.servers.insert(MASTER, Server::Unreachable);
+    desk.pass(2_000);
+    let why = desk.view().diagnosis.reason;
+    assert!(why.contains("is unreachable now (no answer)") && !why.contains("accepts"), "{why}");
+}

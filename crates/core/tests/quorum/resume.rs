@@ -72,7 +72,10 @@ fn a_resumed_failover_takes_the_replica_that_is_most_advanced_now() {
 /// The decision to replace an unreachable master is committed 4 s late, and these servers have changed meanwhile.
 /// `sights`: what node b reports with its vote after the commit.
 fn committed_late(changed: &[(u16, Server)], sights: Vec<Sight>) -> Desk {
-    let mut desk = Desk::new();
+    commit_late(Desk::new(), changed, sights)
+}
+
+fn commit_late(mut desk: Desk, changed: &[(u16, Server)], sights: Vec<Sight>) -> Desk {
     desk.slow = true;
     desk.servers.insert(MASTER, Server::Unreachable);
     for port in [REPLICA, OTHER] {
@@ -94,6 +97,17 @@ fn committed_late(changed: &[(u16, Server)], sights: Vec<Sight>) -> Desk {
 fn a_decision_is_undone_when_replicas_hear_from_the_unreachable_master_again() {
     let desk = committed_late(&[(REPLICA, replica(up())), (OTHER, replica(up()))], Vec::new());
     assert_eq!((desk.view().history[0].outcome, desk.promotions()), (Outcome::Undone, vec![]));
+}
+
+#[test]
+fn a_decision_is_also_undone_if_the_master_hung_before_it_became_unreachable() {
+    let mut desk = Desk::new();
+    desk.servers.insert(MASTER, Server::Silent);
+    desk.pass(1_500);
+    desk.handle(Event::Accepted { addr: addr(MASTER) });
+    let desk = commit_late(desk, &[(REPLICA, replica(up())), (OTHER, replica(up()))], Vec::new());
+    assert_eq!(desk.promotions(), [0; 0]);
+    assert_eq!(desk.view().history[0].outcome, Outcome::Undone);
 }
 
 #[test]

@@ -25,6 +25,7 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
         return Err(format!("was already tried in this failover: {}", attempt.reason));
     }
     let facts = read(contest, addr)?;
+    // The facts may be from another node, which the first test does not look at.
     if contest.is_the_master_itself(addr)
         || contest.master_facts().is_some_and(|master| same_process(master, facts))
     {

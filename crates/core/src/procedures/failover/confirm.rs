@@ -1,7 +1,7 @@
 //! Whether a promotion that was decided is still due when it is about to be sent, and taking the decision back.
 
 use super::Failover;
-use super::corroborate::silence_max;
+use super::corroborate::{may_serve_others, silence_max};
 use super::promote::{master_serves, may_have_changed, note_attempt};
 use crate::addr::Addr;
 use crate::knowledge::See;
@@ -79,7 +79,7 @@ impl Failover {
         }
         let age = see.record.decision_age(see.now);
         let is_old = age > silence_max(see);
-        if seen.death == Death::Unreachable
+        if may_serve_others(see, seen.death)
             && let Some(addr) = replica_with_news(see, see.now - age.min(silence_max(see)))
         {
             let why = format!("its replica {addr} receives data from it again");

@@ -71,20 +71,14 @@ pub(super) struct Evidence<'a> {
 pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
     let Evidence { see, death, sign, asked_at, .. } = *evidence;
     let (now, policy) = (see.now, &see.policy);
-    let was_heard =
-        see.record.master_run_id.is_some() || see.master().and_then(Watch::last_reply).is_some();
-    if death == Death::Hung && !was_heard {
+    if death == Death::Hung && !was_ever_heard(see) {
         // The master may be serving other clients: it may require TLS, or this is the port of another program.
         return corroborate(&Evidence { death: Death::Unreachable, ..*evidence });
     }
     if policy.has(Mutation::ReplicasUnheard) {
         return Corroboration::Dead;
     }
-    let links_count = match death {
-        Death::Loading | Death::Emptied => false,
-        Death::Hung => see.master().is_some_and(Watch::unreached),
-        Death::Refusing | Death::Unreachable => true,
-    };
+    let links_count = death == Death::Refusing || may_serve_others(see, death);
     let (mut ask, mut dissent, mut silent) = (Vec::new(), None, Vec::new());
     for (addr, watch) in see.others() {
         let mut ask = |at, since| ask.push(WantedProbe { addr: addr.clone(), at, since });
@@ -139,6 +133,19 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
         None if ask.is_empty() => Corroboration::Dead,
         None => Corroboration::Ask(ask),
     }
+}
+
+/// Whether the silence of the master may be only on the way to this node, so that its replicas know better.
+pub(super) fn may_serve_others(see: &See<'_>, death: Death) -> bool {
+    match death {
+        Death::Unreachable => true,
+        Death::Hung => see.master().is_some_and(Watch::unreached) || !was_ever_heard(see),
+        Death::Refusing | Death::Loading | Death::Emptied => false,
+    }
+}
+
+fn was_ever_heard(see: &See<'_>) -> bool {
+    see.record.master_run_id.is_some() || see.master().and_then(Watch::last_reply).is_some()
 }
 
 /// Whether a report can be expected from a replica that has given none since `asked_at`.
