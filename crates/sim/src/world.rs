@@ -435,9 +435,10 @@ impl World {
                 if connects && self.network.is_cut(Place::Server(server), from) {
                     return;
                 }
-                // Only a command that changes the role overrides a manual role change.
+                // Only a command that changes the role, and is not refused, overrides a manual role change.
                 if let Message::Command { command, .. } = &message
                     && changes_role(command)
+                    && self.servers[server].probe_fault().is_none()
                 {
                     self.changed_by_hand[server] = false;
                 }

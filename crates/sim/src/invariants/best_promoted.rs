@@ -15,7 +15,8 @@ use failover_core::policy::{AcrossLocations, Policy};
 use failover_core::record::{Attempt, FullCopy, GroupEntry, Kind, Phase, Rule};
 use failover_core::time::Time;
 
-use super::{Observation, READ_AFTER, Truth, enough_memory};
+use super::reachability::READ_AFTER;
+use super::{Observation, Truth, enough_memory};
 use crate::model_redis::{ModelRole, ProcessState, Server, Values};
 
 /// The core has had an answer from any replica that has been reachable for this long.
@@ -34,7 +35,7 @@ pub(crate) struct BestPromoted {
     policy: Policy,
     /// Every replication id of a recorded master, or of a server that was promoted to succeed it.
     lineage: BTreeSet<u64>,
-    /// The processes that were the recorded master. Their data are the group's without a sync.
+    /// The processes that were the recorded master, or its source. Their data are the group's without a sync.
     masters: BTreeSet<(usize, u32)>,
     /// The ids of the recorded master at the last check. They rarely change.
     last_replids: Option<(u64, Option<u64>)>,
@@ -75,6 +76,11 @@ impl BestPromoted {
             if self.last_replids.replace(ids) != Some(ids) {
                 self.lineage.insert(ids.0);
                 self.lineage.extend(ids.1);
+                // A forced failover may promote the replica of a master that was never recorded.
+                let sources = truth.servers.iter().enumerate().filter(|(_, server)| {
+                    server.role() == ModelRole::Master && Some(server.replid()) == ids.1
+                });
+                self.masters.extend(sources.map(|(index, server)| (index, server.life())));
             }
             self.masters.extend(recorded.map(|index| (index, master.life())));
             // Nodes cannot read a state that lasted only a moment between two faults. A leader relies on its own readings,

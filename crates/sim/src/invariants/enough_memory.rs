@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use failover_core::record::{GroupEntry, Kind, Saga};
 
-use super::{Observation, READ_AFTER, Truth};
+use super::reachability::READ_AFTER;
+use super::{Observation, Truth};
 use crate::model_redis::ProcessState;
 
 /// The last write sent to a replica arrives within this time.

@@ -65,7 +65,7 @@ pub(crate) fn check_settled(
         let below = middle.role() == ModelRole::Replica(master) && middle.is_link_up();
         !attached && below && server.is_link_up() && says("ReplicaOfWrongMaster")
     };
-    let mut chained = false;
+    let mut chained = Vec::new();
     for (index, server) in servers.iter().enumerate() {
         let addr = server.addr();
         match (server.role(), index == master) {
@@ -82,7 +82,7 @@ pub(crate) fn check_settled(
             (ModelRole::Replica(_), true) => {
                 return Err(format!("the recorded master {addr} is a replica"));
             }
-            (ModelRole::Replica(of), false) if is_chained(server, of) => chained = true,
+            (ModelRole::Replica(of), false) if is_chained(server, of) => chained.push(addr),
             (ModelRole::Replica(of), false) if of != master => {
                 return Err(format!("{addr} does not follow {}", entry.master));
             }
@@ -92,7 +92,8 @@ pub(crate) fn check_settled(
             (ModelRole::Replica(_), false) => {}
         }
     }
-    if let Some((addr, _)) = entry.instances.iter().find(|(_, known)| known.copy.is_some()) {
+    let mut repaired = entry.instances.iter().filter(|(addr, _)| !chained.contains(addr));
+    if let Some((addr, _)) = repaired.find(|(_, known)| known.copy.is_some()) {
         return Err(format!("{addr} does not have its full copy yet"));
     }
     // A server that loses the setting at every restart is fenced again with a growing delay.
@@ -108,7 +109,7 @@ pub(crate) fn check_settled(
         if view.master != entry.master {
             return Err(format!("a node shows {} as the master", view.master));
         }
-        let reported = chained && view.diagnosis.name == "ReplicaOfWrongMaster"
+        let reported = !chained.is_empty() && view.diagnosis.name == "ReplicaOfWrongMaster"
             || forgetful && view.diagnosis.name == "FencingNotDurable"
             || alone && view.diagnosis.name == "NoEligibleReplica";
         if view.diagnosis.name != "Healthy" && !reported {

@@ -111,6 +111,8 @@ impl NoFalseAlarm {
                 silent.as_millis()
             ));
         }
+        // A node that was cut off from the master has heard nothing for longer than the others.
+        let silent = silent.max(truth.reachability.lost_by_node_for(*node, recorded, truth.now));
         // A node detects its own pause by the timers that it missed.
         let untold = self.policy.check_interval + self.policy.stall_limit;
         let still = truth.reachability.paused_for(*node, (truth.now - silent, truth.now), untold);

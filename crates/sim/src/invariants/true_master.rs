@@ -19,8 +19,8 @@ pub(crate) struct TrueMaster {
     policy: Policy,
     /// A server keeps its state until it misses an answer: it is probed within two intervals, and has one more to answer.
     answered_before: Duration,
-    /// The processes that were sent a promotion during the current failover.
-    sent: Vec<(usize, u32)>,
+    /// The processes that were sent a promotion during the current failover, and when.
+    sent: Vec<(usize, u32, Time)>,
     /// When the last proposal was made. A leader cannot take it back for what it learns before the commit.
     proposed_at: Time,
 }
@@ -58,7 +58,7 @@ impl TrueMaster {
             // A server that has lost writes fails the offset check, and is not promoted.
             && at_least.is_none_or(|at_least| truth.servers[server].offset() >= at_least)
         {
-            self.sent.push((server, truth.servers[server].life()));
+            self.sent.push((server, truth.servers[server].life(), truth.now));
         }
         if let Observation::Proposed { .. } = seen {
             self.proposed_at = truth.now;
@@ -86,10 +86,15 @@ impl TrueMaster {
         // Ignore a command to a server that has since restarted as a replica. A server that now rejects the program and is
         // still a replica began to reject it before the command arrived.
         let sent = failed
-            && std::mem::take(&mut self.sent).into_iter().any(|(server, life)| {
+            && std::mem::take(&mut self.sent).into_iter().any(|(server, life, sent_at)| {
                 let server = &truth.servers[server];
                 let deaf = server.probe_fault().is_some();
-                server.life() == life && !deaf || server.role() == ModelRole::Master
+                // A new link shows that the master came back, and that the command changed nothing.
+                let is_fed_again = Some(server.role()) == truth.recorded.map(ModelRole::Replica)
+                    && server.is_link_up()
+                    && server.linked_at() > sent_at;
+                server.life() == life && !deaf && !is_fed_again
+                    || server.role() == ModelRole::Master
             });
         let retries = self.policy.on_failed_failover == OnFailedFailover::Retry;
         // A master that answered recently does not count as dead.
