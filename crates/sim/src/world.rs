@@ -35,6 +35,7 @@ mod delivery;
 mod drawn;
 mod fault_phase;
 mod faults;
+mod hooks;
 mod names;
 mod node;
 mod operators;
@@ -44,7 +45,7 @@ mod strangers;
 mod timed_faults;
 
 use agenda::Agenda;
-use drawn::{capacity, draw_hook_events, draw_objections, draw_policy, draw_rules, draw_servers};
+use drawn::{capacity, draw_hook_events, draw_policy, draw_rules, draw_servers};
 use node::ModelNode;
 use role_name::RoleName;
 use strangers::Strangers;
@@ -167,8 +168,7 @@ pub struct World {
     wrong: Option<DriverMistake>,
     /// Whether masters are fenced.
     fenced: bool,
-    /// The generator for a hook's objections to failovers, if the run has such a hook.
-    objections: Option<Rng>,
+    hooks: hooks::ModelHooks,
     journal: RunLog,
     trace: Vec<String>,
     invariants: Invariants,
@@ -270,7 +270,7 @@ impl World {
             spare_outputs: Vec::new(),
             wrong: options.wrong,
             fenced: policy.fence().is_some() && flavor != Flavor::Ledisdb,
-            objections: draw_objections(seed, options.draw),
+            hooks: hooks::ModelHooks::new(seed, options.draw),
             journal: RunLog::new(started, options),
             trace: Vec::new(),
             invariants: Invariants::new(started, &policy, count),

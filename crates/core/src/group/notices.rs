@@ -163,7 +163,7 @@ fn of_end(see: &See<'_>, before: &GroupEntry, history: &HistoryEntry) -> Option<
         }
         (Failover | ManualFailover, Undone) => (
             What::FailoverUndone,
-            format!("the failover is no longer needed, and {addr} remains the master: {reason}"),
+            format!("the failover was undone, and {addr} remains the recorded master: {reason}"),
         ),
         (Switchover, Done | Running) => (
             What::SwitchoverDone { new_master: target.clone() },

@@ -37,11 +37,16 @@ impl Group {
     /// sees the master down: the leader, whose own silence may have ended earlier, then asks for its vote at once and not at
     /// the next turn.
     pub(super) fn share_suspicion(&mut self, ctx: &Context<'_>) {
-        let Some(watch) = self.knowledge.master().filter(|watch| watch.away()) else { return };
-        let Some(since) = watch.trouble_since() else { return };
+        let Some(watch) = self.knowledge.master() else { return };
+        let (since, is_down) = match watch.trouble_since().filter(|_| watch.away()) {
+            Some(since) => (since, watch.state() == State::Down),
+            // By the next turn the replicas may have copied it.
+            None if self.knowledge.reign.is_emptied() => (watch.process_since(), true),
+            None => return,
+        };
         let is_new = self.suspicion.announced.replace(since) != Some(since);
         let was_down = !is_new && self.suspicion.announced_down;
-        self.suspicion.announced_down = was_down || watch.state() == State::Down;
+        self.suspicion.announced_down = was_down || is_down;
         if let Leadership::Follower { leader } = ctx.leadership {
             if is_new || self.suspicion.announced_down != was_down {
                 self.orders.push(Action::Hint {

@@ -32,6 +32,63 @@ fn a_candidate_that_becomes_unfit_while_hooks_are_asked_is_not_promoted() {
     }
 }
 
+/// The master fails, and 2 is elected. Returns the desk after the hooks have agreed, and how often they were asked.
+fn with_slow_hooks(fail: fn(&mut Desk, u16), meanwhile: impl FnOnce(&mut Desk)) -> (Desk, usize) {
+    let before_failover_timeout = Duration::from_secs(10);
+    let mut desk = Desk::with(Policy { before_failover_timeout, ..Policy::default() });
+    desk.unvetted = Some(Vec::new());
+    fail(&mut desk, 1);
+    while desk.unvetted.as_ref().is_some_and(Vec::is_empty) {
+        desk.pass(10);
+    }
+    meanwhile(&mut desk);
+    let mut asked = 0;
+    while let Some(id) = desk.unvetted.as_mut().and_then(Vec::pop) {
+        asked += 1;
+        desk.handle(Event::Vetted { group: group(), id, veto: None });
+        desk.pass(100);
+    }
+    (desk, asked)
+}
+
+#[test]
+fn writes_that_a_silent_master_replicates_while_hooks_are_asked_are_kept() {
+    let ends: [fn(&mut Desk); 2] = [|desk| desk.kill(1), |_| {}];
+    for end in ends {
+        let (desk, asked) = with_slow_hooks(Desk::hang, |desk| {
+            desk.pass(1_000);
+            desk.server(3).offset += 50;
+            end(desk);
+        });
+        assert_eq!((desk.master(), asked), (3, 2));
+    }
+}
+
+#[test]
+fn a_hook_that_kills_a_silent_master_is_asked_only_once() {
+    let (desk, asked) = with_slow_hooks(Desk::hang, |desk| {
+        desk.pass(1_000);
+        desk.kill(1);
+    });
+    assert_eq!((desk.master(), asked), (2, 1));
+}
+
+#[test]
+fn writes_to_a_master_that_restarts_and_crashes_again_while_hooks_are_asked_are_kept() {
+    for (fed, starved) in [(3, 2), (2, 3)] {
+        let (desk, _) = with_slow_hooks(Desk::kill, |desk| {
+            desk.server(starved).broken = true;
+            desk.server(fed).offset = 7;
+            let master = desk.server(1);
+            (master.life, master.history, master.offset) = (1, "restarted".to_owned(), 7);
+            master.mood = Mood::Serves;
+            desk.pass(1_500);
+            desk.kill(1);
+        });
+        assert_eq!(desk.master(), fed, "{starved} has more bytes, and of an older history");
+    }
+}
+
 #[test]
 fn a_change_of_the_record_while_hooks_are_asked_is_kept() {
     let mut desk = Desk::new();

@@ -204,6 +204,9 @@ fn a_master_that_restarted_empty_needs_a_quorum_too_and_followers_report_it() {
     restarted(&mut desk);
     let testimony = desk.fleet.testify(desk.now, &group()).expect("it guards the group");
     assert_eq!(testimony.dead, Some(Death::Emptied));
+    desk.drain();
+    desk.pass(5_000);
+    assert_eq!(desk.hinted, [node("b")], "the leader may have asked a moment too early");
 }
 
 #[test]

@@ -161,6 +161,43 @@ fn a_before_failover_script_vetoes_with_its_stderr_as_the_reason() {
     assert!(hook(&daemon, "before_failover_script")["delivered"].as_u64() >= Some(2));
 }
 
+/// A hook that switches the host of a silent master off needs some seconds, in which the master may wake up.
+#[test]
+fn a_write_that_only_another_replica_received_while_the_hook_ran_is_kept() {
+    let mut group = Group::start(ServerKind::Redis, 2);
+    let before = Script::new("for _ in $(seq 600); do [ -e off ] && break; sleep 0.05; done");
+    let args = [
+        before.flag("before_failover_script"),
+        "-before_failover_timeout_ms=30000".to_owned(),
+        "-max_down_time=1".to_owned(),
+    ];
+    let daemon = guard(&group, &args.each_ref().map(String::as_str));
+    let name = group.master.addr();
+    group.master.stop();
+    let asked = wait_until("the hook is asked", PATIENCE, || before.args().pop());
+    group.replicas.sort_by_key(|replica| !asked.ends_with(&apart(&replica.addr())));
+    let [elected, other] = &group.replicas[..] else { panic!("two replicas") };
+
+    // With a wrong login the link stays down.
+    elected.cmd(&["CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong"]);
+    elected.cmd(&["CLIENT", "KILL", "TYPE", "master"]);
+    group.master.cont();
+    group.master.cmd(&["SET", "late", "kept"]);
+    let has_it = || other.cmd(&["GET", "late"]) == "kept";
+    wait_until("the other replica has the write", PATIENCE, || has_it().then_some(()));
+    group.master.kill9();
+    daemon.wait_for(&name, PATIENCE, |view| view["diagnosis"]["name"] == "MasterCrashed");
+    elected.cmd(&["CONFIG", "SET", "masteruser", "", "masterauth", ""]);
+    fs::write(before.file("off"), "").expect("the directory is ours");
+
+    let view = daemon.wait_for(&name, PATIENCE, |view| view["master"] != name);
+    assert_eq!(view["master"], other.addr(), "{}", daemon.log());
+    elected.wait_for_link(other);
+    wait_until("the write is replicated", PATIENCE, || {
+        (elected.cmd(&["GET", "late"]) == "kept").then_some(())
+    });
+}
+
 /// Even badly written hooks delay a failover by at most the timeout for hooks that are asked.
 #[test]
 fn hooks_that_hang_cost_a_failover_no_more_than_the_bound() {

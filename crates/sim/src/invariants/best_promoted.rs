@@ -4,12 +4,13 @@
 //! LedisDB has no replication ids. There, a server that follows the recorded master and needs no full copy counts as having
 //! the master's history.
 //!
-//! The check uses the true state at the time of the election. The core cannot know the most recent events, so only a state
-//! that has lasted for a while counts against it.
+//! The check uses the true state at the election, and again at the promotion. The core cannot know the most recent events,
+//! so only a state that has lasted for a while counts against it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::policy::{AcrossLocations, Policy};
 use failover_core::record::{Attempt, FullCopy, GroupEntry, Kind, Phase, Rule};
@@ -29,6 +30,15 @@ const ANSWERED_BEFORE: Duration = Duration::from_millis(250);
 const RECENT: Duration = Duration::from_millis(25);
 /// The same allowance for the writes that an emptied master accepted since its keys were last counted.
 const RECENT_IF_EMPTIED: Duration = Duration::from_secs(2);
+/// The same allowance at the promotion, which does not read the replicas again if the election was a moment ago.
+const RECENT_AT_PROMOTION: Duration = Duration::from_millis(300);
+
+/// When a candidate is compared with the other replicas.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Moment {
+    Election,
+    Promotion,
+}
 
 #[derive(Debug)]
 pub(crate) struct BestPromoted {
@@ -43,6 +53,8 @@ pub(crate) struct BestPromoted {
     last_read_replid: u64,
     /// The server that was elected last, and its process number.
     elected: Option<(usize, u32)>,
+    /// The epoch of the last promotion that was requested.
+    promoted_under: Option<u64>,
     /// When the group was last absent from the record. The nodes forget what they read before that.
     unmonitored_at: Time,
 }
@@ -56,6 +68,7 @@ impl BestPromoted {
             last_replids: None,
             last_read_replid: 0,
             elected: None,
+            promoted_under: None,
             unmonitored_at: Time::ZERO,
         }
     }
@@ -126,6 +139,9 @@ impl BestPromoted {
                     None => Ok(()),
                 }
             }
+            Observation::Commanded { addr, command: Command::Promote { .. }, .. } => {
+                self.check_promotion(addr, truth)
+            }
             Observation::Promoted { server, synced: false, .. }
                 if self.has_restarted(*server, truth) =>
             {
@@ -181,6 +197,36 @@ impl BestPromoted {
         if !settled && truth.servers[chosen].running() == ProcessState::Up {
             return Ok(());
         }
+        self.check_most_advanced(chosen, tried, Moment::Election, truth)
+    }
+
+    /// Hooks and the commit take time, in which a silent master may have fed another replica.
+    fn check_promotion(&mut self, addr: &Addr, truth: &Truth<'_>) -> Result<(), String> {
+        let Some((entry, chosen)) = truth.entry.zip(truth.index(addr)) else { return Ok(()) };
+        let Some(saga) = &entry.saga else { return Ok(()) };
+        // A promotion that may have happened is repeated, whatever the others have by then.
+        let is_first = self.promoted_under.replace(entry.epoch) != Some(entry.epoch);
+        let is_elected = self.elected == Some((chosen, truth.servers[chosen].life()));
+        if !is_first || !is_elected || saga.history.kind != Kind::Failover {
+            return Ok(());
+        }
+        self.check_most_advanced(chosen, &saga.attempts, Moment::Promotion, truth)
+    }
+
+    fn check_most_advanced(
+        &self,
+        chosen: usize,
+        tried: &[Attempt],
+        moment: Moment,
+        truth: &Truth<'_>,
+    ) -> Result<(), String> {
+        let Some((entry, master)) = truth.entry.zip(truth.recorded) else { return Ok(()) };
+        let (candidate, kept) = (&truth.addrs[chosen], truth.servers[chosen].data().len());
+        let emptied = truth.had_lost_its_data(master, truth.now - RECENT_IF_EMPTIED);
+        let (recent, was) = match moment {
+            Moment::Election => (RECENT, "was elected"),
+            Moment::Promotion => (RECENT_AT_PROMOTION, "is promoted"),
+        };
         // Only writes that the master really has can be lost.
         let lost_with = Values::of(&truth.servers[master]);
         let has = Values::of(&truth.servers[chosen]);
@@ -188,7 +234,7 @@ impl BestPromoted {
         // loading and has not been read since.
         let unread = truth.reachability.reached_by_majority_for(master, truth.now);
         let unread = unread.is_some_and(|long| long < RECENT_IF_EMPTIED);
-        let news = if emptied || unread { RECENT_IF_EMPTIED } else { RECENT };
+        let news = if emptied || unread { RECENT_IF_EMPTIED } else { recent };
         // No node can know the writes of a master that restarted empty and has not been read since.
         if truth.has_undetected_loss() {
             return Ok(());
@@ -221,6 +267,7 @@ impl BestPromoted {
                 continue;
             }
             if !emptied
+                && moment == Moment::Election
                 && was_monitored
                 && enough_memory::was_passed_over(truth, master, chosen, other)
             {
@@ -238,7 +285,7 @@ impl BestPromoted {
                 .count();
             if more > 0 && !(emptied && server.data().len() <= kept) {
                 return Err(format!(
-                    "{candidate} was elected, but {} was also eligible and has {more} more acknowledged writes",
+                    "{candidate} {was}, but {} was also eligible and has {more} more acknowledged writes",
                     truth.addrs[other]
                 ));
             }

@@ -18,7 +18,7 @@ const PEER_VIEW_AGE_MAX: Duration = Duration::from_secs(2);
 /// The transit time of probes and answers.
 const TRANSIT_MAX: Duration = Duration::from_millis(25);
 
-/// The nodes have compared a restarted master with the other servers by then.
+/// The nodes have compared a restarted master with the other servers by then, unless they await a hook.
 const RESTART_JUDGED_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -69,8 +69,9 @@ impl NoFalseAlarm {
             its.len() >= master.data().len() && its.iter().any(|write| !kept.contains(write.value))
         };
         let saves = truth.index(candidate).is_some_and(|index| has_more(&truth.servers[index]));
+        let judged_within = RESTART_JUDGED_WITHIN + self.policy.before_failover_timeout;
         let has_restarted =
-            master.life() > 0 && truth.now.since(master.state_since()) < RESTART_JUDGED_WITHIN;
+            master.life() > 0 && truth.now.since(master.state_since()) < judged_within;
         if (master.started_empty_at().is_some() || has_restarted) && saves {
             return Ok(());
         }

@@ -9,7 +9,6 @@ use failover_core::policy::{AcrossLocations, Fencing, InstancePolicy, Policy, Ro
 use failover_core::record::{HookEvent, Rule};
 use fastrand::Rng;
 
-use super::World;
 use crate::SERVERS;
 use crate::model_redis::Server;
 
@@ -134,25 +133,4 @@ pub(super) fn draw_hook_events(seed: u64) -> BTreeSet<HookEvent> {
 pub(super) fn draw_objections(seed: u64, draw: bool) -> Option<Rng> {
     let mut rng = Rng::with_seed(seed ^ OBJECTIONS_SALT);
     (draw && rng.u8(..OBJECTING_RUNS) == 0).then_some(rng)
-}
-
-/// What a hook says before a failover.
-pub(super) enum Objection {
-    None,
-    Veto,
-    Silence,
-}
-
-impl World {
-    /// While faults are active, an objecting hook sometimes vetoes a failover or does not answer.
-    pub(super) fn draw_objection(&mut self) -> Objection {
-        match self.objections.as_mut().filter(|_| self.in_fault_phase) {
-            Some(rng) => match rng.u8(..6) {
-                0 => Objection::Veto,
-                1 => Objection::Silence,
-                _ => Objection::None,
-            },
-            None => Objection::None,
-        }
-    }
 }

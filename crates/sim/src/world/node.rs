@@ -10,7 +10,6 @@ use failover_core::fleet::Policies;
 use failover_core::node::{GroupName, NodeId, Token};
 use failover_core::time::Time;
 
-use super::drawn::Objection;
 use super::pace::Pace;
 use super::{NodeInput, World, WorldEvent};
 use crate::faults::Clock;
@@ -361,15 +360,9 @@ impl World {
                 if self.broker.allows(node, self.nodes[node].token, self.now) {
                     self.observe(&Observation::Vetted { node, candidate: &candidate });
                 }
-                let slow = self.in_fault_phase && self.rng.u8(..20) == 0;
-                let micros = self.rng.u64(5..if slow { 400_000 } else { 200 });
-                let veto = match self.draw_objection() {
-                    Objection::Silence => return,
-                    Objection::Veto => Some("not on a Sunday".to_owned()),
-                    Objection::None => None,
-                };
+                let Some((takes, veto)) = self.ask_hooks() else { return };
                 let vetted = NodeInput::Event(Event::Vetted { group, id, veto });
-                self.schedule_for_node(node, Duration::from_micros(micros), vetted);
+                self.schedule_for_node(node, takes, vetted);
             }
             Action::Tell { group, occurrence, .. } => {
                 // Each hook takes time to notify, and each delivery is reported separately.

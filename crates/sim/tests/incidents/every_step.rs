@@ -120,6 +120,15 @@ fn the_failover_of_a_master_that_restarted_empty() {
 }
 
 #[test]
+fn a_failover_with_slow_hooks() {
+    interrupt_every_step(|run| {
+        run.delay_hooks(SECOND * 3);
+        run.inject(Fault::Hang(0));
+        run.wait_for("the hooks", World::awaits_hooks);
+    });
+}
+
+#[test]
 fn a_switchover() {
     interrupt_every_step(|run| run.operate(Operation::Switchover { to: Some(1) }));
 }

@@ -93,7 +93,12 @@ fn options(servers: Servers, seed: u64) -> Options {
         nodes: Some(if seed & 1 == 0 { 1 } else { 3 }),
         flavor: matches!(servers, Servers::Ledisdb).then_some(Flavor::Ledisdb),
         read_only_config: matches!(servers, Servers::RedisInContainers),
-        policy: Some(Policy { check_interval, fencing, ..Policy::default() }),
+        policy: Some(Policy {
+            check_interval,
+            fencing,
+            before_failover_timeout: SECOND * 10,
+            ..Policy::default()
+        }),
         ..Options::default()
     }
 }

@@ -6,4 +6,5 @@
 mod bystanders;
 mod every_step;
 mod incident;
+mod late_promotion;
 mod returns;

@@ -9,12 +9,13 @@ use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::contest::Contest;
 use crate::knowledge::death::SeenDeath;
 use crate::knowledge::elect::elect_successor;
+use crate::knowledge::lineage::{history_age, lineage};
 use crate::knowledge::reign::Restarted;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Kind, Outcome, Saga};
 use crate::time::Time;
-use crate::watch::Death;
+use crate::watch::{Death, Watch};
 
 impl Failover {
     /// Whether the first promotion of a decision may be sent. The decision that the master is dead may be old: the commit
@@ -78,7 +79,11 @@ impl Failover {
             return false;
         }
         let age = see.record.decision_age(see.now);
-        let is_old = age > silence_max(see);
+        let is_stale = may_have_served_since(see, seen, see.now - age);
+        if is_stale && !plan.read_all(self.noticed_at(see.now).max(seen.down)) {
+            return false;
+        }
+        let is_old = is_stale || age > silence_max(see);
         if may_serve_others(see, seen.death)
             && let Some(addr) = replica_with_news(see, see.now - age.min(silence_max(see)))
         {
@@ -167,6 +172,22 @@ impl Failover {
     }
 }
 
+/// Whether the master may have fed its replicas after the election, while a hook or the commit was slow.
+fn may_have_served_since(see: &See<'_>, seen: SeenDeath, elected_at: Time) -> bool {
+    let age = see.now.since(elected_at);
+    match seen.death {
+        // A node that was paused can miss a whole restart.
+        Death::Refusing | Death::Loading => {
+            age > see.policy.testimony_age_max
+                || see.master().and_then(Watch::refused_since) > Some(elected_at)
+        }
+        // The election itself uses readings of this age.
+        Death::Hung | Death::Unreachable => age > see.policy.corroboration_timeout,
+        // Its new writes are given up, and every delay lets it wipe a replica.
+        Death::Emptied => false,
+    }
+}
+
 /// A replica that has received data from the master after `since`.
 fn replica_with_news<'a>(see: &'a See<'_>, since: Time) -> Option<&'a Addr> {
     see.others().find_map(|(addr, watch)| {
@@ -179,15 +200,27 @@ fn replica_with_news<'a>(see: &'a See<'_>, since: Time) -> Option<&'a Addr> {
     })
 }
 
-/// Why the election no longer holds. Only a candidate with more data counts, unless `is_late`.
+/// Why the election no longer holds. Another candidate counts only with more data, unless `is_late`.
 fn why_outdated(see: &See<'_>, saga: &Saga, seen: SeenDeath, is_late: bool) -> Option<String> {
+    let elected_at = see.now - see.record.decision_age(see.now);
+    let target = see.facts_of(&saga.target);
+    // After its promotion it would be given up for that offset, although it may be the best candidate.
+    if target.is_some_and(|facts| {
+        facts.asked_at > elected_at && Some(facts.offset) < see.record.offset_elected(&saga.target)
+    }) {
+        return Some(format!("{} has other data than when it was elected", saga.target));
+    }
     let contest = Contest { tried: &saga.attempts, ..see.contest(Some(seen.sign)) };
     let best = elect_successor(&contest).chosen;
     if is_late && best.as_ref() != Some(&saga.target) {
         let why = "the other nodes agreed late, and another replica is more advanced now";
         return Some(why.to_owned());
     }
-    let offset = |addr| see.facts_of(addr).map(|facts| facts.offset);
-    let best = best.as_ref().filter(|best| offset(best) > offset(&saga.target))?;
-    Some(format!("{best} is more advanced than {} now", saga.target))
+    let (best, lineage) = (best?, lineage(&contest));
+    let its = see.facts_of(&best)?;
+    // A master that restarts counts its offset from zero.
+    let has_more = target.is_none_or(|target| {
+        its.offset > target.offset || history_age(&lineage, its) < history_age(&lineage, target)
+    });
+    has_more.then(|| format!("{best} is more advanced than {} now", saga.target))
 }

@@ -26,6 +26,9 @@ pub(super) fn recheck(
         plan.wake_at(until);
         return Some("asking the replicas of the master how much data they have");
     }
+    if seen.death != Death::Emptied && count_new_copies(plan) {
+        return Some("counting the keys of a replica that has just copied the master");
+    }
     plan.renews_old_votes(seen).then_some("asking the other nodes whether the master is still down")
 }
 
@@ -42,6 +45,20 @@ fn recheck_loading(plan: &mut Plan<'_>) -> bool {
         plan.wake_at(see.now + see.policy.corroboration_timeout);
     }
     is_old
+}
+
+/// Whether the key count of a new copy is awaited. If the master restarted unseen, only that count shows whether the copy has
+/// the newest data or is empty.
+fn count_new_copies(plan: &mut Plan<'_>) -> bool {
+    let see = plan.see;
+    let mut waits = false;
+    for (addr, watch) in see.others() {
+        let is_new = watch.copied().is_some_and(|copied| see.record.is_new_history(&copied.id));
+        if is_new && watch.serves() && watch.keys_now().is_none() {
+            waits |= plan.ask_key_count(addr);
+        }
+    }
+    waits
 }
 
 /// Whether an instance was copying its master's data when it was read, and may have finished. Until when its next answer is
