@@ -147,8 +147,12 @@ impl Repoint {
                 entry.edit(addr, |known| known.role_written = *wrote);
                 plan.copies.note_followed(see.now, &mut entry, addr);
             }
+            // An order in flight may never arrive. Only a reading shows then that the replica is not ahead.
+            let began_at = see.now - see.record.saga_age(see.now);
+            let was_read =
+                |addr: &Addr| see.facts_of(addr).is_some_and(|it| it.asked_at >= began_at);
             see.owe_copies_of_missed(&mut entry, |addr| {
-                !accepted.contains_key(addr) && !active.contains_key(addr)
+                !(accepted.contains_key(addr) || active.contains_key(addr) && was_read(addr))
             });
         }
         for note in note.into_iter().chain(not_fenced_because(see, &history.old_master).as_deref())

@@ -22,6 +22,8 @@ pub(crate) enum Mood {
     Unreachable,
     /// It accepts connections, but does not answer.
     Hangs,
+    /// Neither a probe nor a command has timed out yet.
+    JustCutOff,
     /// It rejects every login with an error.
     ShutsOut,
 }
@@ -184,9 +186,15 @@ impl Desk {
                             self.fleet.handle(self.now, Event::Accepted { addr });
                             continue;
                         }
-                        Mood::Hangs => continue,
+                        Mood::Hangs | Mood::JustCutOff => continue,
                     };
                     Event::Probed { addr, seq, outcome }
+                }
+                Action::Command { addr, command, .. }
+                    if self.servers[&addr.port()].mood == Mood::JustCutOff =>
+                {
+                    self.commands.push((addr.port(), *command));
+                    continue;
                 }
                 Action::Command { group, id, addr, command, .. } => {
                     let result = self.obey(addr.port(), &command);
@@ -256,7 +264,7 @@ impl Desk {
         let server = self.server(port);
         match server.mood {
             Mood::Serves => {}
-            Mood::Refuses | Mood::Unreachable | Mood::Hangs | Mood::ShutsOut => {
+            Mood::Refuses | Mood::Unreachable | Mood::JustCutOff | Mood::Hangs | Mood::ShutsOut => {
                 return CommandResult::Refused("it did not answer; nothing was sent".to_owned());
             }
         }

@@ -148,3 +148,22 @@ fn a_server_that_comes_back_can_take_over_a_few_seconds_later_every_time() {
         }
     }
 }
+
+/// After a restart its flags may make it follow the new master, without the order that compares their offsets.
+#[test]
+fn a_replica_that_was_silent_during_a_failover_that_is_cut_short_needs_a_copy() {
+    let mut desk = Desk::unguarded();
+    // So that its silence has not been noticed when the other replica is promoted.
+    desk.policy.check_interval = Duration::from_secs(1);
+    desk.another_leader();
+    desk.add(Vec::new());
+    desk.pass(5_001);
+    (desk.server(3).mood, desk.server(3).offset) = (Mood::JustCutOff, 110);
+    desk.kill(1);
+    while desk.master() != 2 {
+        desk.pass(1);
+    }
+    assert_eq!((desk.told(3), desk.copy(3)), (vec!["follow"], None));
+    desk.kill(2);
+    assert_eq!(desk.copy(3), Some(FullCopy::Owed));
+}
