@@ -237,11 +237,36 @@ impl See<'_> {
         self.history(self.now, self.ctx.me, kind, reason)
     }
 
+    /// When the last change began, by this node's clock.
+    pub(crate) fn saga_began_at(&self) -> Time {
+        self.now - self.record.saga_age(self.now)
+    }
+
+    /// When the open change was decided, by this node's clock.
+    pub(crate) fn decided_at(&self) -> Time {
+        self.now - self.record.decision_age(self.now)
+    }
+
+    /// Whether the open change was decided less than `failover_timeout` ago.
+    pub(crate) fn has_time_left(&self) -> bool {
+        self.record.decision_age(self.now) < self.policy.failover_timeout
+    }
+
     /// The newest facts of an instance, from this node or from one that reaches it.
     pub(crate) fn facts_of(&self, addr: &Addr) -> Option<&Facts> {
         self.facts_from_other_node(addr)
             .map(|(_, facts)| facts)
             .or_else(|| self.watches.facts(addr))
+    }
+
+    /// The same, if they were asked for at `since` or later.
+    pub(crate) fn facts_since(&self, addr: &Addr, since: Time) -> Option<&Facts> {
+        self.facts_of(addr).filter(|facts| facts.asked_at >= since)
+    }
+
+    /// The same, if the instance still [serves](Self::serves).
+    pub(crate) fn current_since(&self, addr: &Addr, since: Time) -> Option<&Facts> {
+        self.facts_since(addr, since).filter(|_| self.serves(addr))
     }
 
     /// The node that reaches an instance which this node does not reach, or which refuses its login; `None` when this node

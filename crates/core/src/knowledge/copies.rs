@@ -118,7 +118,7 @@ impl See<'_> {
 
     /// Whether an instance may have got other data than the master since the open change began, without detecting that itself.
     pub(crate) fn has_left_history(&self, addr: &Addr) -> bool {
-        let began_at = self.now - self.record.saga_age(self.now);
+        let began_at = self.saga_began_at();
         let has_lost = |watch: &Watch| {
             watch.is_master() && watch.lost_writes() && watch.process_since() >= began_at
         };

@@ -7,10 +7,16 @@
 //! A failover is decided after all three (`failover/doubt.rs`). Right before the promotion is sent the first two are asked
 //! again (`failover/confirm.rs`), as they are when a master falls silent in the middle of a switchover.
 
+use std::time::Duration;
+
 use super::See;
 use super::amounts::describe_keys;
+use crate::addr::Addr;
 use crate::time::{Time, ago};
 use crate::watch::{Death, Watch};
+
+/// An idle master's ping may be late by this much, and servers count whole seconds.
+const PING_MARGIN: Duration = Duration::from_secs(2);
 
 /// How the master has failed, as this node sees it.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +49,40 @@ impl See<'_> {
         let sign = watch.process_since();
         let emptied = SeenDeath { death: Death::Emptied, sign, down: sign };
         self.reign.is_emptied().then_some(emptied)
+    }
+
+    /// Whether the silence of the master may be only on the way to this node, so that its replicas know better.
+    pub(crate) fn may_serve_others(&self, death: Death) -> bool {
+        match death {
+            Death::Unreachable => true,
+            Death::Hung => {
+                self.master().is_some_and(Watch::unreached) || !self.was_master_ever_heard()
+            }
+            Death::Refusing | Death::Loading | Death::Emptied => false,
+        }
+    }
+
+    pub(crate) fn was_master_ever_heard(&self) -> bool {
+        self.record.master_run_id.is_some() || self.master().and_then(Watch::last_reply).is_some()
+    }
+
+    /// For how long an idle master may send nothing to its replicas.
+    pub(crate) fn silence_max(&self) -> Duration {
+        let told = self.master_facts().and_then(|master| master.ping_period_secs);
+        told.map_or(self.policy.ping_period, |secs| Duration::from_secs(secs.into())) + PING_MARGIN
+    }
+
+    /// A replica that has received data from the master after `since`, and too recently to count it as silent.
+    pub(crate) fn replica_with_news(&self, since: Time) -> Option<&Addr> {
+        let since = since.max(self.now - self.silence_max());
+        self.others().find_map(|(addr, watch)| {
+            let (facts, heard) = match self.facts_from_other_node(addr) {
+                Some((_, facts)) => (facts, facts.news_of_master(None)),
+                None => (watch.current()?, watch.heard_master()),
+            };
+            (facts.link_up() && self.follows_recorded(addr, facts) && heard > Some(since))
+                .then_some(addr)
+        })
     }
 
     /// Until when and why earlier failovers delay the replacement of a master that has been dead since `sign`.

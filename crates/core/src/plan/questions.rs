@@ -40,7 +40,7 @@ impl<'a> Plan<'a> {
 
     /// The same, but through the other nodes if this one does not reach the instance, or cannot log in.
     pub(crate) fn read_anywhere(&mut self, addr: &Addr, since: Time) -> Option<&'a Facts> {
-        let facts = self.see.facts_of(addr).filter(|facts| facts.asked_at >= since);
+        let facts = self.see.facts_since(addr, since);
         if facts.is_none() {
             self.ask(addr, since);
             if self.see.watches.get(addr).is_some_and(Watch::is_out_of_reach) {

@@ -148,9 +148,7 @@ impl Repoint {
                 plan.copies.note_followed(see.now, &mut entry, addr);
             }
             // An order in flight may never arrive. Only a reading shows then that the replica is not ahead.
-            let began_at = see.now - see.record.saga_age(see.now);
-            let was_read =
-                |addr: &Addr| see.facts_of(addr).is_some_and(|it| it.asked_at >= began_at);
+            let was_read = |addr: &Addr| see.facts_since(addr, see.saga_began_at()).is_some();
             see.owe_copies_of_missed(&mut entry, |addr| {
                 !(accepted.contains_key(addr) || active.contains_key(addr) && was_read(addr))
             });
@@ -312,8 +310,7 @@ fn reason_to_stop(see: &See<'_>) -> Option<String> {
         return Some("the leader lost the new master while its replicas were repointed".to_owned());
     }
     let since = see.term.since().max(see.reign.since());
-    let is_replica =
-        see.facts_of(master).is_some_and(|facts| !facts.is_master() && facts.asked_at >= since);
+    let is_replica = see.facts_since(master, since).is_some_and(|facts| !facts.is_master());
     // A replica that is pointed at a master without its data loses its own.
     see.restart_in_doubt()
         .or_else(|| is_replica.then(|| "the new master became a replica".to_owned()))
@@ -323,10 +320,7 @@ fn reason_to_stop(see: &See<'_>) -> Option<String> {
 fn choose_replicas(plan: &mut Plan<'_>) -> Option<Vec<Addr>> {
     let see = plan.see;
     let master = &see.record.master;
-    if !see
-        .facts_of(master)
-        .is_some_and(|facts| facts.is_master() && facts.asked_at >= see.term.since())
-    {
+    if !see.facts_since(master, see.term.since()).is_some_and(Facts::is_master) {
         // Another leader promoted it, and it may have died together with that leader. No instance is demoted for a dead master.
         plan.read_anywhere(master, see.term.since().max(see.reign.since()));
         return None;

@@ -1,9 +1,7 @@
 //! Whether a promotion that was decided is still due when it is about to be sent, and taking the decision back.
 
 use super::Failover;
-use super::corroborate::{may_serve_others, silence_max};
 use super::promote::{master_serves, may_have_changed, note_attempt};
-use crate::addr::Addr;
 use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::contest::Contest;
@@ -14,7 +12,6 @@ use crate::knowledge::reign::Restarted;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
 use crate::record::{Kind, Outcome, Saga};
-use crate::time::Time;
 use crate::watch::{Death, Watch};
 
 impl Failover {
@@ -49,7 +46,7 @@ impl Failover {
         // Voters that do not answer are busy: this node would not lead if they were gone. A new decision would cost them
         // more work than this one.
         let are_busy = votes.silent && death == Death::Refusing;
-        let may_wait = are_busy && see.record.decision_age(now) < policy.failover_timeout;
+        let may_wait = are_busy && see.has_time_left();
         // If the other nodes see the master alive, it accepts writes, and the most advanced replica may change.
         if now >= until && !may_wait && self.end_unconfirmed(plan, &missing) {
             return false;
@@ -78,14 +75,13 @@ impl Failover {
         if is_resumed && !plan.read_all(see.term.since()) {
             return false;
         }
-        let age = see.record.decision_age(see.now);
-        let is_stale = may_have_served_since(see, seen, see.now - age);
+        let is_stale = may_have_served_since_election(see, seen);
         if is_stale && !plan.read_all(self.noticed_at(see.now).max(seen.down)) {
             return false;
         }
-        let is_old = is_stale || age > silence_max(see);
-        if may_serve_others(see, seen.death)
-            && let Some(addr) = replica_with_news(see, see.now - age.min(silence_max(see)))
+        let is_old = is_stale || see.record.decision_age(see.now) > see.silence_max();
+        if see.may_serve_others(seen.death)
+            && let Some(addr) = see.replica_with_news(see.decided_at())
         {
             let why = format!("its replica {addr} receives data from it again");
             if !self.end_unconfirmed(plan, &why) {
@@ -115,7 +111,7 @@ impl Failover {
             self.undo(plan, why);
             return true;
         };
-        if see.record.decision_age(see.now) < see.policy.failover_timeout {
+        if see.has_time_left() {
             return false;
         }
         let (mut entry, why) = (see.record.draft(), format!("the master may be alive: {why}"));
@@ -173,13 +169,13 @@ impl Failover {
 }
 
 /// Whether the master may have fed its replicas after the election, while a hook or the commit was slow.
-fn may_have_served_since(see: &See<'_>, seen: SeenDeath, elected_at: Time) -> bool {
-    let age = see.now.since(elected_at);
+fn may_have_served_since_election(see: &See<'_>, seen: SeenDeath) -> bool {
+    let age = see.record.decision_age(see.now);
     match seen.death {
         // A node that was paused can miss a whole restart.
         Death::Refusing | Death::Loading => {
             age > see.policy.testimony_age_max
-                || see.master().and_then(Watch::refused_since) > Some(elected_at)
+                || see.master().and_then(Watch::refused_since) > Some(see.decided_at())
         }
         // The election itself uses readings of this age.
         Death::Hung | Death::Unreachable => age > see.policy.corroboration_timeout,
@@ -188,25 +184,13 @@ fn may_have_served_since(see: &See<'_>, seen: SeenDeath, elected_at: Time) -> bo
     }
 }
 
-/// A replica that has received data from the master after `since`.
-fn replica_with_news<'a>(see: &'a See<'_>, since: Time) -> Option<&'a Addr> {
-    see.others().find_map(|(addr, watch)| {
-        let (facts, heard) = match see.facts_from_other_node(addr) {
-            Some((_, facts)) => (facts, facts.news_of_master(None)),
-            None => (watch.current()?, watch.heard_master()),
-        };
-        (facts.link_up() && see.follows_recorded(addr, facts) && heard > Some(since))
-            .then_some(addr)
-    })
-}
-
 /// Why the election no longer holds. Another candidate counts only with more data, unless `is_late`.
 fn why_outdated(see: &See<'_>, saga: &Saga, seen: SeenDeath, is_late: bool) -> Option<String> {
-    let elected_at = see.now - see.record.decision_age(see.now);
     let target = see.facts_of(&saga.target);
     // After its promotion it would be given up for that offset, although it may be the best candidate.
     if target.is_some_and(|facts| {
-        facts.asked_at > elected_at && Some(facts.offset) < see.record.offset_elected(&saga.target)
+        facts.asked_at > see.decided_at()
+            && Some(facts.offset) < see.record.offset_elected(&saga.target)
     }) {
         return Some(format!("{} has other data than when it was elected", saga.target));
     }

@@ -13,9 +13,6 @@ use crate::time::Time;
 use crate::view::State;
 use crate::watch::{Death, Watch};
 
-/// An idle master's ping may be late by this much, and servers count whole seconds.
-const PING_MARGIN: Duration = Duration::from_secs(2);
-
 /// What the replicas' answers amount to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Corroboration {
@@ -71,14 +68,14 @@ pub(super) struct Evidence<'a> {
 pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
     let Evidence { see, death, sign, asked_at, .. } = *evidence;
     let (now, policy) = (see.now, &see.policy);
-    if death == Death::Hung && !was_ever_heard(see) {
+    if death == Death::Hung && !see.was_master_ever_heard() {
         // The master may be serving other clients: it may require TLS, or this is the port of another program.
         return corroborate(&Evidence { death: Death::Unreachable, ..*evidence });
     }
     if policy.has(Mutation::ReplicasUnheard) {
         return Corroboration::Dead;
     }
-    let links_count = death == Death::Refusing || may_serve_others(see, death);
+    let links_count = death == Death::Refusing || see.may_serve_others(death);
     let (mut ask, mut dissent, mut silent) = (Vec::new(), None, Vec::new());
     for (addr, watch) in see.others() {
         let mut ask = |at, since| ask.push(WantedProbe { addr: addr.clone(), at, since });
@@ -135,19 +132,6 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
     }
 }
 
-/// Whether the silence of the master may be only on the way to this node, so that its replicas know better.
-pub(super) fn may_serve_others(see: &See<'_>, death: Death) -> bool {
-    match death {
-        Death::Unreachable => true,
-        Death::Hung => see.master().is_some_and(Watch::unreached) || !was_ever_heard(see),
-        Death::Refusing | Death::Loading | Death::Emptied => false,
-    }
-}
-
-fn was_ever_heard(see: &See<'_>) -> bool {
-    see.record.master_run_id.is_some() || see.master().and_then(Watch::last_reply).is_some()
-}
-
 /// Whether a report can be expected from a replica that has given none since `asked_at`.
 fn may_answer(watch: &Watch, asked_at: Time) -> bool {
     match watch.state() {
@@ -200,7 +184,7 @@ fn sign_of_life(
     heard: Option<Time>,
 ) -> Option<(String, Time)> {
     let Evidence { see, death, sign, .. } = *evidence;
-    let silence = silence_max(see);
+    let silence = see.silence_max();
     let again_at = see.now + see.policy.check_interval;
     // Evidence expires: a master that was heard after this node lost contact may have died since.
     if let Some(heard) = heard.filter(|at| *at > sign && see.now < *at + silence) {
@@ -216,12 +200,6 @@ fn sign_of_life(
         "the link of its replica {replica} is up, and an idle master may be silent until {until}"
     );
     Some((why, until.min(again_at)))
-}
-
-/// For how long an idle master may send nothing to its replicas.
-pub(super) fn silence_max(see: &See<'_>) -> Duration {
-    let told = see.master_facts().and_then(|master| master.ping_period_secs);
-    told.map_or(see.policy.ping_period, |secs| Duration::from_secs(secs.into())) + PING_MARGIN
 }
 
 #[cfg(test)]

@@ -307,15 +307,12 @@ fn is_in_flight(orders: &Orders) -> bool {
 fn is_only_candidate(see: &See<'_>, saga: &Saga) -> bool {
     let rest =
         Contest { tried: &saga.attempts, left_out: &[&saga.target], ..see.contest_since_trouble() };
-    see.is_up(&saga.target)
-        && elect(&rest).chosen.is_none()
-        && see.record.decision_age(see.now) < see.policy.failover_timeout
+    see.is_up(&saga.target) && elect(&rest).chosen.is_none() && see.has_time_left()
 }
 
 /// Whether the recorded master came back with its data while its candidates failed. Then no other instance is promoted, and
 /// any that was already promoted is demoted.
 pub(super) fn master_serves(see: &See<'_>) -> bool {
     let serves_here = see.watches.current_master(&see.record.master).is_some();
-    let decided_at = see.now - see.record.decision_age(see.now);
-    !see.reign.is_emptied() && (serves_here || see.master_serves_others(decided_at))
+    !see.reign.is_emptied() && (serves_here || see.master_serves_others(see.decided_at()))
 }

@@ -240,7 +240,7 @@ fn next_of_master(plan: &mut Plan<'_>) -> Result<Next, String> {
 fn read_master<'a>(plan: &mut Plan<'a>) -> Option<&'a Facts> {
     let see = plan.see;
     let (master, since) = (&see.record.master, see.term.since());
-    let facts = see.facts_of(master).filter(|facts| see.serves(master) && facts.asked_at >= since);
+    let facts = see.current_since(master, since);
     // A loading server answers every probe with LOADING.
     let loads = |watch: &Watch| !watch.serves() && watch.last_reply() >= Some(since);
     if facts.is_none() && !see.master().is_some_and(loads) {
