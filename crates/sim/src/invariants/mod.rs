@@ -137,6 +137,8 @@ pub(crate) struct Truth<'a> {
     pub(crate) changed_by_hand: &'a [bool],
     /// For each server: whether an operator asked to forget it.
     pub(crate) forgotten: &'a [bool],
+    /// How much longer than usual the hooks need before a failover.
+    pub(crate) hook_delay: Duration,
 }
 
 impl Truth<'_> {

@@ -69,7 +69,7 @@ impl NoFalseAlarm {
             its.len() >= master.data().len() && its.iter().any(|write| !kept.contains(write.value))
         };
         let saves = truth.index(candidate).is_some_and(|index| has_more(&truth.servers[index]));
-        let judged_within = RESTART_JUDGED_WITHIN + self.policy.before_failover_timeout;
+        let judged_within = RESTART_JUDGED_WITHIN + truth.hook_delay;
         let has_restarted =
             master.life() > 0 && truth.now.since(master.state_since()) < judged_within;
         if (master.started_empty_at().is_some() || has_restarted) && saves {

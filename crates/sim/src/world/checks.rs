@@ -41,6 +41,7 @@ impl World {
             reachability: &self.reachability,
             changed_by_hand: &self.changed_by_hand,
             forgotten: &self.forgotten,
+            hook_delay: self.hooks.delay(),
             has_master_lost_data: false,
         };
         truth.has_master_lost_data =

@@ -26,6 +26,10 @@ impl ModelHooks {
             answer_at: Time::ZERO,
         }
     }
+
+    pub(super) fn delay(&self) -> Duration {
+        self.delay
+    }
 }
 
 impl World {
