@@ -301,6 +301,7 @@ impl Lead {
             && plan.see.reached_by(&plan.see.record.master).is_some()
         {
             self.repair.consider(plan);
+            return Repair::consider_unreached_master(plan).or(because);
         }
         because
     }

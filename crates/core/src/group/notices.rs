@@ -3,7 +3,7 @@
 use crate::addr::Addr;
 use crate::knowledge::See;
 use crate::notice::What;
-use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Phase, Saga, Status};
+use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Phase, Saga, Status, Step};
 use crate::time::{Time, millis};
 use crate::view::{How, State};
 
@@ -143,7 +143,9 @@ fn of_end(see: &See<'_>, before: &GroupEntry, history: &HistoryEntry) -> Option<
     use Outcome::{Done, Failed, Running, Undone, Vetoed};
     // A node that was behind has missed the beginning.
     let begun = before.saga.as_ref().filter(|saga| saga.history.id == history.id);
-    let took = begun.map(|_| format!(" after {:.1} ms", millis(see.record.saga_age(see.now))));
+    // Only the leader knows how long it waited before it decided.
+    let age = history.steps.iter().map(Step::at).fold(see.record.saga_age(see.now), Ord::max);
+    let took = begun.map(|_| format!(" after {:.1} ms", millis(age)));
     let (took, reason) = (took.unwrap_or_default(), &history.reason);
     let addr = history.old_master.clone();
     let target = history.new_master.as_ref().unwrap_or(&history.old_master);

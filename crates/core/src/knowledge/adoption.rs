@@ -3,14 +3,15 @@
 use super::See;
 use super::amounts::{EMPTY_SHARE, NOTHING_SHARE, is_copy};
 use super::contest::Contest;
+use super::death::SeenDeath;
 use super::diagnosis::Diagnosis;
 use super::elect::judge_heir;
 use super::identity::same_process;
 use crate::addr::Addr;
 use crate::instance::Facts;
+use crate::node::NodeId;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Step};
 use crate::time::Time;
-use crate::view::State;
 use crate::watch::Watch;
 
 impl See<'_> {
@@ -20,7 +21,7 @@ impl See<'_> {
         if !self.record.confirmed {
             return None;
         }
-        let read = |addr| self.watches.current(addr).filter(|facts| facts.asked_at >= since);
+        let read = |addr| self.current_since(addr, since);
         let mut masters: Vec<(&Addr, &Facts)> = Vec::new();
         for addr in self.watches.keys() {
             let Some(facts) = read(addr).filter(|facts| facts.takes_writes()) else { continue };
@@ -32,26 +33,59 @@ impl See<'_> {
         if **addr == self.record.master {
             return None;
         }
-        let recorded = self.master()?;
         let recorded_facts = read(&self.record.master);
         // The recorded master cannot lose data that it has already replicated, directly or through another server.
         let taken_over = recorded_facts.is_some_and(|facts| is_copy(heir, facts));
         let followed = match recorded_facts {
             Some(facts) => taken_over || self.record.followed_by(facts) == Some(*addr),
-            None => recorded.state() == State::Down,
+            None => self.is_master_down_for_all(),
         };
-        let has_old_role = self
-            .watches
-            .get(addr)
-            .zip(recorded_facts)
-            .is_some_and(|(watch, of)| watch.has_old_role(of));
-        let fits = taken_over || !has_old_role && self.is_heir(heir);
+        let has_old_role = recorded_facts.is_some() && self.has_old_role(addr);
+        // Without the history of the group its keys have to be counted, which only this node can ask for.
+        let is_countable = self.reached_by(addr).is_none();
+        let fits = taken_over && is_countable || !has_old_role && self.is_heir(heir);
         (followed && fits).then_some(*addr)
+    }
+
+    /// Whether the recorded master is down for this node, and neither another node nor a replica knows better.
+    fn is_master_down_for_all(&self) -> bool {
+        let master = &self.record.master;
+        let feeds_replica = |seen: SeenDeath| {
+            self.may_serve_others(seen.death) && self.replica_with_news(seen.down).is_some()
+        };
+        self.watches.is_down(master)
+            && !self.is_up(master)
+            && !self.sees_dead().is_some_and(feeds_replica)
+    }
+
+    /// See [`Watch::has_old_role`]. This node cannot see whether an instance that it does not reach has restarted, and assumes
+    /// so if the recorded master has.
+    pub(crate) fn has_old_role(&self, addr: &Addr) -> bool {
+        if self.reached_by(addr).is_some() {
+            return !self.manners().keeps_role && self.has_role_by_restart();
+        }
+        let recorded = self.facts_of(&self.record.master);
+        self.watches.get(addr).zip(recorded).is_some_and(|(watch, of)| watch.has_old_role(of))
+    }
+
+    /// Since when the newest master besides the recorded one has its role, and this node leads.
+    pub(crate) fn other_master_since(&self) -> Option<Time> {
+        let masters = self.others().filter(|(_, watch)| watch.takes_writes());
+        let since = masters.map(|(_, watch)| watch.standing_since()).max()?;
+        Some(since.max(self.term.since()))
+    }
+
+    /// The server that the recorded master follows, by the report of a node that reaches the master while this one does not.
+    pub(crate) fn followed_by_unreached_master(&self) -> Option<(&NodeId, &Addr)> {
+        let (node, facts) = self.facts_from_other_node(&self.record.master)?;
+        let of = facts.follows().filter(|of| !self.is_another_server(facts, of))?;
+        let lost_at = self.master()?.trouble_since().unwrap_or_default();
+        (facts.asked_at >= self.reign.since().max(lost_at)).then_some((node, of))
     }
 
     /// An instance with so much more data that the server which the recorded master follows is not adopted, and its key count.
     pub(crate) fn outweighs_heir(&self, heir: &Addr) -> Option<(&Addr, u64)> {
-        self.watches.serving(&self.record.master)?;
+        self.current_since(&self.record.master, Time::ZERO)?;
         // After a restart an old configuration file, not an operator, chose the data of that server.
         self.holder_of_more(
             heir,
@@ -62,7 +96,7 @@ impl See<'_> {
     /// Whether the recorded master has got its present role by a restart.
     pub(crate) fn has_role_by_restart(&self) -> bool {
         match self.manners().keeps_role {
-            true => self.run_id_here(&self.record.master) != self.record.master_run_id,
+            true => self.run_id_of(&self.record.master) != self.record.master_run_id,
             // Without a run id, check whether it was away and came back in this role.
             false => self.master().is_some_and(Watch::came_back_so),
         }
@@ -90,7 +124,7 @@ impl See<'_> {
         entry.make_master(master);
         entry.epoch += 1;
         self.owe_copies_of(master, &mut entry);
-        let facts = self.watches.facts(master);
+        let facts = self.facts_of(master);
         entry.master_run_id = facts.and_then(|facts| facts.run_id.clone());
         if let Some(id) = facts.and_then(|facts| facts.replication_id.as_ref()) {
             entry.begin_history(id);

@@ -77,7 +77,7 @@ impl See<'_> {
 
     /// An instance of the group that has so many keys that the intended master has less than this fraction of them.
     pub(crate) fn holder_of_more(&self, master: &Addr, share: u64) -> Option<(&Addr, u64)> {
-        let held = self.watches.keys_now(master)?;
+        let held = self.watches.serving(master)?.keys_now()?;
         self.watches.except(master).find_map(|(addr, watch)| {
             let keys = watch.keys_now().filter(|keys| is_less(held, *keys, share))?;
             (self.record.is_attached(addr) && watch.serves()).then_some((addr, keys))

@@ -122,6 +122,11 @@ impl See<'_> {
         match dissent {
             // The others may see the group, and this node is the one that is cut off.
             Some(Dissent::Contradicted(why)) => {
+                if let Some((node, of)) = self.followed_by_unreached_master() {
+                    let why =
+                        format!("{died}, but it reports to {node} that it is a replica of {of}");
+                    return (Diagnosis::MasterBecameReplica, why);
+                }
                 return (Diagnosis::MasterUnreachableFromHere, format!("{died}, but {why}"));
             }
             Some(Dissent::QuorumLost(why)) if answering => {

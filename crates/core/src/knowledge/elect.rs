@@ -40,6 +40,14 @@ pub(crate) fn elect_successor(all: &Contest<'_>) -> Election {
     if election.chosen.is_some() || strangers.is_empty() { election } else { elect(all) }
 }
 
+/// Whether one instance is more advanced than another, by the measure of an election. One that was never read has nothing.
+pub(crate) fn is_ahead(contest: &Contest<'_>, one: &Addr, other: &Addr) -> bool {
+    let lineage = lineage(contest);
+    let progress =
+        |addr| Some(Eligible::new(contest, &lineage, addr, contest.facts_of(addr)?).progress());
+    progress(one) > progress(other)
+}
+
 /// The outcome of an election.
 #[derive(Clone, Debug)]
 pub(crate) struct Election {

@@ -50,22 +50,40 @@ impl<'a> Plan<'a> {
         facts
     }
 
-    /// Probes all instances that were not read since `since`. Returns whether all have answered or timed out.
+    /// Reads all instances that some node reaches, unless they were read since `since`. Returns whether all have answered or
+    /// timed out.
     pub(crate) fn read_all(&mut self, since: Time) -> bool {
+        self.read_all_except(since, |watch| watch.state() == State::Down)
+    }
+
+    /// The same, with another test for the instances that this node has lost.
+    pub(crate) fn read_all_except(&mut self, since: Time, is_lost: fn(&Watch) -> bool) -> bool {
         let see = self.see;
-        let deadline = since + see.policy.corroboration_timeout;
+        // A distant instance gets longer, but not until a request expires.
+        let slowest = see.watches.values().filter_map(Watch::round_trip).max().unwrap_or_default();
+        let wait = see.policy.corroboration_timeout;
+        let deadline = since + (slowest * 2).clamp(wait, wait * 4);
         let mut is_complete = true;
         for (addr, watch) in see.watches.iter() {
-            if watch.facts_since(since).is_none()
-                && watch.state() != State::Down
-                && see.now < deadline
-            {
-                self.ask(addr, since);
-                self.wake_at(deadline);
-                is_complete = false;
+            if see.now >= deadline || see.facts_since(addr, since).is_some() {
+                continue;
             }
+            match see.reached_by(addr) {
+                Some(_) => self.keep_asking_voters(since),
+                None if is_lost(watch) => continue,
+                None => self.ask(addr, since),
+            }
+            self.wake_at(deadline);
+            is_complete = false;
         }
         is_complete
+    }
+
+    /// Like [`Self::read_all`], for a decision that needs no votes: without them this node does not know what the others reach.
+    pub(crate) fn read_all_roles(&mut self, since: Time) -> bool {
+        let has_reports =
+            !self.see.watches.values().any(Watch::is_out_of_reach) || self.hear_voters(since);
+        self.read_all(since) && has_reports
     }
 
     /// Whether an instance may be told to follow the recorded master now: their keys are counted, and no data would be lost.
@@ -124,13 +142,9 @@ impl<'a> Plan<'a> {
         true
     }
 
-    /// Whether to wait for key counts before a master is adopted. One without the group's history is compared with all other
-    /// instances, whose last counts may be outdated.
-    pub(crate) fn awaits_counts_to_adopt(&mut self, heir: &Addr, since: Time) -> bool {
+    /// Whether to wait until all instances have counted their keys since `since`. Their last counts may be days apart.
+    pub(crate) fn awaits_all_counts(&mut self, since: Time) -> bool {
         let see = self.see;
-        if see.watches.facts(heir).is_some_and(|facts| see.is_heir(facts)) {
-            return false;
-        }
         let mut is_awaited = false;
         for (addr, watch) in see.watches.iter() {
             is_awaited |=

@@ -218,11 +218,16 @@ impl Plan<'_> {
         }
     }
 
-    /// The same, if an instance can be reached only through one of them.
-    pub(crate) fn read_through_voters(&mut self, since: Time) {
-        if self.see.is_blind() {
-            self.keep_asking_voters(since);
-        }
+    /// Keeps asking the voters. Returns whether all that are running have answered since `since`, or timed out.
+    pub(super) fn hear_voters(&mut self, since: Time) -> bool {
+        let see = self.see;
+        self.keep_asking_voters(since);
+        see.other_voters().filter(|node| !see.ctx.absent.contains(node)).all(|node| {
+            let is_overdue =
+                |asked: &OpenQuestion| see.now >= asked.first + see.policy.testimony_age_max;
+            see.report_since(node, since).is_some()
+                || self.voters.0.get(node).is_some_and(is_overdue)
+        })
     }
 
     /// The data that a restarted master has lost may be on an instance that only another node reaches.
@@ -230,8 +235,9 @@ impl Plan<'_> {
         let see = self.see;
         if let Some(master) = see.watches.serving(&see.record.master)
             && see.restart_in_doubt().is_some()
+            && see.is_blind()
         {
-            self.read_through_voters(master.process_since());
+            self.keep_asking_voters(master.process_since());
         }
     }
 

@@ -53,11 +53,11 @@ impl Pause {
     fn end(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         let since = *self.ending_since.get_or_insert(see.now);
-        if !plan.read_all(since) {
+        if !plan.read_all_roles(since) {
             return;
         }
         let heir = see.made_by_hand(since);
-        if heir.is_some_and(|heir| plan.awaits_counts_to_adopt(heir, since)) {
+        if heir.is_some() && plan.awaits_all_counts(since) {
             return;
         }
         self.ending_since = None;
@@ -74,12 +74,14 @@ impl Pause {
 /// Adopts a master that another program made, when it has been one for a while.
 fn adopt_meanwhile(plan: &mut Plan<'_>) {
     let see = plan.see;
-    let masters = see.others().filter(|(_, watch)| watch.takes_writes());
-    let Some(since) = masters.map(|(_, watch)| watch.standing_since()).max() else { return };
-    let due = since.max(see.term.since()) + see.policy.check_interval;
+    let recorded = see.watches.serving(&see.record.master).filter(|watch| !watch.is_master());
+    // This node may not reach the new master.
+    let deposed_at = recorded.map(|watch| watch.standing_since().max(see.term.since()));
+    let Some(since) = see.other_master_since().or(deposed_at) else { return };
+    let due = since + see.policy.check_interval;
     if see.now < due {
         plan.wake_at(due);
-    } else if plan.read_all(due)
+    } else if plan.read_all_roles(due)
         && let Some(master) = see.made_by_hand(due)
     {
         let (entry, history) = see.adopt(master, see.conclusion.diagnosis());

@@ -128,17 +128,7 @@ impl OpenRequest {
             return false;
         };
         let (change, asked) = (&request.change, request.asked);
-        let is_read = |addr| see.facts_of(addr).is_some_and(|facts| facts.asked_at >= asked);
-        let unread = || see.watches.keys().filter(|addr| !see.is_away(addr) && !is_read(*addr));
-        // A distant instance gets longer, but not until the request expires.
-        let slowest = see.watches.values().filter_map(Watch::round_trip).max().unwrap_or_default();
-        let wait = see.policy.corroboration_timeout;
-        let deadline = asked + (slowest * 2).clamp(wait, wait * 4);
-        if see.now < deadline && unread().next().is_some() {
-            if unread().any(|addr| see.reached_by(addr).is_some()) {
-                plan.read_through_voters(asked);
-            }
-            plan.wake_at(deadline);
+        if !plan.read_all_except(asked, Watch::away) {
             return true;
         }
         let draft = match change.kind {

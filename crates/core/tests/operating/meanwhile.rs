@@ -65,6 +65,18 @@ fn writes_that_a_silent_master_replicates_while_hooks_are_asked_are_kept() {
 }
 
 #[test]
+fn writes_to_a_candidate_that_was_promoted_by_hand_meanwhile_do_not_hide_what_it_lacks() {
+    let (desk, _) = with_slow_hooks(Desk::hang, |desk| {
+        desk.promote_by_hand(2);
+        let promoted = desk.server(2);
+        (promoted.second_offset, promoted.offset) = (Some(promoted.offset), promoted.offset + 100);
+        desk.server(3).offset += 50;
+        desk.pass(1_000);
+    });
+    assert_eq!(desk.master(), 3);
+}
+
+#[test]
 fn a_hook_that_kills_a_silent_master_is_asked_only_once() {
     let (desk, asked) = with_slow_hooks(Desk::hang, |desk| {
         desk.pass(1_000);

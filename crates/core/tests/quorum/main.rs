@@ -1,6 +1,7 @@
 //! Several voters, at the level of the fleet: which votes count, and how a new leader continues.
 
 mod abandoned;
+mod by_hand;
 mod cut_off;
 mod desk;
 mod diagnoses;

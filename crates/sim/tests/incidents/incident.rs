@@ -50,7 +50,16 @@ pub(crate) fn rounds() -> u64 {
 
 /// Plays a script with each kind of these servers, and with several seeds.
 pub(crate) fn play(kinds: &[Servers], script: impl Fn(&mut Incident) + Sync) {
-    let seeds: Vec<u64> = (0..rounds() * INSTALLATIONS * 2).collect();
+    play_seeds(kinds, |_| true, script);
+}
+
+/// The same, only with three nodes.
+pub(crate) fn play_in_cluster(kinds: &[Servers], script: impl Fn(&mut Incident) + Sync) {
+    play_seeds(kinds, |seed| nodes(*seed) > 1, script);
+}
+
+fn play_seeds(kinds: &[Servers], keep: fn(&u64) -> bool, script: impl Fn(&mut Incident) + Sync) {
+    let seeds: Vec<u64> = (0..rounds() * INSTALLATIONS * 2).filter(keep).collect();
     for servers in kinds {
         assert_all(&on_all_cores(&seeds, |seed| play_once(*servers, *seed, &script)));
     }
@@ -84,13 +93,17 @@ pub(crate) fn play_once(
     Err(file)
 }
 
+fn nodes(seed: u64) -> usize {
+    if seed & 1 == 0 { 1 } else { 3 }
+}
+
 /// The seed chooses one node or three, a `check_interval` of 100 ms or 1 s, and whether masters are fenced.
 fn options(servers: Servers, seed: u64) -> Options {
     let check_interval = if seed & 2 == 0 { SECOND / 10 } else { SECOND };
     let fencing = if seed & 4 == 0 { Fencing::None } else { Fencing::MinReplicas };
     Options {
         draw: false,
-        nodes: Some(if seed & 1 == 0 { 1 } else { 3 }),
+        nodes: Some(nodes(seed)),
         flavor: matches!(servers, Servers::Ledisdb).then_some(Flavor::Ledisdb),
         read_only_config: matches!(servers, Servers::RedisInContainers),
         policy: Some(Policy {
@@ -127,6 +140,23 @@ impl Incident {
         for fault in faults {
             self.inject(*fault);
         }
+    }
+
+    /// Cuts both paths between the leader and a server, and waits until the leader has noticed.
+    pub(crate) fn cut_leader_from(&mut self, server: usize) {
+        let leader = Place::Node(self.leader().expect("a node leads"));
+        let place = Place::Server(server);
+        self.inject_all(&[Fault::Cut(leader, place), Fault::Cut(place, leader)]);
+        self.run_for(SECOND * 5);
+    }
+
+    /// An operator swaps the roles of the master and a replica, at a moment when that loses nothing.
+    pub(crate) fn switch_by_hand(&mut self, from: usize, to: usize) {
+        self.wait_for("the replica to catch up", |world| {
+            world.server(to).offset() == world.server(from).offset()
+        });
+        self.operate(Operation::PromoteByHand(to));
+        self.operate(Operation::FollowByHand { server: from, of: to });
     }
 
     /// The target of the open change.

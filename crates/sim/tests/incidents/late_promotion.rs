@@ -13,7 +13,7 @@ fn the_replica_that_was_fed_takes_over(delay: fn(&mut Incident) -> Option<Fault>
         [Kill(0), Return(0), Kill(0)],
     ] {
         for (fed, starved) in [(1, 2), (2, 1)] {
-            play(&Servers::ALL, |run| {
+            let script = |run: &mut Incident| {
                 let leader = run.leader();
                 run.inject(failure);
                 let end = delay(run);
@@ -30,7 +30,15 @@ fn the_replica_that_was_fed_takes_over(delay: fn(&mut Incident) -> Option<Fault>
                 run.inject_all(end.as_slice());
                 run.wait_for("a failover", |world| world.recorded() != 0);
                 assert_eq!(run.recorded(), fed, "{failure:?}, then {again:?}");
-            });
+            };
+            play(&Servers::ALL, script);
+            // A history that begins with a restart is recognised only on a server that the leader reads itself.
+            if comeback == Wake(0) {
+                play_in_cluster(&Servers::ALL, |run| {
+                    run.cut_leader_from(fed);
+                    script(run);
+                });
+            }
         }
     }
 }

@@ -8,3 +8,4 @@ mod every_step;
 mod incident;
 mod late_promotion;
 mod returns;
+mod unreached;

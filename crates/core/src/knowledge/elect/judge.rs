@@ -166,7 +166,7 @@ pub(crate) fn judge_heir(contest: &Contest<'_>, facts: &Facts) -> Result<(), Str
         return judge_history(contest, facts);
     }
     // Nothing else can be compared. The recorded master may have restarted with less than it had.
-    let recorded = contest.master_facts();
+    let recorded = contest.facts_of(&contest.record.master);
     let extents = complete_replicas(contest).chain(recorded);
     match recorded.is_some() && extents.map(|facts| facts.offset).max() <= Some(facts.offset) {
         true => Ok(()),

@@ -6,8 +6,7 @@ use crate::knowledge::See;
 use crate::knowledge::conclusion::Dissent;
 use crate::knowledge::contest::Contest;
 use crate::knowledge::death::SeenDeath;
-use crate::knowledge::elect::elect_successor;
-use crate::knowledge::lineage::{history_age, lineage};
+use crate::knowledge::elect::{elect_successor, is_ahead};
 use crate::knowledge::reign::Restarted;
 use crate::mutation::Mutation;
 use crate::plan::Plan;
@@ -186,9 +185,8 @@ fn may_have_served_since_election(see: &See<'_>, seen: SeenDeath) -> bool {
 
 /// Why the election no longer holds. Another candidate counts only with more data, unless `is_late`.
 fn why_outdated(see: &See<'_>, saga: &Saga, seen: SeenDeath, is_late: bool) -> Option<String> {
-    let target = see.facts_of(&saga.target);
     // After its promotion it would be given up for that offset, although it may be the best candidate.
-    if target.is_some_and(|facts| {
+    if see.facts_of(&saga.target).is_some_and(|facts| {
         facts.asked_at > see.decided_at()
             && Some(facts.offset) < see.record.offset_elected(&saga.target)
     }) {
@@ -200,11 +198,6 @@ fn why_outdated(see: &See<'_>, saga: &Saga, seen: SeenDeath, is_late: bool) -> O
         let why = "the other nodes agreed late, and another replica is more advanced now";
         return Some(why.to_owned());
     }
-    let (best, lineage) = (best?, lineage(&contest));
-    let its = see.facts_of(&best)?;
-    // A master that restarts counts its offset from zero.
-    let has_more = target.is_none_or(|target| {
-        its.offset > target.offset || history_age(&lineage, its) < history_age(&lineage, target)
-    });
-    has_more.then(|| format!("{best} is more advanced than {} now", saga.target))
+    let best = best.filter(|best| is_ahead(&contest, best, &saga.target))?;
+    Some(format!("{best} is more advanced than {} now", saga.target))
 }

@@ -218,7 +218,7 @@ fn is_replaced(see: &See<'_>, target: &Addr) -> bool {
 /// The next step in restoring the role of the recorded master.
 fn next_of_master(plan: &mut Plan<'_>) -> Result<Next, String> {
     let see = plan.see;
-    if !plan.read_all(see.term.since()) {
+    if !plan.read_all_roles(see.term.since()) {
         return Ok(Next::Wait);
     }
     if let Some(other) = rival(see) {

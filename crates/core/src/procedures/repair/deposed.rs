@@ -9,6 +9,7 @@ use crate::knowledge::amounts::NOTHING_SHARE;
 use crate::knowledge::diagnosis::Diagnosis;
 use crate::plan::Plan;
 use crate::record::Kind;
+use crate::time::Time;
 use crate::watch::Watch;
 
 impl Repair {
@@ -35,6 +36,20 @@ impl Repair {
         need.map(|need| self.begin(plan, master, need)).err()
     }
 
+    /// Adopts the successor of a recorded master that only another node reaches, if that node reads it as a replica. It does
+    /// not get its role back, because this node cannot check whether it has lost its data.
+    pub(crate) fn consider_unreached_master(plan: &mut Plan<'_>) -> Option<String> {
+        let see = plan.see;
+        let (_, of) = see.followed_by_unreached_master()?;
+        let what = format!("{}, which this node does not reach, follows {of}", see.record.master);
+        let since = see.other_master_since().unwrap_or(see.term.since()).max(see.reign.since());
+        adopt_successor(plan, since, &what).err().or_else(|| {
+            Some(format!(
+                "{what}: repair the path to it, or restart this node, so that another one leads"
+            ))
+        })
+    }
+
     /// The recorded master follows `of`. That server is adopted if it is a master; else the recorded master needs a repair.
     ///
     /// # Errors
@@ -47,7 +62,7 @@ impl Repair {
         of: &Addr,
     ) -> Result<Need, String> {
         let see = plan.see;
-        let (master, holds) = (&see.record.master, see.manners().holds);
+        let master = &see.record.master;
         if see.is_another_server(facts, of) {
             return Err(format!(
                 "at {master} this node reaches another server than the previous leader did: a replica of {of}, which is the \
@@ -62,26 +77,7 @@ impl Repair {
         };
         // What was read before this leadership may be outdated: another leader may have acted on it.
         let since = watch.standing_since().max(see.term.since());
-        if !plan.read_all(since) {
-            return Err(format!("{what}; asking every instance for its role"));
-        }
-        if let Some(heir) = see.made_by_hand(since) {
-            if plan.awaits_counts_to_adopt(heir, since) {
-                return Err(format!("{what}; asking every instance how much data it has"));
-            }
-            if let Some((other, keys)) = see.outweighs_heir(heir) {
-                return Err(format!(
-                    "{what}, which has much less data than {other} with {keys} {holds}: choose the master with a failover"
-                ));
-            }
-            let (entry, history) = see.adopt(heir, Diagnosis::MasterBecameReplica);
-            plan.propose(
-                format!("{heir} is adopted as the master of {}", see.name),
-                entry,
-                Some(history),
-            );
-            return Err(what);
-        }
+        adopt_successor(plan, since, &what)?;
         if let Some(why) = objection(see, facts, restarted, &what) {
             return Err(why);
         }
@@ -100,16 +96,47 @@ impl Repair {
         } else {
             self.drifts.judge(plan, master, what)?
         };
-        if !plan.read_all(self.drifts.due_at(&see.policy, master)) {
+        if !plan.read_all_roles(self.drifts.due_at(&see.policy, master)) {
             return Err(format!("{why}; asking every instance for its role"));
         }
         Ok(Need { kind: Kind::Repair, why, by_hand: !restarted })
     }
 }
 
+/// Adopts the master that has taken the place of the recorded one, by the readings since `since`. `what` happened to that one.
+///
+/// # Errors
+/// What is done instead of a repair, unless it is certain that there is no such master.
+fn adopt_successor(plan: &mut Plan<'_>, since: Time, what: &str) -> Result<(), String> {
+    let see = plan.see;
+    if !plan.read_all_roles(since) {
+        return Err(format!("{what}; asking every instance for its role"));
+    }
+    if plan.awaits_all_counts(since) {
+        return Err(format!("{what}; asking every instance how much data it has"));
+    }
+    let Some(heir) = see.made_by_hand(since) else { return Ok(()) };
+    if let Some((other, keys)) = see.outweighs_heir(heir) {
+        let holds = see.manners().holds;
+        return Err(format!(
+            "{what}, which has much less data than {other} with {keys} {holds}: choose the master with a failover"
+        ));
+    }
+    let (entry, history) = see.adopt(heir, Diagnosis::MasterBecameReplica);
+    plan.propose(format!("{heir} is adopted as the master of {}", see.name), entry, Some(history));
+    Err(what.to_owned())
+}
+
 /// Why the recorded master, which reports these facts as a replica, must not become the master again. `what` happened to it.
 fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Option<String> {
     let master = &see.record.master;
+    let followed = see.record.followed_by(facts);
+    if let Some(of) = followed.filter(|of| !restarted && facts.link_up() && !see.serves(of)) {
+        return Some(format!(
+            "{what}, and has a link to it: {of} may be the master, but no node can read its role; make it answer, or \
+             make {master} a master again"
+        ));
+    }
     let has_our_history =
         facts.replication_id.as_ref().is_none_or(|id| see.record.lineage.contains(id));
     // A process that was just started has another history, but keeps its data until it has a link.
@@ -138,11 +165,10 @@ fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Optio
 /// recorded master follows it. A master that merely returned is made a replica afterwards.
 pub(super) fn rival<'a>(see: &'a See<'_>) -> Option<&'a Addr> {
     let followed = see.master_facts().and_then(|facts| see.record.followed_by(facts));
-    see.others().find_map(|(addr, watch)| {
-        let facts = watch.current().filter(|facts| facts.takes_writes())?;
+    see.others().find_map(|(addr, _)| {
+        let facts = see.current_since(addr, Time::ZERO).filter(|facts| facts.takes_writes())?;
         let is_heir = facts.replication_id.is_none() || see.is_heir(facts);
         let is_followed = followed == Some(addr) && !see.follows_by_old_file();
-        let has_old_role = see.master_facts().is_some_and(|recorded| watch.has_old_role(recorded));
-        ((is_heir || is_followed) && !has_old_role).then_some(addr)
+        ((is_heir || is_followed) && !see.has_old_role(addr)).then_some(addr)
     })
 }
