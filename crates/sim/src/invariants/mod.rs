@@ -11,6 +11,7 @@ use failover_core::time::Time;
 
 use crate::clients::ClientWrites;
 use crate::model_redis::Server;
+use crate::names::server_by_name;
 use crate::stranger::Stranger;
 
 pub(crate) mod best_promoted;
@@ -155,7 +156,7 @@ impl Truth<'_> {
     }
 
     pub(crate) fn index(&self, addr: &Addr) -> Option<usize> {
-        self.addrs.iter().position(|known| known == addr)
+        self.addrs.iter().position(|known| known == addr).or_else(|| server_by_name(addr))
     }
 
     /// Whether a server was removed from the group on request.

@@ -66,6 +66,8 @@ impl TrueMaster {
         let Observation::Committed { before: Some(before) } = seen else { return Ok(()) };
         let Some(entry) = truth.entry else { return Ok(()) };
         if entry.master != before.master
+            // A registration follows a chain of replicas one address at a time.
+            && entry.confirmed
             && let Some(new) = truth.index(&entry.master)
             && truth.servers[new].role() != ModelRole::Master
             // Changes since the server was read do not count.

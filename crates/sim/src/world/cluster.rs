@@ -12,6 +12,7 @@ use super::{NodeInput, World, WorldEvent};
 use crate::invariants::Observation;
 use crate::model_broker::{ModelProposal, ProposalOutcome};
 use crate::model_redis::ProcessState;
+use crate::names::server_by_name;
 use crate::network::Place;
 use crate::shell::{DriverMistake, SentCommand};
 
@@ -168,7 +169,9 @@ impl World {
                 self.at_node(node, life, NodeInput::Event(event));
             }
             ProposalOutcome::Committed => {
-                self.recorded = self.committed_entry().and_then(|entry| self.index(&entry.master));
+                self.recorded = self.committed_entry().and_then(|entry| {
+                    self.index(&entry.master).or_else(|| server_by_name(&entry.master))
+                });
                 self.trace.extend(changes.iter().map(|change| change.what.clone()));
                 self.observe(&Observation::Committed { before: before.as_ref() });
                 self.note_halt(before.as_ref());
