@@ -5,7 +5,8 @@
 //! # Calm groups
 //!
 //! An instance is probed once in `check_interval`, at its own place on a [`grid`], so that the load is even. A replica with a
-//! working link is probed half as often, because the end of a connection is noticed without a probe.
+//! working link is probed half as often, because the end of a connection is noticed without a probe. An instance that always
+//! needs longer than that to answer is probed less often, and is not in doubt.
 //!
 //! Nearly all answers repeat the last one. A calm group notes them and makes no new decision (`Group::probed`).
 //!
@@ -18,7 +19,7 @@
 //! | a decision needs fresh facts | when it asks for them, unless a probe is on its way | [`Schedule::ask`] |
 //! | a decision needs a key count | on a new connection; after 50 ms if the last one brought none | [`Schedule::ask_keys`] |
 //! | the connection ends | at once, on a new connection | [`Schedule::connection_ended`] |
-//! | a probe has no answer within [`reply_deadline`] | at once, on a new connection | [`Schedule::reconnect_now`] |
+//! | a probe has no answer within [`Schedule::reply_deadline`] | at once, on a new connection | [`Schedule::reconnect_now`] |
 //! | the new connection fails | after 1, 2, 4 … 25 ms; later once in `dead_interval` | [`Schedule::back_off`] |
 //! | the instance answers again | on the grid | [`Schedule::replied`] |
 //!
@@ -64,11 +65,8 @@ const RECONNECT_MIN: Duration = Duration::from_millis(1);
 const RESTART_MIN: Duration = Duration::from_millis(8);
 /// The pause after a probe that did not bring what was asked for. Without it the instance would be asked as fast as it answers.
 const NO_FACTS_PAUSE: Duration = Duration::from_millis(50);
-
-/// How long a probe may stay unanswered before the instance is in doubt.
-pub(crate) fn reply_deadline(policy: &Policy) -> Duration {
-    policy.check_interval.min(policy.max_down_time / 2)
-}
+/// A probe on a new connection needs round trips for TCP, TLS, the login and the question.
+const ROUND_TRIPS_TO_REPLY: u32 = 4;
 
 /// The state of an instance, as far as it matters for its probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,6 +103,8 @@ pub(crate) struct Schedule {
     last_stale: ProbeSeq,
     /// Probes without an answer and when they were sent, the oldest first.
     unanswered: VecDeque<(ProbeSeq, Time)>,
+    /// How long the last two replies were awaited.
+    waits: [Duration; 2],
     /// A decision waits for the answer to a probe of this moment or later.
     awaited: Option<Time>,
     /// No extra probe is sent before this moment, because this node could not open a connection.
@@ -128,6 +128,7 @@ impl Schedule {
             last_fresh_at: Time::ZERO,
             last_stale: 0,
             unanswered: VecDeque::new(),
+            waits: [Duration::ZERO; 2],
             awaited: None,
             no_extra_probe_before: Time::ZERO,
             backoff: RECONNECT_MIN,
@@ -138,6 +139,24 @@ impl Schedule {
 
     pub(crate) fn next_at(&self) -> Time {
         self.next_at
+    }
+
+    /// How long a probe may stay unanswered before the instance is in doubt.
+    pub(crate) fn reply_deadline(&self, policy: &Policy) -> Duration {
+        let needed = self.usual_wait() * ROUND_TRIPS_TO_REPLY;
+        policy.check_interval.max(needed).min(policy.max_down_time / 2)
+    }
+
+    /// A reply has arrived, which ends the oldest probe.
+    pub(crate) fn note_wait(&mut self, now: Time) {
+        if let Some((_, sent_at)) = self.unanswered.front() {
+            self.waits = [self.waits[1], now.since(*sent_at)];
+        }
+    }
+
+    /// The shorter of the last two waits, because a single late reply proves nothing.
+    fn usual_wait(&self) -> Duration {
+        self.waits[0].min(self.waits[1])
     }
 
     /// When the probes without an answer were sent, the oldest first.
@@ -177,7 +196,7 @@ impl Schedule {
         }
         self.unanswered.push_back((self.last_sent, now));
         self.next_at = match in_trouble {
-            true => now + reply_deadline(policy).max(self.pause_min(condition)),
+            true => now + self.reply_deadline(policy).max(self.pause_min(condition)),
             false => self.next_regular(now, condition, policy),
         };
         Some((self.last_sent, fresh))
@@ -275,7 +294,7 @@ impl Schedule {
     pub(crate) fn not_sent(&mut self, now: Time, policy: &Policy) {
         self.unanswered.clear();
         self.no_extra_probe_before = now + NO_FACTS_PAUSE;
-        self.next_at = now + reply_deadline(policy);
+        self.next_at = now + self.reply_deadline(policy);
     }
 
     /// Probes an instance that answers as often as one that has been down since this moment.
@@ -326,7 +345,9 @@ impl Schedule {
     fn next_regular(&self, now: Time, condition: Condition, policy: &Policy) -> Time {
         let is_linked = condition == Condition::Well { is_linked: true };
         let intervals = if is_linked { policy.settled_replica_intervals.max(1) } else { 1 };
-        grid::next(now, policy.check_interval * intervals, self.phase)
+        let wait = self.usual_wait().min(self.reply_deadline(policy));
+        let from = if wait > policy.check_interval { now + wait } else { now };
+        grid::next(from, policy.check_interval * intervals, self.phase)
     }
 
     /// A lost instance that accepts connections again is not hurried either: among many it may answer late, and each new

@@ -10,7 +10,7 @@ use crate::addr::Addr;
 use crate::event::{Health, ProbeSeq, Probed};
 use crate::instance::Facts;
 use crate::policy::Policy;
-use crate::schedule::{Schedule, reply_deadline};
+use crate::schedule::Schedule;
 use crate::time::Time;
 pub use crate::view::Death;
 use crate::view::{How, State};
@@ -108,6 +108,9 @@ impl Watch {
 
     /// Handles the outcome of a probe. Returns whether anything other than an age may have changed.
     pub fn probed(&mut self, now: Time, seq: ProbeSeq, outcome: Probed, policy: &Policy) -> bool {
+        if matches!(outcome, Probed::Replied { .. }) {
+            self.schedule.note_wait(now);
+        }
         let asked_at = self.schedule.probe_ended(seq).unwrap_or(now);
         self.socket =
             if let Probed::Replied { socket, .. } = &outcome { socket.clone() } else { None };
@@ -190,7 +193,7 @@ impl Watch {
     pub fn update(&mut self, now: Time, policy: &Policy) -> bool {
         let mut changed = false;
         if let Some(asked_at) = self.waits_since()
-            && now >= asked_at + reply_deadline(policy)
+            && now >= asked_at + self.schedule.reply_deadline(policy)
         {
             changed = true;
             self.begin_trouble(asked_at).note_overdue();
@@ -233,7 +236,7 @@ impl Watch {
     pub fn timeout(&self, policy: &Policy) -> Time {
         let mut at = self.schedule.next_at();
         if let Some(asked_at) = self.waits_since() {
-            at = at.min(asked_at + reply_deadline(policy));
+            at = at.min(asked_at + self.schedule.reply_deadline(policy));
         }
         if self.state() != State::Down
             && let Some(down) = self.trouble.and_then(|trouble| trouble.down_at(policy))

@@ -61,6 +61,26 @@ fn a_connection_that_is_accepted_and_closed_is_retried_at_once_only_once() {
     assert_eq!(pass(&mut watch, 11, 14).len(), 1, "one that ends every connection is not pressed");
 }
 
+/// Answers the next probe after `wait` ms. Returns whether the instance was in doubt by then.
+fn answer_after(watch: &mut Watch, now: &mut u64, wait: u64) -> bool {
+    let sent = (*now..).find_map(|ms| Some((ms, pass(watch, ms, ms).pop()?.0)));
+    let (sent_at, seq) = sent.expect("a probe is sent");
+    *now = sent_at + wait;
+    pass(watch, sent_at, *now);
+    let is_in_doubt = watch.is_in_doubt();
+    watch.probed(at(*now), seq, reply(master(at(sent_at))), &policy());
+    is_in_doubt
+}
+
+#[test]
+fn an_instance_that_is_always_slow_is_not_in_doubt_and_is_down_as_soon_as_any_other() {
+    let (mut watch, mut now) = (heard(), 1);
+    let doubts = [150, 150, 150, 150, 1, 150, 150].map(|ms| answer_after(&mut watch, &mut now, ms));
+    assert_eq!(doubts, [true, true, false, false, false, true, true]);
+    pass(&mut watch, now, now + 1_000);
+    assert_eq!(watch.state(), State::Down);
+}
+
 #[test]
 fn a_refusal_waits_for_crash_down_time() {
     let policy = Policy { crash_down_time: Duration::from_millis(500), ..policy() };

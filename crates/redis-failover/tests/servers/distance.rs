@@ -75,3 +75,16 @@ fn with_a_longer_command_timeout_switchovers_succeed() {
         replica.wait_for_link(&master);
     }
 }
+
+#[test]
+fn an_old_master_is_demoted_although_every_answer_takes_longer_than_the_check_interval() {
+    let flags = ["-command_timeout_ms=1000", "-check_interval=100", "-cooldown=0"];
+    let ([mut master, mut replica], daemon) = distant_group(&flags);
+    for _ in 0..3 {
+        master.server.stop();
+        daemon.wait_for_master(&replica.wire.addr(), PATIENCE);
+        master.server.cont();
+        std::mem::swap(&mut master, &mut replica);
+        replica.wait_for_link(&master);
+    }
+}

@@ -154,3 +154,18 @@ fn three_nodes_undo_and_adopt_too_also_when_the_leader_dies_meanwhile() {
     cluster.wait_masters(&[&group.replicas[1].addr()], PATIENCE);
     group.replicas[0].wait_for_link(&group.replicas[1]);
 }
+
+#[test]
+fn a_switch_by_hand_is_adopted_in_a_group_that_was_empty_when_the_node_started() {
+    let group = Group::start(ServerKind::Redis, 2);
+    let daemon = guard_and_see_replicas(&group);
+    let [heir, other] = &group.replicas[..] else { panic!("two replicas") };
+    group.master.cmd(&["EVAL", "for i = 1, 5000 do redis.call('SET', i, i) end", "0"]);
+    group.wait_in_step();
+    // The node counts the keys of a server when it connects.
+    other.cmd(&["CLIENT", "KILL", "TYPE", "normal"]);
+    heir.promote_by_hand();
+    group.master.replica_of(heir);
+    daemon.wait_for_master(&heir.addr(), PATIENCE);
+    other.wait_for_link(heir);
+}

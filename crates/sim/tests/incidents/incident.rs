@@ -11,6 +11,7 @@ pub(crate) use failover_core::record::Phase;
 pub(crate) use failover_sim::Place;
 pub(crate) use failover_sim::faults::{Ailment, Fault};
 pub(crate) use failover_sim::model_redis::ModelRole;
+use failover_sim::model_redis::ProcessState;
 pub(crate) use failover_sim::operations::Operation;
 pub(crate) use failover_sim::world::World;
 use failover_sim::{Options, on_all_cores};
@@ -27,7 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(90);
 static FAILURES: AtomicU32 = AtomicU32::new(0);
 
 /// The kind of servers.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Servers {
     Redis,
     /// They cannot save their role: after a restart server 0 is a master, and the others follow it.
@@ -41,7 +42,10 @@ impl Servers {
 }
 
 /// A world with three servers. At first they are healthy, and server 0 is the master.
-pub(crate) struct Incident(World);
+pub(crate) struct Incident {
+    world: World,
+    seed: u64,
+}
 
 /// How often each case is repeated.
 pub(crate) fn rounds() -> u64 {
@@ -82,14 +86,14 @@ pub(crate) fn play_once(
     mut script: impl FnMut(&mut Incident),
 ) -> Result<(), String> {
     let options = options(servers, seed);
-    if Incident(World::new(seed, &options)).survives(seed, &mut script) {
+    if Incident::new(seed, &options).survives(&mut script) {
         return Ok(());
     }
-    let mut again = Incident(World::new(seed, &Options { journal: true, ..options }));
-    again.survives(seed, script);
+    let mut again = Incident::new(seed, &Options { journal: true, ..options });
+    again.survives(script);
     let (folder, number) = (env!("CARGO_TARGET_TMPDIR"), FAILURES.fetch_add(1, Ordering::Relaxed));
     let file = format!("{folder}/incident-{number}-{servers:?}-{seed}.txt");
-    std::fs::write(&file, again.0.into_journal().0.join("\n")).expect("it can be written");
+    std::fs::write(&file, again.world.into_journal().0.join("\n")).expect("it can be written");
     Err(file)
 }
 
@@ -117,11 +121,27 @@ fn options(servers: Servers, seed: u64) -> Options {
 }
 
 impl Incident {
-    fn survives(&mut self, seed: u64, script: impl FnOnce(&mut Self)) -> bool {
+    fn new(seed: u64, options: &Options) -> Self {
+        Self { world: World::new(seed, options), seed }
+    }
+
+    pub(crate) fn seed(&self) -> u64 {
+        self.seed
+    }
+
+    /// The servers that run as masters, and are not read-only.
+    pub(crate) fn masters(&self) -> Vec<usize> {
+        let is_up = |at: &usize| {
+            self.server(*at).running() == ProcessState::Up && !self.server(*at).is_loading()
+        };
+        (0..3).filter(is_up).filter(|at| self.server(*at).takes_writes()).collect()
+    }
+
+    fn survives(&mut self, script: impl FnOnce(&mut Self)) -> bool {
         let whole_run = || {
             // With fewer than 100 keys, no server is protected from a copy.
             self.wait_for("data", |world| (0..3).all(|at| world.server(at).data().len() > 200));
-            self.run_for(Duration::from_millis(seed * 137 % 1_000));
+            self.world.run_for(Duration::from_millis(self.seed * 137 % 1_000));
             script(self);
             self.end_faults();
             self.require_settled();
@@ -142,19 +162,28 @@ impl Incident {
         }
     }
 
-    /// Cuts both paths between the leader and a server, and waits until the leader has noticed.
+    /// Cuts the path in both directions.
+    pub(crate) fn cut(&mut self, one: Place, other: Place) {
+        self.inject_all(&[Fault::Cut(one, other), Fault::Cut(other, one)]);
+    }
+
+    /// Cuts the path between the leader and a server, and waits until the leader has noticed.
     pub(crate) fn cut_leader_from(&mut self, server: usize) {
-        let leader = Place::Node(self.leader().expect("a node leads"));
-        let place = Place::Server(server);
-        self.inject_all(&[Fault::Cut(leader, place), Fault::Cut(place, leader)]);
+        let leader = self.leader().expect("a node leads");
+        self.cut(Place::Node(leader), Place::Server(server));
         self.run_for(SECOND * 5);
+    }
+
+    /// Waits until a replica has all writes of its master.
+    pub(crate) fn wait_for_replica(&mut self, replica: usize, master: usize) {
+        self.wait_for("the replica to catch up", |world| {
+            world.server(replica).offset() == world.server(master).offset()
+        });
     }
 
     /// An operator swaps the roles of the master and a replica, at a moment when that loses nothing.
     pub(crate) fn switch_by_hand(&mut self, from: usize, to: usize) {
-        self.wait_for("the replica to catch up", |world| {
-            world.server(to).offset() == world.server(from).offset()
-        });
+        self.wait_for_replica(to, from);
         self.operate(Operation::PromoteByHand(to));
         self.operate(Operation::FollowByHand { server: from, of: to });
     }
@@ -180,12 +209,12 @@ impl Deref for Incident {
     type Target = World;
 
     fn deref(&self) -> &World {
-        &self.0
+        &self.world
     }
 }
 
 impl DerefMut for Incident {
     fn deref_mut(&mut self) -> &mut World {
-        &mut self.0
+        &mut self.world
     }
 }

@@ -6,6 +6,7 @@
 mod bystanders;
 mod every_step;
 mod incident;
+mod lasting;
 mod late_promotion;
 mod returns;
 mod unreached;

@@ -2,10 +2,6 @@
 
 use crate::incident::*;
 
-fn masters(world: &World) -> Vec<usize> {
-    (0..3).filter(|at| world.server(*at).role() == ModelRole::Master).collect()
-}
-
 #[test]
 fn a_switch_by_hand_is_adopted() {
     for (unreached, pauses) in [(0, false), (0, true), (1, false), (1, true)] {
@@ -16,7 +12,7 @@ fn a_switch_by_hand_is_adopted() {
             }
             run.switch_by_hand(0, 1);
             run.run_for(SECOND * 30);
-            assert_eq!((run.recorded(), masters(run)), (1, vec![1]));
+            assert_eq!((run.recorded(), run.masters()), (1, vec![1]));
         });
     }
 }

@@ -149,3 +149,45 @@ fn a_crash_that_only_the_other_nodes_see_does_not_wait_for_the_cooldown() {
         hosts.reverse();
     }
 }
+
+#[test]
+fn a_switch_by_hand_is_adopted_whichever_of_the_two_servers_the_leader_does_not_reach() {
+    let Some(mut stage) = Stage::set(3, 1) else { return };
+    let (unreached, host) = (stage.group.replicas[0].addr(), stage.replica_host(0).clone());
+    for _ in 0..4 {
+        let leader = stage.cluster.leader();
+        let new = stage.group.replicas[0].addr();
+        stage.network.cut(stage.node_host(leader), &host);
+        stage.wait_for_state(leader, &unreached, "down");
+        stage.group.replicas[0].promote_by_hand();
+        stage.group.master.replica_of(&stage.group.replicas[0]);
+        stage.cluster.wait_masters(&[&new], PATIENCE);
+        stage.network.heal(stage.node_host(leader), &host);
+        let servers: Vec<&Server> = stage.group.servers().collect();
+        wait_until_settled(&stage.cluster, &stage.name, &servers, &new);
+        std::mem::swap(&mut stage.group.master, &mut stage.group.replicas[0]);
+    }
+}
+
+#[test]
+fn a_replica_that_was_detached_during_a_pause_does_not_replace_a_master_that_peers_reach() {
+    let Some(stage) = Stage::set(3, 1) else { return };
+    let (master, replica) = (&stage.group.master, &stage.group.replicas[0]);
+    for _ in 0..3 {
+        let leader = stage.cluster.leader();
+        let set_status = |request: &str, status: &str| {
+            let node = stage.cluster.node(leader);
+            node.post(&format!("/v1/groups/{}/{request}", stage.name), "");
+            node.wait_for(&stage.name, PATIENCE, |view| view["status"] == status)
+        };
+        set_status("pause", "paused");
+        stage.network.cut(stage.node_host(leader), stage.master_host());
+        stage.wait_for_state(leader, &stage.name, "down");
+        replica.promote_by_hand();
+        set_status("resume", "active");
+        holds_for(CUT, "the master stays", || stage.view(leader)["epoch"] == 0);
+        replica.replica_of(master);
+        stage.network.heal(stage.node_host(leader), stage.master_host());
+        wait_until_settled(&stage.cluster, &stage.name, &[master, replica], &master.addr());
+    }
+}
