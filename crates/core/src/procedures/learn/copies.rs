@@ -49,7 +49,7 @@ pub(super) fn learn_of_busy_replicas(plan: &mut Plan<'_>, entry: &mut GroupEntry
         if known.copy == Some(FullCopy::Told) && plan.copied(addr) == Some(Copied::Busy) {
             known.copy = None;
             let sentence = format!(
-                "{addr} has its full copy and can take over; until the next change of master it copies everything again if \
+                "{addr} has its full copy; until the next change of master it copies everything again if \
                  its link is lost, because the command that ends this can freeze a server that is receiving writes"
             );
             plan.warn(addr, sentence);

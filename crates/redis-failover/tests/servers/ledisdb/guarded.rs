@@ -178,7 +178,7 @@ fn a_server_that_returns_under_load_gets_no_command_after_its_copy() {
     let killed_at = group.master.kill9();
     writer.wait_for_gap(killed_at, &name, PATIENCE);
     group.master.restart();
-    daemon.wait_for_log(&format!("{name} has its full copy and can take over"), PATIENCE);
+    daemon.wait_for_log(&format!("{name} has its full copy;"), PATIENCE);
     daemon.wait_for(&name, PATIENCE, |view| {
         instance(view, &name).is_some_and(|seen| seen["eligible"] == true)
     });
