@@ -1,0 +1,214 @@
+//! Which replication history is the newest after a restart.
+
+use super::*;
+
+#[test]
+fn the_replica_with_the_newest_history_of_a_restarted_master_takes_over_from_it() {
+    let mut desk = restarted(10, |_| {});
+    desk.pass(20);
+    // The master begins a new history when its first replica connects, and hangs before the next
+    // probe.
+    desk.server(1).history = "counted for its replica".to_owned();
+    desk.server(1).offset = 7;
+    desk.server(3).broken = false;
+    desk.server(3).offset = 7;
+    desk.hang(1);
+    desk.pass(3000);
+    assert_eq!(desk.master(), 3, "2 has more bytes, and of an older history");
+}
+
+#[test]
+fn an_outdated_key_count_does_not_disqualify_a_copy_of_a_restarted_master() {
+    for held in [10, 1_000] {
+        let mut desk = patient();
+        desk.server(1).keys = held;
+        desk.pass(3_000);
+        // All keys but ten are deleted, and a replica restarts before its keys are counted again.
+        desk.counting_always = false;
+        desk.server(1).keys = 10;
+        desk.kill(2);
+        desk.server(2).life += 1;
+        desk.start(2);
+        desk.counting_always = true;
+        desk.pass(3_000);
+
+        desk.kill(1);
+        desk.pass(200);
+        // The master was back for a moment, and one replica copied its writes.
+        let copy = desk.server(3);
+        copy.history = "restarted".to_owned();
+        copy.offset = 7;
+        desk.pass(3_000);
+        assert_eq!(desk.master(), 3, "2 has more bytes, and of an older history; held {held}");
+    }
+}
+
+#[test]
+fn a_late_answer_of_a_hung_replica_does_not_change_the_masters_history() {
+    let mut desk = restarted(10, |desk| desk.hang(3));
+    // Its history is now so old that the record no longer stores it.
+    for history in ["one", "two", "three", "four"] {
+        desk.server(1).history = history.to_owned();
+        desk.server(2).broken = false;
+        desk.pass(3000);
+    }
+    assert!(!desk.entry().lineage.contains(&ReplicationId("h0".into())));
+    desk.hang(1);
+    while desk.view().instances[0].how == How::Replied {
+        desk.pass(10);
+    }
+    // The replica resumes, and answers an earlier probe before it notices that its link is down.
+    let mut facts = desk.facts(3);
+    facts.role = Role::Replica { master: addr(1), link: Link::Up { last_io_secs: 0 } };
+    facts.replication_id = Some(ReplicationId("h0".into()));
+    let awake = Server {
+        mood: Mood::Serves,
+        broken: true,
+        history: "h0".to_owned(),
+        ..desk.servers[&3].clone()
+    };
+    desk.servers.insert(3, Server { offset: 200, ..awake });
+    desk.answer_late(3, facts);
+    desk.pass(3000);
+    assert_eq!(desk.master(), 2, "3 has more bytes, and of a history that was over long ago");
+}
+
+#[test]
+fn a_stalled_copy_of_a_history_that_has_left_the_record_is_not_the_newest() {
+    for fail in [Desk::hang, Desk::kill] {
+        let mut desk = restarted(10, |desk| desk.server(2).broken = false);
+        for history in ["stalled", "one", "two", "three", "four"] {
+            desk.server(1).history = history.to_owned();
+            desk.pass(3000);
+        }
+        assert!(!desk.entry().lineage.contains(&ReplicationId("stalled".into())));
+        let late = desk.server(3);
+        (late.history, late.offset) = ("stalled".to_owned(), 200);
+        fail(&mut desk, 1);
+        desk.pass(3000);
+        assert_eq!(desk.master(), 2, "3 lacks all that was written in four histories");
+    }
+}
+
+#[test]
+fn a_replica_whose_link_outlived_its_history_does_not_bring_it_back_into_the_record() {
+    let mut desk = restarted(10, |desk| desk.server(2).broken = false);
+    for history in ["stalled", "one", "two", "three", "four"] {
+        desk.server(1).history = history.to_owned();
+        desk.pass(3000);
+    }
+    let before = desk.entry().lineage.clone();
+    desk.hang(3);
+    while !desk.unanswered.contains_key(&3) {
+        desk.pass(1);
+    }
+    let mut facts = desk.facts(3);
+    facts.role = Role::Replica { master: addr(1), link: Link::Up { last_io_secs: 0 } };
+    facts.replication_id = Some(ReplicationId("stalled".into()));
+    desk.answer_late(3, facts);
+    desk.pass(100);
+    assert_eq!(desk.entry().lineage, before);
+}
+
+#[test]
+fn a_server_with_data_of_an_unknown_history_is_neither_promoted_nor_wiped() {
+    let mut desk = Desk::new();
+    desk.kill(1);
+    desk.pass(1000);
+    desk.kill(3);
+    desk.kill(2);
+    desk.pass(2000);
+    desk.commands.clear();
+    let old = desk.server(1);
+    old.life += 1;
+    old.history = "from an append-only file".to_owned();
+    desk.start(1);
+    let empty = desk.server(2);
+    empty.life += 1;
+    empty.keys = 0;
+    empty.history = "new".to_owned();
+    empty.second = None;
+    desk.start(2);
+    assert_eq!((desk.master(), desk.commands.len()), (2, 0));
+    let view = desk.view();
+    assert_eq!(view.diagnosis.name, "MasterRestartedEmpty");
+    assert!(view.diagnosis.reason.contains("force"), "{}", view.diagnosis.reason);
+    desk.server(2).keys = 3;
+    desk.pass(3000);
+    assert_eq!((desk.master(), desk.commands.len()), (2, 0), "clients wrote a little to it");
+    let to = Request::Failover {
+        group: group(),
+        to: Some(addr(1)),
+        force: true,
+        dry_run: false,
+        by: None,
+    };
+    desk.handle(Event::Request { id: 9, request: to });
+    desk.pass(1000);
+    assert_eq!((desk.master(), desk.servers[&2].keys), (1, 10), "{:?}", desk.answers);
+}
+
+/// The master restarts with these keys, from a dump of this history. Its only replica that answers has 100 keys of
+/// `stale_history`, and lost its link a day ago.
+fn restarted_beside_a_stale_replica(keys: u64, dump: &str, stale_history: &str) -> Desk {
+    let mut desk = Desk::new();
+    desk.server(2).mood = Mood::Refuses;
+    desk.handle(Event::Ended { addr: addr(2) });
+    let stale = desk.server(3);
+    stale.broken = true;
+    stale.broken_secs = Some(86_400);
+    stale.keys = 100;
+    stale.offset = 50;
+    stale.history = stale_history.to_owned();
+    desk.pass(5000);
+    let master = desk.server(1);
+    master.keys = keys;
+    master.offset = 100;
+    master.life += 1;
+    master.history = "restarted".to_owned();
+    master.second = Some(dump.to_owned());
+    desk.handle(Event::Ended { addr: addr(1) });
+    // An empty master waits a minute for the other replica.
+    desk.pass(70_000);
+    desk
+}
+
+#[test]
+fn a_stale_replica_does_not_replace_a_master_that_lost_nothing() {
+    // The group is a cache. Most or all keys of the stale replica expired long ago.
+    for keys in [10, 0] {
+        let desk = restarted_beside_a_stale_replica(keys, "h0", "h0");
+        assert_eq!((desk.master(), desk.commands.len()), (1, 0), "it has all of its history");
+        assert_eq!(desk.view().diagnosis.name, "ReplicationBroken", "with {keys} keys");
+    }
+}
+
+#[test]
+fn a_stale_replica_replaces_an_empty_master_unless_both_have_the_newest_history() {
+    for (dump, stale) in [("unknown", "h0"), ("h0", "unknown"), ("unknown", "unknown")] {
+        let desk = restarted_beside_a_stale_replica(0, dump, stale);
+        assert_eq!((desk.master(), desk.servers[&3].keys), (3, 100), "{dump}, {stale}");
+    }
+}
+
+#[test]
+fn when_an_empty_master_dies_a_replica_with_data_wins_over_a_wiped_one() {
+    let mut desk = restarted(0, |desk| {
+        let wiped = desk.server(3);
+        wiped.broken = false;
+        desk.server(2).mood = Mood::Refuses;
+    });
+    desk.handle(Event::Ended { addr: addr(2) });
+    desk.pass(3000);
+    assert_eq!(desk.servers[&3].keys, 0);
+    assert_eq!(desk.view().diagnosis.name, "MasterRestartedEmpty");
+    // The master crashes again, and the server with the data returns before the crash is confirmed.
+    desk.server(1).mood = Mood::Refuses;
+    desk.handle(Event::Ended { addr: addr(1) });
+    desk.server(2).mood = Mood::Serves;
+    desk.pass(3000);
+    assert_eq!(desk.master(), 2);
+    desk.server(2).broken = false;
+    desk.pass(5000);
+    assert_eq!(desk.servers[&2].keys, 10);
+}
