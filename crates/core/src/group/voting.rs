@@ -138,8 +138,25 @@ impl Group {
                 watch.ask(ctx.now, ctx.now);
             }
         }
+        self.recount_master_for_leader(ctx);
         self.send_due_probes(ctx);
         Testimony { master, dead, sights }
+    }
+
+    /// A leader that does not reach the master has only this node's key count, and points no instance at a master that seems
+    /// to have far fewer keys.
+    fn recount_master_for_leader(&mut self, ctx: &Context<'_>) {
+        let see = self.knowledge.see(ctx);
+        let is_outdated = see.master().is_some_and(|master| {
+            let is_old = master.keys_since(ctx.now - REPORT_INTERVAL).is_none();
+            master.takes_writes() && master.keys_asked().is_none() && is_old
+        });
+        let has_to_follow = |(addr, watch): (&Addr, &Watch)| {
+            watch.current().is_some_and(|facts| !see.follows_recorded(addr, facts))
+        };
+        if is_outdated && see.others().any(has_to_follow) {
+            self.knowledge.watches.ask_keys(&self.knowledge.record.master, ctx.now, ctx.now);
+        }
     }
 
     /// Another node answered this leader.

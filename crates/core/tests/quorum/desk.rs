@@ -52,6 +52,8 @@ pub(crate) struct Desk {
     pub(crate) emptied: bool,
     /// The number of keys that clients wrote after that restart.
     pub(crate) keys_left: u64,
+    /// Whether answers have a key count.
+    pub(crate) counts_keys: bool,
     /// A replica that has copied the data of the restarted master.
     pub(crate) wiped: Option<u16>,
     /// A server whose address has another process now.
@@ -172,6 +174,7 @@ impl Desk {
             of_history: BTreeMap::new(),
             ahead: BTreeMap::new(),
             keys_left: 0,
+            counts_keys: true,
             wiped: None,
             restarted: None,
             slow: false,
@@ -206,7 +209,7 @@ impl Desk {
     pub(crate) fn facts(&self, port: u16, role: Role) -> Facts {
         let facts = Facts { flavor: self.flavor, ..facts(self.now, port, role) };
         match self.flavor.manners().finds_common {
-            true => facts,
+            true => Facts { keys: facts.keys.filter(|_| self.counts_keys), ..facts },
             false => Facts { run_id: None, replication_id: None, keys: None, ..facts },
         }
     }

@@ -351,3 +351,19 @@ fn a_replica_that_only_another_node_reaches_can_veto() {
     assert_eq!((desk.epoch(), desk.promotions()), (0, vec![]));
     assert_eq!(desk.diagnosis(), "MasterUnreachableFromHere");
 }
+
+#[test]
+fn a_node_that_is_asked_counts_the_keys_of_the_master_again_only_if_a_server_has_to_follow_it() {
+    for (server, counts) in [(replica(up()), false), (master(&[]), true)] {
+        let mut desk = Desk::new();
+        desk.handle(Event::Leadership(Leadership::Follower { leader: node("b") }));
+        desk.servers.insert(OTHER, server);
+        desk.counts_keys = false;
+        desk.pass(5_000);
+        desk.probes = Some(Vec::new());
+        desk.fleet.testify(desk.now, &group());
+        desk.drain();
+        let mut probes = desk.probes.iter().flatten();
+        assert_eq!(probes.any(|(port, _, is_fresh)| *port == MASTER && *is_fresh), counts);
+    }
+}

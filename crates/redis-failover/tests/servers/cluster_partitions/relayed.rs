@@ -191,3 +191,19 @@ fn a_replica_that_was_detached_during_a_pause_does_not_replace_a_master_that_pee
         wait_until_settled(&stage.cluster, &stage.name, &[master, replica], &master.addr());
     }
 }
+
+#[test]
+fn an_old_master_follows_an_unreached_successor_that_was_empty_when_the_nodes_started() {
+    let Some(mut stage) = Stage::set(3, 1) else { return };
+    let leader = stage.cluster.leader();
+    let new = stage.group.replicas[0].addr();
+    stage.group.master.cmd(&["EVAL", "for i = 1, 5000 do redis.call('SET', i, i) end", "0"]);
+    stage.group.master.cmd(&["SAVE"]);
+    stage.group.wait_in_step();
+    stage.network.cut(stage.node_host(leader), stage.replica_host(0));
+    stage.wait_for_state(leader, &new, "down");
+    stage.group.master.kill9();
+    stage.cluster.wait_masters(&[&new], PATIENCE);
+    stage.group.master.restart();
+    stage.group.master.wait_for_link(&stage.group.replicas[0]);
+}
