@@ -97,8 +97,8 @@ impl<'a> Plan<'a> {
     }
 
     /// Servers report their key count on a new connection. An instance that has not reported it, or only before it was away,
-    /// is asked and awaited for a moment. So is a master that seems to be almost empty and was counted before the instance:
-    /// clients may have filled it since.
+    /// is asked and awaited for a moment. If the master seems to be almost empty beside it, both counts have to be from after
+    /// the last change of roles, and the master's has to be the later one: clients may have filled or emptied the group.
     fn ask_missing_count(&mut self, addr: &Addr) -> bool {
         let see = self.see;
         let master = &see.record.master;
@@ -111,10 +111,11 @@ impl<'a> Plan<'a> {
             (Some(_), None) => self.ask_key_count(addr),
             (None, Some(_)) => self.ask_key_count(master),
             (Some(_), Some(watch)) if was_away_since(watch) => self.ask_key_count(addr),
-            (Some(_), Some(_)) => {
-                see.keys_at_risk(addr).is_some()
-                    && see.is_counted_after_master(addr)
-                    && self.ask_key_count(master)
+            (Some(_), Some(_)) if see.keys_at_risk(addr).is_none() => false,
+            (Some(_), Some(watch)) => {
+                let since = watch.follows_since().max(see.reign.since());
+                watch.keys_since(since).is_none() && self.ask_key_count(addr)
+                    || see.is_counted_after_master(addr) && self.ask_key_count(master)
             }
             // The servers may not support a key count.
             (None, None) => false,

@@ -144,24 +144,6 @@ fn a_replica_with_far_more_keys_prevents_an_adoption_only_while_it_answers() {
     assert_eq!(desk.master(), 2, "{}", why(&desk));
 }
 
-#[test]
-fn a_key_count_from_before_the_group_was_filled_does_not_leave_it_without_a_master() {
-    for master in [1, 2] {
-        let mut desk = Desk::new();
-        desk.counting_always = false;
-        desk.server(1).keys = 500_000;
-        // Keys are counted on a new connection.
-        desk.handle(Event::Ended { addr: addr(3) });
-        desk.pass(3_000);
-        if master == 2 {
-            desk.promote_by_hand(2);
-        }
-        desk.server(1).follows = Some(2);
-        desk.pass(15_000);
-        assert_eq!((desk.master(), desk.view().diagnosis.name), (master, "Healthy"));
-    }
-}
-
 /// No server accepts writes until the end of the chain is the recorded master.
 #[test]
 fn the_end_of_a_chain_is_adopted_when_the_master_has_copied_its_data() {

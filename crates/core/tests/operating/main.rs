@@ -8,6 +8,7 @@ mod drift;
 mod emptied;
 mod hooks;
 mod identity;
+mod key_counts;
 mod meanwhile;
 mod pauses;
 mod replicas;

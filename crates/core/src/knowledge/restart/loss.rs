@@ -63,6 +63,10 @@ impl See<'_> {
     fn loss_of(&self, watch: &Watch, facts: &Facts) -> Option<Loss> {
         let (master, manners) = (&self.record.master, self.manners());
         let bytes = self.bytes_lost(watch, facts);
+        // The offset was read a moment before the restart, and the keys perhaps days before.
+        if bytes == Some(0) {
+            return None;
+        }
         // Clients may have written since, so use its first key count.
         let began = watch.keys_first().or_else(|| watch.keys_since(watch.process_since()));
         let held = watch.keys_before(Time::ZERO);
@@ -84,7 +88,6 @@ impl See<'_> {
                 .filter(|end| self.unknown_dump_is_older(watch, end.offset, Some(end.read_at)))?;
         }
         let how_much = match bytes {
-            Some(0) => return None,
             Some(bytes) => format!("it lacks the last {bytes} bytes that it had"),
             None if origin == newest => return None,
             None => "the number of writes since then is unknown".to_owned(),
