@@ -218,16 +218,16 @@ impl Plan<'_> {
         }
     }
 
-    /// Keeps asking the voters. Returns whether all that are running have answered since `since`, or timed out.
+    /// Keeps asking the voters. Returns whether a majority has answered since `since`, or all that are running had the time to.
     pub(super) fn hear_voters(&mut self, since: Time) -> bool {
         let see = self.see;
         self.keep_asking_voters(since);
-        see.other_voters().filter(|node| !see.ctx.absent.contains(node)).all(|node| {
-            let is_overdue =
-                |asked: &OpenQuestion| see.now >= asked.first + see.policy.testimony_age_max;
-            see.report_since(node, since).is_some()
-                || self.voters.0.get(node).is_some_and(is_overdue)
-        })
+        let unheard = || see.other_voters().filter(|node| see.report_since(node, since).is_none());
+        let is_overdue =
+            |asked: &OpenQuestion| see.now >= asked.first.max(since) + see.policy.testimony_age_max;
+        let is_gone =
+            |node| see.ctx.absent.contains(node) || self.voters.0.get(node).is_some_and(is_overdue);
+        unheard().count() * 2 < see.ctx.voters.len() || unheard().all(is_gone)
     }
 
     /// The data that a restarted master has lost may be on an instance that only another node reaches.

@@ -40,6 +40,17 @@ fn a_master_that_only_other_nodes_reach_is_adopted() {
 }
 
 #[test]
+fn a_silent_node_does_not_delay_an_adoption() {
+    let mut desk = cut_from(OTHER);
+    desk.servers.extend([(MASTER, Server::Is(following_heir(up()))), (REPLICA, master(&[]))]);
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    desk.pass(10);
+    desk.testify("b", 1, desk.now, None);
+    desk.pass(10);
+    assert_eq!(desk.view().master, addr(REPLICA));
+}
+
+#[test]
 fn an_unreached_master_with_other_data_is_not_adopted_and_gets_no_rival() {
     let mut desk = cut_from(REPLICA);
     desk.servers.insert(MASTER, Server::Is(following_heir(down())));
