@@ -13,7 +13,7 @@ use crate::node::NodeId;
 use crate::policy::Policy;
 use crate::record::GroupEntry;
 use crate::time::{Time, whole_millis};
-use crate::view::{Death, NodeView, State};
+use crate::view::{Death, How, NodeView, State};
 
 /// The present leadership.
 #[derive(Debug)]
@@ -94,6 +94,13 @@ impl Term {
             let has_ended =
                 matches!(report.dead, Some(Death::Refusing | Death::Loading | Death::Emptied));
             has_ended && report.master == *master && report.is_fresh(now, policy)
+        })
+    }
+
+    /// Whether an instance refuses another node, and answered it less than `max_down_time` ago.
+    pub(crate) fn has_new_refusal(&self, now: Time, policy: &Policy, addr: &Addr) -> bool {
+        self.views(now, addr).any(|view| {
+            view.how == How::Refusing && view.age_ms < whole_millis(policy.max_down_time)
         })
     }
 

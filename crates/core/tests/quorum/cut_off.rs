@@ -93,3 +93,18 @@ fn a_leader_that_alone_cannot_reach_the_master_leaves_the_links_of_the_replicas_
     }
     assert_eq!((desk.diagnosis(), &desk.commands), ("MasterUnreachableFromHere", &vec![]));
 }
+
+#[test]
+fn a_link_contradicts_a_refusal_that_only_other_nodes_see_for_as_long_as_any_refusal() {
+    let mut desk = Desk::of(Flavor::Ledisdb, &[]);
+    desk.servers.insert(MASTER, Server::Unreachable);
+    desk.pass(5_000);
+    for age_ms in (0..1_500).step_by(50) {
+        assert!(age_ms >= 1_000 || desk.promotions().is_empty(), "after {age_ms} ms");
+        let (state, how) = (State::Down, How::Refusing);
+        let seen = Sight { addr: addr(MASTER), state, how, age_ms, facts: None };
+        desk.testify_with("b", 1, desk.now, Some(Death::Refusing), vec![seen]);
+        desk.pass(50);
+    }
+    assert_eq!(desk.promotions(), [REPLICA], "{:?}", desk.view().diagnosis);
+}

@@ -59,7 +59,7 @@ pub(super) struct Evidence<'a> {
 
 /// Evaluates the reports of the replicas.
 ///
-/// - *Refusing*: every reachable replica must report that its link is down.
+/// - *Refusing*, also for another node only: every reachable replica must report that its link is down.
 /// - *Hung*, *loading*: replicas are only asked for their offsets, because a link to a silent master stays up for a minute. But
 ///   if a hung master also becomes unreachable, a replica that has heard from it since then prevents the failover.
 /// - *Emptied*: no confirmation is needed, because the master reported it itself.
@@ -76,6 +76,10 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
         return Corroboration::Dead;
     }
     let links_count = death == Death::Refusing || see.may_serve_others(death);
+    let is_new_refusal = match death == Death::Refusing {
+        true => now < sign + policy.max_down_time,
+        false => see.term.has_new_refusal(now, policy, &see.record.master),
+    };
     let (mut ask, mut dissent, mut silent) = (Vec::new(), None, Vec::new());
     for (addr, watch) in see.others() {
         let mut ask = |at, since| ask.push(WantedProbe { addr: addr.clone(), at, since });
@@ -103,7 +107,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
             ask(at, at);
         } else if !links_count || !facts.link_up() || !see.follows_recorded(addr, facts) {
             // It does not speak for the master.
-        } else if death == Death::Refusing && now < sign + policy.max_down_time {
+        } else if is_new_refusal {
             // Retry quickly at first. A replica that contradicts for longer will probably keep doing so.
             let is_long = now >= sign + policy.corroboration_timeout;
             let pause =
