@@ -111,6 +111,7 @@ impl Group {
 
     /// A probe ended.
     pub fn probed(&mut self, ctx: &Context<'_>, addr: &Addr, seq: ProbeSeq, outcome: Probed) {
+        self.note_replicated(ctx, addr, &outcome);
         let Knowledge { watches, policy, record, .. } = &mut self.knowledge;
         let Some(watch) = watches.get_mut(addr) else { return };
         let socket =
@@ -148,6 +149,18 @@ impl Group {
             self.react(ctx);
         } else if !self.is_quiet(addr) && !self.is_old_news(ctx.now, refused) {
             self.step(ctx);
+        }
+    }
+
+    /// The replicas know better than its last check how much a master had that answers again.
+    fn note_replicated(&mut self, ctx: &Context<'_>, addr: &Addr, outcome: &Probed) {
+        if let Probed::Replied { facts: Some(facts), .. } = outcome
+            && facts.run_id.is_none()
+            && *addr == self.knowledge.record.master
+            && let Some(offset) = self.knowledge.see(ctx).replicated_by(facts.asked_at)
+            && let Some(master) = self.knowledge.watches.get_mut(addr)
+        {
+            master.note_replicated(offset);
         }
     }
 

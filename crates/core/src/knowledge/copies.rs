@@ -153,6 +153,18 @@ impl See<'_> {
         if at > master.offset { survived && is_certain } else { !survived }
     }
 
+    /// The highest offset that a replica had from the recorded master at this time, where only offsets show a loss of writes.
+    pub(crate) fn replicated_by(&self, at: Time) -> Option<u64> {
+        self.facts_as_master().filter(|_| !self.manners().finds_common)?;
+        let offsets = self.others().filter_map(|(addr, watch)| {
+            let facts = watch.facts().filter(|facts| self.record.follows_master(facts))?;
+            let is_copy = self.copy_state(addr).is_none() && !self.members.has_diverged(addr);
+            let is_earlier = facts.asked_at <= at && watch.last_reply() <= Some(at);
+            facts.writes_counted().filter(|_| is_copy && is_earlier)
+        });
+        offsets.max()
+    }
+
     /// Whether a replica said that it had more than its master has, before that one was asked.
     pub(crate) fn was_ahead_of_master(&self, watch: &Watch, facts: &Facts) -> bool {
         let master = self.master_facts();

@@ -45,6 +45,8 @@ pub(super) struct Past {
     began_as_master: bool,
     /// When the present process was last read as a master.
     was_master_at: Option<Time>,
+    /// An offset that the instance has reached since its last reading, as a replica shows.
+    replicated: u64,
     /// The offset that the instance had before it lost writes.
     lost_writes: Option<u64>,
     /// When the same process was first seen with fewer writes than before, which means that a client flushed it.
@@ -117,22 +119,29 @@ impl Watch {
         self.past.flushed_at
     }
 
+    /// A replica has this offset from the instance, which has lost writes if it restarts with less.
+    pub(crate) fn note_replicated(&mut self, offset: u64) {
+        self.past.replicated = offset;
+    }
+
     /// Records a loss of writes. Later writes that the instance accepts as a master do not cancel the loss. Data that it
     /// receives as a replica does, and so does a promotion, which was decided with the loss known. Returns whether the
     /// instance lost writes since the previous reading.
     pub(super) fn detect_loss(&mut self, facts: &Facts) -> bool {
+        let replicated = std::mem::take(&mut self.past.replicated);
         let Some(before) = &self.facts else { return false };
         let has_less = facts.lacks_writes_of(before);
         let stayed_master = before.is_master() && facts.is_master();
         // A restart would have closed the connection.
-        let is_flushed = has_less && stayed_master && self.doubted_at <= before.asked_at;
-        let lost = has_less && !is_flushed;
+        let may_have_restarted = self.doubted_at > before.asked_at;
+        let is_flushed = has_less && stayed_master && !may_have_restarted;
+        let lost = has_less && !is_flushed || may_have_restarted && facts.offset < replicated;
         if is_flushed {
             self.past.flushed_at = Some(facts.asked_at);
         } else if lost || !stayed_master {
             self.past.flushed_at = None;
         }
-        let had = Some(before.offset).filter(|_| lost).max(self.past.lost_writes);
+        let had = Some(before.offset.max(replicated)).filter(|_| lost).max(self.past.lost_writes);
         let same_role = before.is_master() == facts.is_master();
         let lacks = |had: &u64| facts.is_master() || facts.offset < *had;
         self.past.lost_writes = had.filter(|had| lost || same_role && lacks(had));

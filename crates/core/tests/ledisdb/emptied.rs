@@ -30,6 +30,24 @@ fn a_master_that_lost_data_is_replaced_by_a_replica_that_has_it() {
 }
 
 #[test]
+fn a_master_that_lost_only_writes_after_its_last_check_is_replaced_too() {
+    for (kept, master) in [(5, 2), (9, 1)] {
+        let mut desk = Desk::new();
+        let checked = desk.server(1).offset;
+        desk.server(1).mood = Mood::Hangs;
+        for port in [2, 3] {
+            desk.server(port).offset = checked + 9;
+        }
+        desk.handle(Event::Ended { addr: addr(1) });
+        desk.pass(100);
+        (desk.server(1).mood, desk.server(1).offset) = (Mood::Serves, checked + kept);
+        desk.handle(Event::Ended { addr: addr(1) });
+        desk.pass(1000);
+        assert_eq!(desk.master(), master, "it kept {kept} of 9 writes");
+    }
+}
+
+#[test]
 fn a_replica_that_has_begun_to_copy_the_emptied_master_is_not_elected() {
     let mut desk = Desk::new();
     desk.server(1).offset = 0;
