@@ -206,7 +206,10 @@ impl BestPromoted {
         let Some(saga) = &entry.saga else { return Ok(()) };
         // A promotion that may have happened is repeated, whatever the others have by then.
         let is_first = self.promoted_under.replace(entry.epoch) != Some(entry.epoch);
-        let is_elected = self.elected == Some((chosen, truth.servers[chosen].life()));
+        let server = &truth.servers[chosen];
+        // A process that started between the last reading and the election refuses the command.
+        let is_elected = self.elected == Some((chosen, server.life()))
+            && saga.target_run_id.as_ref().is_none_or(|id| *id == server.run_id_text());
         if !is_first || !is_elected || saga.history.kind != Kind::Failover {
             return Ok(());
         }

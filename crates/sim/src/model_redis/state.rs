@@ -207,7 +207,7 @@ impl Server {
         }
     }
 
-    pub(super) fn run_id_text(&self) -> Arc<str> {
+    pub(crate) fn run_id_text(&self) -> Arc<str> {
         hex(self.run_id)
     }
 
