@@ -15,6 +15,7 @@ use crate::time::{Time, first};
 pub(crate) mod backoff;
 pub(crate) mod commands;
 pub(crate) mod copies;
+mod counts;
 pub(crate) mod proposals;
 mod questions;
 mod steps;

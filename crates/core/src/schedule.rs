@@ -66,7 +66,7 @@ const RESTART_MIN: Duration = Duration::from_millis(8);
 /// The pause after a probe that did not bring what was asked for. Without it the instance would be asked as fast as it answers.
 const NO_FACTS_PAUSE: Duration = Duration::from_millis(50);
 /// A probe on a new connection needs round trips for TCP, TLS, the login and the question.
-const ROUND_TRIPS_TO_REPLY: u32 = 4;
+pub(crate) const ROUND_TRIPS_TO_REPLY: u32 = 4;
 
 /// The state of an instance, as far as it matters for its probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -239,7 +239,7 @@ impl Schedule {
         self.awaited.take_if(|since| facts_of >= *since).is_some()
     }
 
-    /// A decision waits for the key count, which only a probe on a new connection reads. `counted_at` is when the last probe
+    /// A decision waits for the key count, which a probe on a new connection always reads. `counted_at` is when the last probe
     /// that brought one was sent.
     pub(crate) fn ask_keys(&mut self, now: Time, counted_at: Option<Time>) {
         let brought_none = counted_at < Some(self.last_fresh_at);

@@ -276,7 +276,7 @@ impl Progress {
         let others_remain = self.active.len() + self.waiting.len() > 1;
         let goes_last =
             see.record.switched_from().filter(|_| others_remain && !see.manners().finds_common);
-        let is_ready = |addr: &Addr| Some(addr) != goes_last && !plan.awaits_key_counts(addr);
+        let is_ready = |addr: &Addr| Some(addr) != goes_last && !plan.awaits_counts_to_follow(addr);
         let next = self.waiting.iter().rposition(is_ready)?;
         Some(self.waiting.remove(next))
     }

@@ -114,7 +114,7 @@ impl Watch {
     }
 
     /// How long its last answer took, if the instance still answers with facts.
-    pub(crate) fn round_trip(&self) -> Option<Duration> {
+    pub(crate) fn last_round_trip(&self) -> Option<Duration> {
         let loads = self.trouble.is_none() && self.how == How::Loading;
         let facts = self.facts().filter(|_| self.serves() || loads)?;
         Some(self.last_reply?.since(facts.asked_at))

@@ -63,7 +63,7 @@ impl See<'_> {
     fn loss_of(&self, watch: &Watch, facts: &Facts) -> Option<Loss> {
         let (master, manners) = (&self.record.master, self.manners());
         let bytes = self.bytes_lost(watch, facts);
-        // The offset was read a moment before the restart, and the keys perhaps days before.
+        // The offset was read a moment before the restart, and the keys perhaps half a minute before.
         if bytes == Some(0) {
             return None;
         }

@@ -121,7 +121,7 @@ fn recount_master(plan: &mut Plan<'_>) -> bool {
     let see = plan.see;
     let counted = see.master().and_then(Watch::keys_counted_at);
     let age_max = see.policy.corroboration_timeout + time_to_ask_all(see);
-    counted.is_some_and(|at| see.now > at + age_max) && plan.ask_key_count(&see.record.master)
+    counted.is_some() && plan.awaits_count(&see.record.master, see.now - age_max)
 }
 
 /// The time from which the replicas' reports about the master count, given when they were asked. Reports expire: after a wait
@@ -151,9 +151,9 @@ fn reports_count_since(see: &See<'_>, death: Death, asked_at: Time) -> Time {
 /// How long it takes to renew all the evidence for a decision. This does not count towards the age of a server's report, or one
 /// report would expire while the next is awaited, again and again.
 fn time_to_ask_all(see: &See<'_>) -> Duration {
-    let replicas = see.others().filter_map(|(_, watch)| watch.round_trip()).max();
+    let replicas = see.others().filter_map(|(_, watch)| watch.last_round_trip()).max();
     // A master that still answers is asked on a new connection.
-    let master = see.master().and_then(Watch::round_trip).unwrap_or_default() * 2;
+    let master = see.master().and_then(Watch::last_round_trip).unwrap_or_default() * 2;
     let all = replicas.unwrap_or_default() + master + see.term.slowest_vote();
     all.min(see.policy.testimony_age_max * 2)
 }

@@ -54,9 +54,7 @@ fn count_new_copies(plan: &mut Plan<'_>) -> bool {
     let mut waits = false;
     for (addr, watch) in see.others() {
         let is_new = watch.copied().is_some_and(|copied| see.record.is_new_history(&copied.id));
-        if is_new && watch.serves() && watch.keys_now().is_none() {
-            waits |= plan.ask_key_count(addr);
-        }
+        waits |= is_new && watch.serves() && plan.awaits_count(addr, Time::ZERO);
     }
     waits
 }

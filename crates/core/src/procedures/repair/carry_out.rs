@@ -88,7 +88,7 @@ impl Repair {
                 "{target}, which only {node} reaches, has changed since this was decided"
             ));
         }
-        if plan.awaits_key_counts(target) {
+        if plan.awaits_counts_to_follow(target) {
             return Ok(Next::Wait);
         }
         see.data_at_risk(target).map_or_else(|| self.next_to_follow(plan, target), Err)

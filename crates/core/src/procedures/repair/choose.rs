@@ -92,7 +92,7 @@ impl Repair {
                  to its master from every host"
             ));
         }
-        if plan.awaits_key_counts(addr) {
+        if plan.awaits_counts_to_follow(addr) {
             return Err(format!("{why}; asking it and the master how much data they have"));
         }
         if let Some(risk) = see.data_at_risk(addr) {
@@ -150,9 +150,8 @@ impl Repair {
 /// have been counted long ago.
 fn recount_master_for_unreached(plan: &mut Plan<'_>) {
     let see = plan.see;
-    let counted_at = see.master().and_then(Watch::keys_counted_at);
-    let mut readings = see.others().filter_map(|(addr, _)| see.facts_from_other_node(addr));
-    if readings.any(|(_, facts)| facts.is_master() && Some(facts.asked_at) > counted_at) {
-        plan.ask_key_count(&see.record.master);
+    let readings = see.others().filter_map(|(addr, _)| see.facts_from_other_node(addr));
+    for (_, facts) in readings.filter(|(_, facts)| facts.is_master()) {
+        plan.awaits_count(&see.record.master, facts.asked_at);
     }
 }
