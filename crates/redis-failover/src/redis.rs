@@ -18,6 +18,7 @@ mod flavor;
 mod info;
 mod instances;
 mod interview;
+mod key_count;
 mod login;
 mod order;
 mod probe;

@@ -16,14 +16,13 @@ use secrecy::ExposeSecret;
 
 use super::flavor::{CommandSet, ErrorKind, MIN_REPLICAS_NAMES, ServerError, min_replicas};
 use super::info::{self, FenceStatus, ServerInfo};
+use super::key_count::KeyCount;
 use super::login::Login;
 use super::resp::{Decoder, Frame, ReplyLimits, encode_command};
 use super::unannounced::Announcement;
 
 /// The name of this program in `CLIENT LIST`.
 const CLIENT_NAME: &str = "redis-failover";
-/// How often the number of keys is read, in addition to the first time on a connection.
-const KEYS_INTERVAL: Duration = Duration::from_secs(30);
 /// How often settings are read that others may change. Most changes are visible in `INFO` at once.
 const MIN_REPLICAS_PERIOD: Duration = Duration::from_secs(10);
 /// How often the memory usage is read. Data do not grow much faster than that.
@@ -79,7 +78,7 @@ pub(super) struct Dialogue {
     /// Received data that were not read yet.
     pub(super) input: BytesMut,
     expected: VecDeque<ExpectedReply>,
-    keys_asked_at: Option<Time>,
+    keys: KeyCount,
     memory_asked_at: Option<Time>,
     /// When `min_replicas` was read last; `None` to read it again.
     min_replicas_at: Option<Time>,
@@ -90,8 +89,6 @@ pub(super) struct Dialogue {
     resolved_addr: Option<Arc<Addr>>,
     /// Its last known replication history.
     history: Option<ReplicationId>,
-    /// The number of keys, until it is reported with the next facts.
-    keys: Option<u64>,
     /// Its last known memory usage.
     memory: Option<Memory>,
     server: Option<ServerInfo>,
@@ -118,8 +115,7 @@ impl Dialogue {
             history: None,
             resolved_addr: None,
             ping_period_secs: None,
-            keys_asked_at: None,
-            keys: None,
+            keys: KeyCount::default(),
             memory_asked_at: None,
             memory: None,
             min_replicas: None,
@@ -193,8 +189,10 @@ impl Dialogue {
     /// Until when the usual probe is sufficient. In the past if there is more to ask.
     fn basic_probe_until(&self) -> Time {
         let is_usual = self.commands().is_some_and(|words| !words.has_split_state);
-        match (self.keys_asked_at, self.min_replicas_at, self.memory_asked_at) {
-            (Some(keys), Some(min_replicas), Some(memory)) if is_usual => (keys + KEYS_INTERVAL)
+        match (self.min_replicas_at, self.memory_asked_at) {
+            (Some(min_replicas), Some(memory)) if is_usual => self
+                .keys
+                .due_at()
                 .min(min_replicas + MIN_REPLICAS_PERIOD)
                 .min(memory + MEMORY_INTERVAL),
             _ => Time::ZERO,
@@ -226,8 +224,8 @@ impl Dialogue {
             encode_command(out, &["CONFIG", "GET", "repl-ping-*-period"]);
             self.expected.push_back(ExpectedReply::PingPeriod);
         }
-        if self.keys_asked_at.is_none_or(|at| asked_at.since(at) >= KEYS_INTERVAL) {
-            self.keys_asked_at = Some(asked_at);
+        if asked_at >= self.keys.due_at() {
+            self.keys.note_question(asked_at);
             encode_command(out, &["INFO", "keyspace"]);
             self.expected.push_back(ExpectedReply::Keys);
         }
@@ -350,7 +348,7 @@ impl Dialogue {
                 Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::Keys => {
-                self.keys = frame.text().and_then(info::keys);
+                self.keys.note_reply(frame.text().and_then(info::keys));
                 Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::Memory => {
@@ -468,7 +466,7 @@ impl Dialogue {
                     announcement.note(info::is_announced(text));
                 }
                 self.complete_facts(&mut facts, dependence);
-                facts.keys = self.keys.take();
+                facts.keys = self.keys.end_probe(facts.offset);
                 Some(Box::new(facts))
             }
             (None, Some(_)) => None,

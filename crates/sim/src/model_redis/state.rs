@@ -17,7 +17,7 @@ use crate::names::name_of;
 
 /// A master reports no priority, so the default is assumed.
 const PRIORITY_OF_A_MASTER: u32 = 100;
-/// How often the key count is reported on a connection.
+/// How often the key count is reported on a connection. The daemon also asks after many writes, but the core may not rely on that.
 const KEYS_INTERVAL: Duration = Duration::from_secs(30);
 /// A replica whose last acknowledgement is older than this many seconds is not reported as online.
 const ONLINE_LAG_SECS: u32 = 1;
