@@ -16,6 +16,7 @@ pub(crate) mod backoff;
 pub(crate) mod commands;
 pub(crate) mod copies;
 mod counts;
+pub(crate) mod heir;
 pub(crate) mod proposals;
 mod questions;
 mod steps;

@@ -152,7 +152,7 @@ impl Group {
         }
     }
 
-    /// The replicas know better than its last check how much a master had that answers again.
+    /// A master without a run id may have restarted. Its replicas show which writes it had after its last check.
     fn note_replicated(&mut self, ctx: &Context<'_>, addr: &Addr, outcome: &Probed) {
         if let Probed::Replied { facts: Some(facts), .. } = outcome
             && facts.run_id.is_none()

@@ -39,26 +39,30 @@ pub(crate) fn lineage<'a>(contest: &'a Contest<'_>) -> Vec<&'a ReplicationId> {
 /// completed a copy has its id. This node must have seen the master go down, and must have seen the copy arrive or found it
 /// complete at that time. Another process of the master, which was never read, might have been empty.
 fn history_of_first_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a ReplicationId> {
-    let master = &contest.record.master;
-    let watch = contest.watches.get(master)?;
+    let (master, watches) = (&contest.record.master, &contest.watches);
+    let watch = watches.get(master)?;
     // A history that it received as a replica of another master, and passed on, does not belong to the group.
-    let read_at = watch.facts().filter(|facts| facts.is_master())?.asked_at;
+    let facts = watch.facts().filter(|facts| facts.is_master())?;
     let seen_to_go = watch.death() == Some(Death::Refusing);
-    if contest.emptied || !seen_to_go {
+    // A master that has a backlog keeps its history for further replicas.
+    if contest.emptied || !seen_to_go || facts.backlog_from.is_some() {
         return None;
     }
-    let newest = contest
-        .watches
+    // This node may have been paused for a whole restart of the master.
+    let elsewhere = watches.except(master).filter_map(|(_, other)| other.keys_now()).max();
+    let held = watch.keys_now().min(elsewhere).unwrap_or(0);
+    let newest = watches
         .values()
+        .filter(|copy| copy.keys_now().is_none_or(|keys| !is_less(keys, held, EMPTY_SHARE)))
         .filter_map(Watch::copied)
         .filter(|copied| contest.record.instance_called(&copied.of) == Some(master))
         .filter(|copied| {
             let in_time = copied.at <= contest.dead_since + NOT_BACK_WITHIN;
-            read_at < copied.at && (copied.was_seen || in_time)
+            facts.asked_at < copied.at && (copied.was_seen || in_time)
         })
         .max_by_key(|copied| copied.at)?;
     let fits = contest.record.is_new_history(&newest.id)
-        && !is_foreign_history(&contest.record, &contest.watches, &newest.id);
+        && !is_foreign_history(&contest.record, watches, &newest.id);
     fits.then_some(&newest.id)
 }
 

@@ -7,6 +7,7 @@
 
 use crate::mutation::Mutation;
 use crate::plan::Plan;
+use crate::plan::heir::Heir;
 use crate::record::{GroupEntry, Status};
 use crate::time::Time;
 
@@ -53,18 +54,13 @@ impl Pause {
     fn end(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         let since = *self.ending_since.get_or_insert(see.now);
-        if !plan.read_all_roles(since) {
-            return;
+        let (entry, history) = match plan.seek_heir(since) {
+            Heir::Asking => return,
+            Heir::None | Heir::Outweighed { .. } => None,
+            Heir::Found(master) => Some(see.adopt(master, see.conclusion.diagnosis())),
         }
-        let heir = see.made_by_hand(since);
-        if heir.is_some() && plan.awaits_all_counts(since) {
-            return;
-        }
+        .unzip();
         self.ending_since = None;
-        let (entry, history) = heir
-            .filter(|heir| see.outweighs_heir(heir).is_none())
-            .map(|master| see.adopt(master, see.conclusion.diagnosis()))
-            .unzip();
         let entry =
             GroupEntry { status: Status::Active, ..entry.unwrap_or_else(|| see.record.draft()) };
         plan.propose(format!("the pause of {} ends", see.name), entry, history);
@@ -81,9 +77,7 @@ fn adopt_meanwhile(plan: &mut Plan<'_>) {
     let due = since + see.policy.check_interval;
     if see.now < due {
         plan.wake_at(due);
-    } else if plan.read_all_roles(due)
-        && let Some(master) = see.made_by_hand(due)
-    {
+    } else if let Heir::Found(master) = plan.seek_heir(due) {
         let (entry, history) = see.adopt(master, see.conclusion.diagnosis());
         plan.propose(format!("{master} is the master during the pause"), entry, Some(history));
     }

@@ -47,6 +47,23 @@ fn a_master_that_lost_only_writes_after_its_last_check_is_replaced_too() {
     }
 }
 
+/// A host that reboots closes no connection. The pause keeps the master from being replaced for its silence.
+#[test]
+fn a_loss_of_the_last_writes_is_also_found_after_a_long_silence() {
+    let mut desk = Desk::new();
+    let request = Request::Pause { group: None, reason: None, until: None };
+    desk.handle(Event::Request { id: 2, request });
+    desk.server(1).mood = Mood::Hangs;
+    for port in [2, 3] {
+        desk.server(port).offset += 9;
+    }
+    desk.pass(6000);
+    desk.server(1).mood = Mood::Serves;
+    desk.server(1).offset += 5;
+    desk.pass(1000);
+    assert_eq!(desk.view().diagnosis.name, "MasterRestartedEmpty");
+}
+
 #[test]
 fn a_replica_that_has_begun_to_copy_the_emptied_master_is_not_elected() {
     let mut desk = Desk::new();

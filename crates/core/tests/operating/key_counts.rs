@@ -1,30 +1,36 @@
-//! Keys are counted on a new connection, so the counts of a group may be days apart. No decision may depend on that.
+//! The core can rely on a key count only on a new connection, and clients may have filled or emptied the group since. No decision
+//! may depend on the old count of a server that can be asked again.
 
 use super::desk::*;
 
-const FEW_AND_MANY: [u64; 2] = [3, 500_000];
+const MANY: u64 = 500_000;
+const FEW_AND_MANY: [u64; 2] = [3, MANY];
 
-/// Every server was counted when the group had few keys or many, and it has few or many now.
-fn with_outdated_counts(master: u16, incident: fn(&mut Desk)) {
-    for case in 0..16 {
-        let [first, second, third, now] = [0, 1, 2, 3].map(|bit| FEW_AND_MANY[case >> bit & 1]);
-        let mut desk = Desk::new();
+/// Every server was counted when the group had few keys or many, and it has `now` keys. Each group comes with its counts.
+fn groups_with(now: u64, policy: Policy) -> impl Iterator<Item = (Desk, String)> {
+    (0..8).map(move |case| {
+        let counted = [0, 1, 2].map(|bit| FEW_AND_MANY[case >> bit & 1]);
+        let mut desk = Desk::with(policy.clone());
         desk.counting_always = false;
-        for (port, keys) in [(1, first), (2, second), (3, third)] {
+        for (port, keys) in (1..).zip(counted) {
             desk.server(1).keys = keys;
             desk.handle(Event::Ended { addr: addr(port) });
             desk.pass(3_000);
         }
         desk.server(1).keys = now;
         desk.pass(3_000);
+        (desk, format!("counted {counted:?}, now {now}"))
+    })
+}
+
+/// Whatever was counted, the group is healthy after the incident, and has this master.
+fn with_outdated_counts(master: u16, incident: fn(&mut Desk)) {
+    let groups = FEW_AND_MANY.into_iter().flat_map(|now| groups_with(now, Desk::new().policy));
+    for (mut desk, counts) in groups {
         incident(&mut desk);
         desk.pass(15_000);
         let diagnosis = desk.view().diagnosis;
-        assert_eq!(
-            (desk.master(), diagnosis.name),
-            (master, "Healthy"),
-            "counted {first}, {second} and {third}, now {now}: {diagnosis:?}"
-        );
+        assert_eq!((desk.master(), diagnosis.name), (master, "Healthy"), "{counts}: {diagnosis:?}");
     }
 }
 
@@ -89,4 +95,56 @@ fn a_replica_that_was_promoted_by_hand_is_demoted() {
 #[test]
 fn a_replica_that_was_pointed_away_is_pointed_back() {
     with_outdated_counts(1, |desk| desk.server(2).follows = Some(99));
+}
+
+/// Whatever was counted, 2 still has all keys after the incident.
+fn keeps_the_keys(incident: impl Fn(&mut Desk)) {
+    let policy = Policy { crash_down_time: Duration::from_secs(1), ..Desk::new().policy };
+    for (mut desk, counts) in groups_with(MANY, policy) {
+        incident(&mut desk);
+        desk.pass(15_000);
+        assert_eq!(desk.facts(2).keys, Some(MANY), "{counts}: {:?}", desk.commands);
+    }
+}
+
+/// A server has three keys of a history that is new to the group.
+fn lose_keys(desk: &mut Desk, port: u16) {
+    let server = desk.server(port);
+    (server.history, server.second) = ("restarted".to_owned(), None);
+    (server.offset, server.keys) = (7, 3);
+}
+
+#[test]
+fn a_copy_of_a_master_that_restarted_empty_unseen_is_not_promoted() {
+    for fail in [Desk::kill, Desk::hang] {
+        keeps_the_keys(|desk| {
+            fail(desk, 1);
+            (desk.server(2).broken, desk.server(3).broken) = (true, true);
+            desk.pass(200);
+            lose_keys(desk, 3);
+            desk.pass(3_000);
+            desk.server(2).broken = false;
+        });
+    }
+}
+
+#[test]
+fn a_server_that_restarted_empty_is_not_adopted_when_the_master_has_copied_it() {
+    let leave = Request::LeaveToOthers { group: group(), reason: None };
+    let pause = Request::Pause { group: Some(group()), reason: None, until: None };
+    for request in [None, Some(leave), Some(pause)] {
+        keeps_the_keys(|desk| {
+            if let Some(request) = &request {
+                assert_eq!(desk.ask(request.clone()), Answer::Done);
+            }
+            desk.server(2).broken = true;
+            lose_keys(desk, 3);
+            (desk.server(3).life, desk.server(3).follows) = (1, None);
+            (desk.server(1).follows, desk.server(1).offset) = (Some(3), 7);
+            desk.handle(Event::Ended { addr: addr(1) });
+            desk.pass(5_000);
+            desk.resume();
+            assert_eq!(desk.master(), 1, "{request:?}");
+        });
+    }
 }

@@ -40,6 +40,21 @@ fn a_master_that_only_other_nodes_reach_is_adopted() {
 }
 
 #[test]
+fn the_master_that_another_program_made_is_adopted_whichever_server_is_not_reached() {
+    let roles =
+        [(MASTER, following_heir(up())), (REPLICA, as_master()), (OTHER, following_heir(up()))];
+    for (unreached, role) in roles.clone() {
+        let mut desk = Desk::new();
+        let request = Request::LeaveToOthers { group: group(), reason: None };
+        desk.handle(Event::Request { id: 2, request });
+        desk.servers.extend(roles.clone().map(|(port, role)| (port, Server::Is(role))));
+        desk.servers.insert(unreached, Server::Unreachable);
+        pass_with_sights(&mut desk, 10_000, &[sight(unreached, role)]);
+        assert_eq!(desk.view().master, addr(REPLICA), "{unreached} is not reached");
+    }
+}
+
+#[test]
 fn a_silent_node_does_not_delay_an_adoption() {
     let mut desk = cut_from(OTHER);
     desk.servers.extend([(MASTER, Server::Is(following_heir(up()))), (REPLICA, master(&[]))]);

@@ -156,16 +156,25 @@ fn three_nodes_undo_and_adopt_too_also_when_the_leader_dies_meanwhile() {
 }
 
 #[test]
-fn a_switch_by_hand_is_adopted_in_a_group_that_was_empty_when_the_node_started() {
+fn a_switch_by_hand_is_adopted_in_a_group_that_was_filled_or_flushed_just_before() {
     let group = Group::start(ServerKind::Redis, 2);
     let daemon = guard_and_see_replicas(&group);
-    let [heir, other] = &group.replicas[..] else { panic!("two replicas") };
-    group.master.cmd(&["EVAL", "for i = 1, 5000 do redis.call('SET', i, i) end", "0"]);
-    group.wait_in_step();
-    // The node counts the keys of a server when it connects.
-    other.cmd(&["CLIENT", "KILL", "TYPE", "normal"]);
-    heir.promote_by_hand();
-    group.master.replica_of(heir);
-    daemon.wait_for_master(&heir.addr(), PATIENCE);
-    other.wait_for_link(heir);
+    let mut servers = [&group.master, &group.replicas[0], &group.replicas[1]];
+    let fill: &[&str] = &["EVAL", "for i = 1, 5000 do redis.call('SET', i, i) end", "0"];
+    for change in [fill, &["FLUSHALL"], fill] {
+        let [master, heir, other] = servers;
+        master.cmd(change);
+        let offset = master.offset();
+        wait_until("the replicas have the change", PATIENCE, || {
+            (heir.offset().min(other.offset()) >= offset).then_some(())
+        });
+        // The node counts the keys of a server when it connects.
+        other.cmd(&["CLIENT", "KILL", "TYPE", "normal"]);
+        heir.promote_by_hand();
+        master.replica_of(heir);
+        daemon.wait_for_master(&heir.addr(), PATIENCE);
+        other.wait_for_link(heir);
+        master.wait_for_link(heir);
+        servers.rotate_left(1);
+    }
 }

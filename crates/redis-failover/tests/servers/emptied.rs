@@ -218,3 +218,47 @@ fn every_key_survives_a_master_that_restarts_empty_while_a_replica_hangs() {
     group.replicas[0].cont();
     wait_until_whole(&daemon, &name, &group);
 }
+
+/// The old dump has a key, so only the count from before the crash shows how much is missing.
+#[test]
+fn a_group_that_was_filled_a_moment_ago_waits_for_the_replica_that_has_its_data() {
+    let options = Options::new().set("repl-diskless-sync-delay", "5");
+    let mut group = Group::start_with(ServerKind::Redis, 1, &options);
+    let name = group.master.addr();
+    let daemon = guard(&group, &["-check_interval=100", "-crash_down_time=2", "-max_down_time=2"]);
+    settle(&daemon, &name, &group);
+    group.master.cmd(&["SAVE"]);
+    fill(&group);
+    group.replicas[0].stop();
+    daemon.wait_for(&name, PATIENCE, |view| view["instances"][1]["state"] == "down");
+    crash(&mut group.master);
+    daemon.wait_for(&name, PATIENCE, |view| {
+        view["diagnosis"]["reason"].as_str().is_some_and(|why| why.contains("may have its data"))
+    });
+    group.replicas[0].cont();
+    wait_until_whole(&daemon, &name, &group);
+}
+
+#[test]
+fn an_empty_copy_is_not_promoted_in_a_group_that_was_filled_after_its_last_count() {
+    let options = Options::new().set("repl-diskless-sync-delay", "0");
+    let mut group = Group::start_with(ServerKind::Redis, 2, &options);
+    let name = group.master.addr();
+    let mut daemon = guard(&group, &["-check_interval=100"]);
+    settle(&daemon, &name, &group);
+    daemon.freeze();
+    fill(&group);
+    group.replicas[0].stop();
+    crash(&mut group.master);
+    group.master.cmd(&["SET", "after", "the restart"]);
+    wait_until("a replica has copied the empty master", PATIENCE, || {
+        group.replicas[1].try_cmd(&["DBSIZE"]).ok().filter(|keys| keys == "1")
+    });
+    group.master.kill9();
+    group.replicas[0].cont();
+    daemon.thaw();
+    let entry = wait_for_failover(&daemon, &name);
+    assert_eq!(entry["new_master"], group.replicas[0].addr(), "{entry:#}");
+    group.master.restart();
+    wait_until_whole(&daemon, &name, &group);
+}

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::instance::Facts;
 use crate::knowledge::death::SeenDeath;
 use crate::knowledge::elect::Election;
 use crate::plan::Plan;
@@ -27,7 +28,7 @@ pub(super) fn recheck(
         return Some("asking the replicas of the master how much data they have");
     }
     if seen.death != Death::Emptied && count_new_copies(plan) {
-        return Some("counting the keys of a replica that has just copied the master");
+        return Some("counting the keys of the replicas, because one has just copied the master");
     }
     plan.renews_old_votes(seen).then_some("asking the other nodes whether the master is still down")
 }
@@ -47,16 +48,17 @@ fn recheck_loading(plan: &mut Plan<'_>) -> bool {
     is_old
 }
 
-/// Whether the key count of a new copy is awaited. If the master restarted unseen, only that count shows whether the copy has
-/// the newest data or is empty.
+/// Whether key counts are awaited because of a new copy. If the master restarted unseen, only a comparison with the other
+/// replicas shows whether the copy has the newest data or is empty.
 fn count_new_copies(plan: &mut Plan<'_>) -> bool {
     let see = plan.see;
-    let mut waits = false;
-    for (addr, watch) in see.others() {
-        let is_new = watch.copied().is_some_and(|copied| see.record.is_new_history(&copied.id));
-        waits |= is_new && watch.serves() && plan.awaits_count(addr, Time::ZERO);
-    }
-    waits
+    let is_new_copy = |facts: &Facts| {
+        let id = facts.replication_id.as_ref();
+        facts.was_linked() && id.is_some_and(|id| see.record.is_new_history(id))
+    };
+    let copies = see.others().filter(|(_, watch)| watch.current().is_some_and(is_new_copy));
+    let copied_at = copies.map(|(_, watch)| watch.history_since()).max();
+    copied_at.is_some_and(|since| plan.awaits_all_counts(since))
 }
 
 /// Whether an instance was copying its master's data when it was read, and may have finished. Until when its next answer is

@@ -8,6 +8,7 @@ use crate::knowledge::See;
 use crate::knowledge::amounts::NOTHING_SHARE;
 use crate::knowledge::diagnosis::Diagnosis;
 use crate::plan::Plan;
+use crate::plan::heir::Heir;
 use crate::record::Kind;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -78,6 +79,9 @@ impl Repair {
         // What was read before this leadership may be outdated: another leader may have acted on it.
         let since = watch.standing_since().max(see.term.since());
         adopt_successor(plan, since, &what)?;
+        if plan.awaits_all_counts(since) {
+            return Err(format!("{what}; asking every instance how much data it has"));
+        }
         if let Some(why) = objection(see, facts, restarted, &what) {
             return Err(why);
         }
@@ -109,22 +113,23 @@ impl Repair {
 /// What is done instead of a repair, unless it is certain that there is no such master.
 fn adopt_successor(plan: &mut Plan<'_>, since: Time, what: &str) -> Result<(), String> {
     let see = plan.see;
-    if !plan.read_all_roles(since) {
-        return Err(format!("{what}; asking every instance for its role"));
+    match plan.seek_heir(since) {
+        Heir::None => Ok(()),
+        Heir::Asking => Err(format!("{what}; asking every instance for its role and its data")),
+        Heir::Outweighed { by, keys } => Err(format!(
+            "{what}, which has much less data than {by} with {}: choose the master with a failover",
+            see.manners().amount(keys)
+        )),
+        Heir::Found(heir) => {
+            let (entry, history) = see.adopt(heir, Diagnosis::MasterBecameReplica);
+            plan.propose(
+                format!("{heir} is adopted as the master of {}", see.name),
+                entry,
+                Some(history),
+            );
+            Err(what.to_owned())
+        }
     }
-    if plan.awaits_all_counts(since) {
-        return Err(format!("{what}; asking every instance how much data it has"));
-    }
-    let Some(heir) = see.made_by_hand(since) else { return Ok(()) };
-    if let Some((other, keys)) = see.outweighs_heir(heir) {
-        let holds = see.manners().holds;
-        return Err(format!(
-            "{what}, which has much less data than {other} with {keys} {holds}: choose the master with a failover"
-        ));
-    }
-    let (entry, history) = see.adopt(heir, Diagnosis::MasterBecameReplica);
-    plan.propose(format!("{heir} is adopted as the master of {}", see.name), entry, Some(history));
-    Err(what.to_owned())
 }
 
 /// Why the recorded master, which reports these facts as a replica, must not become the master again. `what` happened to it.

@@ -44,6 +44,21 @@ fn an_outdated_key_count_does_not_disqualify_a_copy_of_a_restarted_master() {
 }
 
 #[test]
+fn an_empty_copy_that_was_made_while_this_node_was_paused_is_not_the_newest() {
+    for had_backlog in [true, false] {
+        let mut desk = Desk::new();
+        desk.server(1).counts = had_backlog;
+        desk.pass(3_000);
+        desk.now = desk.now + Duration::from_secs(2);
+        let copy = desk.server(3);
+        (copy.history, copy.offset, copy.keys) = ("restarted".to_owned(), 7, 1);
+        desk.kill(1);
+        desk.pass(3_000);
+        assert_eq!(desk.master(), 2, "had a backlog: {had_backlog}");
+    }
+}
+
+#[test]
 fn a_late_answer_of_a_hung_replica_does_not_change_the_masters_history() {
     let mut desk = restarted(10, |desk| desk.hang(3));
     // Its history is now so old that the record no longer stores it.

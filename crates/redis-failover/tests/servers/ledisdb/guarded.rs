@@ -1,5 +1,6 @@
 //! LedisDB groups, guarded.
 
+use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -337,6 +338,34 @@ fn a_master_that_lost_its_data_is_replaced_by_a_slave_that_has_it() {
     let new = entry["new_master"].as_str().expect("one").to_owned();
     wait_until_back(&daemon, &name, &group.master, group.server(&new));
     assert_eq!(group.master.cmd(&["GET", "n"]), "20");
+}
+
+#[test]
+fn a_master_that_lost_only_writes_after_its_last_check_is_replaced_too() {
+    let mut group = Group::start(KIND, 1);
+    let (name, slave) = (group.master.addr(), group.replicas[0].addr());
+    let mut daemon = guard(&group, &["-crash_down_time=30", "-max_down_time=30"]);
+    daemon.freeze();
+    group.master.cmd(&["INCR", "n"]);
+    let [data, saved] = ["data", "saved"].map(|folder| group.master.dir().join(folder));
+    let copied = Command::new("cp").arg("-a").args([&data, &saved]).status();
+    assert!(copied.expect("cp is installed").success());
+    group.master.cmd(&["INCR", "n"]);
+    group.wait_in_step();
+    group.master.kill9();
+    daemon.thaw();
+    let offset = group.replicas[0].offset();
+    daemon.wait_for(&name, PATIENCE, |view| {
+        instance(view, &slave).is_some_and(|seen| seen["offset"] == offset)
+    });
+    std::fs::remove_dir_all(&data)
+        .and_then(|()| std::fs::rename(&saved, &data))
+        .expect("it is ours");
+    group.master.restart();
+    let entry = wait_for_failover(&daemon, &name);
+    assert_eq!(entry["cause"], "MasterRestartedEmpty", "{entry:#}");
+    wait_until_back(&daemon, &name, &group.master, &group.replicas[0]);
+    assert_eq!(group.master.cmd(&["GET", "n"]), "2");
 }
 
 #[test]
