@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::See;
 use super::amounts::{EMPTY_SHARE, is_less};
 use super::contest::Contest;
 use super::watches::Watches;
@@ -44,16 +45,12 @@ fn history_of_first_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replication
     // A history that it received as a replica of another master, and passed on, does not belong to the group.
     let facts = watch.facts().filter(|facts| facts.is_master())?;
     let seen_to_go = watch.death() == Some(Death::Refusing);
-    // A master that has a backlog keeps its history for further replicas.
-    if contest.emptied || !seen_to_go || facts.backlog_from.is_some() {
+    if contest.emptied || !seen_to_go {
         return None;
     }
-    // This node may have been paused for a whole restart of the master.
-    let elsewhere = watches.except(master).filter_map(|(_, other)| other.keys_now()).max();
-    let held = watch.keys_now().min(elsewhere).unwrap_or(0);
     let newest = watches
         .values()
-        .filter(|copy| copy.keys_now().is_none_or(|keys| !is_less(keys, held, EMPTY_SHARE)))
+        .filter(|copy| !is_emptied_copy(contest, copy))
         .filter_map(Watch::copied)
         .filter(|copied| contest.record.instance_called(&copied.of) == Some(master))
         .filter(|copied| {
@@ -92,6 +89,18 @@ fn history_of_complete_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replicat
     };
     let copies = watches.values().filter_map(of_copy).filter(|_| !contest.emptied);
     copies.max_by_key(|(since, _)| *since).map(|(_, id)| id)
+}
+
+/// Whether a replica with a new history has far fewer keys than another replica. Then the master has restarted empty while this
+/// node did not see it, and that history must not replace the group's.
+pub(crate) fn is_emptied_copy(see: &See<'_>, copy: &Watch) -> bool {
+    let Some(keys) = copy.keys_now() else { return false };
+    let has_far_more =
+        |watch: &Watch| watch.keys_now().is_some_and(|held| is_less(keys, held, EMPTY_SHARE));
+    // Only a master without a backlog begins a history without a restart, and it may have had this little.
+    let is_first_copy = see.facts_as_master().is_some_and(|facts| facts.backlog_from.is_none())
+        && !see.master().is_some_and(has_far_more);
+    !is_first_copy && see.others().any(|(_, other)| has_far_more(other))
 }
 
 /// When any instance was first read on the newest history that the record knows.

@@ -6,7 +6,7 @@ use crate::addr::Addr;
 use crate::instance::{Facts, Role};
 use crate::knowledge::See;
 use crate::knowledge::identity::{is_unlisted, twins};
-use crate::knowledge::lineage::{is_foreign_history, newest_since};
+use crate::knowledge::lineage::{is_emptied_copy, is_foreign_history, newest_since};
 use crate::limits::{INSTANCES_PER_GROUP_MAX, LINEAGE_MAX};
 use crate::plan::Plan;
 use crate::record::{FullCopy, GroupEntry, Known};
@@ -36,7 +36,7 @@ impl Learning {
         }
         self.lists_stranger = learn_from_master(see, &mut entry);
         learn_names(see, &mut entry);
-        learn_from_replicas(see, &mut entry);
+        learn_from_replicas(plan, &mut entry);
         copies::learn_of_own_data(plan, &mut entry);
         self.copied_after_loss.learn(plan, &mut entry);
         copies::learn_of_busy_replicas(plan, &mut entry);
@@ -127,7 +127,8 @@ fn learn_names(see: &See<'_>, entry: &mut GroupEntry) {
     }
 }
 
-fn learn_from_replicas(see: &See<'_>, entry: &mut GroupEntry) {
+fn learn_from_replicas(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
+    let see = plan.see;
     let master = entry.master.clone();
     let master_says = see.watches.current(&master);
     // A replica of a process that was never checked may have copied an empty data set. A master that came back as a replica
@@ -150,6 +151,7 @@ fn learn_from_replicas(see: &See<'_>, entry: &mut GroupEntry) {
             && see.record.is_new_history(id)
             && !entry.lineage.contains(id)
             && !is_foreign_history(entry, &see.watches, id)
+            && has_kept_data(plan, watch)
         {
             // The newest history is what the master reports, or what a replica that just heard of it reported since then. A
             // replica that is cut off still reports its link as up.
@@ -177,6 +179,13 @@ fn learn_from_replicas(see: &See<'_>, entry: &mut GroupEntry) {
             }
         });
     }
+}
+
+/// Whether a replica with a new history was compared with all other instances, and is not the copy of an emptied master.
+fn has_kept_data(plan: &mut Plan<'_>, replica: &Watch) -> bool {
+    !plan.see.watches.values().any(Watch::is_unheard)
+        && !plan.awaits_all_counts(replica.history_since())
+        && !is_emptied_copy(plan.see, replica)
 }
 
 fn has_heard_lately(see: &See<'_>, replica: &Watch) -> bool {

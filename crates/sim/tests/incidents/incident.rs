@@ -129,6 +129,10 @@ impl Incident {
         self.seed
     }
 
+    pub(crate) fn nodes(&self) -> usize {
+        nodes(self.seed)
+    }
+
     /// The servers that run as masters, and are not read-only.
     pub(crate) fn masters(&self) -> Vec<usize> {
         let is_up = |at: &usize| {

@@ -10,3 +10,4 @@ mod lasting;
 mod late_promotion;
 mod returns;
 mod unreached;
+mod unseen;

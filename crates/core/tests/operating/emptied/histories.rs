@@ -43,18 +43,44 @@ fn an_outdated_key_count_does_not_disqualify_a_copy_of_a_restarted_master() {
     }
 }
 
+/// The master after this node was paused, 3 copied one key of a new history, and 1 failed.
+fn master_after_unseen_copy(before: impl Fn(&mut Desk), fail: fn(&mut Desk, u16)) -> u16 {
+    let mut desk = Desk::new();
+    desk.server(2).broken = true;
+    before(&mut desk);
+    desk.pass(3_000);
+    desk.now = desk.now + Duration::from_secs(2);
+    for port in [1, 3] {
+        let server = desk.server(port);
+        (server.history, server.offset, server.keys) = ("new".to_owned(), 7, 1);
+    }
+    fail(&mut desk, 1);
+    desk.pass(2_500);
+    desk.server(3).broken = true;
+    desk.pass(5_000);
+    desk.master()
+}
+
 #[test]
-fn an_empty_copy_that_was_made_while_this_node_was_paused_is_not_the_newest() {
-    for had_backlog in [true, false] {
-        let mut desk = Desk::new();
-        desk.server(1).counts = had_backlog;
-        desk.pass(3_000);
-        desk.now = desk.now + Duration::from_secs(2);
-        let copy = desk.server(3);
-        (copy.history, copy.offset, copy.keys) = ("restarted".to_owned(), 7, 1);
-        desk.kill(1);
-        desk.pass(3_000);
-        assert_eq!(desk.master(), 2, "had a backlog: {had_backlog}");
+fn a_copy_with_few_keys_is_the_newest_only_if_the_master_is_known_to_have_had_as_few() {
+    for fail in [Desk::kill, Desk::hang] {
+        for (has_backlog, keys, master) in [(true, 10, 2), (false, 10, 2), (false, 1, 3)] {
+            let before = |desk: &mut Desk| {
+                (desk.server(1).counts, desk.server(1).keys) = (has_backlog, keys)
+            };
+            assert_eq!(
+                master_after_unseen_copy(before, fail),
+                master,
+                "{has_backlog}, {keys} keys"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_emptied_copy_is_promoted_if_no_replica_has_more() {
+    for fail in [Desk::kill, Desk::hang] {
+        assert_eq!(master_after_unseen_copy(|desk| desk.server(2).keys = 1, fail), 3);
     }
 }
 

@@ -1,0 +1,91 @@
+//! The master loses its data while no node sees it. Replicas then copy it by themselves, and nothing can prevent that.
+//! But one that has kept the data must not be overwritten on our command.
+
+use crate::incident::*;
+
+const MASTER: usize = 0;
+/// The replica that keeps the data, because it does not reach the master.
+const HOLDER: usize = 1;
+/// The replica that copies the empty master.
+const COPY: usize = 2;
+
+/// Far more than clients write during the incident.
+const KEYS: usize = 1_200;
+
+/// Why the nodes see nothing.
+#[derive(Clone, Copy, Debug)]
+enum Blindness {
+    Stopped,
+    Killed,
+    CutOff,
+}
+
+impl Blindness {
+    const ALL: [Self; 3] = [Self::Stopped, Self::Killed, Self::CutOff];
+
+    /// The faults that begin and end it for one node.
+    fn faults(self, node: usize) -> Vec<(Fault, Fault)> {
+        let cut = |server: &usize| {
+            let (from, to) = (Place::Node(node), Place::Server(*server));
+            [(from, to), (to, from)].map(|(from, to)| (Fault::Cut(from, to), Fault::Heal(from, to)))
+        };
+        match self {
+            Self::Stopped => vec![(Fault::StopNode(node), Fault::ResumeNode(node))],
+            Self::Killed => vec![(Fault::KillNode(node), Fault::StartNode(node))],
+            Self::CutOff => [MASTER, HOLDER, COPY].iter().flat_map(cut).collect(),
+        }
+    }
+}
+
+/// `unseen` happens right before the nodes see again, and `later` ten seconds after that.
+fn keeps_the_data(unseen: &[Fault], later: &[Fault]) {
+    for blindness in Blindness::ALL {
+        play(&Servers::ALL, |run| {
+            assert!(run.run_until(SECOND * 600, |world| world.server(HOLDER).data().len() > KEYS));
+            let (begin, end): (Vec<_>, Vec<_>) =
+                (0..run.nodes()).flat_map(|node| blindness.faults(node)).unzip();
+            run.inject_all(&begin);
+            run.cut(Place::Server(HOLDER), Place::Server(MASTER));
+            let held = run.server(HOLDER).data()[KEYS / 2].value;
+            run.inject_all(&[Fault::Kill(MASTER), Fault::ReturnEmpty(MASTER)]);
+            run.run_for(SECOND * 7);
+            run.inject_all(unseen);
+            run.inject_all(&end);
+            run.run_for(SECOND * 10);
+            run.inject_all(later);
+            run.run_for(SECOND * 30);
+            let has_it = |at| run.server(at).data().iter().any(|write| write.value == held);
+            assert!((0..3).any(has_it), "{blindness:?}: no server has the data");
+        });
+    }
+}
+
+#[test]
+fn the_master_serves() {
+    keeps_the_data(&[], &[]);
+}
+
+#[test]
+fn the_master_crashes() {
+    keeps_the_data(&[Fault::Kill(MASTER)], &[Fault::Return(MASTER)]);
+}
+
+#[test]
+fn the_master_hangs() {
+    keeps_the_data(&[Fault::Hang(MASTER)], &[Fault::Wake(MASTER)]);
+}
+
+#[test]
+fn the_master_restarts_again() {
+    keeps_the_data(&[Fault::Kill(MASTER), Fault::Return(MASTER)], &[]);
+}
+
+#[test]
+fn the_master_crashes_and_the_holder_hangs() {
+    keeps_the_data(&[Fault::Kill(MASTER), Fault::Hang(HOLDER)], &[Fault::Wake(HOLDER)]);
+}
+
+#[test]
+fn the_master_crashes_and_the_holder_is_slow() {
+    keeps_the_data(&[Fault::Kill(MASTER), Fault::Ail(HOLDER, Ailment::Slow { ms: 150 })], &[]);
+}
