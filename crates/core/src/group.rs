@@ -267,7 +267,7 @@ impl Lead {
         if !see.record.confirmed {
             // So far only an address is known.
             register(plan);
-            let why = "the master has never reported to be a master, so the members of the group are unknown";
+            let why = "the master has never answered as a master, so the members of the group are unknown";
             return Some(why.to_owned());
         }
         if self.request.look(plan) {

@@ -158,7 +158,7 @@ pub enum Link {
 }
 
 impl Facts {
-    /// Whether it reports to be a master.
+    /// Whether it answers as a master.
     pub fn is_master(&self) -> bool {
         matches!(self.role, Role::Master { .. })
     }

@@ -171,7 +171,7 @@ impl Knowledge {
         self.watches.facts(&self.record.master)
     }
 
-    /// The same, if it reported to be a master.
+    /// The same, if it answered as a master.
     pub(crate) fn facts_as_master(&self) -> Option<&Facts> {
         self.master_facts().filter(|facts| facts.is_master())
     }

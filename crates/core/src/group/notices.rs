@@ -157,6 +157,9 @@ fn of_end(see: &See<'_>, before: &GroupEntry, history: &HistoryEntry) -> Option<
             What::FailoverDone { new_master: target.clone() },
             format!("the failover to {target} finished{took}"),
         ),
+        (Failover, Failed) if history.is_loss() => {
+            (What::FailoverFailed, format!("data was lost: {reason}"))
+        }
         (Failover | ManualFailover, Failed) => {
             (What::FailoverFailed, format!("the failover failed: {reason}"))
         }
@@ -180,11 +183,14 @@ fn of_end(see: &See<'_>, before: &GroupEntry, history: &HistoryEntry) -> Option<
         }
         // A change of a master's fence, which is complete as soon as it is decided.
         (Repair, Done) if history.steps.is_empty() => (What::Repaired { addr }, reason.clone()),
-        (Demotion | Repair, Done | Running) => {
+        (Demotion, Done | Running) => {
+            (What::Repaired { addr }, format!("{reason}; it was demoted{took}"))
+        }
+        (Repair, Done | Running) => {
             (What::Repaired { addr }, format!("{reason}; the repair finished{took}"))
         }
         (Demotion | Repair, Failed | Vetoed | Undone) => {
-            (What::RepairFailed { addr }, format!("repair failed: {reason}"))
+            (What::RepairFailed { addr }, reason.clone())
         }
     })
 }

@@ -184,7 +184,7 @@ impl See<'_> {
             Some(Restarted::Kept) | None => {}
         }
         if let Some(of) = watch.facts_since(self.reign.since()).and_then(|facts| facts.follows()) {
-            let why = format!("the recorded master {master} reports to be a replica of {of}");
+            let why = format!("the recorded master {master} is a replica of {of}");
             return Some((Diagnosis::MasterBecameReplica, why));
         }
         if let Some(saga) = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted) {
@@ -272,9 +272,7 @@ impl See<'_> {
         if let Some((addr, _)) =
             others().find(|(_, facts)| facts.takes_writes() && !is_itself(facts))
         {
-            let why = format!(
-                "{addr} reports to be a master, in addition to the recorded master {master}"
-            );
+            let why = format!("{addr} is a master, in addition to the recorded master {master}");
             return Some((Diagnosis::TwoMasters, why));
         }
         others().find_map(|(addr, facts)| {
@@ -385,12 +383,13 @@ impl See<'_> {
         if let Some(since) = watch.trouble_since() {
             return format!("the master {master} has been in doubt for {}", ago(self.now, since));
         }
-        let (count, follow) = match self.linked() {
-            1 => (1, "follows"),
-            count => (count, "follow"),
+        let mut reason = match self.linked() {
+            0 => format!(
+                "the master {master} answers, but no replica has a link to it at the moment"
+            ),
+            1 => format!("the master {master} answers and 1 of its replicas follows it"),
+            count => format!("the master {master} answers and {count} of its replicas follow it"),
         };
-        let mut reason =
-            format!("the master {master} answers and {count} of its replicas {follow} it");
         let contest = self.contest_since_trouble();
         for (addr, _) in self.others() {
             let Ok(facts) = judge(&contest, addr) else { continue };

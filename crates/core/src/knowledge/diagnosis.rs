@@ -32,7 +32,7 @@ named_enum! {
         AuthenticationFailed = "AuthenticationFailed",
         /// The recorded master follows another server.
         MasterBecameReplica = "MasterBecameReplica",
-        /// A second instance of the group reports to be a master.
+        /// A second instance of the group answers as a master.
         TwoMasters = "TwoMasters",
         /// A replica follows another server than the recorded master.
         ReplicaOfWrongMaster = "ReplicaOfWrongMaster",

@@ -108,7 +108,7 @@ impl See<'_> {
         });
         let lost = lost.reduce(|list, next| format!("{list}, {next}"))?;
         Some(format!(
-            "fencing does not outlast a restart of {lost}: start it with a configuration file that it may write"
+            "fencing does not survive a restart of {lost}: start it with a configuration file that it may write"
         ))
     }
 }

@@ -57,7 +57,7 @@ impl See<'_> {
         }
         match (self.policy.across_locations, self.elsewhere(addr)) {
             (AcrossLocations::Deny, Some((here, there))) => Err(format!(
-                "is at {there} and the master at {here}, and failover_across_locations is deny"
+                "is at the location {there}, the master is at {here}, and failover_across_locations is deny"
             )),
             (AcrossLocations::Allow | AcrossLocations::Deny | AcrossLocations::Last, _) => Ok(()),
         }

@@ -56,7 +56,9 @@ impl ReplicaReports {
             Some(Trouble::Down) => format!("the replica {addr} went down at {}", watch.since()),
             Some(Trouble::Link) => {
                 let since = ago(see.now, watch.standing_since());
-                format!("the replica {addr} answers, but has no link to {master} for {since}")
+                format!(
+                    "the replica {addr} answers, but has no link to {master}; this has lasted {since}"
+                )
             }
         };
         let what = format!("a replica of {}: {reason}", see.name);

@@ -88,7 +88,7 @@ impl OpenRequest {
         if !see.record.confirmed {
             return Err((
                 RefusalCode::Refused,
-                format!("{} has never reported to be a master", see.record.master),
+                format!("{} has never answered as a master", see.record.master),
             ));
         }
         match kind {

@@ -205,7 +205,7 @@ impl SwitchoverState {
                 Some(_) => {}
                 None if is_down(see, target) => {
                     let why =
-                        format!("{target} became unreachable before it reported to be the master");
+                        format!("{target} became unreachable before it answered as the master");
                     return self.begin_undoing(plan, target, why);
                 }
                 None => return self.give_up_when_due(plan, target),

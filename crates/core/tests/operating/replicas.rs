@@ -125,3 +125,12 @@ fn the_entries_of_the_history_are_numbered_without_gaps() {
     let ids: Vec<_> = history.iter().map(|entry| entry.id.as_str()).collect();
     assert_eq!(ids, ["127.0.0.1:1-2", "127.0.0.1:1-1"]);
 }
+
+#[test]
+fn the_reason_against_a_replica_does_not_call_a_healthy_master_dead() {
+    let mut desk = Desk::new();
+    (desk.server(2).broken, desk.server(2).broken_secs) = (true, Some(600));
+    desk.pass(3_000);
+    let shown = format!("{:?}", desk.view().instances[1]);
+    assert!(shown.contains("lost its link 600 s ago, so its data is too old"), "{shown}");
+}

@@ -193,9 +193,10 @@ pub(super) fn problems(group: &ShownGroup) -> Vec<Text> {
     {
         problems.push(diagnosis.reason.as_str().into());
     }
-    // The reasons of a pause and a halt are already shown above.
+    // The reason of a pause, a halt or a delay is already shown above.
     if let Some(why) = &diagnosis.not_acting_because
         && group.status_reason.as_ref().is_none_or(|given| !why.contains(given))
+        && !diagnosis.reason.contains(why)
     {
         problems.push(Text::from(format!("nothing is done: {why}")));
     }

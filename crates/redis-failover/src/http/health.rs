@@ -131,6 +131,7 @@ fn diagnosis(group: &GroupView) -> String {
     // For a halted or paused group, the sentence about that is sufficient.
     if halt_or_pause_problem(group).is_none()
         && let Some(why) = &group.diagnosis.not_acting_because
+        && !sentence.contains(why)
     {
         sentence.push_str("; nothing is done: ");
         sentence.push_str(why);

@@ -196,6 +196,7 @@ fn the_history_records_the_loss_when_all_replicas_were_already_wiped() {
         reason.contains("1001 keys at the last count") && reason.contains("backup"),
         "{reason}"
     );
+    daemon.wait_for_log("data was lost", PATIENCE);
     daemon.wait_for(&name, PATIENCE, |view| view["diagnosis"]["name"] == "Healthy");
 }
 

@@ -3,7 +3,7 @@
 use crate::common;
 
 use common::scenario::{failovers, guard, holds, on_each_kind, wait_for_failover};
-use common::{Group, PATIENCE};
+use common::{Daemon, Group, PATIENCE};
 
 #[test]
 fn flapping_delays_a_failover_after_a_crash_and_the_cooldown_after_a_hang() {
@@ -29,6 +29,12 @@ fn flapping_delays_a_failover_after_a_crash_and_the_cooldown_after_a_hang() {
         let view = daemon.wait_for(&name, PATIENCE, |view| view["diagnosis"]["name"] == "Flapping");
         let why = view["diagnosis"]["not_acting_because"].as_str().expect("a sentence");
         assert!(why.contains("3 failovers within 60 s"), "{why}");
+        let url = format!("http://{}", daemon.http());
+        let shown = ["status", "doctor"]
+            .map(|command| Daemon::run(&[command, "--nodes", &url], &[]).stdout);
+        for text in shown.into_iter().chain([daemon.get("/v1/health").body]) {
+            assert_eq!(text.matches("3 failovers within").count(), 1, "{text}");
+        }
 
         // The master hangs a few minutes before the next failover is allowed.
         let master = view["master"].as_str().expect("an address").to_owned();

@@ -5,7 +5,7 @@ use crate::instance::{Facts, Link, Role};
 use crate::knowledge::amounts::{is_copy, is_negligible};
 use crate::knowledge::contest::Contest;
 use crate::knowledge::identity::same_process;
-use crate::knowledge::lineage::lineage;
+use crate::knowledge::lineage::{is_emptied_copy, lineage};
 use crate::mutation::Mutation;
 use crate::record::FullCopy;
 use crate::time::{Time, ago};
@@ -49,7 +49,11 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     // Check the link first: while it copies its master's data, a replica reports a self-generated replication id.
     judge_link(contest, addr, facts)?;
     if !contest.is_parted(addr, facts) && !is_being_promoted(contest, addr, facts) {
-        judge_history(contest, facts)?;
+        let is_emptied = || watches.get(addr).is_some_and(|copy| is_emptied_copy(contest, copy));
+        judge_history(contest, facts).map_err(|why| match is_emptied() {
+            true => format!("{why}, and far less data than another replica"),
+            false => why,
+        })?;
     }
     if policy.max_lag_bytes > 0
         && let Some(lag) = contest.facts_as_master().map(|of| watches.lag(of, addr, facts))
@@ -271,8 +275,11 @@ fn judge_link(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), S
     };
     let dead = contest.now.since(contest.dead_since);
     if secs > (dead + contest.policy.max_link_down).as_secs() {
-        let dead = dead.as_secs();
-        return Err(format!("{what} {secs} s ago, long before the master died ({dead} s ago)"));
+        let why = match contest.dead_since < contest.now {
+            true => format!("long before the master died ({} s ago)", dead.as_secs()),
+            false => "so its data is too old".to_owned(),
+        };
+        return Err(format!("{what} {secs} s ago, {why}"));
     }
     Ok(())
 }

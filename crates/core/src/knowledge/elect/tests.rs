@@ -525,7 +525,7 @@ fn another_location_is_refused_or_comes_last_when_both_are_known() {
     assert_eq!(case.chosen(), Some(3), "nobody knows that it stands elsewhere");
     case.policy.across_locations = AcrossLocations::Deny;
     assert_eq!(case.chosen(), Some(3));
-    assert!(case.refusal(2).contains("is at west"), "{}", case.refusal(2));
+    assert!(case.refusal(2).contains("is at the location west"), "{}", case.refusal(2));
     case.policy.instances.remove(&addr(1));
     assert_eq!(case.chosen(), Some(2));
 }

@@ -45,7 +45,7 @@ impl See<'_> {
         let who = match self.watches.len() - 1 {
             0 => "it has no replica",
             _ => {
-                "no other instance has more data: a replica that follows it has copied what is left"
+                "no instance that answers has more data: a replica that follows it has copied what is left"
             }
         };
         let reason = format!("{}, and {who}; only a backup can restore the data", loss.what);

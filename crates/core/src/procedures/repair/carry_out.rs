@@ -71,10 +71,7 @@ impl Repair {
         let see = plan.see;
         let Some(facts) = read_master(plan) else { return Ok(Next::Wait) };
         if !facts.is_master() {
-            return Err(format!(
-                "the recorded master {} reports to be a replica",
-                see.record.master
-            ));
+            return Err(format!("the recorded master {} is a replica now", see.record.master));
         }
         // It restarted since this was decided, and does not report its data before it has loaded them.
         if see.watches.get(target).is_some_and(|watch| watch.how() == How::Loading) {
@@ -203,7 +200,7 @@ impl Repair {
         }
         // A change by hand that is still in effect was not undone.
         entry.drifts_undone.pop_if(|at| *at >= history.started_at);
-        history.add_reason(&format!("it failed: {why}"));
+        history.add_reason(&format!("the repair failed: {why}"));
         Some((entry, history))
     }
 }

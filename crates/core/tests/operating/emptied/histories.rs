@@ -43,8 +43,8 @@ fn an_outdated_key_count_does_not_disqualify_a_copy_of_a_restarted_master() {
     }
 }
 
-/// The master after this node was paused, 3 copied one key of a new history, and 1 failed.
-fn master_after_unseen_copy(before: impl Fn(&mut Desk), fail: fn(&mut Desk, u16)) -> u16 {
+/// While this node is paused, 3 copies one key of a new history. Then the master fails.
+fn after_unseen_copy(before: impl Fn(&mut Desk), fail: fn(&mut Desk, u16)) -> Desk {
     let mut desk = Desk::new();
     desk.server(2).broken = true;
     before(&mut desk);
@@ -58,7 +58,7 @@ fn master_after_unseen_copy(before: impl Fn(&mut Desk), fail: fn(&mut Desk, u16)
     desk.pass(2_500);
     desk.server(3).broken = true;
     desk.pass(5_000);
-    desk.master()
+    desk
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_copy_with_few_keys_is_the_newest_only_if_the_master_is_known_to_have_had_as
                 (desk.server(1).counts, desk.server(1).keys) = (has_backlog, keys)
             };
             assert_eq!(
-                master_after_unseen_copy(before, fail),
+                after_unseen_copy(before, fail).master(),
                 master,
                 "{has_backlog}, {keys} keys"
             );
@@ -78,9 +78,18 @@ fn a_copy_with_few_keys_is_the_newest_only_if_the_master_is_known_to_have_had_as
 }
 
 #[test]
+fn an_emptied_copy_waits_for_the_replica_with_the_data_and_the_diagnosis_says_why() {
+    let mut desk = after_unseen_copy(|desk| desk.kill(2), Desk::kill);
+    let reason = desk.view().diagnosis.reason;
+    assert!(reason.contains("far less data than another replica"), "{reason}");
+    desk.start(2);
+    assert_eq!(desk.master(), 2);
+}
+
+#[test]
 fn an_emptied_copy_is_promoted_if_no_replica_has_more() {
     for fail in [Desk::kill, Desk::hang] {
-        assert_eq!(master_after_unseen_copy(|desk| desk.server(2).keys = 1, fail), 3);
+        assert_eq!(after_unseen_copy(|desk| desk.server(2).keys = 1, fail).master(), 3);
     }
 }
 

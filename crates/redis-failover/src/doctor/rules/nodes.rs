@@ -187,7 +187,8 @@ pub(super) fn state(case: &Case<'_>) -> Vec<Finding> {
     // Separate rules cover `NoReplicas` and `NoEligibleReplica`.
     if !["Healthy", "NoReplicas", "NoEligibleReplica"].contains(&group.diagnosis.name) {
         let diagnosis = &group.diagnosis;
-        let idle = diagnosis.not_acting_because.as_deref();
+        let idle =
+            diagnosis.not_acting_because.as_deref().filter(|why| !diagnosis.reason.contains(why));
         let idle = idle.map(|why| format!("; nothing is done about it: {why}")).unwrap_or_default();
         find(
             FindingSeverity::Warning,

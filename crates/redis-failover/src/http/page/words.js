@@ -52,7 +52,8 @@ export function sentence(group) {
   const { reason, not_acting_because: idle } = group.diagnosis;
   const stopped = group.status === 'paused' || group.status === 'halted' ? group.status_reason : null;
   const said = stopped ? `${stopped}; ${reason}` : reason;
-  return idle && !stopped && state.node === state.leader ? `${said}; nothing is done: ${idle}` : said;
+  const isNews = idle && !stopped && !reason.includes(idle);
+  return isNews && state.node === state.leader ? `${said}; nothing is done: ${idle}` : said;
 }
 
 const EVIDENCE = {
