@@ -1,9 +1,9 @@
-//! Manual role changes, which are undone, adopted or reported.
+//! Replicas whose role was changed by hand, and addresses that were given to other servers.
 
 use super::desk::*;
 
 /// What was done to the servers, in order.
-fn told(desk: &Desk) -> Vec<(u16, Option<u16>)> {
+pub(super) fn told(desk: &Desk) -> Vec<(u16, Option<u16>)> {
     let follow = |(port, command): &(u16, Command)| match command {
         Command::Follow { master, .. } => Some((*port, Some(master.port()))),
         Command::Promote { .. } => Some((*port, None)),
@@ -18,7 +18,7 @@ fn told(desk: &Desk) -> Vec<(u16, Option<u16>)> {
     desk.commands.iter().filter_map(follow).collect()
 }
 
-fn why(desk: &Desk) -> String {
+pub(super) fn why(desk: &Desk) -> String {
     desk.view().diagnosis.not_acting_because.expect("a sentence")
 }
 
@@ -90,20 +90,6 @@ fn a_repeated_change_is_undone_at_most_three_times_an_hour_across_leaders() {
     assert_eq!(told(&desk).len(), 4, "an hour later once more");
 }
 
-/// Its configuration file cannot be written, and names a master that is unknown here.
-#[test]
-fn a_master_that_keeps_restarting_as_a_replica_is_promoted_every_time() {
-    let mut desk = Desk::new();
-    for count in 1..=5 {
-        let master = desk.server(1);
-        (master.life, master.follows, master.broken) = (count, Some(99), true);
-        desk.handle(Event::Ended { addr: addr(1) });
-        desk.pass(15_000);
-        assert_eq!(desk.servers[&1].follows, None, "restart {count}: {}", why(&desk));
-    }
-    assert_eq!(told(&desk), [(1, None); 5]);
-}
-
 #[test]
 fn a_change_that_could_not_be_undone_does_not_count() {
     let mut desk = Desk::new();
@@ -114,80 +100,6 @@ fn a_change_that_could_not_be_undone_does_not_count() {
     desk.server(2).refuses_commands = false;
     desk.pass(600_000);
     assert_eq!(desk.view().diagnosis.name, "Healthy", "{:?}", desk.view().diagnosis);
-}
-
-#[test]
-fn a_manually_promoted_master_is_adopted_when_the_old_master_follows_it() {
-    let mut desk = Desk::new();
-    desk.promote_by_hand(2);
-    desk.server(1).follows = Some(2);
-    desk.pass(3_000);
-    assert_eq!((desk.master(), desk.entry().epoch), (2, 1));
-    let [adoption] = desk.of_kind(Kind::Adoption)[..] else { panic!("one adoption") };
-    assert_eq!(adoption.cause, "MasterBecameReplica");
-    desk.pass(5_000);
-    assert_eq!(told(&desk), [(3, Some(2))], "the rest of the group follows");
-    assert_eq!(desk.view().diagnosis.name, "Healthy");
-}
-
-#[test]
-fn a_replica_with_far_more_keys_prevents_an_adoption_only_while_it_answers() {
-    let mut desk = Desk::new();
-    (desk.server(3).broken, desk.server(3).keys) = (true, 5_000);
-    desk.promote_by_hand(2);
-    desk.server(1).follows = Some(2);
-    desk.pass(3_000);
-    assert_eq!(desk.master(), 1);
-    assert!(why(&desk).contains("much less data than 127.0.0.1:3"), "{}", why(&desk));
-    desk.kill(3);
-    desk.pass(3_000);
-    assert_eq!(desk.master(), 2, "{}", why(&desk));
-}
-
-/// No server accepts writes until the end of the chain is the recorded master.
-#[test]
-fn the_end_of_a_chain_is_adopted_when_the_master_has_copied_its_data() {
-    let mut desk = Desk::new();
-    desk.promote_by_hand(2);
-    desk.server(2).second = None;
-    desk.server(3).follows = Some(2);
-    desk.server(1).follows = Some(3);
-    desk.pass(5_000);
-    assert_eq!((desk.master(), desk.entry().epoch), (2, 1), "{}", why(&desk));
-}
-
-#[test]
-fn a_master_that_was_made_a_replica_of_its_replica_is_made_a_master_again() {
-    let mut desk = Desk::new();
-    desk.server(1).follows = Some(2);
-    desk.pass(8_000);
-    assert_eq!(desk.view().diagnosis.name, "MasterBecameReplica");
-    assert_eq!((told(&desk), desk.entry().epoch), (vec![], 0));
-    desk.pass(6_000);
-    assert_eq!(told(&desk), [(1, None)]);
-    assert_eq!((desk.master(), desk.entry().epoch), (1, 1), "every promotion has an epoch");
-    assert_eq!(desk.view().diagnosis.name, "Healthy");
-}
-
-#[test]
-fn a_master_that_copied_a_foreign_servers_data_is_left_to_the_operator() {
-    let mut desk = Desk::new();
-    desk.server(1).follows = Some(99);
-    desk.server(1).history = "of another world".to_owned();
-    desk.pass(60_000);
-    assert_eq!(told(&desk), []);
-    assert!(why(&desk).contains("this cannot be undone"), "{}", why(&desk));
-    // The advice in the diagnosis works.
-    let to = Request::Failover {
-        group: group(),
-        to: Some(addr(2)),
-        force: true,
-        dry_run: false,
-        by: None,
-    };
-    desk.handle(Event::Request { id: 9, request: to });
-    desk.pass(1000);
-    assert_eq!((desk.master(), desk.servers[&2].follows), (2, None), "{:?}", desk.answers);
 }
 
 #[test]
@@ -320,51 +232,6 @@ fn only_the_middle_of_a_misdirected_chain_is_repointed_and_a_ring_is_broken() {
     assert_eq!(told(&desk), [(2, Some(1))], "what is left is a chain");
 }
 
-/// All servers were power-cycled, and the recorded master restarted with an old configuration file.
-fn ring(change: impl FnOnce(&mut Desk)) -> Desk {
-    let policy = Policy {
-        max_down_time: Duration::from_secs(1),
-        crash_down_time: Duration::from_secs(1),
-        ..Policy::default()
-    };
-    let mut desk = Desk::with(policy);
-    for port in [1, 2, 3] {
-        let server = desk.server(port);
-        server.life += 1;
-        server.broken = true;
-    }
-    let master = desk.server(1);
-    master.follows = Some(2);
-    master.history = "from an append-only file".to_owned();
-    change(&mut desk);
-    for port in [1, 2, 3] {
-        desk.handle(Event::Ended { addr: addr(port) });
-    }
-    desk.pass(500);
-    for port in [1, 2, 3] {
-        desk.server(port).broken = false;
-    }
-    desk.pass(5_000);
-    desk
-}
-
-#[test]
-fn a_master_that_restarts_as_a_replica_of_its_replica_is_a_master_again_at_once() {
-    let desk = ring(|_| {});
-    assert_eq!(told(&desk), [(1, None)], "{}", desk.view().diagnosis.reason);
-    assert_eq!((desk.master(), desk.entry().epoch), (1, 1));
-    assert_eq!(desk.entry().drifts_undone, [], "nobody did it by hand");
-    assert_eq!(desk.view().diagnosis.name, "Healthy");
-}
-
-#[test]
-fn a_master_that_restarts_empty_as_a_replica_of_its_replica_is_replaced_by_it() {
-    let desk = ring(|desk| desk.server(1).keys = 0);
-    assert_eq!(desk.master(), 2, "{}", desk.view().diagnosis.reason);
-    assert!(desk.servers.values().all(|server| server.keys == 10));
-    assert_eq!(desk.view().diagnosis.name, "Healthy");
-}
-
 #[test]
 fn a_master_replaced_by_another_leader_is_not_treated_as_a_manual_change() {
     // This node saw the old master all the time, at first as a replica. Another node did not see
@@ -398,18 +265,6 @@ fn a_chain_that_two_failovers_elsewhere_left_behind_was_not_made_by_hand() {
 }
 
 #[test]
-fn a_master_that_refuses_to_be_restored_is_retried_with_backoff() {
-    let mut desk = ring(|desk| desk.server(1).refuses_commands = true);
-    desk.pass(600_000);
-    let asked = told(&desk).len();
-    assert!((3..12).contains(&asked), "{asked} times in ten minutes");
-    assert!(why(&desk).contains("the last repair of"), "{}", why(&desk));
-    desk.server(1).refuses_commands = false;
-    desk.pass(400_000);
-    assert_eq!(desk.view().diagnosis.name, "Healthy");
-}
-
-#[test]
 fn another_groups_server_that_takes_an_address_within_a_moment_is_left_alone() {
     let mut desk = Desk::new();
     let server = Server { history: "other".to_owned(), ..desk.servers[&1].clone() };
@@ -426,41 +281,6 @@ fn another_groups_server_that_takes_an_address_within_a_moment_is_left_alone() {
     desk.pass(60_000);
     assert_eq!(told(&desk), []);
     assert!(why(&desk).contains("forget it in this group"), "{}", why(&desk));
-}
-
-#[test]
-fn the_recorded_master_is_not_restored_while_there_is_another_master() {
-    // The recorded master follows one instance because of its old file, and a different instance
-    // was promoted.
-    let desk = ring(|desk| {
-        desk.promote_by_hand(3);
-        desk.server(3).broken = false;
-    });
-    assert_eq!(told(&desk), [], "{}", desk.view().diagnosis.reason);
-    assert!(why(&desk).contains("choose the master with a failover"), "{}", why(&desk));
-
-    // A manual change within the ten seconds.
-    let mut desk = Desk::new();
-    desk.server(1).follows = Some(2);
-    desk.promote_by_hand(3);
-    desk.pass(60_000);
-    assert!(!told(&desk).contains(&(1, None)), "{:?}", told(&desk));
-}
-
-#[test]
-fn a_leader_does_not_adopt_a_master_based_on_what_it_saw_as_a_follower() {
-    let mut desk = Desk::new();
-    desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("b") }));
-    desk.promote_by_hand(2);
-    desk.server(1).follows = Some(2);
-    desk.pass(3_000);
-    // The change is undone right before this node becomes the leader.
-    desk.server(1).follows = None;
-    desk.server(2).follows = Some(1);
-    desk.lead();
-    desk.pass(5_000);
-    assert_eq!((desk.master(), desk.entry().epoch), (1, 0));
-    assert_eq!(desk.of_kind(Kind::Adoption).len(), 0);
 }
 
 #[test]
@@ -504,173 +324,6 @@ fn an_old_master_of_this_groups_history_returns_also_with_replicas_that_nobody_k
     desk.server(1).mood = Mood::Serves;
     desk.pass(20_000);
     assert_eq!(told(&desk), [(1, Some(master))]);
-}
-
-#[test]
-fn a_master_that_restarts_as_a_replica_with_older_data_is_not_followed() {
-    let desk = ring(|desk| {
-        desk.server(1).history = "h0".to_owned();
-        desk.server(1).offset = 60;
-    });
-    assert_eq!(desk.master(), 2, "{:?}", told(&desk));
-    assert!(!told(&desk).contains(&(1, None)), "{:?}", told(&desk));
-}
-
-/// All servers were power-cycled after a failover. The old master restarted as a master. The
-/// recorded master could not save its role, and restarted as a replica of the old master. It keeps
-/// its data for half a second.
-fn back_in_old_roles(change: impl FnOnce(&mut Desk)) -> Desk {
-    let mut desk = Desk::new();
-    desk.kill(1);
-    desk.pass(3_000);
-    assert_eq!(desk.master(), 2);
-    for port in [2, 3] {
-        desk.server(port).mood = Mood::Refuses;
-        desk.server(port).keys = 40;
-    }
-    for port in [2, 3] {
-        desk.handle(Event::Ended { addr: addr(port) });
-    }
-    desk.commands.clear();
-    let old = desk.server(1);
-    (old.life, old.mood) = (1, Mood::Serves);
-    let recorded = desk.server(2);
-    (recorded.life, recorded.mood) = (1, Mood::Serves);
-    (recorded.follows, recorded.broken) = (Some(1), true);
-    recorded.history = "from an append-only file".to_owned();
-    change(&mut desk);
-    desk.pass(700);
-    desk.server(2).broken = false;
-    desk.server(3).mood = Mood::Serves;
-    desk.pass(5_000);
-    desk
-}
-
-#[test]
-fn a_master_that_restarts_as_a_replica_of_the_old_master_is_restored_in_time() {
-    let desk = back_in_old_roles(|_| {});
-    assert_eq!(told(&desk), [(2, None), (1, Some(2))], "{}", desk.view().diagnosis.reason);
-    assert_eq!((desk.master(), desk.server_keys()), (2, [40, 40, 40]));
-    assert_eq!(desk.view().diagnosis.name, "Healthy");
-}
-
-#[test]
-fn a_master_that_restarts_empty_as_a_replica_of_the_old_master_is_replaced_by_it() {
-    let desk = back_in_old_roles(|desk| {
-        desk.server(2).keys = 0;
-        desk.server(3).keys = 0;
-    });
-    assert_eq!(desk.master(), 1, "{}", desk.view().diagnosis.reason);
-    assert_eq!(desk.server_keys(), [10, 10, 10]);
-}
-
-#[test]
-fn data_copied_from_the_old_master_does_not_overwrite_a_replica_that_has_more() {
-    let desk = back_in_old_roles(|desk| {
-        desk.server(2).broken = false;
-        desk.server(3).priority = 0;
-        desk.server(3).mood = Mood::Serves;
-        desk.server(3).broken = true;
-    });
-    assert_eq!(desk.server_keys(), [10, 10, 40], "{:?}", told(&desk));
-    assert!(why(&desk).contains("choose the master with a failover"), "{}", why(&desk));
-}
-
-#[test]
-fn a_manual_switchover_that_promotes_first_is_adopted_at_any_timing() {
-    let mut adopted = 0;
-    for delay in (8_000..12_500).step_by(100) {
-        let mut desk = Desk::new();
-        desk.promote_by_hand(2);
-        desk.pass(delay);
-        if !told(&desk).is_empty() {
-            continue;
-        }
-        desk.server(1).follows = Some(2);
-        desk.pass(5_000);
-        assert!(!told(&desk).contains(&(2, Some(1))), "after {delay} ms: {:?}", told(&desk));
-        assert_eq!(desk.master(), 2, "after {delay} ms");
-        adopted += 1;
-    }
-    assert!(adopted > 10, "{adopted}");
-}
-
-#[test]
-fn a_manual_switchover_that_demotes_first_is_adopted_at_any_timing() {
-    let mut adopted = 0;
-    for delay in (8_000..12_500).step_by(100) {
-        let mut desk = Desk::new();
-        desk.server(1).follows = Some(2);
-        desk.pass(delay);
-        if !told(&desk).is_empty() {
-            continue;
-        }
-        desk.promote_by_hand(2);
-        desk.pass(5_000);
-        assert_eq!(told(&desk).first(), Some(&(3, Some(2))), "after {delay} ms: {:?}", told(&desk));
-        assert_eq!(desk.master(), 2, "after {delay} ms");
-        adopted += 1;
-    }
-    assert!(adopted > 10, "{adopted}");
-}
-
-#[test]
-fn a_repair_decided_by_another_leader_does_not_create_a_second_master() {
-    let mut desk = Desk::new();
-    desk.handle(Event::Leadership(Leadership::Follower { leader: NodeId::new("b") }));
-    desk.server(1).follows = Some(2);
-    desk.pass(12_000);
-    // That leader decides to promote 1 again, and dies. Then an operator promotes 2.
-    let now = desk.now;
-    desk.commit(|entry| {
-        let history = HistoryEntry {
-            id: "of another".to_owned(),
-            kind: Kind::Repair,
-            epoch: 1,
-            old_master: addr(1),
-            new_master: Some(addr(1)),
-            cause: "MasterBecameReplica".to_owned(),
-            reason: "it was made a replica by hand".to_owned(),
-            outcome: Outcome::Running,
-            started_at: now,
-            finished_at: None,
-            leader: NodeId::new("b"),
-            write_gap_ms: None,
-            bytes_possibly_lost: None,
-            steps: Vec::new(),
-            ranking: Vec::new(),
-        };
-        entry.epoch = 1;
-        entry.history_next += 1;
-        entry.saga = Some(Saga {
-            phase: Phase::Decided,
-            target: addr(1),
-            target_run_id: None,
-            deadline: None,
-            forced: false,
-            promoted_at: None,
-            attempts: Vec::new(),
-            history,
-        });
-    });
-    desk.promote_by_hand(2);
-    desk.lead();
-    desk.pass(8_000);
-    assert!(!told(&desk).contains(&(1, None)), "{:?}", told(&desk));
-    assert_eq!(desk.master(), 2, "the old one follows it");
-    let repair = desk.of_kind(Kind::Repair)[0];
-    assert!(repair.reason.contains("became a master meanwhile"), "{}", repair.reason);
-}
-
-#[test]
-fn a_master_that_was_made_a_replica_and_restarts_as_one_is_restored_at_once() {
-    let mut desk = Desk::new();
-    desk.server(1).follows = Some(2);
-    desk.pass(2_000);
-    desk.server(1).life += 1;
-    desk.handle(Event::Ended { addr: addr(1) });
-    desk.pass(1_000);
-    assert_eq!(told(&desk), [(1, None)]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod candidates;
 mod delays;
 mod demotions;
+mod deposed;
 mod desk;
 mod drift;
 mod emptied;
