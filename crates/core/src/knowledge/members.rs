@@ -94,7 +94,10 @@ impl Members {
             } else if watch.current().is_some() {
                 member.second_master = None;
             }
-            if let Some(second) = member.second_master.as_mut().filter(|_| is_master_down) {
+            if let Some(second) = &mut member.second_master
+                && (is_master_down
+                    || watches.get(&entry.master).is_some_and(|master| has_outlived(watch, master)))
+            {
                 second.note_alone();
             }
         }
@@ -140,4 +143,14 @@ impl Followed {
             facts.run_id != self.run_id || may_have
         })
     }
+}
+
+/// Whether an instance has added writes of its own to the history of the master's previous process. This node may have missed
+/// that the master was down.
+fn has_outlived(watch: &Watch, master: &Watch) -> bool {
+    let ended = master.previous_position().and_then(|last| last.history.as_ref());
+    watch.current().zip(ended).is_some_and(|(facts, ended)| {
+        let has_written = facts.second_offset.is_some_and(|left_at| facts.offset > left_at);
+        facts.is_master() && facts.second_replication_id.as_ref() == Some(ended) && has_written
+    })
 }

@@ -90,7 +90,7 @@ impl SecondMaster {
         }
     }
 
-    /// The recorded master is down, so clients may keep using this one.
+    /// The recorded master is or was down, so clients may keep using this one.
     pub(super) fn note_alone(&mut self) {
         self.alone = true;
     }

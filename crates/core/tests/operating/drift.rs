@@ -405,3 +405,29 @@ fn a_second_master_that_answers_late_is_reported_without_interruption() {
     desk.pass(3_000);
     assert_eq!(desk.view().diagnosis.name, "Healthy", "it is down");
 }
+
+#[test]
+fn a_master_made_by_hand_keeps_its_writes_if_the_recorded_one_restarted_unseen() {
+    for (restarts, written, is_kept) in
+        [(1, 500, true), (3, 500, true), (1, 0, false), (0, 500, false)]
+    {
+        let mut desk = Desk::new();
+        // This node is paused meanwhile.
+        desk.now = desk.now + Duration::from_secs(60);
+        desk.promote_by_hand(2);
+        (desk.server(2).second_offset, desk.server(2).offset) = (Some(100), 100 + written);
+        for life in 1..=restarts {
+            let master = desk.server(1);
+            (master.life, master.history, master.offset) = (life, format!("restart {life}"), 0);
+            desk.pass(3_000);
+        }
+        desk.pass(30_000);
+        let is_master = desk.servers[&2].follows.is_none();
+        assert_eq!(
+            (desk.master(), is_master),
+            (1, is_kept),
+            "{restarts} restarts, {written} bytes"
+        );
+        assert!(!is_kept || why(&desk).contains("may have writes"), "{}", why(&desk));
+    }
+}

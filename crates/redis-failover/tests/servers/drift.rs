@@ -178,3 +178,23 @@ fn a_switch_by_hand_is_adopted_in_a_group_that_was_filled_or_flushed_just_before
         servers.rotate_left(1);
     }
 }
+
+#[test]
+fn the_writes_of_a_failover_by_hand_that_the_node_has_missed_are_left_to_the_operator() {
+    let mut group = Group::start_with(ServerKind::Redis, 1, &Options::durable());
+    let name = group.master.addr();
+    let mut daemon = guard_and_see_replicas(&group);
+    daemon.freeze();
+    group.master.kill9();
+    let heir = &group.replicas[0];
+    heir.promote_by_hand();
+    heir.cmd(&["SET", "meanwhile", "written"]);
+    group.master.restart();
+    daemon.thaw();
+    wait_until_said(&daemon, &name, "may have writes that no other instance has");
+    let body = format!(r#"{{"to":"{}","force":true}}"#, heir.addr());
+    let answer = daemon.post(&format!("/v1/groups/{name}/failover"), &body);
+    assert_eq!(answer.status, 200, "{}", answer.body);
+    group.master.wait_for_link(heir);
+    assert_eq!(group.master.cmd(&["GET", "meanwhile"]), "written");
+}

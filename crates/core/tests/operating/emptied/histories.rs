@@ -66,7 +66,7 @@ fn a_copy_with_few_keys_is_the_newest_only_if_the_master_is_known_to_have_had_as
     for fail in [Desk::kill, Desk::hang] {
         for (has_backlog, keys, master) in [(true, 10, 2), (false, 10, 2), (false, 1, 3)] {
             let before = |desk: &mut Desk| {
-                (desk.server(1).counts, desk.server(1).keys) = (has_backlog, keys)
+                (desk.server(1).counts, desk.server(1).keys) = (has_backlog, keys);
             };
             assert_eq!(
                 after_unseen_copy(before, fail).master(),
