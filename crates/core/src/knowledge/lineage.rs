@@ -100,7 +100,8 @@ pub(crate) fn is_emptied_copy(see: &See<'_>, copy: &Watch) -> bool {
     // Only a master without a backlog begins a history without a restart, and it may have had this little.
     let is_first_copy = see.facts_as_master().is_some_and(|facts| facts.backlog_from.is_none())
         && !see.master().is_some_and(has_far_more);
-    !is_first_copy && see.others().any(|(_, other)| has_far_more(other))
+    !is_first_copy
+        && see.others().any(|(addr, other)| has_far_more(other) && see.may_hold_group_data(addr))
 }
 
 /// When any instance was first read on the newest history that the record knows.

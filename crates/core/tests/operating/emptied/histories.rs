@@ -87,6 +87,16 @@ fn an_emptied_copy_waits_for_the_replica_with_the_data_and_the_diagnosis_says_wh
 }
 
 #[test]
+fn the_keys_of_a_stranger_do_not_prevent_the_promotion_of_a_small_copy() {
+    let give_away = |desk: &mut Desk| {
+        let stranger = desk.server(2);
+        (stranger.life, stranger.follows) = (1, Some(99));
+        (stranger.history, stranger.keys) = ("of another group".to_owned(), 5_000);
+    };
+    assert_eq!(after_unseen_copy(give_away, Desk::kill).master(), 3);
+}
+
+#[test]
 fn an_emptied_copy_is_promoted_if_no_replica_has_more() {
     for fail in [Desk::kill, Desk::hang] {
         assert_eq!(after_unseen_copy(|desk| desk.server(2).keys = 1, fail).master(), 3);
