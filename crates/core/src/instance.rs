@@ -228,6 +228,11 @@ impl Facts {
         matches!(link, Link::Up { .. } | Link::Down { since_secs: Some(_) })
     }
 
+    /// Whether its offset has grown since it left its previous history.
+    pub(crate) fn has_grown_since_branch(&self) -> bool {
+        self.second_offset.is_some_and(|left_at| self.offset > left_at)
+    }
+
     /// Whether it has less data than before, for servers that have no run id to reveal a restart.
     pub fn lacks_writes_of(&self, before: &Self) -> bool {
         let nameless = self.run_id.is_none() && before.run_id.is_none();

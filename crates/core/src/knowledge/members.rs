@@ -150,7 +150,8 @@ impl Followed {
 fn has_outlived(watch: &Watch, master: &Watch) -> bool {
     let ended = master.previous_position().and_then(|last| last.history.as_ref());
     watch.current().zip(ended).is_some_and(|(facts, ended)| {
-        let has_written = facts.second_offset.is_some_and(|left_at| facts.offset > left_at);
-        facts.is_master() && facts.second_replication_id.as_ref() == Some(ended) && has_written
+        facts.is_master()
+            && facts.second_replication_id.as_ref() == Some(ended)
+            && facts.has_grown_since_branch()
     })
 }

@@ -207,8 +207,8 @@ impl See<'_> {
         let ours = |id: &Option<ReplicationId>| {
             id.as_ref().is_some_and(|id| self.record.lineage.contains(id))
         };
-        let stands = facts.second_offset.is_none_or(|left_at| facts.offset <= left_at);
-        ours(&facts.replication_id) || ours(&facts.second_replication_id) && stands
+        ours(&facts.replication_id)
+            || ours(&facts.second_replication_id) && !facts.has_grown_since_branch()
     }
 
     /// The other group that a server belongs to by the history it is on: it was given an address of this group.

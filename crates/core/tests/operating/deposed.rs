@@ -1,7 +1,7 @@
 //! A recorded master that became a replica, by hand or by a restart: it gets its role back, or its successor is adopted.
 
 use super::desk::*;
-use super::drift::{told, why};
+use super::drift::{commit_repair, told, why};
 
 /// Its configuration file cannot be written, and names a master that is unknown here.
 #[test]
@@ -298,38 +298,7 @@ fn a_repair_decided_by_another_leader_does_not_create_a_second_master() {
     desk.server(1).follows = Some(2);
     desk.pass(12_000);
     // That leader decides to promote 1 again, and dies. Then an operator promotes 2.
-    let now = desk.now;
-    desk.commit(|entry| {
-        let history = HistoryEntry {
-            id: "of another".to_owned(),
-            kind: Kind::Repair,
-            epoch: 1,
-            old_master: addr(1),
-            new_master: Some(addr(1)),
-            cause: "MasterBecameReplica".to_owned(),
-            reason: "it was made a replica by hand".to_owned(),
-            outcome: Outcome::Running,
-            started_at: now,
-            finished_at: None,
-            leader: NodeId::new("b"),
-            write_gap_ms: None,
-            bytes_possibly_lost: None,
-            steps: Vec::new(),
-            ranking: Vec::new(),
-        };
-        entry.epoch = 1;
-        entry.history_next += 1;
-        entry.saga = Some(Saga {
-            phase: Phase::Decided,
-            target: addr(1),
-            target_run_id: None,
-            deadline: None,
-            forced: false,
-            promoted_at: None,
-            attempts: Vec::new(),
-            history,
-        });
-    });
+    commit_repair(&mut desk, 1, "MasterBecameReplica", "it was made a replica by hand");
     desk.promote_by_hand(2);
     desk.lead();
     desk.pass(8_000);

@@ -22,6 +22,43 @@ pub(super) fn why(desk: &Desk) -> String {
     desk.view().diagnosis.not_acting_because.expect("a sentence")
 }
 
+/// Another leader decides to repair a server. For the recorded master that is a promotion.
+pub(super) fn commit_repair(desk: &mut Desk, port: u16, cause: &str, reason: &str) {
+    let now = desk.now;
+    desk.commit(|entry| {
+        let promotes = entry.master == addr(port);
+        entry.epoch += u64::from(promotes);
+        let history = HistoryEntry {
+            id: "of another".to_owned(),
+            kind: Kind::Repair,
+            epoch: entry.epoch,
+            old_master: addr(port),
+            new_master: promotes.then(|| addr(port)),
+            cause: cause.to_owned(),
+            reason: reason.to_owned(),
+            outcome: Outcome::Running,
+            started_at: now,
+            finished_at: None,
+            leader: NodeId::new("b"),
+            write_gap_ms: None,
+            bytes_possibly_lost: None,
+            steps: Vec::new(),
+            ranking: Vec::new(),
+        };
+        entry.history_next += 1;
+        entry.saga = Some(Saga {
+            phase: Phase::Decided,
+            target: addr(port),
+            target_run_id: None,
+            deadline: None,
+            forced: false,
+            promoted_at: None,
+            attempts: Vec::new(),
+            history,
+        });
+    });
+}
+
 #[test]
 fn a_manually_promoted_replica_is_demoted_after_ten_seconds() {
     let mut desk = Desk::new();
@@ -339,38 +376,8 @@ fn future_timestamps_of_an_earlier_leader_do_not_block_repairs() {
 #[test]
 fn a_loading_master_is_not_probed_in_a_busy_loop_during_a_repair() {
     let mut desk = Desk::new();
-    let now = desk.now;
     desk.handle(Event::Leadership(Leadership::None));
-    desk.commit(|entry| {
-        let history = HistoryEntry {
-            id: "of another".to_owned(),
-            kind: Kind::Repair,
-            epoch: 0,
-            old_master: addr(2),
-            new_master: None,
-            cause: "TwoMasters".to_owned(),
-            reason: "it returned as a master".to_owned(),
-            outcome: Outcome::Running,
-            started_at: now,
-            finished_at: None,
-            leader: NodeId::new("b"),
-            write_gap_ms: None,
-            bytes_possibly_lost: None,
-            steps: Vec::new(),
-            ranking: Vec::new(),
-        };
-        entry.history_next += 1;
-        entry.saga = Some(Saga {
-            phase: Phase::Decided,
-            target: addr(2),
-            target_run_id: None,
-            deadline: None,
-            forced: false,
-            promoted_at: None,
-            attempts: Vec::new(),
-            history,
-        });
-    });
+    commit_repair(&mut desk, 2, "TwoMasters", "it returned as a master");
     desk.server(2).follows = None;
     desk.server(1).mood = Mood::Loads;
     desk.pass(5_000);
