@@ -4,7 +4,6 @@
 //! master never had therefore owes a full copy from the promotion on, and gets it when it is told to follow.
 
 use super::See;
-use super::reign::Restarted;
 use crate::action::Keep;
 use crate::addr::Addr;
 use crate::instance::Facts;
@@ -87,10 +86,13 @@ impl See<'_> {
         }
     }
 
-    /// A master that lost its data is replaced: replicas that copied what it wrote after the loss have other data than the
+    /// If a master that lost its data is replaced, replicas that copied what it wrote after the loss have other data than the
     /// new master.
     pub(crate) fn owe_copies_of_new_data(&self, entry: &mut GroupEntry, candidate: &Addr) {
-        let elected = self.watches.facts(candidate).filter(|_| !self.manners().finds_common);
+        if self.manners().finds_common || !self.reign.lacks_data() {
+            return;
+        }
+        let elected = self.watches.facts(candidate);
         let Some((master, elected)) = self.master().zip(elected) else { return };
         let others = entry.instances.iter_mut().filter(|(addr, _)| *addr != candidate);
         for (addr, known) in others.filter(|(addr, _)| **addr != self.record.master) {
@@ -187,7 +189,7 @@ impl See<'_> {
     /// Replicas that have more data than their master after it lost data. Once found, a replica still counts even if it was
     /// read after the master.
     pub(crate) fn survivors(&self) -> impl Iterator<Item = &Addr> {
-        let found = matches!(self.reign.restarted(), Some(Restarted::Emptied | Restarted::Held(_)));
+        let found = self.reign.lacks_data();
         self.watches.iter().filter_map(move |(addr, watch)| {
             let facts = watch.current()?;
             let attached = self.record.is_attached(addr);

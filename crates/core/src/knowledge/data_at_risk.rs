@@ -16,7 +16,7 @@ impl See<'_> {
         let (master, keys) = (&self.record.master, self.keys_at_risk(addr)?);
         Some(format!(
             "{addr} has {}, but {master}, the recorded master, never had more than {}: it is not told to follow, \
-             which would delete its data; a forced failover makes it the master, and forgetting it gives up its data",
+             which would delete its data; a forced failover to it keeps the data, and forgetting it gives them up",
             self.manners().amount(keys),
             self.most_keys_of_master()
         ))

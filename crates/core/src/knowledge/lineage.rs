@@ -26,6 +26,11 @@ pub(crate) fn lineage<'a>(contest: &'a Contest<'_>) -> Vec<&'a ReplicationId> {
     let recorded = contest.record.lineage.iter();
     if has_unchecked_restart(contest) {
         // The master may have lost everything, and so may its replicas, unless one of them shows otherwise.
+        let own = own.filter(|id| {
+            !contest
+                .others()
+                .any(|(_, copy)| has_history(copy, id) && is_emptied_copy(contest, copy))
+        });
         return history_of_complete_copy(contest).into_iter().chain(recorded).chain(own).collect();
     }
     let copy = history_of_first_copy(contest).or_else(|| history_of_complete_copy(contest));
@@ -91,14 +96,15 @@ fn history_of_complete_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replicat
     copies.max_by_key(|(since, _)| *since).map(|(_, id)| id)
 }
 
-/// Whether a replica with a new history has far fewer keys than another replica. Then the master has restarted empty while this
-/// node did not see it, and that history must not replace the group's.
+/// Whether a replica with a new history has far fewer keys than another replica. Then it has copied a master that restarted
+/// empty, and that history must not replace the group's.
 pub(crate) fn is_emptied_copy(see: &See<'_>, copy: &Watch) -> bool {
     let Some(keys) = copy.keys_now() else { return false };
     let has_far_more =
         |watch: &Watch| watch.keys_now().is_some_and(|held| is_less(keys, held, EMPTY_SHARE));
     // Only a master without a backlog begins a history without a restart, and it may have had this little.
     let is_first_copy = see.facts_as_master().is_some_and(|facts| facts.backlog_from.is_none())
+        && !has_unchecked_restart(see)
         && !see.master().is_some_and(has_far_more);
     !is_first_copy
         && see.others().any(|(addr, other)| has_far_more(other) && see.may_hold_group_data(addr))
@@ -111,10 +117,11 @@ pub(crate) fn newest_since(entry: &GroupEntry, watches: &Watches) -> Option<Time
 
 /// When any instance that has a history now was first read with it.
 fn first_seen(watches: &Watches, id: &ReplicationId) -> Option<Time> {
-    let has_it = |watch: &&Watch| {
-        watch.facts().is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
-    };
-    watches.values().filter(has_it).map(Watch::history_since).min()
+    watches.values().filter(|watch| has_history(watch, id)).map(Watch::history_since).min()
+}
+
+fn has_history(watch: &Watch, id: &ReplicationId) -> bool {
+    watch.facts().is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
 }
 
 /// Whether an instance other than the recorded master called a history its own. A replica of the recorded master that has
@@ -149,11 +156,11 @@ fn was_fed(watch: &Watch, facts: &Facts) -> bool {
 }
 
 /// Whether the recorded master was another process when it was read last, and it is not known yet what that one had.
-pub(crate) fn has_unchecked_restart(contest: &Contest<'_>) -> bool {
-    let Some(Facts { run_id: run_id @ Some(_), .. }) = contest.master_facts() else { return false };
-    let recorded = &contest.record.master_run_id;
+pub(crate) fn has_unchecked_restart(see: &See<'_>) -> bool {
+    let Some(Facts { run_id: run_id @ Some(_), .. }) = see.master_facts() else { return false };
+    let recorded = &see.record.master_run_id;
     // The result of the check may not be in the record yet.
-    recorded.is_some() && run_id != recorded && !contest.reign.has_kept_data(run_id)
+    recorded.is_some() && run_id != recorded && !see.reign.has_kept_data(run_id)
 }
 
 /// How many masters ago its history was the group's: 0 is the newest.

@@ -54,6 +54,8 @@ pub(crate) struct Reign {
     /// Set if the master came back empty. Until then instances that may have its data are awaited, even while the master is
     /// silent itself for a while.
     wait_ends_at: Option<Time>,
+    /// Whether an instance was found to have more data, and could not be promoted. Another restart does not undo that loss.
+    was_held: bool,
     /// The history has the loss of data of any restart that was noticed up to this time.
     loss_recorded_until: Option<Time>,
 }
@@ -65,6 +67,7 @@ impl Reign {
             restarted: None,
             kept_process: None,
             wait_ends_at: None,
+            was_held: false,
             loss_recorded_until: None,
         }
     }
@@ -72,7 +75,7 @@ impl Reign {
     /// Another instance is the recorded master.
     pub(crate) fn succeed(&mut self, now: Time) {
         self.since = now;
-        self.wait_ends_at = None;
+        (self.wait_ends_at, self.was_held) = (None, false);
     }
 
     /// The whole record was restored, so earlier readings may be about a different master.
@@ -93,6 +96,16 @@ impl Reign {
     /// Whether it restarted without its data, and an instance that can be promoted has them.
     pub(crate) fn is_emptied(&self) -> bool {
         self.restarted == Some(Restarted::Emptied)
+    }
+
+    /// The same, whether or not that instance can be promoted.
+    pub(crate) fn lacks_data(&self) -> bool {
+        matches!(self.restarted, Some(Restarted::Emptied | Restarted::Held(_)))
+    }
+
+    /// Whether the verdict was [`Restarted::Held`] for some process of the master, and none was kept since.
+    pub(crate) fn was_held(&self) -> bool {
+        self.was_held
     }
 
     /// Whether this process of the master was found to have its data, or no instance has more.
@@ -121,9 +134,10 @@ impl Reign {
         process: Option<&Arc<str>>,
     ) -> bool {
         match restarted {
-            Some(Restarted::Kept) => self.kept_process = process.cloned(),
+            Some(Restarted::Kept) => (self.kept_process, self.was_held) = (process.cloned(), false),
             Some(Restarted::Waiting { until, .. }) => self.wait_ends_at = Some(until),
-            Some(Restarted::Held(_) | Restarted::Emptied) => self.kept_process = None,
+            Some(Restarted::Held(_)) => (self.kept_process, self.was_held) = (None, true),
+            Some(Restarted::Emptied) => self.kept_process = None,
             Some(Restarted::Asking { .. }) | None => {}
         }
         let is_news = restarted != self.restarted;

@@ -5,6 +5,7 @@
 //! empty as it is. An instance that still has the data is promoted before that. Offsets alone prove nothing here: a master
 //! that loaded an append-only file has all its data, a new history, and counts from zero.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::See;
@@ -94,13 +95,14 @@ impl See<'_> {
         if keys.is_none() && new.is_asking {
             ask.push(master.clone());
         }
-        // Clients may have written a little by now.
+        // Clients begin to fill it at once, so what it had at first counts too.
+        let least = keys.map(|keys| watch.keys_first().map_or(keys, |first| first.min(keys)));
         let misses =
-            |count| keys.zip(count).is_some_and(|(keys, count)| is_negligible(keys, count));
-        let mut lost_all = keys == Some(0) || misses(watch.keys_before(Time::ZERO));
+            |count| least.zip(count).is_some_and(|(keys, count)| is_negligible(keys, count));
+        let mut lost_all = least == Some(0) || misses(watch.keys_before(Time::ZERO));
         let mut absent = Vec::new();
         let mut is_better_one_slow = false;
-        let mut held = None;
+        let mut refused = Vec::new();
         for (addr, other) in self.others().filter(|(addr, _)| self.may_hold_group_data(addr)) {
             match self.compare(&new, addr, other) {
                 Compared::NoMore => {}
@@ -120,12 +122,7 @@ impl See<'_> {
                         *ask = recount.then(|| master.clone()).into_iter().collect();
                         return self.judge_missing_data(recount);
                     }
-                    Err(why) if is_much && held.is_none() => {
-                        held = Some(format!(
-                            "{master} restarted with less data than {addr} has, which is not promoted because it {why}; a \
-                             forced failover promotes it anyway, and forgetting it keeps {master} as the master"
-                        ));
-                    }
+                    Err(why) if is_much => refused.push((addr, why)),
                     Err(_) => {}
                 },
             }
@@ -134,8 +131,8 @@ impl See<'_> {
         if new.is_asking && !(ask.is_empty() && absent.is_empty()) {
             return Restarted::Asking { until };
         }
-        if let Some(why) = held {
-            return Restarted::Held(why);
+        if let Some(held) = self.hold_for(refused) {
+            return held;
         }
         // Writes that the master accepted since it came back empty do not end the wait, and neither does another restart.
         let waited_for = self.reign.wait_ends_at().filter(|until| now < *until);
@@ -223,22 +220,21 @@ impl See<'_> {
             return Compared::NoMore;
         }
         // Clients may have written a little since, but that matters less than data that only this instance has.
-        Compared::More { is_much: nothing || less && is_nothing(new.watch.keys_first()) }
+        let was_empty = is_nothing(new.watch.keys_first()) || self.reign.was_held();
+        let is_up_to_date =
+            theirs.was_linked() && theirs.replication_id.as_ref() == self.record.lineage.first();
+        Compared::More { is_much: nothing || less && (was_empty || is_up_to_date) }
     }
 
     /// A master without a run id has less data than it had: an instance that still has more is promoted, if that is
     /// possible.
     fn judge_lost_writes(&self, ask: &mut Vec<Addr>) -> Restarted {
-        let master = &self.record.master;
-        let mut held = None;
+        let mut refused = Vec::new();
         for addr in self.survivors() {
             let Err(why) = judge(&self.contest_if_emptied(), addr) else {
                 return Restarted::Emptied;
             };
-            held.get_or_insert(format!(
-                "{master} has less data than before, and less than {addr}, which is not promoted because it {why}; a forced \
-                 failover promotes it anyway, and forgetting it keeps {master} as the master"
-            ));
+            refused.push((addr, why));
         }
         // A replica that answered after the master was asked may have more only for that reason.
         let asked_at = self.master_facts().map(|facts| facts.asked_at);
@@ -247,11 +243,22 @@ impl See<'_> {
                 && watch.current().is_some_and(|facts| self.is_ahead_of_master(facts))
         };
         let is_open = self.reign.restarted() != Some(&Restarted::Kept);
-        match held {
-            Some(why) => Restarted::Held(why),
+        match self.hold_for(refused) {
+            Some(held) => held,
             None if is_open && self.watches.values().any(is_unclear) => self.ask_master_again(ask),
             None => Restarted::Kept,
         }
+    }
+
+    /// The verdict if these instances have more data than the master, and cannot be promoted. It names the one with the most.
+    fn hold_for(&self, refused: Vec<(&Addr, String)>) -> Option<Restarted> {
+        let master = &self.record.master;
+        let (addr, why) =
+            refused.into_iter().min_by_key(|(addr, _)| Reverse(self.watches.keys_now(addr)))?;
+        Some(Restarted::Held(format!(
+            "{master} restarted with less data than {addr} has, which is not promoted because it {why}; a forced failover \
+             to {addr} promotes it anyway, and forgetting it keeps {master} as the master"
+        )))
     }
 
     fn ask_master_again(&self, ask: &mut Vec<Addr>) -> Restarted {

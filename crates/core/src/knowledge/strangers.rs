@@ -76,14 +76,14 @@ impl See<'_> {
                 Some(format!(
                     "{addr} was a master of this group and has {keys} {holds} now, but there were never more than {most}: \
                      following {master} would delete its data. Forget it if it is a different server now. If not, keep its \
-                     data with a forced failover, or point it at {master} to drop them",
+                     data with a forced failover to it, or point it at {master} to drop them",
                     holds = self.manners().holds
                 ))
             }
             Role::Master { .. } if self.record.shares_history(facts) => Some(format!(
                 "{addr} was a replica, became a master, and has accepted writes that no other instance has: keep them with \
-                 a forced failover, or point it at {master} to drop them; if it is a different server now, which began with \
-                 a copy of this group's data, forget it"
+                 a forced failover to it, or point it at {master} to drop them; if it is a different server now, which began \
+                 with a copy of this group's data, forget it"
             )),
             Role::Master { .. } => {
                 let manners = self.manners();

@@ -5,6 +5,7 @@
 
 use super::Plan;
 use crate::addr::Addr;
+use crate::instance::Facts;
 use crate::knowledge::Note;
 use crate::schedule::ROUND_TRIPS_TO_REPLY;
 use crate::time::Time;
@@ -37,6 +38,19 @@ impl Plan<'_> {
             is_awaited |= watch.serves() && self.awaits_count(addr, since);
         }
         is_awaited
+    }
+
+    /// Whether key counts are awaited because of a new copy. If the master restarted unseen, only a comparison with the other
+    /// replicas shows whether the copy has the newest data or is empty.
+    pub(crate) fn awaits_counts_of_new_copy(&mut self) -> bool {
+        let see = self.see;
+        let is_new_copy = |facts: &Facts| {
+            let id = facts.replication_id.as_ref();
+            facts.was_linked() && id.is_some_and(|id| see.record.is_new_history(id))
+        };
+        let copies = see.others().filter(|(_, watch)| watch.current().is_some_and(is_new_copy));
+        let copied_at = copies.map(|(_, watch)| watch.history_since()).max();
+        copied_at.is_some_and(|since| self.awaits_all_counts(since))
     }
 
     /// Whether an instance may be told to follow the recorded master now: their keys are counted, and no data would be lost.

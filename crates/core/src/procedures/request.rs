@@ -128,7 +128,7 @@ impl OpenRequest {
             return false;
         };
         let (change, asked) = (&request.change, request.asked);
-        if !plan.read_all_except(asked, Watch::away) {
+        if !plan.read_all_except(asked, Watch::away) || plan.awaits_counts_of_new_copy() {
             return true;
         }
         let draft = match change.kind {
@@ -286,6 +286,7 @@ fn propose(
     };
     let (id, target) = (Some(history.id.clone()), &answer.new_master);
     let mut entry = see.record.open_saga(target.clone(), see.run_id_of(target), history);
+    see.owe_copies_of_new_data(&mut entry, target);
     if let Some(saga) = &mut entry.saga {
         (saga.deadline, saga.forced) = (deadline, forced);
     }

@@ -1,5 +1,7 @@
 //! A master that has less data than before.
 
+use failover_core::record::{GivenRule, Rule};
+
 use super::desk::*;
 
 /// The replicas take a full copy of server 1, one after the other, and then nothing more happens.
@@ -257,4 +259,42 @@ fn a_replica_that_may_have_only_writes_from_after_the_loss_takes_a_full_copy() {
     assert_eq!(desk.master(), 1);
     desk.pass(10);
     assert_eq!((desk.master(), desk.told(3), desk.copy(3)), (2, vec![], Some(FullCopy::Owed)));
+}
+
+/// Server 2 has the data, and a rule forbids its promotion. Server 3 has only what the master took after its loss.
+fn held_by_a_rule() -> Desk {
+    let mut desk = Desk::new();
+    let rule = Some(GivenRule { rule: Rule::Never, expires_at: None });
+    let request = Request::Rule { group: group(), addr: addr(2), rule };
+    desk.handle(Event::Request { id: 9, request });
+    for port in [3, 1] {
+        desk.server(port).offset = 5;
+        blinks(&mut desk, port);
+    }
+    desk.pass(3000);
+    desk
+}
+
+#[test]
+fn a_replica_with_only_the_writes_after_the_loss_is_not_promoted_while_another_has_the_data() {
+    let mut desk = held_by_a_rule();
+    // It is read before the master, and seems to be ahead.
+    (desk.server(1).offset, desk.server(3).offset) = (6, 6);
+    blinks(&mut desk, 3);
+    desk.pass(3000);
+    assert_eq!(desk.master(), 1);
+    desk.kill(1);
+    desk.pass(10_000);
+    assert_eq!((desk.master(), desk.told(2), desk.told(3)), (1, vec![], vec![]));
+}
+
+#[test]
+fn a_forced_failover_records_the_need_for_a_copy_for_the_next_leader() {
+    let mut desk = held_by_a_rule();
+    desk.server(2).is_deaf = true;
+    let to = Some(addr(2));
+    let request = Request::Failover { group: group(), to, force: true, dry_run: false, by: None };
+    desk.handle(Event::Request { id: 9, request });
+    assert!(desk.server(2).late.is_some(), "the failover is decided");
+    assert_eq!((desk.master(), desk.copy(3)), (1, Some(FullCopy::Owed)));
 }

@@ -466,6 +466,15 @@ impl Desk {
         self.handle(Event::Restored(record));
     }
 
+    /// Requests a failover, and waits a second for the answer.
+    pub(crate) fn fail_over(&mut self, to: Option<u16>, force: bool) -> Answer {
+        let (group, to) = (group(), to.map(addr));
+        let request = Request::Failover { group, to, force, dry_run: false, by: None };
+        self.handle(Event::Request { id: 1, request });
+        self.pass(1_000);
+        self.answers.pop().expect("an answer")
+    }
+
     pub(crate) fn pause(&mut self, until: Option<Time>) {
         let reason = Some("works on the switch".to_owned());
         let pause = Request::Pause { group: Some(group()), reason, until };

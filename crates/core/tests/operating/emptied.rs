@@ -6,6 +6,7 @@ mod absent;
 mod counts;
 mod histories;
 mod old_masters;
+mod second_fault;
 mod snapshots;
 
 /// A desk that gives a master the time to restart.

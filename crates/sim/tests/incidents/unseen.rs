@@ -1,4 +1,4 @@
-//! The master loses its data while no node sees it. Replicas then copy it by themselves, and nothing can prevent that.
+//! The master loses its data while no node sees it, or may act. Replicas then copy it by themselves, and nothing can prevent that.
 //! But one that has kept the data must not be overwritten on our command.
 
 use crate::incident::*;
@@ -37,27 +37,44 @@ impl Blindness {
     }
 }
 
-/// `unseen` happens right before the nodes see again, and `later` ten seconds after that.
-fn keeps_the_data(unseen: &[Fault], later: &[Fault]) {
+/// Requires that some server still has the group's data after the script.
+fn play_with_data(script: impl Fn(&mut Incident) + Sync) {
+    play(&Servers::ALL, |run| {
+        assert!(run.run_until(SECOND * 600, |world| world.server(HOLDER).data().len() > KEYS));
+        let held = run.server(HOLDER).data()[KEYS / 2].value;
+        script(run);
+        run.run_for(SECOND * 30);
+        let has_it = |at| run.server(at).data().iter().any(|write| write.value == held);
+        assert!((0..3).any(has_it), "no server has the data");
+    });
+}
+
+fn empty_the_master(run: &mut Incident) {
+    run.cut(Place::Server(HOLDER), Place::Server(MASTER));
+    run.inject_all(&[Fault::Kill(MASTER), Fault::ReturnEmpty(MASTER)]);
+    run.run_for(SECOND * 7);
+}
+
+/// `unseen` happens right before the nodes see again, and `then` right after that.
+fn play_blind(unseen: &[Fault], then: impl Fn(&mut Incident) + Sync) {
     for blindness in Blindness::ALL {
-        play(&Servers::ALL, |run| {
-            assert!(run.run_until(SECOND * 600, |world| world.server(HOLDER).data().len() > KEYS));
+        play_with_data(|run| {
             let (begin, end): (Vec<_>, Vec<_>) =
                 (0..run.nodes()).flat_map(|node| blindness.faults(node)).unzip();
             run.inject_all(&begin);
-            run.cut(Place::Server(HOLDER), Place::Server(MASTER));
-            let held = run.server(HOLDER).data()[KEYS / 2].value;
-            run.inject_all(&[Fault::Kill(MASTER), Fault::ReturnEmpty(MASTER)]);
-            run.run_for(SECOND * 7);
+            empty_the_master(run);
             run.inject_all(unseen);
             run.inject_all(&end);
-            run.run_for(SECOND * 10);
-            run.inject_all(later);
-            run.run_for(SECOND * 30);
-            let has_it = |at| run.server(at).data().iter().any(|write| write.value == held);
-            assert!((0..3).any(has_it), "{blindness:?}: no server has the data");
+            then(run);
         });
     }
+}
+
+fn keeps_the_data(unseen: &[Fault], later: &[Fault]) {
+    play_blind(unseen, |run| {
+        run.run_for(SECOND * 10);
+        run.inject_all(later);
+    });
 }
 
 #[test]
@@ -88,4 +105,29 @@ fn the_master_crashes_and_the_holder_hangs() {
 #[test]
 fn the_master_crashes_and_the_holder_is_slow() {
     keeps_the_data(&[Fault::Kill(MASTER), Fault::Ail(HOLDER, Ailment::Slow { ms: 150 })], &[]);
+}
+
+#[test]
+fn the_master_crashes_and_a_failover_is_requested_at_once() {
+    play_blind(&[Fault::Kill(MASTER)], |run| {
+        run.operate(Operation::Failover { to: None, force: false });
+    });
+}
+
+#[test]
+fn the_master_fails_again_after_a_pause_while_the_holder_hangs() {
+    let restart = [Fault::Kill(MASTER), Fault::ReturnEmpty(MASTER)];
+    for faults in [&[Fault::Kill(MASTER)], &[Fault::Hang(MASTER)], &restart[..]] {
+        play_with_data(|run| {
+            run.operate(Operation::Pause { ms: Some(8_000) });
+            run.run_for(SECOND);
+            run.inject(Fault::Hang(HOLDER));
+            empty_the_master(run);
+            for _ in 0..3 {
+                run.run_for(SECOND * 7);
+                run.inject_all(faults);
+            }
+            run.inject(Fault::Wake(HOLDER));
+        });
+    }
 }

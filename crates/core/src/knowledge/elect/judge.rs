@@ -2,7 +2,7 @@
 
 use crate::addr::Addr;
 use crate::instance::{Facts, Link, Role};
-use crate::knowledge::amounts::{is_copy, is_negligible};
+use crate::knowledge::amounts::{EMPTY_SHARE, is_copy, is_less, is_negligible};
 use crate::knowledge::contest::Contest;
 use crate::knowledge::identity::same_process;
 use crate::knowledge::lineage::{is_emptied_copy, lineage};
@@ -17,6 +17,9 @@ pub(crate) const IN_CLUSTER_MODE: &str =
     "runs in cluster mode (cluster-enabled yes), in which a server refuses REPLICAOF";
 
 const IS_SYNCING: &str = "is in the middle of a full synchronisation: its data is old or partial";
+
+const IS_EMPTIED: &str =
+    "has copied the restarted master, and has far less data than another replica";
 
 /// Whether one instance can be promoted, or why not.
 pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> {
@@ -49,8 +52,7 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     // Check the link first: while it copies its master's data, a replica reports a self-generated replication id.
     judge_link(contest, addr, facts)?;
     if !contest.is_parted(addr, facts) && !is_being_promoted(contest, addr, facts) {
-        let is_emptied = || watches.get(addr).is_some_and(|copy| is_emptied_copy(contest, copy));
-        judge_history(contest, facts).map_err(|why| match is_emptied() {
+        judge_history(contest, facts).map_err(|why| match is_emptied(contest, addr) {
             true => format!("{why}, and far less data than another replica"),
             false => why,
         })?;
@@ -146,11 +148,14 @@ fn judge_copy(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), S
     if let Some(why) = facts.flavor.unfit_port(addr.port()) {
         return Err(why);
     }
+    let has_lost = contest.master().is_some_and(Watch::lost_writes);
+    let has_far_more = |other: &Facts| is_less(facts.offset, other.offset, EMPTY_SHARE);
     let why = match contest.copy_state(addr) {
         Some(FullCopy::Owed) => {
             "may have data that the group's master never had, and needs a full copy first"
         }
         Some(FullCopy::Told) => "is loading a full copy: its data is old or partial",
+        _ if has_lost && complete_replicas(contest).any(has_far_more) => IS_EMPTIED,
         Some(FullCopy::Parted) | None => return Ok(()),
     };
     Err(why.into())
@@ -198,10 +203,17 @@ fn judge_after_data_loss(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
     if !facts.flavor.manners().finds_common {
         return judge_history(contest, facts);
     }
-    if !contest.record.shares_history(facts) && !read_its_own_disk(contest, addr, facts) {
-        return Err("has a replication history that never belonged to the group".to_owned());
-    }
     let watch = contest.watches.get(addr);
+    if !contest.record.shares_history(facts) {
+        // A master that crashes again and again leaves a copy of each start.
+        let has_copied = facts.was_linked() || watch.and_then(Watch::copied).is_some();
+        if has_copied && is_emptied(contest, addr) {
+            return Err(IS_EMPTIED.to_owned());
+        }
+        if !read_its_own_disk(contest, addr, facts) {
+            return Err("has a replication history that never belonged to the group".to_owned());
+        }
+    }
     let counted = watch.filter(|watch| {
         // What another node read may be another process than the one that was counted here.
         watch.facts().is_some_and(|here| here.run_id == facts.run_id)
@@ -215,6 +227,10 @@ fn judge_after_data_loss(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
         return Err("has already copied the current data of the master".to_owned());
     }
     Ok(())
+}
+
+fn is_emptied(contest: &Contest<'_>, addr: &Addr) -> bool {
+    contest.watches.get(addr).is_some_and(|copy| is_emptied_copy(contest, copy))
 }
 
 /// Whether it is a replica of the emptied master that also restarted and loaded its data from disk. An append-only file has

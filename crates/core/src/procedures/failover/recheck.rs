@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::instance::Facts;
 use crate::knowledge::death::SeenDeath;
 use crate::knowledge::elect::Election;
 use crate::plan::Plan;
@@ -27,7 +26,7 @@ pub(super) fn recheck(
         plan.wake_at(until);
         return Some("asking the replicas of the master how much data they have");
     }
-    if seen.death != Death::Emptied && count_new_copies(plan) {
+    if seen.death != Death::Emptied && plan.awaits_counts_of_new_copy() {
         return Some("counting the keys of the replicas, because one has just copied the master");
     }
     plan.renews_old_votes(seen).then_some("asking the other nodes whether the master is still down")
@@ -46,19 +45,6 @@ fn recheck_loading(plan: &mut Plan<'_>) -> bool {
         plan.wake_at(see.now + see.policy.corroboration_timeout);
     }
     is_old
-}
-
-/// Whether key counts are awaited because of a new copy. If the master restarted unseen, only a comparison with the other
-/// replicas shows whether the copy has the newest data or is empty.
-fn count_new_copies(plan: &mut Plan<'_>) -> bool {
-    let see = plan.see;
-    let is_new_copy = |facts: &Facts| {
-        let id = facts.replication_id.as_ref();
-        facts.was_linked() && id.is_some_and(|id| see.record.is_new_history(id))
-    };
-    let copies = see.others().filter(|(_, watch)| watch.current().is_some_and(is_new_copy));
-    let copied_at = copies.map(|(_, watch)| watch.history_since()).max();
-    copied_at.is_some_and(|since| plan.awaits_all_counts(since))
 }
 
 /// Whether an instance was copying its master's data when it was read, and may have finished. Until when its next answer is

@@ -1,5 +1,6 @@
 //! Deciding for a candidate: the election, the hooks that may veto it, and the proposal.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::recheck::recheck;
@@ -15,7 +16,6 @@ use crate::knowledge::elect::{Election, elect_successor};
 use crate::plan::Plan;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Revision, Saga, Step};
 use crate::time::{Time, millis};
-use crate::watch::Death;
 
 /// A failover that hooks are asked about.
 #[derive(Debug)]
@@ -63,9 +63,7 @@ impl Failover {
         let reason = history.reason.as_str().into();
         let mut decision =
             see.record.open_saga(candidate.clone(), see.run_id_of(&candidate), history);
-        if seen.death == Death::Emptied {
-            see.owe_copies_of_new_data(&mut decision, &candidate);
-        }
+        see.owe_copies_of_new_data(&mut decision, &candidate);
         let (id, deadline) = (plan.take_id(), see.now + see.policy.before_failover_timeout);
         let (group, old_master) = (see.name.clone(), see.record.master.clone());
         plan.push(Action::Vet { group, id, old_master, candidate, reason, deadline });
@@ -146,8 +144,10 @@ fn describe_no_candidate(see: &See<'_>, election: &Election) -> String {
         )
     };
     let serving =
-        election.ranking.iter().map(|place| &place.addr).find(|addr| see.could_serve(addr));
-    let advice = serving.map(advice).unwrap_or_default();
+        election.ranking.iter().map(|place| &place.addr).filter(|addr| see.could_serve(addr));
+    let fullest =
+        serving.min_by_key(|addr| Reverse((see.is_ours(addr), see.watches.keys_now(addr))));
+    let advice = fullest.map(advice).unwrap_or_default();
     format!(
         "no replica can be promoted: {reasons}; the failover starts as soon as that changes{advice}"
     )

@@ -89,7 +89,7 @@ fn of_second_master(see: &See<'_>, addr: &Addr, known: &Known, watch: &Watch) ->
     } else if see.was_interim_master(addr) {
         return Some(Defect::LeaveAlone(format!(
             "{addr} was made a master by hand while {master} was down, and may have writes that no other instance has: keep \
-             them with a forced failover, or point it at {master} to drop them"
+             them with a forced failover to it, or point it at {master} to drop them"
         )));
     } else if watch.returned() {
         ("came back as a master", false)

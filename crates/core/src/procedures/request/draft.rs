@@ -145,9 +145,15 @@ pub(super) fn draft_failover(
     let old = &see.record.master;
     let is_healthy = see.watches.current_master(old).is_some();
     let mut warnings = Vec::new();
-    let state = match see.sees_dead() {
-        Some(seen) => see.describe_death(seen.death),
-        None if is_healthy => {
+    let state = match (see.sees_dead(), see.restart_in_doubt()) {
+        (Some(seen), _) => see.describe_death(seen.death),
+        (None, Some(why)) if !force => return refused(why),
+        (None, Some(_)) => {
+            warnings
+                .push(format!("the writes that {old} has accepted since its restart may be lost"));
+            format!("{old} restarted, and may have lost its data")
+        }
+        (None, None) if is_healthy => {
             let why = format!("{old} is healthy: use switchover, which loses nothing");
             if !force {
                 return refused(why);
@@ -157,13 +163,13 @@ pub(super) fn draft_failover(
             ));
             format!("{old} is healthy")
         }
-        None if !force => {
+        (None, None) if !force => {
             return refused(format!(
                 "{old} is not down for this node ({}); use force to replace it anyway",
                 see.reason(None)
             ));
         }
-        None => {
+        (None, None) => {
             warnings.push(format!(
                 "{old} may not be down: if it is alive, it accepts writes until it follows, and these are lost"
             ));

@@ -196,16 +196,13 @@ fn a_server_with_data_of_an_unknown_history_is_neither_promoted_nor_wiped() {
     desk.server(2).keys = 3;
     desk.pass(3000);
     assert_eq!((desk.master(), desk.commands.len()), (2, 0), "clients wrote a little to it");
-    let to = Request::Failover {
-        group: group(),
-        to: Some(addr(1)),
-        force: true,
-        dry_run: false,
-        by: None,
-    };
-    desk.handle(Event::Request { id: 9, request: to });
-    desk.pass(1000);
-    assert_eq!((desk.master(), desk.servers[&2].keys), (1, 10), "{:?}", desk.answers);
+    desk.kill(2);
+    desk.server(2).life += 1;
+    desk.start(2);
+    desk.pass(70_000);
+    assert_eq!((desk.master(), desk.commands.len()), (2, 0), "it restarted with that little");
+    let answer = desk.fail_over(Some(1), true);
+    assert_eq!((desk.master(), desk.servers[&2].keys), (1, 10), "{answer:?}");
 }
 
 /// The master restarts with these keys, from a dump of this history. Its only replica that answers has 100 keys of
