@@ -353,6 +353,10 @@ impl Desk {
         self.fleet.view(self.now, &group()).expect("it is guarded")
     }
 
+    pub(crate) fn entry_is_there(&self) -> bool {
+        self.fleet.record().entry(&group()).is_some()
+    }
+
     pub(crate) fn entry(&self) -> &GroupEntry {
         self.fleet.record().entry(&group()).expect("it is in the record")
     }
