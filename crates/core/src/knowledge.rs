@@ -149,6 +149,9 @@ impl Knowledge {
     /// Forgets what applied only to the entry before the present one.
     pub(crate) fn note_entry(&mut self, now: Time, before: &GroupEntry) {
         self.members.note_entry(before, &self.record);
+        if self.record.master_run_id != before.master_run_id {
+            self.reign.note_new_process();
+        }
         if self.record.master != before.master {
             self.reign.succeed(now);
             self.conclusion.forget_relapses();

@@ -75,7 +75,12 @@ impl Reign {
     /// Another instance is the recorded master.
     pub(crate) fn succeed(&mut self, now: Time) {
         self.since = now;
-        (self.wait_ends_at, self.was_held) = (None, false);
+        self.wait_ends_at = None;
+    }
+
+    /// The record names another process as the master, so the leader has settled the restarts so far.
+    pub(crate) fn note_new_process(&mut self) {
+        self.was_held = false;
     }
 
     /// The whole record was restored, so earlier readings may be about a different master.
@@ -103,7 +108,7 @@ impl Reign {
         matches!(self.restarted, Some(Restarted::Emptied | Restarted::Held(_)))
     }
 
-    /// Whether the verdict was [`Restarted::Held`] for some process of the master, and none was kept since.
+    /// Whether the verdict was [`Restarted::Held`] for any process since the recorded one.
     pub(crate) fn was_held(&self) -> bool {
         self.was_held
     }
@@ -134,7 +139,7 @@ impl Reign {
         process: Option<&Arc<str>>,
     ) -> bool {
         match restarted {
-            Some(Restarted::Kept) => (self.kept_process, self.was_held) = (process.cloned(), false),
+            Some(Restarted::Kept) => self.kept_process = process.cloned(),
             Some(Restarted::Waiting { until, .. }) => self.wait_ends_at = Some(until),
             Some(Restarted::Held(_)) => (self.kept_process, self.was_held) = (None, true),
             Some(Restarted::Emptied) => self.kept_process = None,
