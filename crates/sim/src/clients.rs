@@ -80,6 +80,10 @@ impl ModelClients {
         Self { aim, written: ClientWrites::default() }
     }
 
+    pub(crate) fn aim_at(&mut self, aim: Aim) {
+        self.aim = aim;
+    }
+
     /// The next write to a server, if there is one.
     pub(crate) fn next_write(
         &mut self,

@@ -23,11 +23,21 @@ struct Member {
     followed: Option<Followed>,
     /// The writes that it accepts as a second master. Rarely set.
     second_master: Option<Box<SecondMaster>>,
+    /// Set if it was made a master by hand, and was one while the recorded master was down. This lasts as long as its role,
+    /// also through changes of the recorded master: none of these has its writes.
+    interim: Option<Interim>,
     /// It accepted writes as a second master and has not loaded a full copy since, and servers of its kind do not detect that.
     has_diverged: bool,
     /// The key count of the last process at this address that belonged to the group and has ended. Other processes do not
     /// count, or a foreign server would vouch for itself by restarting.
     keys_left: u64,
+}
+
+/// The process that stood in for a master.
+#[derive(Debug)]
+struct Interim {
+    of: Addr,
+    process_since: Time,
 }
 
 /// How a process followed the recorded master.
@@ -51,6 +61,7 @@ impl Members {
         for (addr, known) in &entry.instances {
             let member = self.0.entry(addr.clone()).or_default();
             member.has_diverged &= !awaits_full_copy(known.copy);
+            member.interim.take_if(|_| may_be_promoted(entry, addr));
             if entry.master != before.master {
                 (member.followed, member.has_diverged) = (None, false);
             }
@@ -59,12 +70,11 @@ impl Members {
 
     /// No instance counts as having followed the recorded master.
     pub(crate) fn forget_followers(&mut self) {
-        self.0.values_mut().for_each(|member| member.followed = None);
+        self.0.values_mut().for_each(|member| (member.followed, member.interim) = (None, None));
     }
 
     /// Takes in the latest answers. This node has known the recorded master since `master_since`.
     pub(super) fn update(&mut self, entry: &GroupEntry, watches: &Watches, master_since: Time) {
-        let is_master_down = watches.is_down(&entry.master);
         for (addr, watch) in watches.iter() {
             let Some(member) = self.0.get_mut(addr) else { continue };
             member.followed.take_if(|followed| followed.has_restarted(watch));
@@ -94,18 +104,18 @@ impl Members {
             } else if watch.current().is_some() {
                 member.second_master = None;
             }
-            if let Some(second) = &mut member.second_master
-                && (is_master_down
-                    || watches.get(&entry.master).is_some_and(|master| has_outlived(watch, master)))
-            {
-                second.note_alone();
-            }
+            member.update_interim(entry, watches, addr, watch);
         }
     }
 
     /// The address by which the present process of an instance followed the recorded master, if it ever did.
     pub(crate) fn followed(&self, addr: &Addr) -> Option<&Addr> {
         Some(&self.0.get(addr)?.followed.as_ref()?.of)
+    }
+
+    /// The master that was down when this instance was made a master by hand.
+    pub(crate) fn stood_in_for(&self, addr: &Addr) -> Option<&Addr> {
+        Some(&self.0.get(addr)?.interim.as_ref()?.of)
     }
 
     /// The writes that an instance accepts as a second master.
@@ -133,6 +143,35 @@ impl Members {
     pub(super) fn keys_left(&self, addr: &Addr) -> u64 {
         self.0.get(addr).map_or(0, |member| member.keys_left)
     }
+}
+
+impl Member {
+    fn update_interim(
+        &mut self,
+        entry: &GroupEntry,
+        watches: &Watches,
+        addr: &Addr,
+        watch: &Watch,
+    ) {
+        let Some(facts) = watch.facts() else { return };
+        let process_since = watch.process_since();
+        self.interim
+            .take_if(|interim| !facts.is_master() || interim.process_since != process_since);
+        let is_by_hand =
+            facts.takes_writes() && self.followed.is_some() && !may_be_promoted(entry, addr);
+        let was_down = |master| watches.is_down(&entry.master) || has_outlived(watch, master);
+        if is_by_hand && watches.get(&entry.master).is_some_and(was_down) {
+            self.interim = Some(Interim { of: entry.master.clone(), process_since });
+        }
+    }
+}
+
+/// Whether a decision of this program explains that an instance is a master.
+fn may_be_promoted(entry: &GroupEntry, addr: &Addr) -> bool {
+    let saga = entry.saga.as_ref().filter(|saga| saga.history.kind.promotes());
+    *addr == entry.master
+        || saga.is_some_and(|saga| saga.target == *addr)
+        || entry.instances.get(addr).is_some_and(|known| known.abandoned.is_some())
 }
 
 impl Followed {

@@ -25,7 +25,6 @@ pub(crate) struct SecondMaster {
     onset: Onset,
     /// Since when it refuses writes, and is a master still.
     until: Option<Time>,
-    alone: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,18 +85,7 @@ impl SecondMaster {
             counts: facts.flavor.manners().counts_alone || facts.backlog_from.is_some(),
             onset,
             until: None,
-            alone: false,
         }
-    }
-
-    /// The recorded master is or was down, so clients may keep using this one.
-    pub(super) fn note_alone(&mut self) {
-        self.alone = true;
-    }
-
-    /// Whether the recorded master was down at some time in this period.
-    pub(super) fn was_alone(&self) -> bool {
-        self.alone
     }
 
     /// When it was first seen to serve beside the recorded master.

@@ -8,7 +8,6 @@
 use super::See;
 use super::amounts::{EMPTY_SHARE, KEYS_MIN, is_less};
 use super::identity::same_process;
-use super::second_master::SecondMaster;
 use crate::addr::Addr;
 use crate::formats::refuses_copy;
 use crate::instance::{Facts, ReplicationId, Role};
@@ -168,15 +167,9 @@ impl See<'_> {
         counted(&self.record.master) < counted(addr)
     }
 
-    /// Whether an instance that followed the recorded master was made a master by hand, and was one while that one was down.
-    pub(crate) fn was_interim_master(&self, addr: &Addr) -> bool {
-        let was_alone = self.members.second_master(addr).is_some_and(SecondMaster::was_alone);
-        was_alone && self.was_promoted_by_hand(addr)
-    }
-
-    /// Whether a second master followed the recorded one before, and no promotion of this program explains its role.
+    /// Whether a second master followed a recorded one before, and no promotion of this program explains its role.
     pub(crate) fn was_promoted_by_hand(&self, addr: &Addr) -> bool {
-        self.members.followed(addr).is_some()
+        self.members.followed(addr).or(self.members.stood_in_for(addr)).is_some()
             && self.record.instances.get(addr).is_some_and(|known| known.abandoned.is_none())
     }
 

@@ -213,7 +213,8 @@ impl Progress {
         }
         let mut returned = Vec::new();
         for (addr, watch) in see.others().filter(|(_, watch)| watch.takes_writes()) {
-            let by_hand = !watch.returned() && see.was_promoted_by_hand(addr);
+            let by_hand = !watch.returned() && see.was_promoted_by_hand(addr)
+                || see.members.stood_in_for(addr).is_some();
             // An earlier failure does not count if the instance has come back since.
             let has_failed = self.failed.get(addr).is_some_and(|at| back_since(watch) <= *at);
             if !self.active.contains_key(addr)
@@ -337,7 +338,7 @@ fn choose_replicas(plan: &mut Plan<'_>) -> Option<Vec<Addr>> {
             // address of another server.
             && see.record.is_attached(addr)
             && see.is_ours(addr)
-            && !see.was_interim_master(addr)
+            && see.members.stood_in_for(addr).is_none()
             && see.record.address_for(addr, master).is_some()
     };
     let mut replicas: Vec<Addr> =

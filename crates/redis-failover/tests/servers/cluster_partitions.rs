@@ -4,6 +4,7 @@
 //! A cut looks like silence, never like a refusal. So every cause here is `unreachable` or
 //! `silent`, and each needs `max_down_time` (1 s) and the agreement of a majority.
 
+mod only_copy;
 mod relayed;
 
 use crate::common;
@@ -111,6 +112,14 @@ impl Stage {
     /// What one node shows of the group.
     fn view(&self, node: usize) -> Value {
         self.cluster.node(node).group(&self.name).expect("a group stays")
+    }
+
+    /// Sends a request about the group to the leader, which has to accept it.
+    #[track_caller]
+    fn request(&self, what: &str, body: &str) {
+        let path = format!("/v1/groups/{}/{what}", self.name);
+        let answer = self.cluster.node(self.cluster.leader()).post(&path, body);
+        assert_eq!(answer.status, 200, "{what}: {}", answer.body);
     }
 
     /// Waits until one node sees an instance in this state.

@@ -164,12 +164,15 @@ impl OneMaster {
             };
             // A manually promoted server that was a master while the recorded master was away may hold the only copy of some
             // writes, so an operator decides.
-            let by_hand =
-                truth.changed_by_hand[index] && truth.servers[index].role() == ModelRole::Master;
-            self.was_substitute[index] =
-                by_hand && (self.was_substitute[index] || !serves(recorded) || !reached(recorded));
+            let server = &truth.servers[index];
+            let is_master = server.role() == ModelRole::Master;
+            let by_hand = truth.changed_by_hand[index] && is_master;
+            // A restart of LedisDB with its data and its role cannot be told from a hang.
+            self.was_substitute[index] &=
+                by_hand || is_master && server.is_ledisdb() && server.started_empty_at().is_none();
+            self.was_substitute[index] |= by_hand && !(serves(recorded) && reached(recorded));
             // If it was promoted right after a restart, it may be another server that began with a copy of the data.
-            let is_unproven = by_hand && self.followed_in[index] != truth.servers[index].life();
+            let is_unproven = by_hand && self.followed_in[index] != server.life();
             if !acted_on
                 || is_unproven
                 || index == recorded

@@ -10,6 +10,7 @@ use failover_core::record::{GivenRule, GroupEntry, Rule, Status};
 
 use super::drawn::INSTANCES_MAX;
 use super::{World, WorldEvent};
+use crate::clients::Aim;
 use crate::deed::Deed;
 use crate::model_redis::{Effect, ModelRole, ProcessState, Server};
 use crate::names::{name_of, role_name};
@@ -21,6 +22,11 @@ const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(2);
 const UNGUARDED_FOR: Duration = Duration::from_millis(700);
 
 impl World {
+    /// Changes the servers that clients write to.
+    pub fn aim_clients(&mut self, aim: Aim) {
+        self.clients.aim_at(aim);
+    }
+
     /// Carries out an operator action.
     pub fn operate(&mut self, operation: Operation) {
         let group = self.group.clone();

@@ -9,6 +9,7 @@ pub(crate) use failover_core::instance::Flavor;
 use failover_core::policy::{Fencing, Policy};
 pub(crate) use failover_core::record::Phase;
 pub(crate) use failover_sim::Place;
+pub(crate) use failover_sim::clients::Aim;
 pub(crate) use failover_sim::faults::{Ailment, Fault};
 pub(crate) use failover_sim::model_redis::ModelRole;
 use failover_sim::model_redis::ProcessState;

@@ -86,9 +86,9 @@ fn of_second_master(see: &See<'_>, addr: &Addr, known: &Known, watch: &Watch) ->
     } else if !known.attached {
         let why = format!("{addr} is a master that was never seen as a member of this group");
         return Some(Defect::LeaveAlone(why));
-    } else if see.was_interim_master(addr) {
+    } else if let Some(down) = see.members.stood_in_for(addr) {
         return Some(Defect::LeaveAlone(format!(
-            "{addr} was made a master by hand while {master} was down, and may have writes that no other instance has: keep \
+            "{addr} was made a master by hand while {down} was down, and may have writes that no other instance has: keep \
              them with a forced failover to it, or point it at {master} to drop them"
         )));
     } else if watch.returned() {
