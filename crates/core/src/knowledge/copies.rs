@@ -47,7 +47,9 @@ impl See<'_> {
         if facts.flavor.manners().finds_common {
             return;
         }
-        let promoted_at = facts.second_offset.filter(|_| !facts.log_is_empty);
+        // A forced failover can promote an instance whose log is not that of the others.
+        let is_same_log = !facts.log_is_empty && !awaits_full_copy(self.copy_state(&entry.master));
+        let promoted_at = facts.second_offset.filter(|_| is_same_log);
         // An instance that is behind the beginning of the master's log would copy everything by itself, and get an old
         // copy.
         let from = facts.backlog_from.unwrap_or(0);
@@ -86,14 +88,16 @@ impl See<'_> {
         }
     }
 
-    /// If a master that lost its data is replaced, replicas that copied what it wrote after the loss have other data than the
-    /// new master.
-    pub(crate) fn owe_copies_of_new_data(&self, entry: &mut GroupEntry, candidate: &Addr) {
-        if self.manners().finds_common || !self.reign.lacks_data() {
-            return;
+    /// Notes in the decision for a candidate which instances have other data than the rest. The next leader could not find
+    /// that out.
+    pub(crate) fn note_other_data(&self, entry: &mut GroupEntry, candidate: &Addr) {
+        let elected = self.facts_of(candidate).filter(|_| !self.manners().finds_common);
+        let Some(elected) = elected else { return };
+        if !self.record.follows_master(elected) && !self.is_parted(candidate, elected) {
+            entry.edit(candidate, |known| known.copy = Some(FullCopy::Owed));
         }
-        let elected = self.watches.facts(candidate);
-        let Some((master, elected)) = self.master().zip(elected) else { return };
+        // Replicas may have copied what the master wrote after a loss.
+        let Some(master) = self.master().filter(|_| self.reign.lacks_data()) else { return };
         let others = entry.instances.iter_mut().filter(|(addr, _)| *addr != candidate);
         for (addr, known) in others.filter(|(addr, _)| **addr != self.record.master) {
             // The master keeps accepting writes. A replica with as much data as the elected one has received none of them.

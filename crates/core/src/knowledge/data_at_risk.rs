@@ -4,8 +4,9 @@ use crate::addr::Addr;
 use crate::formats::refuses_copy;
 use crate::instance::Facts;
 use crate::knowledge::See;
-use crate::knowledge::amounts::{KEYS_MIN, is_less, is_negligible};
+use crate::knowledge::amounts::{EMPTY_SHARE, KEYS_MIN, NOTHING_SHARE, is_less};
 use crate::mutation::Mutation;
+use crate::time::Time;
 
 impl See<'_> {
     /// What would be lost if an instance followed the recorded master, and what a person can do, in one sentence.
@@ -33,7 +34,10 @@ impl See<'_> {
         let elsewhere = |addr| self.facts_from_other_node(addr)?.1.keys;
         let held = master.keys_now().or_else(|| elsewhere(&self.record.master))?;
         let keys = elsewhere(addr).or(other.keys_now()).or(loaded)?;
-        let missed = is_negligible(held.max(self.most_keys_of_master()), keys)
+        // Where writes are counted, only a loss leaves a count of an earlier process, and expired keys explain no difference.
+        let has_lost = self.manners().counts_alone && master.keys_before(Time::ZERO).is_some();
+        let share = if has_lost { EMPTY_SHARE } else { NOTHING_SHARE };
+        let missed = is_less(held.max(self.most_keys_of_master()), keys, share)
             && !self.policy.has(Mutation::EmptyIsFollowed);
         (missed && keys >= KEYS_MIN).then_some(keys)
     }

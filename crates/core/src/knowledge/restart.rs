@@ -95,8 +95,7 @@ impl See<'_> {
         if keys.is_none() && new.is_asking {
             ask.push(master.clone());
         }
-        // Clients begin to fill it at once, so what it had at first counts too.
-        let least = keys.map(|keys| watch.keys_first().map_or(keys, |first| first.min(keys)));
+        let least = keys.into_iter().chain(watch.keys_least()).min();
         let misses =
             |count| least.zip(count).is_some_and(|(keys, count)| is_negligible(keys, count));
         let mut lost_all = least == Some(0) || misses(watch.keys_before(Time::ZERO));
@@ -213,14 +212,14 @@ impl See<'_> {
             |keys: Option<u64>| keys.zip(count).is_some_and(|(keys, of)| is_negligible(keys, of));
         let less = new.keys.zip(count).is_some_and(|(keys, of)| is_less(keys, of, EMPTY_SHARE));
         let nothing = is_nothing(new.keys);
-        // The data of an instance that was left behind long ago is no evidence against a master that has some data.
-        let known_older = self.is_one_history(new.facts, theirs) || !nothing;
+        // Clients may have written a little since, but that matters less than data that only this instance has.
+        let was_empty = nothing || is_nothing(new.watch.keys_least()) || self.reign.was_held();
+        // The data of an instance that was left behind long ago is no evidence against a master that came back with some data.
+        let known_older = self.is_one_history(new.facts, theirs) || !was_empty;
         let less = less && !(known_older && self.was_cut_off(since, theirs));
         if !self.is_ahead(new.watch, theirs, heard_master) && !less {
             return Compared::NoMore;
         }
-        // Clients may have written a little since, but that matters less than data that only this instance has.
-        let was_empty = is_nothing(new.watch.keys_first()) || self.reign.was_held();
         let is_up_to_date =
             theirs.was_linked() && theirs.replication_id.as_ref() == self.record.lineage.first();
         Compared::More { is_much: nothing || less && (was_empty || is_up_to_date) }

@@ -286,7 +286,7 @@ fn propose(
     };
     let (id, target) = (Some(history.id.clone()), &answer.new_master);
     let mut entry = see.record.open_saga(target.clone(), see.run_id_of(target), history);
-    see.owe_copies_of_new_data(&mut entry, target);
+    see.note_other_data(&mut entry, target);
     if let Some(saga) = &mut entry.saga {
         (saga.deadline, saga.forced) = (deadline, forced);
     }

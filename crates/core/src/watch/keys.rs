@@ -43,6 +43,11 @@ impl Watch {
         self.keys.first
     }
 
+    /// The lower of the first and the last key count. Clients begin to fill an emptied master at once.
+    pub(crate) fn keys_least(&self) -> Option<u64> {
+        self.keys_now().min(self.keys.first)
+    }
+
     /// The last key count of the previous process, if that process was found to be gone at `since` or later.
     pub fn keys_before(&self, since: Time) -> Option<u64> {
         self.keys.before.filter(|(_, at)| *at >= since).map(|(keys, _)| keys)

@@ -362,6 +362,12 @@ impl Desk {
         (server.mood, server.follows, server.read_only) = (Mood::Serves, follows, false);
     }
 
+    pub(crate) fn force_failover(&mut self, to: u16) {
+        let (group, to) = (group(), Some(addr(to)));
+        let request = Request::Failover { group, to, force: true, dry_run: false, by: None };
+        self.handle(Event::Request { id: 9, request });
+    }
+
     pub(crate) fn view(&self) -> GroupView {
         self.fleet.view(self.now, &group()).expect("it is guarded")
     }

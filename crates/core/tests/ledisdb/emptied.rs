@@ -292,9 +292,24 @@ fn a_replica_with_only_the_writes_after_the_loss_is_not_promoted_while_another_h
 fn a_forced_failover_records_the_need_for_a_copy_for_the_next_leader() {
     let mut desk = held_by_a_rule();
     desk.server(2).is_deaf = true;
-    let to = Some(addr(2));
-    let request = Request::Failover { group: group(), to, force: true, dry_run: false, by: None };
-    desk.handle(Event::Request { id: 9, request });
+    desk.force_failover(2);
     assert!(desk.server(2).late.is_some(), "the failover is decided");
     assert_eq!((desk.master(), desk.copy(3)), (1, Some(FullCopy::Owed)));
+}
+
+#[test]
+fn a_master_that_lost_its_data_does_not_overwrite_an_old_master_that_returns_with_them() {
+    let mut desk = Desk::new();
+    desk.kill(3);
+    desk.kill(1);
+    desk.pass(3000);
+    assert_eq!(desk.master(), 2);
+    desk.server(2).offset = 5;
+    blinks(&mut desk, 2);
+    desk.pass(3000);
+    desk.starts(1, None);
+    desk.pass(30_000);
+    assert_eq!(desk.told(1), [""; 0]);
+    let why = desk.view().diagnosis.not_acting_because.expect("a reason");
+    assert!(why.contains("a forced failover to it"), "{why}");
 }

@@ -167,3 +167,28 @@ fn a_replica_that_was_silent_during_a_failover_that_is_cut_short_needs_a_copy() 
     desk.kill(2);
     assert_eq!(desk.copy(3), Some(FullCopy::Owed));
 }
+
+#[test]
+fn a_new_replica_is_not_promoted_until_it_has_replayed_half_of_the_log() {
+    for (offset, master) in [(49, 1), (50, 2)] {
+        let mut desk = Desk::new();
+        desk.kill(3);
+        desk.server(2).offset = offset;
+        blinks(&mut desk, 2);
+        desk.pass(1000);
+        desk.kill(1);
+        desk.pass(5000);
+        assert_eq!(desk.master(), master, "{:?}", desk.view().diagnosis);
+    }
+}
+
+#[test]
+fn replicas_take_a_full_copy_of_a_server_with_its_own_writes_that_is_promoted_by_force() {
+    let mut desk = Desk::new();
+    (desk.server(2).follows, desk.server(2).offset) = (None, 120);
+    (desk.server(1).offset, desk.server(3).offset) = (110, 110);
+    desk.pass(3000);
+    desk.force_failover(2);
+    assert_eq!((desk.master(), desk.copy(2)), (2, None));
+    assert!(desk.copy(3).is_some() && !desk.told(3).contains(&"follow"));
+}

@@ -48,3 +48,16 @@ fn through_a_hang() {
         run.inject(Fault::Wake(INTERIM));
     });
 }
+
+/// At the end of every run, all replicas must have exactly the data of their master.
+#[test]
+fn through_a_forced_failover() {
+    keeps_its_writes(|run| {
+        // A replica that is ahead of the new master gets a full copy in any case.
+        run.cut(Place::Server(2), Place::Server(MASTER));
+        run.aim_clients(Aim::Everyone);
+        run.run_for(SECOND * 30);
+        run.aim_clients(Aim::Recorded);
+        run.operate(Operation::Failover { to: Some(INTERIM), force: true });
+    });
+}

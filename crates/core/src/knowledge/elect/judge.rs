@@ -2,7 +2,7 @@
 
 use crate::addr::Addr;
 use crate::instance::{Facts, Link, Role};
-use crate::knowledge::amounts::{EMPTY_SHARE, is_copy, is_less, is_negligible};
+use crate::knowledge::amounts::{EMPTY_SHARE, KEYS_MIN, is_copy, is_less, is_negligible};
 use crate::knowledge::contest::Contest;
 use crate::knowledge::identity::same_process;
 use crate::knowledge::lineage::{is_emptied_copy, lineage};
@@ -17,9 +17,6 @@ pub(crate) const IN_CLUSTER_MODE: &str =
     "runs in cluster mode (cluster-enabled yes), in which a server refuses REPLICAOF";
 
 const IS_SYNCING: &str = "is in the middle of a full synchronisation: its data is old or partial";
-
-const IS_EMPTIED: &str =
-    "has copied the restarted master, and has far less data than another replica";
 
 /// Whether one instance can be promoted, or why not.
 pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Facts, String> {
@@ -148,17 +145,31 @@ fn judge_copy(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> Result<(), S
     if let Some(why) = facts.flavor.unfit_port(addr.port()) {
         return Err(why);
     }
-    let has_lost = contest.master().is_some_and(Watch::lost_writes);
-    let has_far_more = |other: &Facts| is_less(facts.offset, other.offset, EMPTY_SHARE);
     let why = match contest.copy_state(addr) {
         Some(FullCopy::Owed) => {
             "may have data that the group's master never had, and needs a full copy first"
         }
         Some(FullCopy::Told) => "is loading a full copy: its data is old or partial",
-        _ if has_lost && complete_replicas(contest).any(has_far_more) => IS_EMPTIED,
+        _ if lacks_most_writes(contest, addr, facts) => {
+            "has less than half as many log entries as the master or another replica"
+        }
         Some(FullCopy::Parted) | None => return Ok(()),
     };
     Err(why.into())
+}
+
+/// Whether a replica lacks most of the log. A new one replays the log with its link up, and never says that it is synchronising.
+/// Another has only what its master took after a loss.
+fn lacks_most_writes(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
+    let Some(writes) = facts.writes_counted() else { return false };
+    let master = contest.facts_as_master();
+    let lag = master.map(|master| contest.watches.lag(master, addr, facts));
+    // Up to the master's offset, a replica may have more only because it was read later.
+    let beyond_master = complete_replicas(contest)
+        .map(|other| other.offset)
+        .filter(|offset| master.is_none_or(|master| is_less(master.offset, *offset, EMPTY_SHARE)));
+    let most = beyond_master.chain(lag.map(|lag| writes.saturating_add(lag))).max();
+    most.is_some_and(|most| most >= KEYS_MIN && is_less(writes, most, EMPTY_SHARE))
 }
 
 /// Whether an instance is a master because it was elected, and the record does not say so yet. It follows no master any
@@ -208,7 +219,10 @@ fn judge_after_data_loss(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> R
         // A master that crashes again and again leaves a copy of each start.
         let has_copied = facts.was_linked() || watch.and_then(Watch::copied).is_some();
         if has_copied && is_emptied(contest, addr) {
-            return Err(IS_EMPTIED.to_owned());
+            return Err(
+                "has copied the restarted master, and has far less data than another replica"
+                    .to_owned(),
+            );
         }
         if !read_its_own_disk(contest, addr, facts) {
             return Err("has a replication history that never belonged to the group".to_owned());
@@ -234,11 +248,11 @@ fn is_emptied(contest: &Contest<'_>, addr: &Addr) -> bool {
 }
 
 /// Whether it is a replica of the emptied master that also restarted and loaded its data from disk. An append-only file has
-/// no replication id. The replica is wiped as soon as it connects to its master, so promoting it loses nothing.
+/// no replication id. The replica is wiped as soon as it connects to its master, so promoting it loses far less.
 fn read_its_own_disk(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool {
     let entry = &contest.record;
     let (Some(nothing), Some(held)) =
-        (contest.watches.keys_now(&entry.master), contest.watches.keys_now(addr))
+        (contest.master().and_then(Watch::keys_least), contest.watches.keys_now(addr))
     else {
         return false;
     };

@@ -63,7 +63,7 @@ impl Failover {
         let reason = history.reason.as_str().into();
         let mut decision =
             see.record.open_saga(candidate.clone(), see.run_id_of(&candidate), history);
-        see.owe_copies_of_new_data(&mut decision, &candidate);
+        see.note_other_data(&mut decision, &candidate);
         let (id, deadline) = (plan.take_id(), see.now + see.policy.before_failover_timeout);
         let (group, old_master) = (see.name.clone(), see.record.master.clone());
         plan.push(Action::Vet { group, id, old_master, candidate, reason, deadline });

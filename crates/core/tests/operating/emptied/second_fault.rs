@@ -90,3 +90,14 @@ fn a_failover_on_request_needs_force_and_a_name() {
     assert!(done.reason.contains("restarted"), "{}", done.reason);
     assert_eq!(desk.server_keys(), [1_000; 3]);
 }
+
+#[test]
+fn a_holder_that_restarts_after_clients_have_written_takes_over() {
+    for history in ["h0", "from an append-only file"] {
+        let mut desk = with_holder(|desk| desk.kill(HOLDER));
+        let holder = desk.server(HOLDER);
+        (holder.life, holder.broken_secs, holder.history) = (1, None, history.to_owned());
+        desk.start(HOLDER);
+        assert_eq!((desk.master(), desk.servers[&HOLDER].keys), (HOLDER, 1_000), "{history}");
+    }
+}

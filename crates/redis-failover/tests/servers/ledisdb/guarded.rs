@@ -435,3 +435,34 @@ fn a_master_that_was_made_read_only_by_hand_takes_writes_again() {
     assert!(why.contains("read-only"), "{view:#}");
     wait_until("it takes writes", PATIENCE, || group.master.try_cmd(&["SET", "k", "v"]).ok());
 }
+
+/// The log of the promoted server is longer, so LedisDB itself would let the other replica continue from its own data.
+#[test]
+fn all_servers_get_the_writes_of_a_server_that_is_promoted_by_force() {
+    let group = Group::start(KIND, 2);
+    let name = group.master.addr();
+    let daemon = guard(&group, &[]);
+    let mut servers = [&group.master, &group.replicas[0], &group.replicas[1]];
+    for key in ["one", "two", "three"] {
+        let [master, chosen, other] = servers;
+        chosen.promote_by_hand();
+        master.cmd(&["SET", key, "dropped"]);
+        chosen.cmd(&["SET", key, "kept"]);
+        chosen.cmd(&["SET", "later", key]);
+        same_data(master, &[other], &[key]);
+        let body = format!(r#"{{"to":"{}","force":true}}"#, chosen.addr());
+        let answer = daemon.post(&format!("/v1/groups/{name}/failover"), &body);
+        assert_eq!(answer.status, 200, "{}", answer.body);
+        for replica in [master, other] {
+            daemon.wait_for(&name, PATIENCE, |view| {
+                view["master"] == chosen.addr()
+                    && daemon.history(&name).iter().all(|entry| entry["outcome"] != "running")
+                    && instance(view, &replica.addr())
+                        .is_some_and(|seen| seen["eligible"] == true && seen["link"] == "up")
+            });
+            assert_eq!(replica.cmd(&["GET", key]), "kept", "{}", replica.addr());
+        }
+        same_data(chosen, &[master, other], &["later"]);
+        servers.rotate_left(1);
+    }
+}
