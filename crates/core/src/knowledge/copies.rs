@@ -137,7 +137,7 @@ impl See<'_> {
         let fits = |facts: &&Facts| (from..=at).contains(&facts.offset);
         let Some(facts) = watch.and_then(Watch::facts).filter(fits) else { return false };
         if self.copy_state(addr).is_some() {
-            return self.is_parted(addr, facts);
+            return self.is_parted(addr, facts) && self.is_same_side_of_loss(addr, at);
         }
         let of = self.record.followed_by(facts);
         let is_fenced = *addr == self.record.master && facts.is_master() && facts.read_only;

@@ -6,7 +6,6 @@ use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::amounts::{EMPTY_SHARE, KEYS_MIN, NOTHING_SHARE, is_less};
 use crate::mutation::Mutation;
-use crate::time::Time;
 
 impl See<'_> {
     /// What would be lost if an instance followed the recorded master, and what a person can do, in one sentence.
@@ -23,7 +22,7 @@ impl See<'_> {
         ))
     }
 
-    /// The key count of an instance, if almost all keys would be lost when it follows the recorded master. If the master's
+    /// The key count of an instance, if most keys would be lost when it follows the recorded master. If the master's
     /// current process once held as many keys, its users deleted them, and copies on other instances are outdated.
     pub(crate) fn keys_at_risk(&self, addr: &Addr) -> Option<u64> {
         let master = self.master()?;
@@ -34,9 +33,8 @@ impl See<'_> {
         let elsewhere = |addr| self.facts_from_other_node(addr)?.1.keys;
         let held = master.keys_now().or_else(|| elsewhere(&self.record.master))?;
         let keys = elsewhere(addr).or(other.keys_now()).or(loaded)?;
-        // Where writes are counted, only a loss leaves a count of an earlier process, and expired keys explain no difference.
-        let has_lost = self.manners().counts_alone && master.keys_before(Time::ZERO).is_some();
-        let share = if has_lost { EMPTY_SHARE } else { NOTHING_SHARE };
+        // A count of writes does not fall when keys expire or are deleted, so a smaller difference shows a loss.
+        let share = if self.manners().counts_alone { EMPTY_SHARE } else { NOTHING_SHARE };
         let missed = is_less(held.max(self.most_keys_of_master()), keys, share)
             && !self.policy.has(Mutation::EmptyIsFollowed);
         (missed && keys >= KEYS_MIN).then_some(keys)

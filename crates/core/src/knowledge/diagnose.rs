@@ -86,6 +86,7 @@ impl See<'_> {
             How::Replied | How::Refusing | How::Silent | How::Garbage | How::Unresolved => self
                 .wrong_with_master(watch, dissent)
                 .or_else(|| self.wrong_role())
+                .or_else(|| self.unseen_loss())
                 .or_else(|| self.wrong_with_replicas())
                 .unwrap_or_else(|| self.healthy(watch)),
         }
@@ -279,6 +280,19 @@ impl See<'_> {
             let of = facts.follows().filter(|_| !self.follows_recorded(addr, facts))?;
             let why = format!("{addr} follows {of} instead of the recorded master {master}");
             Some((Diagnosis::ReplicaOfWrongMaster, why))
+        })
+    }
+
+    /// A replica with far more writes than its master. Without a run id, nothing else shows a loss that this node has missed.
+    fn unseen_loss(&self) -> Option<Finding> {
+        // A replica that is read after its master may only seem to have more. That must neither begin nor end the report.
+        let is_reported = self.conclusion.diagnosis() == Diagnosis::MasterRestartedEmpty;
+        self.others().find_map(|(addr, watch)| {
+            watch.current().filter(|facts| match is_reported {
+                true => self.is_ahead_of_master(facts),
+                false => self.was_ahead_of_master(watch, facts),
+            })?;
+            Some((Diagnosis::MasterRestartedEmpty, self.data_at_risk(addr)?))
         })
     }
 

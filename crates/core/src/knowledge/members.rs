@@ -68,7 +68,7 @@ impl Members {
         }
     }
 
-    /// No instance counts as having followed the recorded master.
+    /// No instance counts as having followed the recorded master, or an earlier one.
     pub(crate) fn forget_followers(&mut self) {
         self.0.values_mut().for_each(|member| (member.followed, member.interim) = (None, None));
     }

@@ -54,8 +54,8 @@ pub(crate) struct Reign {
     /// Set if the master came back empty. Until then instances that may have its data are awaited, even while the master is
     /// silent itself for a while.
     wait_ends_at: Option<Time>,
-    /// Whether an instance was found to have more data, and could not be promoted. Another restart does not undo that loss.
-    was_held: bool,
+    /// Set while a loss of data is not settled. Another restart, with what clients wrote since, does not undo that loss.
+    was_empty: bool,
     /// The history has the loss of data of any restart that was noticed up to this time.
     loss_recorded_until: Option<Time>,
 }
@@ -67,7 +67,7 @@ impl Reign {
             restarted: None,
             kept_process: None,
             wait_ends_at: None,
-            was_held: false,
+            was_empty: false,
             loss_recorded_until: None,
         }
     }
@@ -80,7 +80,7 @@ impl Reign {
 
     /// The record names another process as the master, so the leader has settled the restarts so far.
     pub(crate) fn note_new_process(&mut self) {
-        self.was_held = false;
+        self.was_empty = false;
     }
 
     /// The whole record was restored, so earlier readings may be about a different master.
@@ -108,9 +108,9 @@ impl Reign {
         matches!(self.restarted, Some(Restarted::Emptied | Restarted::Held(_)))
     }
 
-    /// Whether the verdict was [`Restarted::Held`] for any process since the recorded one.
-    pub(crate) fn was_held(&self) -> bool {
-        self.was_held
+    /// Whether the verdict was [`Restarted::Waiting`] or [`Restarted::Held`] for any process since the recorded one.
+    pub(crate) fn was_empty(&self) -> bool {
+        self.was_empty
     }
 
     /// Whether this process of the master was found to have its data, or no instance has more.
@@ -140,8 +140,10 @@ impl Reign {
     ) -> bool {
         match restarted {
             Some(Restarted::Kept) => self.kept_process = process.cloned(),
-            Some(Restarted::Waiting { until, .. }) => self.wait_ends_at = Some(until),
-            Some(Restarted::Held(_)) => (self.kept_process, self.was_held) = (None, true),
+            Some(Restarted::Waiting { until, .. }) => {
+                (self.wait_ends_at, self.was_empty) = (Some(until), true);
+            }
+            Some(Restarted::Held(_)) => (self.kept_process, self.was_empty) = (None, true),
             Some(Restarted::Emptied) => self.kept_process = None,
             Some(Restarted::Asking { .. }) | None => {}
         }

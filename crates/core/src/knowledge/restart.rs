@@ -213,13 +213,14 @@ impl See<'_> {
         let less = new.keys.zip(count).is_some_and(|(keys, of)| is_less(keys, of, EMPTY_SHARE));
         let nothing = is_nothing(new.keys);
         // Clients may have written a little since, but that matters less than data that only this instance has.
-        let was_empty = nothing || is_nothing(new.watch.keys_least()) || self.reign.was_held();
+        let was_empty = nothing || is_nothing(new.watch.keys_least()) || self.reign.was_empty();
         // The data of an instance that was left behind long ago is no evidence against a master that came back with some data.
         let known_older = self.is_one_history(new.facts, theirs) || !was_empty;
         let less = less && !(known_older && self.was_cut_off(since, theirs));
         if !self.is_ahead(new.watch, theirs, heard_master) && !less {
             return Compared::NoMore;
         }
+        // A node that has started since does not know what the master had at first.
         let is_up_to_date =
             theirs.was_linked() && theirs.replication_id.as_ref() == self.record.lineage.first();
         Compared::More { is_much: nothing || less && (was_empty || is_up_to_date) }

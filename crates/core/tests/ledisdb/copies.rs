@@ -166,7 +166,7 @@ fn a_server_that_failed_to_detach_is_demoted_at_once_if_it_returns_as_master() {
 #[test]
 fn the_next_leader_repeats_a_copy_that_a_restart_interrupted() {
     // With more than its master, and with as much.
-    for offset in [300, 100] {
+    for offset in [150, 100] {
         let mut desk = copying();
         assert_eq!((desk.told(1), desk.copy(1)), (vec!["part", "copy"], Some(FullCopy::Told)));
         // The server keeps its data, its flags name the right master, and the node does not notice that

@@ -313,3 +313,41 @@ fn a_master_that_lost_its_data_does_not_overwrite_an_old_master_that_returns_wit
     let why = desk.view().diagnosis.not_acting_because.expect("a reason");
     assert!(why.contains("a forced failover to it"), "{why}");
 }
+
+#[test]
+fn a_node_that_starts_after_the_loss_does_not_overwrite_the_replicas() {
+    let mut desk = Desk::new();
+    desk.server(1).offset = 5;
+    desk.another_leader();
+    desk.pass(60_000);
+    assert_eq!((desk.told(2), desk.told(3)), (vec![], vec![]));
+    let diagnosis = desk.view().diagnosis;
+    assert_eq!(diagnosis.name, "MasterRestartedEmpty");
+    assert!(diagnosis.reason.contains("a forced failover to it"), "{}", diagnosis.reason);
+    desk.force_failover(2);
+    desk.pass(1000);
+    assert_eq!((desk.master(), desk.told(1)), (2, vec!["part", "copy"]));
+}
+
+#[test]
+fn a_detached_copy_of_the_emptied_master_takes_a_full_copy_of_its_successor() {
+    let mut desk = Desk::new();
+    desk.server(2).mood = Mood::Unreachable;
+    desk.pass(3000);
+    for port in [3, 1] {
+        desk.server(port).offset = 5;
+        blinks(&mut desk, port);
+    }
+    desk.pass(3000);
+    desk.copied(3);
+    let is_parted = (0..1000).any(|_| {
+        desk.pass(10);
+        desk.server(3).read_only
+    });
+    assert!(is_parted, "{:?}", desk.commands);
+    desk.server(2).mood = Mood::Serves;
+    blinks(&mut desk, 2);
+    desk.pass(1500);
+    assert_eq!(desk.master(), 2);
+    assert!(desk.copy(3).is_some() && !desk.told(3).contains(&"follow"));
+}

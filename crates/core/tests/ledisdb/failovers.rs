@@ -183,9 +183,9 @@ fn a_new_replica_is_not_promoted_until_it_has_replayed_half_of_the_log() {
 }
 
 #[test]
-fn replicas_take_a_full_copy_of_a_server_with_its_own_writes_that_is_promoted_by_force() {
+fn replicas_take_a_full_copy_of_a_replica_with_another_log_that_is_promoted_by_force() {
     let mut desk = Desk::new();
-    (desk.server(2).follows, desk.server(2).offset) = (None, 120);
+    (desk.server(2).follows, desk.server(2).offset) = (Some(3), 120);
     (desk.server(1).offset, desk.server(3).offset) = (110, 110);
     desk.pass(3000);
     desk.force_failover(2);

@@ -164,7 +164,7 @@ fn lacks_most_writes(contest: &Contest<'_>, addr: &Addr, facts: &Facts) -> bool 
     let Some(writes) = facts.writes_counted() else { return false };
     let master = contest.facts_as_master();
     let lag = master.map(|master| contest.watches.lag(master, addr, facts));
-    // Up to the master's offset, a replica may have more only because it was read later.
+    // Replicas are read at different times, so one counts only if it has far more than the master too.
     let beyond_master = complete_replicas(contest)
         .map(|other| other.offset)
         .filter(|offset| master.is_none_or(|master| is_less(master.offset, *offset, EMPTY_SHARE)));

@@ -101,3 +101,14 @@ fn a_holder_that_restarts_after_clients_have_written_takes_over() {
         assert_eq!((desk.master(), desk.servers[&HOLDER].keys), (HOLDER, 1_000), "{history}");
     }
 }
+
+#[test]
+fn a_master_that_restarts_with_the_few_new_keys_is_still_replaced_by_a_holder_that_restarts() {
+    let mut desk = with_holder(|desk| desk.kill(HOLDER));
+    desk.server(1).life += 1;
+    desk.handle(Event::Ended { addr: addr(1) });
+    desk.pass(3_000);
+    (desk.server(HOLDER).life, desk.server(HOLDER).broken_secs) = (1, None);
+    desk.start(HOLDER);
+    assert_eq!(desk.master(), HOLDER);
+}

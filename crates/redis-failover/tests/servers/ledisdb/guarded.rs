@@ -12,7 +12,9 @@ use crate::common::scenario::{
     CRASH_GAP_MAX, HANG_GAP_MAX, failovers, guard, guard_by_file, holds_for, step_names,
     switch_over, wait_for_diagnosis, wait_for_entry, wait_for_failover, wait_until_guarded,
 };
-use crate::common::{Daemon, Group, PATIENCE, Server, ServerKind, Writer, now, wait_until};
+use crate::common::{
+    Daemon, Group, Options, PATIENCE, Server, ServerKind, Writer, now, wait_until,
+};
 
 const KIND: ServerKind = ServerKind::Ledisdb;
 /// Longer than the program's delays while it restores an instance, so that a repeated repair would
@@ -436,12 +438,14 @@ fn a_master_that_was_made_read_only_by_hand_takes_writes_again() {
     wait_until("it takes writes", PATIENCE, || group.master.try_cmd(&["SET", "k", "v"]).ok());
 }
 
-/// The log of the promoted server is longer, so LedisDB itself would let the other replica continue from its own data.
+/// It is a replica of an earlier master, with a longer log. LedisDB would let the others continue from their own data.
 #[test]
 fn all_servers_get_the_writes_of_a_server_that_is_promoted_by_force() {
     let group = Group::start(KIND, 2);
     let name = group.master.addr();
     let daemon = guard(&group, &[]);
+    let mut gone = Server::start(KIND, &Options::new());
+    gone.kill9();
     let mut servers = [&group.master, &group.replicas[0], &group.replicas[1]];
     for key in ["one", "two", "three"] {
         let [master, chosen, other] = servers;
@@ -450,6 +454,7 @@ fn all_servers_get_the_writes_of_a_server_that_is_promoted_by_force() {
         chosen.cmd(&["SET", key, "kept"]);
         chosen.cmd(&["SET", "later", key]);
         same_data(master, &[other], &[key]);
+        chosen.replica_of(&gone);
         let body = format!(r#"{{"to":"{}","force":true}}"#, chosen.addr());
         let answer = daemon.post(&format!("/v1/groups/{name}/failover"), &body);
         assert_eq!(answer.status, 200, "{}", answer.body);
