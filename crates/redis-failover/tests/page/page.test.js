@@ -126,6 +126,21 @@ test('the result of a switchover names a replica that gets no link', async () =>
   assert.equal(await masterOf(node, 'cache'), replicas[0].addr);
 });
 
+test('a reason that also says why nothing is done is shown once', async () => {
+  const { master, replicas } = await rig.group(1);
+  await ask(master.port, 'SET kept 1');
+  const node = await guard({ cache: { master } });
+  await replicas[0].kill();
+  await master.kill();
+  await rig.redisAt(master.port);
+  const words = 'which may have its data';
+  await until('the node waits', async () => (await api(node, 'v1/groups/cache')).group.diagnosis.not_acting_because?.includes(words));
+  const page = await rig.window();
+  await page.goto(`${node.url}#/groups/cache`);
+  const shown = await page.getByText(words).first().textContent();
+  assert.equal(shown.split(words).length, 2, shown);
+});
+
 test('a switchover by mouse, and one by keyboard alone', async () => {
   const { master, replicas } = await rig.group(1);
   const node = await guard({ cache: { master } });
