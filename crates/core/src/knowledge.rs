@@ -11,7 +11,7 @@ use crate::flavor::Manners;
 use crate::instance::{Facts, Flavor};
 use crate::node::{GroupName, NodeId};
 use crate::policy::Policy;
-use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Revision};
+use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Phase, Revision, Saga};
 use crate::time::Time;
 use crate::view::State;
 use crate::watch::Watch;
@@ -253,6 +253,27 @@ impl See<'_> {
     /// Whether the open change was decided less than `failover_timeout` ago.
     pub(crate) fn has_time_left(&self) -> bool {
         self.record.decision_age(self.now) < self.policy.failover_timeout
+    }
+
+    /// The entry in which a change begins: of this instance, and with this history.
+    pub(crate) fn open_saga(&self, target: &Addr, history: HistoryEntry) -> GroupEntry {
+        let mut entry = self.record.draft();
+        if history.kind.promotes() {
+            self.note_other_data(&mut entry, target);
+        }
+        entry.epoch = history.epoch;
+        entry.history_next += 1;
+        entry.saga = Some(Saga {
+            phase: Phase::Decided,
+            target: target.clone(),
+            target_run_id: self.run_id_of(target),
+            deadline: None,
+            forced: false,
+            promoted_at: None,
+            attempts: Vec::new(),
+            history,
+        });
+        entry
     }
 
     /// The newest facts of an instance, from this node or from one that reaches it.

@@ -90,7 +90,7 @@ impl See<'_> {
 
     /// Notes in the decision for a candidate which instances have other data than the rest. The next leader could not find
     /// that out.
-    pub(crate) fn note_other_data(&self, entry: &mut GroupEntry, candidate: &Addr) {
+    pub(super) fn note_other_data(&self, entry: &mut GroupEntry, candidate: &Addr) {
         let elected = self.facts_of(candidate).filter(|_| !self.manners().finds_common);
         let Some(elected) = elected else { return };
         if !self.record.follows_master(elected) && !self.is_parted(candidate, elected) {

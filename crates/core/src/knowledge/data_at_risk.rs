@@ -4,8 +4,18 @@ use crate::addr::Addr;
 use crate::formats::refuses_copy;
 use crate::instance::Facts;
 use crate::knowledge::See;
-use crate::knowledge::amounts::{EMPTY_SHARE, KEYS_MIN, NOTHING_SHARE, is_less};
+use crate::knowledge::amounts::{
+    EMPTY_SHARE, KEYS_MIN, NOTHING_SHARE, describe_keys, is_less, is_negligible,
+};
 use crate::mutation::Mutation;
+use crate::time::Time;
+
+/// The key counts of the process that is the recorded master now.
+struct MasterKeys {
+    /// What it did not get from its own clients. 0 after a restart in which it may have lost more than half.
+    inherited: u64,
+    most: u64,
+}
 
 impl See<'_> {
     /// What would be lost if an instance followed the recorded master, and what a person can do, in one sentence.
@@ -18,26 +28,40 @@ impl See<'_> {
             "{addr} has {}, but {master}, the recorded master, never had more than {}: it is not told to follow, \
              which would delete its data; a forced failover to it keeps the data, and forgetting it gives them up",
             self.manners().amount(keys),
-            self.most_keys_of_master()
+            self.keys_of_master()?.most
         ))
     }
 
     /// The key count of an instance, if most keys would be lost when it follows the recorded master. If the master's
     /// current process once held as many keys, its users deleted them, and copies on other instances are outdated.
     pub(crate) fn keys_at_risk(&self, addr: &Addr) -> Option<u64> {
-        let master = self.master()?;
-        let other = self.watches.get(addr)?;
+        let (master, other) = (self.keys_of_master()?, self.watches.get(addr)?);
+        let counts_writes = self.manners().counts_alone;
         // A server that is busy with a full copy reports no count, but has at least what it has loaded.
-        let loaded =
-            other.facts().filter(|_| self.manners().counts_alone).map(|facts| facts.offset);
-        let elsewhere = |addr| self.facts_from_other_node(addr)?.1.keys;
-        let held = master.keys_now().or_else(|| elsewhere(&self.record.master))?;
-        let keys = elsewhere(addr).or(other.keys_now()).or(loaded)?;
-        // A count of writes does not fall when keys expire or are deleted, so a smaller difference shows a loss.
-        let share = if self.manners().counts_alone { EMPTY_SHARE } else { NOTHING_SHARE };
-        let missed = is_less(held.max(self.most_keys_of_master()), keys, share)
-            && !self.policy.has(Mutation::EmptyIsFollowed);
-        (missed && keys >= KEYS_MIN).then_some(keys)
+        let loaded = other.facts().filter(|_| counts_writes).map(|facts| facts.offset);
+        let elsewhere = self.facts_from_other_node(addr).and_then(|(_, facts)| facts.keys);
+        let keys = elsewhere.or(other.keys_now()).or(loaded)?;
+        // Keys may have expired before the master was first counted. A count of writes does not fall in that way.
+        let began_without = counts_writes || is_negligible(master.inherited.min(master.most), keys);
+        let is_missed = began_without && is_less(master.most, keys, EMPTY_SHARE);
+        (is_missed && keys >= KEYS_MIN && !self.policy.has(Mutation::EmptyIsFollowed))
+            .then_some(keys)
+    }
+
+    /// `None` while no node has counted them.
+    fn keys_of_master(&self) -> Option<MasterKeys> {
+        let (addr, watch) = (&self.record.master, self.master()?);
+        let elsewhere = self.facts_from_other_node(addr).map(|(_, facts)| facts);
+        if let Some(unread) = elsewhere.filter(|facts| facts.run_id != self.run_id_here(addr)) {
+            // The counts of this node are those of another process.
+            let most = unread.keys.unwrap_or(0);
+            let has_restarted = unread.run_id != self.record.master_run_id;
+            return Some(MasterKeys { inherited: if has_restarted { 0 } else { most }, most });
+        }
+        let most = watch.keys_now().or_else(|| elsewhere?.keys)?.max(self.most_keys_of_master());
+        let (inherited, before) = (watch.keys_inherited(), watch.keys_before(Time::ZERO));
+        let has_lost = before.is_some_and(|before| is_less(inherited, before, EMPTY_SHARE));
+        Some(MasterKeys { inherited: if has_lost { 0 } else { inherited }, most })
     }
 
     /// Whether an instance needs a full copy of what the recorded master has, and runs a version that cannot read it. An
@@ -74,6 +98,18 @@ impl See<'_> {
             version(facts),
             self.record.master,
             version(self.master_facts()?)
+        ))
+    }
+
+    /// The warning before a forced failover to an instance that others would not be told to follow.
+    pub(crate) fn describe_empty_successor(&self, target: &Addr) -> Option<String> {
+        let holder = self.holder_of_more(target, NOTHING_SHARE);
+        let (addr, keys) = holder.filter(|(_, keys)| *keys >= KEYS_MIN)?;
+        Some(format!(
+            "{target} had {} at its last count, and {addr} had {}: clients will not find their data, and servers that \
+             have them are not told to follow",
+            describe_keys(self.watches.get(target)?),
+            self.manners().amount(keys)
         ))
     }
 

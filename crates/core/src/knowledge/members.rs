@@ -58,10 +58,14 @@ impl Members {
     /// Follows a change of the record.
     pub(super) fn note_entry(&mut self, before: &GroupEntry, entry: &GroupEntry) {
         self.0.retain(|addr, _| entry.instances.contains_key(addr));
+        // This is how an operator keeps the writes of an interim master, and it can fail.
+        let is_forced = entry.saga.as_ref().is_some_and(|saga| saga.forced);
         for (addr, known) in &entry.instances {
             let member = self.0.entry(addr.clone()).or_default();
             member.has_diverged &= !awaits_full_copy(known.copy);
-            member.interim.take_if(|_| may_be_promoted(entry, addr));
+            // A follower can see a promotion before it hears of the decision.
+            let is_explained = entry.may_have_promoted(addr) && !before.may_have_promoted(addr);
+            member.interim.take_if(|_| *addr == entry.master || is_explained && !is_forced);
             if entry.master != before.master {
                 (member.followed, member.has_diverged) = (None, false);
             }
@@ -158,20 +162,12 @@ impl Member {
         self.interim
             .take_if(|interim| !facts.is_master() || interim.process_since != process_since);
         let is_by_hand =
-            facts.takes_writes() && self.followed.is_some() && !may_be_promoted(entry, addr);
+            facts.takes_writes() && self.followed.is_some() && !entry.may_have_promoted(addr);
         let was_down = |master| watches.is_down(&entry.master) || has_outlived(watch, master);
         if is_by_hand && watches.get(&entry.master).is_some_and(was_down) {
             self.interim = Some(Interim { of: entry.master.clone(), process_since });
         }
     }
-}
-
-/// Whether a decision of this program explains that an instance is a master.
-fn may_be_promoted(entry: &GroupEntry, addr: &Addr) -> bool {
-    let saga = entry.saga.as_ref().filter(|saga| saga.history.kind.promotes());
-    *addr == entry.master
-        || saga.is_some_and(|saga| saga.target == *addr)
-        || entry.instances.get(addr).is_some_and(|known| known.abandoned.is_some())
 }
 
 impl Followed {

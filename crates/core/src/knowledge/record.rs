@@ -72,30 +72,6 @@ impl RecordedGroup {
         self.saga.as_ref()?.target_run_id.as_ref()
     }
 
-    /// The entry in which a change begins: of this instance, and with this history.
-    pub(crate) fn open_saga(
-        &self,
-        target: Addr,
-        target_run_id: Option<Arc<str>>,
-        history: HistoryEntry,
-    ) -> GroupEntry {
-        GroupEntry {
-            epoch: history.epoch,
-            history_next: self.history_next + 1,
-            saga: Some(Saga {
-                phase: Phase::Decided,
-                target,
-                target_run_id,
-                deadline: None,
-                forced: false,
-                promoted_at: None,
-                attempts: Vec::new(),
-                history,
-            }),
-            ..self.draft()
-        }
-    }
-
     /// When this node heard last that a promotion was given up.
     pub(crate) fn gave_up_at(&self) -> Time {
         self.gave_up_at
@@ -232,6 +208,14 @@ impl GroupEntry {
         if let Some(known) = self.instances.get_mut(addr) {
             change(known);
         }
+    }
+
+    /// Whether a decision of this program explains that an instance is a master.
+    pub(crate) fn may_have_promoted(&self, addr: &Addr) -> bool {
+        let saga = self.saga.as_ref().filter(|saga| saga.history.kind.promotes());
+        *addr == self.master
+            || saga.is_some_and(|saga| saga.target == *addr)
+            || self.instances.get(addr).is_some_and(|known| known.abandoned.is_some())
     }
 
     /// Makes an instance the master, and a member of the group without reservation.

@@ -53,7 +53,14 @@ enum Compared {
 impl See<'_> {
     /// Why no instance is pointed at the recorded master although it answers as a master.
     pub(crate) fn restart_in_doubt(&self) -> Option<String> {
-        self.reign.restarted()?.describe(&self.record.master)
+        let master = &self.record.master;
+        let reported = || {
+            // This node may have lost its path to the master, and not have noticed yet.
+            let read_at = self.master_facts().map(|facts| facts.asked_at);
+            let is_newer = self.term.seen_emptied_at(self.now, &self.policy, master) > read_at;
+            is_newer.then_some(&Restarted::Emptied)
+        };
+        self.reign.restarted().or_else(reported)?.describe(master)
     }
 
     /// The verdict, if the master has restarted. Adds the instances whose key count has to be read to `ask`.

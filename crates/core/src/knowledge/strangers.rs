@@ -169,8 +169,8 @@ impl See<'_> {
 
     /// Whether a second master followed a recorded one before, and no promotion of this program explains its role.
     pub(crate) fn was_promoted_by_hand(&self, addr: &Addr) -> bool {
-        self.members.followed(addr).or(self.members.stood_in_for(addr)).is_some()
-            && self.record.instances.get(addr).is_some_and(|known| known.abandoned.is_none())
+        self.members.stood_in_for(addr).is_some()
+            || self.members.followed(addr).is_some() && !self.record.may_have_promoted(addr)
     }
 
     /// Whether the replica that this node finds at the address of the recorded master is another server than the recorded one,

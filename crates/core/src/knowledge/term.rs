@@ -90,11 +90,35 @@ impl Term {
 
     /// Whether another node reports that the process of this master has ended.
     pub(super) fn has_seen_crash(&self, now: Time, policy: &Policy, master: &Addr) -> bool {
-        self.reports.values().any(|report| {
-            let has_ended =
-                matches!(report.dead, Some(Death::Refusing | Death::Loading | Death::Emptied));
-            has_ended && report.master == *master && report.is_fresh(now, policy)
+        self.reports_on(now, policy, master).any(|report| {
+            matches!(report.dead, Some(Death::Refusing | Death::Loading | Death::Emptied))
         })
+    }
+
+    /// When another node was last asked, and answered that this master has restarted without its data.
+    pub(super) fn seen_emptied_at(
+        &self,
+        now: Time,
+        policy: &Policy,
+        master: &Addr,
+    ) -> Option<Time> {
+        let reports = self.reports_on(now, policy, master);
+        reports
+            .filter(|report| report.dead == Some(Death::Emptied))
+            .map(|report| report.asked_at)
+            .max()
+    }
+
+    /// The fresh reports of the nodes that have this master in their record.
+    fn reports_on(
+        &self,
+        now: Time,
+        policy: &Policy,
+        master: &Addr,
+    ) -> impl Iterator<Item = &PeerReport> {
+        self.reports
+            .values()
+            .filter(move |report| report.master == *master && report.is_fresh(now, policy))
     }
 
     /// Whether an instance refuses another node, and answered it less than `max_down_time` ago.

@@ -298,10 +298,13 @@ impl Progress {
     }
 }
 
-/// Whether the new master was read a moment ago; asks it if not. One that is silent may be dead, and come back empty.
+/// Whether the new master was read a moment ago, and after any sign of trouble; asks it if not. It may be dead, and come back
+/// empty.
 fn confirm_master(plan: &mut Plan<'_>) -> bool {
     let see = plan.see;
-    plan.read_anywhere(&see.record.master, see.now - see.policy.testimony_age_max).is_some()
+    let trouble = see.master().and_then(Watch::trouble_since).unwrap_or_default();
+    let since = trouble.max(see.now - see.policy.testimony_age_max);
+    plan.read_anywhere(&see.record.master, since).is_some()
 }
 
 /// Why no more replicas are pointed at the new master.

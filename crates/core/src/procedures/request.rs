@@ -128,11 +128,12 @@ impl OpenRequest {
             return false;
         };
         let (change, asked) = (&request.change, request.asked);
-        if !plan.read_all_except(asked, Watch::away) || plan.awaits_counts_of_new_copy() {
+        if !plan.read_all_except(asked, Watch::away) {
             return true;
         }
         let draft = match change.kind {
             ChangeKind::Switchover { timeout } => draft_switchover(see, change, timeout),
+            ChangeKind::Failover { .. } if plan.awaits_counts_of_new_copy() => return true,
             ChangeKind::Failover { force } => draft_failover(see, change, force, asked),
         };
         match draft {
@@ -284,9 +285,8 @@ fn propose(
         ranking,
         ..see.new_history(kind, answer.reason.clone())
     };
-    let (id, target) = (Some(history.id.clone()), &answer.new_master);
-    let mut entry = see.record.open_saga(target.clone(), see.run_id_of(target), history);
-    see.note_other_data(&mut entry, target);
+    let id = Some(history.id.clone());
+    let mut entry = see.open_saga(&answer.new_master, history);
     if let Some(saga) = &mut entry.saga {
         (saga.deadline, saga.forced) = (deadline, forced);
     }

@@ -14,6 +14,8 @@ pub(super) struct KeyCounts {
     first: Option<u64>,
     /// The highest count of the current data set in this process.
     most: u64,
+    /// The same, until it became a master.
+    most_as_replica: u64,
     /// The last count of the previous process, and when that process was found to be gone.
     before: Option<(u64, Time)>,
     /// Whether the data that were counted last are gone, so that the number of keys is unknown.
@@ -41,6 +43,11 @@ impl Watch {
     /// The first key count of the current data set in this process.
     pub fn keys_first(&self) -> Option<u64> {
         self.keys.first
+    }
+
+    /// How many keys a master got from its disk or from another master, and not from its clients.
+    pub(crate) fn keys_inherited(&self) -> u64 {
+        self.keys.most_as_replica.max(self.keys.first.unwrap_or(0))
     }
 
     /// The lower of the first and the last key count. Clients begin to fill an emptied master at once.
@@ -92,7 +99,7 @@ impl KeyCounts {
             self.most = 0;
             // A master that begins a new history for its first replica keeps its data.
             if !before.is_master() || !facts.is_master() || facts.second_replication_id.is_some() {
-                (self.outdated, self.first) = (true, None);
+                (self.outdated, self.first, self.most_as_replica) = (true, None, 0);
             }
         }
         // If a server counts every write and the count has dropped, the server has a different data set.
@@ -105,6 +112,9 @@ impl KeyCounts {
             self.asked = None;
         } else if let Some(keys) = facts.keys.or(counted) {
             self.note_count(keys, facts.asked_at);
+        }
+        if !facts.is_master() {
+            self.most_as_replica = self.most;
         }
         replaced.is_some() && self.last.is_some_and(|(_, asked_at)| asked_at < facts.asked_at)
     }

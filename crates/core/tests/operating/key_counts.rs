@@ -148,3 +148,40 @@ fn a_server_that_restarted_empty_is_not_adopted_when_the_master_has_copied_it() 
         });
     }
 }
+
+#[test]
+fn a_master_that_lost_its_keys_gets_no_follower_that_has_twice_as_many() {
+    // With few keys at the start it is almost empty, and with more it has loaded an old dump.
+    for at_start in [3, MANY / 10] {
+        let mut desk = Desk::new();
+        desk.server(1).keys = MANY;
+        desk.pass(3_000);
+        desk.kill(1);
+        desk.pass(3_000);
+        lose_keys(&mut desk, 2);
+        (desk.server(2).keys, desk.server(2).life) = (at_start, 1);
+        desk.handle(Event::Ended { addr: addr(2) });
+        desk.pass(70_000);
+        desk.start(1);
+        for (keys, follows) in [(MANY / 10, None), (MANY / 2 - 1, None), (MANY / 2, Some(2))] {
+            desk.server(2).keys = keys;
+            desk.pass(5_000);
+            assert_eq!(desk.server(1).follows, follows, "{at_start} keys, then {keys}");
+        }
+    }
+}
+
+#[test]
+fn an_old_master_follows_a_replica_that_was_far_behind_when_it_was_promoted() {
+    let mut desk = Desk::new();
+    desk.server(1).keys = MANY / 10;
+    desk.pass(3_000);
+    (desk.server(2).broken, desk.server(3).broken) = (true, true);
+    desk.server(1).keys = MANY;
+    desk.pass(3_000);
+    desk.kill(1);
+    desk.pass(3_000);
+    desk.start(1);
+    desk.pass(5_000);
+    assert_eq!((desk.server(1).follows, desk.server(2).keys), (Some(2), MANY / 10));
+}

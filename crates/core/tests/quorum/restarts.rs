@@ -93,3 +93,26 @@ fn a_replica_that_copies_the_restarted_master_has_nothing_that_the_master_lacks(
     desk.pass(3_000);
     assert_eq!(desk.diagnosis(), "Healthy");
 }
+
+#[test]
+fn no_replica_is_pointed_at_a_new_master_whose_connection_has_just_ended() {
+    let mut desk = Desk::new();
+    desk.kill_master();
+    desk.testify("b", 1, desk.now, Some(Death::Refusing));
+    let (.., id) = desk.commands.remove(0);
+    desk.slow = true;
+    let facts = Box::new(facts(desk.now, REPLICA, Role::Master { replicas: Vec::new() }));
+    desk.servers.insert(REPLICA, master(&[]));
+    let result = CommandResult::Done { facts, warnings: Vec::new() };
+    desk.handle(Event::Commanded { group: group(), id, result });
+    desk.pass(1);
+    desk.servers.insert(REPLICA, Server::Silent);
+    desk.handle(Event::Ended { addr: addr(REPLICA) });
+    let (id, changes) = desk.proposed.remove(0);
+    desk.handle(Event::Committed { id: Some(id), changes });
+    assert_eq!((desk.view().master, desk.commands.len()), (addr(REPLICA), 0));
+
+    desk.servers.insert(REPLICA, master(&[]));
+    desk.pass(1_500);
+    assert!(matches!(desk.commands[..], [(OTHER, Command::Follow { .. }, ..), ..]));
+}

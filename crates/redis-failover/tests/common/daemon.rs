@@ -202,6 +202,15 @@ impl Daemon {
         }
     }
 
+    /// Polls until the group is active, and `not_acting_because` has these words.
+    #[track_caller]
+    pub fn wait_until_said(&self, group: &str, words: &str) {
+        self.wait_for(group, PATIENCE, |view| {
+            let why = view["diagnosis"]["not_acting_because"].as_str().unwrap_or_default();
+            view["status"] == "active" && why.contains(words)
+        });
+    }
+
     /// Polls until the group is active with every one of these instances up.
     #[track_caller]
     pub fn wait_until_healthy(&self, group: &str, addrs: &[String]) -> Value {

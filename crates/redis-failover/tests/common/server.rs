@@ -384,6 +384,12 @@ impl Server {
         self.cmd(&[self.follow_word(), &master.ip(), &master.port().to_string()]);
     }
 
+    /// Sets `key:1` to 1, `key:2` to 2, and so on.
+    pub fn fill(&self, keys: usize) {
+        let script = format!("for i = 1, {keys} do redis.call('SET', 'key:' .. i, i) end");
+        self.cmd(&["EVAL", &script, "0"]);
+    }
+
     pub fn promote_by_hand(&self) {
         self.cmd(&[self.follow_word(), "NO", "ONE"]);
     }

@@ -36,12 +36,6 @@ fn guard_and_see_replicas(group: &Group) -> Daemon {
 }
 
 /// Waits for the sentence that says why nothing is done yet.
-fn wait_until_said(daemon: &Daemon, name: &str, words: &str) {
-    daemon.wait_for(name, PATIENCE, |view| {
-        view["diagnosis"]["not_acting_because"].as_str().is_some_and(|why| why.contains(words))
-    });
-}
-
 #[test]
 fn a_second_master_and_a_replica_of_a_stranger_are_brought_back_and_a_chain_is_not() {
     on_each_kind(|kind| {
@@ -51,9 +45,9 @@ fn a_second_master_and_a_replica_of_a_stranger_are_brought_back_and_a_chain_is_n
         let daemon = guard_and_see_replicas(&group);
         let [second, astray, chained] = &group.replicas[..] else { panic!("three replicas") };
         chained.replica_of(astray);
-        wait_until_said(&daemon, &name, "a chain of replicas is reported");
+        daemon.wait_until_said(&name, "a chain of replicas is reported");
         second.promote_by_hand();
-        wait_until_said(&daemon, &name, "made a master by hand");
+        daemon.wait_until_said(&name, "made a master by hand");
         astray.replica_of(&stranger);
 
         let entry = wait_for_entry(&daemon, &name, ("demotion", &second.addr(), "done"));
@@ -118,7 +112,7 @@ fn an_address_that_another_groups_server_was_given_is_left_alone() {
     });
     given.restart_as_replica_of(&other.master);
     given.wait_for_link(&other.master);
-    wait_until_said(&daemon, &name, "forget it in this group");
+    daemon.wait_until_said(&name, "forget it in this group");
     // The same holds during a failover of the first group, and when the server is promoted in the
     // other group.
     group.master.kill9();
@@ -140,7 +134,7 @@ fn three_nodes_undo_and_adopt_too_also_when_the_leader_dies_meanwhile() {
     let mut cluster = together::guard(&group, &["-check_interval=100"]);
     group.replicas[0].promote_by_hand();
     let leader = cluster.leader();
-    wait_until_said(cluster.node(leader), &name, "made a master by hand");
+    cluster.node(leader).wait_until_said(&name, "made a master by hand");
     cluster.kill9(leader);
     wait_until("the next leader has it undone", DRIFT_LIMIT, || {
         group.replicas[0].master_link().filter(|(of, up)| *up && *of == name).map(|_| ())
@@ -191,7 +185,7 @@ fn the_writes_of_a_failover_by_hand_that_the_node_has_missed_are_left_to_the_ope
     heir.cmd(&["SET", "meanwhile", "written"]);
     group.master.restart();
     daemon.thaw();
-    wait_until_said(&daemon, &name, "may have writes that no other instance has");
+    daemon.wait_until_said(&name, "may have writes that no other instance has");
     let body = format!(r#"{{"to":"{}","force":true}}"#, heir.addr());
     let answer = daemon.post(&format!("/v1/groups/{name}/failover"), &body);
     assert_eq!(answer.status, 200, "{}", answer.body);

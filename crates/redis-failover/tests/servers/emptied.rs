@@ -16,7 +16,6 @@ use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind, together, wai
 const SUPERVISOR: Duration = Duration::from_millis(50);
 /// The number of keys in a group. One key belongs to the rig.
 const KEYS: &str = "1001";
-const FILL: &str = "for i = 1, 1000 do redis.call('SET', 'key' .. i, i) end return 1000";
 
 fn filled(kind: ServerKind, replicas: usize, options: &Options) -> Group {
     let group = Group::start_with(kind, replicas, options);
@@ -25,7 +24,7 @@ fn filled(kind: ServerKind, replicas: usize, options: &Options) -> Group {
 }
 
 fn fill(group: &Group) {
-    group.master.cmd(&["EVAL", FILL, "0"]);
+    group.master.fill(1000);
     group.wait_in_step();
     for server in group.servers() {
         assert_eq!(server.cmd(&["DBSIZE"]), KEYS);

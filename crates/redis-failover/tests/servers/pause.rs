@@ -147,7 +147,7 @@ fn an_emptied_server_is_not_adopted_after_a_pause_while_a_replica_has_the_data()
         let group = Group::start(kind, 2);
         let name = group.master.addr();
         let daemon = guard(&group, &[]);
-        group.master.cmd(&["EVAL", "for i = 1, 500 do redis.call('SET', i, i) end", "0"]);
+        group.master.fill(500);
         group.wait_in_step();
         post(&daemon, &format!("/v1/groups/{name}/pause"), "");
         // With a wrong password it does not copy what its master gets.

@@ -95,8 +95,7 @@ impl Stage {
                 server.wait_until_durable();
             }
         }
-        let fill = format!("for i = 1, {KEYS} do redis.call('SET', 'key:' .. i, i) end");
-        self.master().cmd(&["EVAL", &fill, "0"]);
+        self.master().fill(KEYS);
         self.in_step();
         if disk == Disk::Rdb {
             // Save the master last. Its pings advance the offset, so replicas that saved later
@@ -290,8 +289,7 @@ fn old_master_first(kind: ServerKind, nodes: usize) {
     cluster.wait_masters(&[&master], PATIENCE);
     cluster.wait_for_failover(&name);
     let mut stage = Stage { group, cluster, name: name.clone(), master: master.clone() };
-    let fill = format!("for i = 1, {KEYS} do redis.call('SET', 'key:' .. i, i) end");
-    stage.master().cmd(&["EVAL", &fill, "0"]);
+    stage.master().fill(KEYS);
     stage.cut_power();
     stage.start_nodes(nodes);
     stage.start_servers(std::slice::from_ref(&name));
@@ -321,8 +319,7 @@ fn older_snapshot(kind: ServerKind, nodes: usize) {
     let mut stage = Stage::set(kind, nodes, Disk::Rdb);
     save(stage.master());
     let (master, others) = (stage.master.clone(), stage.others());
-    let fill = format!("for i = 1, {KEYS} do redis.call('SET', 'key:' .. i, i) end");
-    stage.master().cmd(&["EVAL", &fill, "0"]);
+    stage.master().fill(KEYS);
     stage.in_step();
     for addr in &others {
         save(stage.group.server(addr));

@@ -281,7 +281,7 @@ fn leaves_another_server_alone() -> bool {
     if foreign.role() != "master" {
         return false;
     }
-    foreign.cmd(&["EVAL", "for key = 1, 1000 do redis.call('SET', key, 1) end", "0"]);
+    foreign.fill(1000);
     for node in others {
         cluster.start(node);
     }

@@ -45,8 +45,8 @@ pub(crate) struct OneMaster {
     /// Which servers were certainly seen as members since the group was registered. The nodes leave any other master to the
     /// operator, because it may be unrelated, even if it belonged to a group that was removed.
     attached: Vec<bool>,
-    /// Which servers were promoted manually, and were masters while the recorded master was away.
-    was_substitute: Vec<bool>,
+    /// The process of each server that was promoted manually, and was a master while the recorded master was away.
+    substitute_in: Vec<Option<u32>>,
     /// The last process of each server that was certainly read as a replica of the recorded master.
     followed_in: Vec<u32>,
     /// The servers that were the recorded master once.
@@ -98,7 +98,7 @@ impl OneMaster {
             server.takes_writes() && server.is_serving()
         };
         self.attached.resize(truth.servers.len(), false);
-        self.was_substitute.resize(truth.servers.len(), false);
+        self.substitute_in.resize(truth.servers.len(), None);
         self.followed_in.resize(truth.servers.len(), 0);
         for (index, server) in truth.servers.iter().enumerate() {
             if self.attached[index] && self.followed_in[index] == server.life() {
@@ -168,15 +168,20 @@ impl OneMaster {
             let is_master = server.role() == ModelRole::Master;
             let by_hand = truth.changed_by_hand[index] && is_master;
             // A restart of LedisDB with its data and its role cannot be told from a hang.
-            self.was_substitute[index] &=
-                by_hand || is_master && server.is_ledisdb() && server.started_empty_at().is_none();
-            self.was_substitute[index] |= by_hand && !(serves(recorded) && reached(recorded));
+            let seems_the_same = |life| {
+                life == server.life() || server.is_ledisdb() && server.started_empty_at().is_none()
+            };
+            self.substitute_in[index]
+                .take_if(|life| index == recorded || !is_master || !seems_the_same(*life));
+            if by_hand && !(serves(recorded) && reached(recorded)) {
+                self.substitute_in[index] = Some(server.life());
+            }
             // If it was promoted right after a restart, it may be another server that began with a copy of the data.
             let is_unproven = by_hand && self.followed_in[index] != server.life();
             if !acted_on
                 || is_unproven
                 || index == recorded
-                || self.was_substitute[index]
+                || self.substitute_in[index].is_some()
                 || !serves(index)
                 || !self.attached[index]
                 || is_missed()

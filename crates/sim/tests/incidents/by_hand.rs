@@ -61,3 +61,14 @@ fn through_a_forced_failover() {
         run.operate(Operation::Failover { to: Some(INTERIM), force: true });
     });
 }
+
+#[test]
+fn through_a_forced_failover_that_fails() {
+    keeps_its_writes(|run| {
+        run.operate(Operation::Failover { to: Some(INTERIM), force: true });
+        run.wait_for("the decision", |world| world.entry().saga.is_some());
+        run.inject(Fault::Hang(INTERIM));
+        run.run_for(SECOND * 10);
+        run.inject(Fault::Wake(INTERIM));
+    });
+}

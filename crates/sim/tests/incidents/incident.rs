@@ -25,6 +25,9 @@ pub(crate) const INSTALLATIONS: u64 = 8;
 /// The longest wait for something that has to happen.
 const PATIENCE: Duration = Duration::from_secs(90);
 
+/// Far more than clients write during an incident.
+const MANY_KEYS: usize = 1_200;
+
 /// Numbers the files of failed runs, because all tests use the same seeds.
 static FAILURES: AtomicU32 = AtomicU32::new(0);
 
@@ -67,6 +70,16 @@ fn play_seeds(kinds: &[Servers], keep: fn(&u64) -> bool, script: impl Fn(&mut In
     let seeds: Vec<u64> = (0..rounds() * INSTALLATIONS * 2).filter(keep).collect();
     for servers in kinds {
         assert_all(&on_all_cores(&seeds, |seed| play_once(*servers, *seed, &script)));
+    }
+}
+
+/// Fills the group before a script, and requires that some server still has these data a while after it.
+pub(crate) fn keeping_data(script: impl Fn(&mut Incident)) -> impl Fn(&mut Incident) {
+    move |run| {
+        let has_data = run.fill();
+        script(run);
+        run.run_for(SECOND * 35);
+        assert!((0..3).any(|at| has_data(run, at)), "no server has the data");
     }
 }
 
@@ -159,6 +172,14 @@ impl Incident {
         let happened = self.run_until(PATIENCE, fact);
         assert_eq!(self.violation(), None);
         assert!(happened, "waited for {what}: {:?}", self.view().map(|view| view.diagnosis));
+    }
+
+    /// Waits until clients have written much. Returns the test whether a server has these data.
+    pub(crate) fn fill(&mut self) -> impl Fn(&World, usize) -> bool + use<> {
+        assert!(self.run_until(SECOND * 600, |world| world.server(1).data().len() > MANY_KEYS));
+        let sample = |world: &World, at| Some(world.server(at).data().get(MANY_KEYS / 2)?.value);
+        let held = sample(self, 1);
+        move |world, at| sample(world, at) == held
     }
 
     pub(crate) fn inject_all(&mut self, faults: &[Fault]) {

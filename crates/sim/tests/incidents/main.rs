@@ -9,6 +9,8 @@ mod every_step;
 mod incident;
 mod lasting;
 mod late_promotion;
+mod refilled;
 mod returns;
+mod sequences;
 mod unreached;
 mod unseen;

@@ -92,3 +92,35 @@ fn a_replica_that_slept_through_many_masters_is_not_elected() {
         assert_eq!(run.fail_over(), 1);
     });
 }
+
+/// Its flags make it a replica of the old master, which has accepted other writes than the third server has.
+#[test]
+fn a_master_that_lost_its_log_and_replayed_another_gives_its_replicas_a_full_copy() {
+    play(&[Servers::Ledisdb], |run| {
+        run.inject(Fault::Hang(0));
+        run.wait_for("a failover", |world| world.recorded() != 0);
+        run.run_for(SECOND * 2);
+        run.operate(Operation::Pause { ms: Some(7_000) });
+        run.run_for(SECOND / 10);
+        let master = run.recorded();
+        run.inject_all(&[Fault::Kill(master), Fault::ReturnEmpty(master)]);
+        run.run_for(SECOND / 10);
+        run.inject(Fault::Wake(0));
+        run.run_for(SECOND * 30);
+    });
+}
+
+/// Its flags make it a replica of the old master, which is read-only and has all data.
+#[test]
+fn a_master_that_lost_its_log_replays_all_of_it_before_it_gets_its_role_back() {
+    let script = |run: &mut Incident| {
+        run.inject_all(&[Fault::Kill(2), Fault::ReturnEmpty(2)]);
+        run.operate(Operation::Switchover { to: Some(1) });
+        run.wait_for("the promotion", |world| world.recorded() == 1);
+        let log = run.server(0).data().len();
+        run.inject_all(&[Fault::Kill(2), Fault::Kill(1), Fault::ReturnEmpty(1)]);
+        run.run_for(SECOND * 5);
+        assert!(run.server(run.recorded()).data().len() >= log);
+    };
+    play(&[Servers::Ledisdb], keeping_data(script));
+}

@@ -9,9 +9,6 @@ const HOLDER: usize = 1;
 /// The replica that copies the empty master.
 const COPY: usize = 2;
 
-/// Far more than clients write during the incident.
-const KEYS: usize = 1_200;
-
 /// Why the nodes see nothing.
 #[derive(Clone, Copy, Debug)]
 enum Blindness {
@@ -37,18 +34,6 @@ impl Blindness {
     }
 }
 
-/// Requires that some server still has the group's data after the script.
-fn play_with_data(script: impl Fn(&mut Incident) + Sync) {
-    play(&Servers::ALL, |run| {
-        assert!(run.run_until(SECOND * 600, |world| world.server(HOLDER).data().len() > KEYS));
-        let held = run.server(HOLDER).data()[KEYS / 2].value;
-        script(run);
-        run.run_for(SECOND * 30);
-        let has_it = |at| run.server(at).data().iter().any(|write| write.value == held);
-        assert!((0..3).any(has_it), "no server has the data");
-    });
-}
-
 fn empty_the_master(run: &mut Incident) {
     run.cut(Place::Server(HOLDER), Place::Server(MASTER));
     run.inject_all(&[Fault::Kill(MASTER), Fault::ReturnEmpty(MASTER)]);
@@ -58,15 +43,18 @@ fn empty_the_master(run: &mut Incident) {
 /// `unseen` happens right before the nodes see again, and `then` right after that.
 fn play_blind(unseen: &[Fault], then: impl Fn(&mut Incident) + Sync) {
     for blindness in Blindness::ALL {
-        play_with_data(|run| {
-            let (begin, end): (Vec<_>, Vec<_>) =
-                (0..run.nodes()).flat_map(|node| blindness.faults(node)).unzip();
-            run.inject_all(&begin);
-            empty_the_master(run);
-            run.inject_all(unseen);
-            run.inject_all(&end);
-            then(run);
-        });
+        play(
+            &Servers::ALL,
+            keeping_data(|run| {
+                let (begin, end): (Vec<_>, Vec<_>) =
+                    (0..run.nodes()).flat_map(|node| blindness.faults(node)).unzip();
+                run.inject_all(&begin);
+                empty_the_master(run);
+                run.inject_all(unseen);
+                run.inject_all(&end);
+                then(run);
+            }),
+        );
     }
 }
 
@@ -118,16 +106,19 @@ fn the_master_crashes_and_a_failover_is_requested_at_once() {
 fn the_master_fails_again_after_a_pause_while_the_holder_hangs() {
     let restart = [Fault::Kill(MASTER), Fault::ReturnEmpty(MASTER)];
     for faults in [&[Fault::Kill(MASTER)], &[Fault::Hang(MASTER)], &restart[..]] {
-        play_with_data(|run| {
-            run.operate(Operation::Pause { ms: Some(8_000) });
-            run.run_for(SECOND);
-            run.inject(Fault::Hang(HOLDER));
-            empty_the_master(run);
-            for _ in 0..3 {
-                run.run_for(SECOND * 7);
-                run.inject_all(faults);
-            }
-            run.inject(Fault::Wake(HOLDER));
-        });
+        play(
+            &Servers::ALL,
+            keeping_data(|run| {
+                run.operate(Operation::Pause { ms: Some(8_000) });
+                run.run_for(SECOND);
+                run.inject(Fault::Hang(HOLDER));
+                empty_the_master(run);
+                for _ in 0..3 {
+                    run.run_for(SECOND * 7);
+                    run.inject_all(faults);
+                }
+                run.inject(Fault::Wake(HOLDER));
+            }),
+        );
     }
 }

@@ -176,10 +176,10 @@ fn a_second_ledisdb_master_is_a_candidate_only_if_the_open_failover_promoted_it(
         let mut case = Case::new();
         case.entry.lineage.clear();
         case.hear(1, of_ledisdb(master(at(0))));
-        case.hear(2, of_ledisdb(facts.clone()));
         case.entry = with_see(at(11), &case.entry, &case.watches, &case.policy, |see| {
-            see.record.open_saga(addr(2), None, see.new_history(kind, String::new()))
+            see.open_saga(&addr(2), see.new_history(kind, String::new()))
         });
+        case.hear(2, of_ledisdb(facts.clone()));
         assert_eq!(case.chosen(), chosen, "{kind:?} {:?}", facts.role);
     }
 }

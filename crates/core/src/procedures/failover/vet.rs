@@ -61,9 +61,7 @@ impl Failover {
         self.hold.end();
         let history = begin_history(see, seen, self.noticed_at(see.now), election);
         let reason = history.reason.as_str().into();
-        let mut decision =
-            see.record.open_saga(candidate.clone(), see.run_id_of(&candidate), history);
-        see.note_other_data(&mut decision, &candidate);
+        let decision = see.open_saga(&candidate, history);
         let (id, deadline) = (plan.take_id(), see.now + see.policy.before_failover_timeout);
         let (group, old_master) = (see.name.clone(), see.record.master.clone());
         plan.push(Action::Vet { group, id, old_master, candidate, reason, deadline });

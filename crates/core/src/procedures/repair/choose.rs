@@ -134,12 +134,15 @@ impl Repair {
             steps: vec![Step { note, ..Step::first(name, addr, see.ctx.me) }],
             ..see.new_history(need.kind, need.why)
         };
-        let mut entry = see.record.open_saga(addr.clone(), see.run_id_of(addr), history);
+        let mut entry = see.open_saga(addr, history);
         if need.by_hand {
             count_undone(&mut entry, see.now);
         }
         entry.edit(addr, |known| known.copy = copy_decided(plan, addr));
-        if is_master && watch.is_some_and(Watch::lost_writes) {
+        // As a replica it may have made up for the loss with the writes of another master.
+        let has_lost =
+            |watch: &Watch| watch.lost_writes() || watch.keys_before(see.reign.since()).is_some();
+        if is_master && watch.is_some_and(has_lost) {
             see.owe_copies_of(addr, &mut entry);
         }
         plan.propose(what, entry, None);

@@ -81,7 +81,7 @@ fn of_second_master(see: &See<'_>, addr: &Addr, known: &Known, watch: &Watch) ->
     let master = &see.record.master;
     let (what, by_hand) = if see.is_the_master_itself(addr) {
         return None;
-    } else if known.abandoned.is_some() {
+    } else if known.abandoned.is_some() && !see.was_promoted_by_hand(addr) {
         ("became a master by a promotion that was abandoned", false)
     } else if !known.attached {
         let why = format!("{addr} is a master that was never seen as a member of this group");

@@ -159,11 +159,23 @@ fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Optio
     if let Some(why) = see.restart_in_doubt() {
         return Some(why);
     }
+    if let Some(of) = followed.filter(|of| replays_lost_log(see, facts, of)) {
+        return Some(format!(
+            "{what}, and is still replaying the log of that server; wait for that, or force a failover to {of}"
+        ));
+    }
     let (other, keys) = see.holder_of_more(master, NOTHING_SHARE)?;
     Some(format!(
         "{what}, and has almost no data, while {other} has {}: choose the master with a failover",
         see.manners().amount(keys)
     ))
+}
+
+/// Whether the recorded master has lost writes, and is getting them back from `of`. A promotion would end that.
+fn replays_lost_log(see: &See<'_>, facts: &Facts, of: &Addr) -> bool {
+    see.master().is_some_and(Watch::lost_writes)
+        && facts.link_up()
+        && see.watches.current(of).is_some_and(|source| source.offset > facts.offset)
 }
 
 /// A master that prevents the recorded master, now a replica, from being promoted again: it has the same data, or the

@@ -195,6 +195,7 @@ pub(super) fn draft_failover(
             "{best} would be promoted automatically; writes that {target} lacks are lost"
         ));
     }
+    warnings.extend(see.describe_empty_successor(target));
     let against =
         see.facts_of(target).into_iter().flat_map(|facts| drawbacks(&contest, target, facts));
     warnings.extend(against.map(|why| format!("{target} {}", why.describe())));

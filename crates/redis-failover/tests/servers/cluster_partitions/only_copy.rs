@@ -4,10 +4,7 @@ use super::*;
 
 impl Stage {
     fn wait_until_said(&self, words: &str) {
-        self.cluster.node(self.cluster.leader()).wait_for(&self.name, PATIENCE, |view| {
-            let why = view["diagnosis"]["not_acting_because"].as_str().unwrap_or_default();
-            view["status"] == "active" && why.contains(words)
-        });
+        self.cluster.node(self.cluster.leader()).wait_until_said(&self.name, words);
     }
 
     /// Waits until all servers follow the first replica, and have this key. It is the master of the next round.
@@ -21,17 +18,13 @@ impl Stage {
     }
 }
 
-fn fill(server: &Server, keys: &str) {
-    server.cmd(&["EVAL", "for i = 1, ARGV[1] do redis.call('SET', i, i) end", "0", keys]);
-}
-
 #[test]
 fn the_copy_of_an_empty_master_is_not_promoted_while_the_replica_with_the_data_is_not_eligible() {
     // A replica writes no dump, so each master restarts empty.
     let options =
         Options::new().set("repl-ping-replica-period", "1").set("repl-diskless-load", "swapdb");
     let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 2, &options, &[]) else { return };
-    fill(&stage.group.master, "1000");
+    stage.group.master.fill(1000);
     stage.group.wait_in_step();
     for _ in 0..3 {
         stage.request("pause", "");
@@ -39,7 +32,7 @@ fn the_copy_of_an_empty_master_is_not_promoted_while_the_replica_with_the_data_i
         stage.group.master.kill9();
         stage.network.cut(stage.master_host(), stage.replica_host(0));
         stage.group.master.restart();
-        fill(&stage.group.master, "50");
+        stage.group.master.fill(50);
         wait_until("the other replica has copied the empty master", PATIENCE, || {
             stage.group.replicas[1].try_cmd(&["DBSIZE"]).ok().filter(|keys| keys == "50")
         });
@@ -52,7 +45,7 @@ fn the_copy_of_an_empty_master_is_not_promoted_while_the_replica_with_the_data_i
         stage.cluster.wait_masters(&[&stage.group.replicas[0].addr()], PATIENCE);
         stage.network.heal(stage.master_host(), stage.replica_host(0));
         stage.group.master.restart();
-        stage.end_round("1000");
+        stage.end_round("key:1000");
     }
 }
 
@@ -84,5 +77,35 @@ fn a_replica_that_was_promoted_by_hand_keeps_its_writes_through_a_switchover() {
 
         stage.request("failover", &format!(r#"{{"to":"{interim}","force":true}}"#));
         stage.end_round(key);
+    }
+}
+
+#[test]
+fn a_forced_failover_to_an_empty_replica_can_be_taken_back_after_clients_have_written() {
+    let options = Options::new().set("repl-diskless-load", "swapdb");
+    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 1, &options, &[]) else { return };
+    let leader = stage.cluster.leader();
+    for round in 1..=3 {
+        let (full, empty) = (stage.group.master.addr(), stage.group.replicas[0].addr());
+        stage.group.master.fill(10_000);
+        stage.network.cut(stage.master_host(), stage.replica_host(0));
+        stage.group.replicas[0].kill9();
+        stage.wait_for_state(leader, &empty, "down");
+        stage.group.replicas[0].restart();
+        stage.wait_for_state(leader, &empty, "up");
+        let path = format!("/v1/groups/{}/failover", stage.name);
+        let body = format!(r#"{{"to":"{empty}","force":true}}"#);
+        let answer = stage.cluster.node(leader).post(&path, &body).body;
+        assert!(answer.contains("clients will not find their data"), "{answer}");
+        stage.network.heal(stage.master_host(), stage.replica_host(0));
+
+        stage.group.replicas[0].fill(round * 1_000);
+        // A node counts the keys of a server when it connects.
+        stage.group.replicas[0].cmd(&["CLIENT", "KILL", "TYPE", "normal"]);
+        stage.wait_until_said(&format!("more than {}", round * 1_000));
+        stage.request("failover", &format!(r#"{{"to":"{full}","force":true}}"#));
+        let servers: Vec<&Server> = stage.group.servers().collect();
+        wait_until_settled(&stage.cluster, &stage.name, &servers, &full);
+        assert_eq!(stage.group.replicas[0].cmd(&["GET", "key:10000"]), "10000");
     }
 }

@@ -197,7 +197,7 @@ fn an_old_master_follows_an_unreached_successor_that_was_empty_when_the_nodes_st
     let Some(mut stage) = Stage::set(3, 1) else { return };
     let leader = stage.cluster.leader();
     let new = stage.group.replicas[0].addr();
-    stage.group.master.cmd(&["EVAL", "for i = 1, 5000 do redis.call('SET', i, i) end", "0"]);
+    stage.group.master.fill(5000);
     stage.group.master.cmd(&["SAVE"]);
     stage.group.wait_in_step();
     stage.network.cut(stage.node_host(leader), stage.replica_host(0));
