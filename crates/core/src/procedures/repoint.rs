@@ -313,6 +313,13 @@ fn reason_to_stop(see: &See<'_>) -> Option<String> {
     if see.watches.is_down(master) && see.reached_by(master).is_none() {
         return Some("the leader lost the new master while its replicas were repointed".to_owned());
     }
+    // Only a repair undoes a promotion by hand, and it must not wait for a slow link.
+    let has_left = |(addr, watch): &(&Addr, &Watch)| {
+        watch.takes_writes() && !watch.returned() && see.members.followed(addr).is_some()
+    };
+    if let Some((addr, _)) = see.others().find(has_left) {
+        return Some(format!("{addr} was made a master by hand before every replica was verified"));
+    }
     let since = see.term.since().max(see.reign.since());
     let is_replica = see.facts_since(master, since).is_some_and(|facts| !facts.is_master());
     // A replica that is pointed at a master without its data loses its own.

@@ -438,3 +438,17 @@ fn a_master_made_by_hand_keeps_its_writes_if_the_recorded_one_restarted_unseen()
         assert!(!is_kept || why(&desk).contains("may have writes"), "{}", why(&desk));
     }
 }
+
+#[test]
+fn a_promotion_by_hand_is_undone_although_a_failover_still_waits_for_a_link() {
+    let mut desk = Desk::new();
+    desk.server(3).broken = true;
+    desk.kill(1);
+    desk.pass(1_000);
+    assert!(desk.master() == 2 && desk.entry().saga.is_some());
+    desk.promote_by_hand(3);
+    desk.pass(9_000);
+    assert_eq!(desk.server(3).follows, None);
+    desk.pass(3_000);
+    assert_eq!(desk.server(3).follows, Some(2));
+}
