@@ -8,11 +8,10 @@ use crate::knowledge::amounts::{
     EMPTY_SHARE, KEYS_MIN, NOTHING_SHARE, describe_keys, is_less, is_negligible,
 };
 use crate::mutation::Mutation;
-use crate::time::Time;
 
 /// The key counts of the process that is the recorded master now.
 struct MasterKeys {
-    /// What it did not get from its own clients. 0 after a restart in which it may have lost more than half.
+    /// See [`Watch::keys_inherited`](crate::watch::Watch::keys_inherited).
     inherited: u64,
     most: u64,
 }
@@ -25,8 +24,9 @@ impl See<'_> {
         }
         let (master, keys) = (&self.record.master, self.keys_at_risk(addr)?);
         Some(format!(
-            "{addr} has {}, but {master}, the recorded master, never had more than {}: it is not told to follow, \
-             which would delete its data; a forced failover to it keeps the data, and forgetting it gives them up",
+            "{addr} has {}, but {master}, the recorded master, was never seen with more than {}: it is not told to follow, \
+             which would delete its data; a forced failover to it keeps the data, and pointing it at {master} or \
+             forgetting it gives them up",
             self.manners().amount(keys),
             self.keys_of_master()?.most
         ))
@@ -41,27 +41,25 @@ impl See<'_> {
         let loaded = other.facts().filter(|_| counts_writes).map(|facts| facts.offset);
         let elsewhere = self.facts_from_other_node(addr).and_then(|(_, facts)| facts.keys);
         let keys = elsewhere.or(other.keys_now()).or(loaded)?;
-        // Keys may have expired before the master was first counted. A count of writes does not fall in that way.
-        let began_without = counts_writes || is_negligible(master.inherited.min(master.most), keys);
-        let is_missed = began_without && is_less(master.most, keys, EMPTY_SHARE);
+        // A promotion gives up what the replica lacked, unless that is almost everything. Where writes are counted, a replica
+        // with less than half is only promoted by force.
+        let was_given_up =
+            !counts_writes && !is_negligible(master.inherited.min(master.most), keys);
+        let is_missed = is_less(master.most, keys, EMPTY_SHARE) && !was_given_up;
         (is_missed && keys >= KEYS_MIN && !self.policy.has(Mutation::EmptyIsFollowed))
             .then_some(keys)
     }
 
-    /// `None` while no node has counted them.
+    /// `None` if this node has read the process, and no node has counted its keys.
     fn keys_of_master(&self) -> Option<MasterKeys> {
         let (addr, watch) = (&self.record.master, self.master()?);
         let elsewhere = self.facts_from_other_node(addr).map(|(_, facts)| facts);
         if let Some(unread) = elsewhere.filter(|facts| facts.run_id != self.run_id_here(addr)) {
             // The counts of this node are those of another process.
-            let most = unread.keys.unwrap_or(0);
-            let has_restarted = unread.run_id != self.record.master_run_id;
-            return Some(MasterKeys { inherited: if has_restarted { 0 } else { most }, most });
+            return Some(MasterKeys { inherited: 0, most: unread.keys.unwrap_or(0) });
         }
         let most = watch.keys_now().or_else(|| elsewhere?.keys)?.max(self.most_keys_of_master());
-        let (inherited, before) = (watch.keys_inherited(), watch.keys_before(Time::ZERO));
-        let has_lost = before.is_some_and(|before| is_less(inherited, before, EMPTY_SHARE));
-        Some(MasterKeys { inherited: if has_lost { 0 } else { inherited }, most })
+        Some(MasterKeys { inherited: watch.keys_inherited(), most })
     }
 
     /// Whether an instance needs a full copy of what the recorded master has, and runs a version that cannot read it. An

@@ -71,8 +71,8 @@ impl Plan<'_> {
         let back_at = watch.comeback().and_then(|comeback| comeback.earliest).unwrap_or_default();
         let (since, master_since) = match see.keys_at_risk(addr) {
             None => (back_at, Time::ZERO),
-            // The master seems to have far less. That has to hold after the last change of roles, and with the
-            // master counted last.
+            // The master seems to have far less. That has to hold after the last change of roles, and with the master
+            // counted last.
             Some(_) => (
                 back_at.max(watch.follows_since()).max(see.reign.since()),
                 watch.keys_counted_at().unwrap_or_default(),

@@ -45,9 +45,12 @@ impl Watch {
         self.keys.first
     }
 
-    /// How many keys a master got from its disk or from another master, and not from its clients.
+    /// The highest key count that a master had while it was a replica. 0 if this node has not seen that, or if the server had
+    /// lost more than half of its keys in a restart.
     pub(crate) fn keys_inherited(&self) -> u64 {
-        self.keys.most_as_replica.max(self.keys.first.unwrap_or(0))
+        let KeyCounts { most_as_replica, before, .. } = self.keys;
+        let has_lost = before.is_some_and(|(had, _)| most_as_replica < had / 2);
+        if has_lost { 0 } else { most_as_replica }
     }
 
     /// The lower of the first and the last key count. Clients begin to fill an emptied master at once.

@@ -152,7 +152,7 @@ fn a_server_that_restarted_empty_is_not_adopted_when_the_master_has_copied_it() 
 #[test]
 fn a_master_that_lost_its_keys_gets_no_follower_that_has_twice_as_many() {
     // With few keys at the start it is almost empty, and with more it has loaded an old dump.
-    for at_start in [3, MANY / 10] {
+    for (at_start, node_restarts) in [(3, false), (MANY / 10, false), (MANY / 10, true)] {
         let mut desk = Desk::new();
         desk.server(1).keys = MANY;
         desk.pass(3_000);
@@ -160,7 +160,10 @@ fn a_master_that_lost_its_keys_gets_no_follower_that_has_twice_as_many() {
         desk.pass(3_000);
         lose_keys(&mut desk, 2);
         (desk.server(2).keys, desk.server(2).life) = (at_start, 1);
-        desk.handle(Event::Ended { addr: addr(2) });
+        match node_restarts {
+            true => desk.restart(),
+            false => desk.handle(Event::Ended { addr: addr(2) }),
+        }
         desk.pass(70_000);
         desk.start(1);
         for (keys, follows) in [(MANY / 10, None), (MANY / 2 - 1, None), (MANY / 2, Some(2))] {

@@ -164,7 +164,7 @@ fn after_a_failover_from_a_full_master() -> Desk {
 fn it_keeps_its_data_if_the_recorded_master_has_almost_none() {
     const UNREACHED: u16 = 9;
     for recorded in [REPLICA, UNREACHED] {
-        for (keys, is_demoted) in [(5_000, false), (500, true)] {
+        for (keys, is_demoted) in [(5_000, false), (100, false), (99, true)] {
             let mut desk = after_a_failover_from_a_full_master();
             if recorded == UNREACHED {
                 desk.servers.extend([REPLICA, UNREACHED].map(|port| (port, Server::Unreachable)));

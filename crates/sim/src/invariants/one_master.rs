@@ -47,6 +47,8 @@ pub(crate) struct OneMaster {
     attached: Vec<bool>,
     /// The process of each server that was promoted manually, and was a master while the recorded master was away.
     substitute_in: Vec<Option<u32>>,
+    /// The recorded master and its process at the last observation. A restart can be over before the next one.
+    last_master: Option<(usize, u32)>,
     /// The last process of each server that was certainly read as a replica of the recorded master.
     followed_in: Vec<u32>,
     /// The servers that were the recorded master once.
@@ -152,6 +154,11 @@ impl OneMaster {
                     && truth.servers[other].role() == ModelRole::Replica(index)
             })
         };
+        let life = truth.servers[recorded].life();
+        let has_restarted = self
+            .last_master
+            .replace((recorded, life))
+            .is_some_and(|(of, was)| of == recorded && was != life);
         for (index, since) in self.second_master_since.iter_mut().enumerate() {
             let reached =
                 |server| truth.reachability.reached_by_all_for(server, truth.now).is_some();
@@ -173,7 +180,7 @@ impl OneMaster {
             };
             self.substitute_in[index]
                 .take_if(|life| index == recorded || !is_master || !seems_the_same(*life));
-            if by_hand && !(serves(recorded) && reached(recorded)) {
+            if by_hand && (has_restarted || !serves(recorded) || !reached(recorded)) {
                 self.substitute_in[index] = Some(server.life());
             }
             // If it was promoted right after a restart, it may be another server that began with a copy of the data.

@@ -120,6 +120,7 @@ fn a_master_that_lost_its_log_replays_all_of_it_before_it_gets_its_role_back() {
         let log = run.server(0).data().len();
         run.inject_all(&[Fault::Kill(2), Fault::Kill(1), Fault::ReturnEmpty(1)]);
         run.run_for(SECOND * 5);
+        assert_eq!(run.masters(), [run.recorded()]);
         assert!(run.server(run.recorded()).data().len() >= log);
     };
     play(&[Servers::Ledisdb], keeping_data(script));

@@ -1,8 +1,9 @@
-//! A few random faults in quick succession, in a group with much data. They can wipe all servers, and replicas can copy an
-//! empty master by themselves. But the data must not be lost because a server that had them was told to follow one with
+//! A few random faults and requests in quick succession, in a group with much data. They can wipe all servers, and replicas can
+//! copy an empty master by themselves. But the data must not be lost because a server that had them was told to follow one with
 //! less than half as much.
 //!
-//! The long runs of the seeds rarely get there, because most of their faults are far apart.
+//! The long runs of the seeds rarely get there, because most of their faults are far apart. About one sequence in 3,000 meets
+//! a limit that `docs/failover.md` or `docs/ledisdb.md` names, so compare a failure in a larger sample with these pages first.
 
 use failover_sim::on_all_cores;
 use fastrand::Rng;
@@ -19,7 +20,7 @@ const PAUSES: [Duration; 4] = [Duration::ZERO, TICK, SECOND, Duration::from_secs
 
 fn inject_any(run: &mut Incident, rng: &mut Rng) {
     let (at, leader) = (rng.usize(..3), run.leader().unwrap_or(0));
-    match rng.u8(..18) {
+    match rng.u8(..22) {
         0..2 => run.inject(Fault::Kill(at)),
         2..4 => run.inject_all(&[Fault::Kill(at), Fault::Return(at)]),
         4..8 => run.inject_all(&[Fault::Kill(at), Fault::ReturnEmpty(at)]),
@@ -30,7 +31,11 @@ fn inject_any(run: &mut Incident, rng: &mut Rng) {
         14 => run.inject_all(&[Fault::KillNode(leader), Fault::StartNode(leader)]),
         15 => run.operate(Operation::Pause { ms: Some(7_000) }),
         16 => run.operate(Operation::Failover { to: None, force: false }),
-        17.. => run.operate(Operation::Switchover { to: None }),
+        17..19 => run.operate(Operation::Failover { to: Some(at), force: true }),
+        19..21 if run.server(at).is_link_up() && run.server(at).is_serving() => {
+            run.operate(Operation::PromoteByHand(at));
+        }
+        19.. => run.operate(Operation::Switchover { to: None }),
     }
 }
 
