@@ -164,6 +164,6 @@ fn an_emptied_server_is_not_adopted_after_a_pause_while_a_replica_has_the_data()
             why.is_some_and(|why| why.contains("has much less data than"))
         });
         assert_eq!(daemon.get("/master").body, name);
-        assert_eq!(group.replicas[1].cmd(&["GET", "500"]), "500");
+        assert_eq!(group.replicas[1].cmd(&["GET", "key:500"]), "500");
     });
 }

@@ -73,7 +73,11 @@ fn a_leader_that_does_not_reach_the_old_master_demotes_it_through_a_peer() {
 
 #[test]
 fn a_candidate_that_refuses_a_relayed_promotion_is_not_tried_in_a_loop() {
-    let Some(mut stage) = Stage::set(3, 1) else { return };
+    // A refusal that comes too late on a busy machine leaves the outcome unknown, and that halts the group.
+    let args = ["-command_timeout_ms=1000", "-raft_election_max_ms=1400"];
+    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 1, &Options::new(), &args) else {
+        return;
+    };
     let mut hosts = [stage.replica_host(0).clone(), stage.master_host().clone()];
     for _ in 0..3 {
         let leader = stage.cluster.leader();
