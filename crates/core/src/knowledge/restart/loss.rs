@@ -48,7 +48,13 @@ impl See<'_> {
                 "no instance that answers has more data: a replica that follows it has copied what is left"
             }
         };
-        let reason = format!("{}, and {who}; only a backup can restore the data", loss.what);
+        let absent =
+            self.others().find(|(addr, _)| self.record.is_attached(addr) && !self.serves(addr));
+        let unless = absent
+            .map(|(addr, _)| format!(", unless {addr} returns with them"))
+            .unwrap_or_default();
+        let reason =
+            format!("{}, and {who}; only a backup can restore the data{unless}", loss.what);
         Some(HistoryEntry {
             cause: Diagnosis::MasterRestartedEmpty.name().to_owned(),
             outcome: Outcome::Failed,
