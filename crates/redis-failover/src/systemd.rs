@@ -17,6 +17,9 @@ use crate::published::Published;
 /// Maximum pause between two status lines. Each is made from all groups.
 const STATUS_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
+/// How long the end of the program waits for its last message to be sent.
+const STOPPING_WAIT: Duration = Duration::from_secs(1);
+
 /// The connection to systemd. Does nothing if systemd did not start the program.
 #[derive(Clone, Debug)]
 pub struct Systemd {
@@ -28,7 +31,8 @@ pub struct Systemd {
 enum ServiceChange {
     Reloading,
     Reloaded,
-    Stopping,
+    /// The sender is told when the message is out.
+    Stopping(Sender<()>),
 }
 
 impl Systemd {
@@ -61,9 +65,12 @@ impl Systemd {
         self.report(ServiceChange::Reloaded);
     }
 
-    /// Reports that the program is stopping.
+    /// Reports that the program is stopping. Blocks until that is sent, for one second at most, because the process may end
+    /// right afterwards.
     pub fn stopping(&self) {
-        self.report(ServiceChange::Stopping);
+        let (sent, was_sent) = mpsc::channel();
+        self.report(ServiceChange::Stopping(sent));
+        let _ = was_sent.recv_timeout(STOPPING_WAIT);
     }
 
     fn report(&self, change: ServiceChange) {
@@ -93,7 +100,10 @@ impl NotifySocket {
                     self.notify(&[&[NotifyState::Reloading], now.as_slice()].concat());
                 }
                 Ok(ServiceChange::Reloaded) => self.notify(&[NotifyState::Ready]),
-                Ok(ServiceChange::Stopping) => self.notify(&[NotifyState::Stopping]),
+                Ok(ServiceChange::Stopping(sent)) => {
+                    self.notify(&[NotifyState::Stopping]);
+                    let _ = sent.send(());
+                }
                 Err(RecvTimeoutError::Disconnected) => return,
                 Err(RecvTimeoutError::Timeout) => {
                     if watchdog.is_some_and(|limit| published.since_last_round() < limit / 2) {
