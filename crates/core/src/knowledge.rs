@@ -342,6 +342,12 @@ impl See<'_> {
         identity::follows_recorded(&self.record, &self.watches, addr, facts)
     }
 
+    /// See [`Facts::needs_full_copy`]; by the last readings of an instance and of the recorded master.
+    pub(crate) fn needs_full_copy(&self, addr: &Addr) -> bool {
+        let both = self.watches.facts(addr).zip(self.facts_of(&self.record.master));
+        both.is_some_and(|(facts, master)| facts.needs_full_copy(master))
+    }
+
     /// Whether it receives the writes of the recorded master, directly or indirectly.
     pub(crate) fn is_fed(&self, facts: &Facts) -> bool {
         facts.link_up()

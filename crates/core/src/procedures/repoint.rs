@@ -1,5 +1,8 @@
 //! The last part of a failover or a switchover: points the other replicas at the new master, `parallel_syncs` at a time, and
 //! verifies each. What is left over is repaired later.
+//!
+//! A replica that can continue from its own data does not wait for the full copy of another one. Meanwhile the new master would
+//! have no replica, and its backlog would move on until this replica needs a full copy too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,6 +38,8 @@ struct Progress {
     since: Time,
     /// The last in the list goes first.
     waiting: Vec<Addr>,
+    /// Instances that could not be told at first.
+    left_out: Vec<Addr>,
     active: BTreeMap<Addr, Active>,
     /// Replicas that could not be repointed, and since when.
     failed: BTreeMap<Addr, Time>,
@@ -46,6 +51,8 @@ struct Progress {
 #[derive(Debug)]
 struct Active {
     since: Time,
+    /// It was known to need a full copy when it was told.
+    needed_copy: bool,
     /// The result of its command was received.
     has_result: bool,
     /// Why it is not known whether the command was executed.
@@ -60,15 +67,12 @@ impl Repoint {
             return self.finish(plan, Some(&why));
         }
         if self.0.is_none() {
-            self.0 = choose_replicas(plan).map(|waiting| Progress {
-                since: see.now,
-                waiting,
-                ..Progress::default()
-            });
+            self.0 = Progress::begin(plan);
         }
         let Some(progress) = &mut self.0 else { return };
         progress.verify_links(plan);
         progress.demote_returned(plan);
+        progress.add_returned_replicas(see);
         progress.start_next(plan);
         let deadline = progress.since + see.policy.failover_timeout;
         if see.now >= deadline {
@@ -166,6 +170,30 @@ impl Repoint {
 }
 
 impl Progress {
+    /// Chooses the replicas and their order; `None` until the new master has answered as one.
+    fn begin(plan: &mut Plan<'_>) -> Option<Self> {
+        let see = plan.see;
+        let master = &see.record.master;
+        if !see.facts_since(master, see.term.since()).is_some_and(Facts::is_master) {
+            // Another leader promoted it, and it may have died together with that leader. No instance is demoted for a dead master.
+            plan.read_anywhere(master, see.term.since().max(see.reign.since()));
+            return None;
+        }
+        let (mut waiting, left_out): (Vec<Addr>, _) = see
+            .others()
+            .rev()
+            .map(|(addr, _)| addr.clone())
+            .partition(|addr| can_follow(see, addr));
+        // The old master of a switchover goes first, because clients still use it; then the instances that answer, since the
+        // others may delay everything. Where histories are not compared the old master goes last: it passes on new writes, and a
+        // replica that gets them that way has more than the new master began with.
+        waiting.sort_by_key(|addr| {
+            let was_master = Some(addr) == see.record.switched_from();
+            (was_master == see.manners().finds_common, see.watches.serving(addr).is_some())
+        });
+        Some(Self { since: see.now, waiting, left_out, ..Self::default() })
+    }
+
     fn verify_links(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
         let mut failed = Vec::new();
@@ -241,10 +269,19 @@ impl Progress {
         }
     }
 
+    /// Repairs begin only after this change, so a replica that comes back meanwhile joins the others.
+    fn add_returned_replicas(&mut self, see: &See<'_>) {
+        let is_back = |addr: &mut Addr| {
+            let followed =
+                see.watches.current(addr).and_then(|facts| see.record.followed_by(facts));
+            followed.is_some_and(|of| *of != see.record.master) && can_follow(see, addr)
+        };
+        self.waiting.extend(self.left_out.extract_if(.., is_back));
+    }
+
     fn start_next(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
-        while !self.waiting.is_empty()
-            && self.count_syncs(see) < see.policy.parallel_syncs
+        while self.waiting.iter().any(|addr| self.has_room_for(see, addr))
             && confirm_master(plan)
             && let Some(addr) = self.take_next(plan)
         {
@@ -259,32 +296,36 @@ impl Progress {
         }
     }
 
-    /// How many replicas are copying data, or about to. One that cannot connect must not leave the new master without replicas.
-    fn count_syncs(&self, see: &See<'_>) -> usize {
-        let syncs = |(addr, active): &(&Addr, &Active)| {
-            let facts = see.watches.facts(addr);
-            let needs_copy =
-                facts.zip(see.master_facts()).is_some_and(|(facts, of)| facts.needs_full_copy(of));
-            let patience = if needs_copy { COPY_PATIENCE } else { LINK_PATIENCE };
-            see.now < active.since + patience || facts.is_some_and(Facts::is_syncing)
+    /// Whether fewer than `parallel_syncs` replicas delay the next one. One that cannot connect does so only for a while.
+    fn has_room_for(&self, see: &See<'_>, next: &Addr) -> bool {
+        let delays = |(addr, active): &(&Addr, &Active)| {
+            let patience = if see.needs_full_copy(addr) { COPY_PATIENCE } else { LINK_PATIENCE };
+            let syncs = see.now < active.since + patience
+                || see.watches.facts(addr).is_some_and(Facts::is_syncing);
+            syncs && (!active.needed_copy || see.needs_full_copy(next))
         };
-        self.active.iter().filter(syncs).count()
+        self.active.iter().filter(delays).count() < see.policy.parallel_syncs
     }
 
-    /// The first waiting replica whose key count is not awaited.
+    /// The first waiting replica that has room, and whose key count is not awaited.
     fn take_next(&mut self, plan: &mut Plan<'_>) -> Option<Addr> {
         let see = plan.see;
         let others_remain = self.active.len() + self.waiting.len() > 1;
         let goes_last =
             see.record.switched_from().filter(|_| others_remain && !see.manners().finds_common);
-        let is_ready = |addr: &Addr| Some(addr) != goes_last && !plan.awaits_counts_to_follow(addr);
+        let is_ready = |addr: &Addr| {
+            Some(addr) != goes_last
+                && self.has_room_for(see, addr)
+                && !plan.awaits_counts_to_follow(addr)
+        };
         let next = self.waiting.iter().rposition(is_ready)?;
         Some(self.waiting.remove(next))
     }
 
     fn send_follow(&mut self, plan: &mut Plan<'_>, addr: Addr) {
         plan.command(&addr, plan.see.follow_command(&addr), Owner::Repoint);
-        self.active.insert(addr, Active { since: plan.see.now, has_result: false, unknown: None });
+        let (since, needed_copy) = (plan.see.now, plan.see.needs_full_copy(&addr));
+        self.active.insert(addr, Active { since, needed_copy, has_result: false, unknown: None });
     }
 
     fn give_up(&mut self, plan: &mut Plan<'_>, addr: &Addr, why: &str) {
@@ -327,40 +368,22 @@ fn reason_to_stop(see: &See<'_>) -> Option<String> {
         .or_else(|| is_replica.then(|| "the new master became a replica".to_owned()))
 }
 
-/// The replicas to repoint, the first one last; `None` until the new master has answered as one.
-fn choose_replicas(plan: &mut Plan<'_>) -> Option<Vec<Addr>> {
-    let see = plan.see;
-    let master = &see.record.master;
-    if !see.facts_since(master, see.term.since()).is_some_and(Facts::is_master) {
-        // Another leader promoted it, and it may have died together with that leader. No instance is demoted for a dead master.
-        plan.read_anywhere(master, see.term.since().max(see.reign.since()));
-        return None;
-    }
-    let can_follow = |(addr, watch): &(&Addr, &Watch)| {
-        watch.shown_state() != State::Down
+/// Whether an instance can be pointed at the new master as a part of the change.
+fn can_follow(see: &See<'_>, addr: &Addr) -> bool {
+    let Some(watch) = see.watches.get(addr) else { return false };
+    watch.shown_state() != State::Down
             && watch.last_reply().is_some()
             && !watch.facts().is_some_and(Facts::reads_copy)
-            // It would refuse the command, and only count as failed. It is pointed at the master when it serves.
+        // It would refuse the command, and only count as failed. It is pointed at the master when it serves.
             && !matches!(watch.how(), How::Loading | How::Auth)
-            // A full copy is a repair of its own: one after the other, and longer than a failover.
+        // A full copy is a repair of its own: one after the other, and longer than a failover.
             && see.copy_state(addr).is_none()
-            // An instance that was never seen attached may be the master of another group, and so may one that was given the
-            // address of another server.
+        // An instance that was never seen attached may be the master of another group, and so may one that was given the
+        // address of another server.
             && see.record.is_attached(addr)
             && see.is_ours(addr)
             && see.members.stood_in_for(addr).is_none()
-            && see.record.address_for(addr, master).is_some()
-    };
-    let mut replicas: Vec<Addr> =
-        see.others().rev().filter(can_follow).map(|(addr, _)| addr.clone()).collect();
-    // The old master of a switchover goes first, because clients still use it; then the instances that answer, since the
-    // others may delay everything. Where histories are not compared the old master goes last: it passes on new writes, and a
-    // replica that gets them that way has more than the new master began with.
-    replicas.sort_by_key(|addr| {
-        let was_master = Some(addr) == see.record.switched_from();
-        (was_master == see.manners().finds_common, see.watches.serving(addr).is_some())
-    });
-    Some(replicas)
+            && see.record.address_for(addr, &see.record.master).is_some()
 }
 
 /// How many bytes the old master of a failover loses, if these are its facts right after it was told to follow.

@@ -239,6 +239,7 @@ fn one_replica_is_copied_at_a_time() {
     for port in [2, 3] {
         desk.server(port).follows = Some(99);
         desk.server(port).broken = true;
+        desk.server(port).history = "of another master".to_owned();
     }
     desk.pass(20_000);
     assert_eq!(told(&desk).len(), 1, "the copy of the first is not there yet: {:?}", told(&desk));

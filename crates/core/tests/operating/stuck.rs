@@ -156,3 +156,49 @@ fn a_removal_is_refused_during_a_failover_and_when_the_broker_commits_nothing() 
     assert_eq!(refusal(&mut desk), RefusalCode::Busy);
     assert_eq!(desk.master(), 2);
 }
+
+/// Server 2 is the next master. The others follow server 1, and `copying` need a full copy that never ends.
+fn with_slow_copies(copying: &[u16]) -> Desk {
+    let mut desk = Desk::new();
+    for port in [4, 5] {
+        desk.servers.insert(port, desk.servers[&3].clone());
+    }
+    desk.pass(3_000);
+    desk.server(2).second_offset = Some(100);
+    for port in copying {
+        let server = desk.server(*port);
+        (server.broken, server.broken_secs, server.history) = (true, None, "other".to_owned());
+    }
+    desk.pass(3_000);
+    desk
+}
+
+#[test]
+fn a_full_copy_delays_only_other_full_copies_in_a_failover() {
+    let mut desk = with_slow_copies(&[3, 4]);
+    desk.kill(1);
+    desk.pass(500);
+    assert_eq!([3, 4, 5].map(|port| desk.servers[&port].follows), [Some(2), Some(1), Some(2)]);
+}
+
+#[test]
+fn a_full_copy_delays_only_other_full_copies_in_a_repair() {
+    let mut desk = with_slow_copies(&[3, 4]);
+    for port in [3, 4, 5, 1] {
+        desk.kill(port);
+    }
+    for port in [3, 4, 5] {
+        desk.start(port);
+    }
+    assert_eq!([3, 4, 5].map(|port| desk.servers[&port].follows), [Some(2), Some(1), Some(2)]);
+}
+
+#[test]
+fn a_replica_that_returns_during_a_failover_does_not_wait_for_a_full_copy() {
+    let mut desk = with_slow_copies(&[3]);
+    desk.kill(5);
+    desk.kill(1);
+    desk.pass(1_000);
+    desk.start(5);
+    assert_eq!((desk.servers[&5].follows, desk.entry().saga.is_some()), (Some(2), true));
+}

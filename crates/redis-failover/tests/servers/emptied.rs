@@ -262,3 +262,34 @@ fn an_empty_copy_is_not_promoted_in_a_group_that_was_filled_after_its_last_count
     group.master.restart();
     wait_until_whole(&daemon, &name, &group);
 }
+
+/// Until it follows, the new master has the only copy of each write.
+#[test]
+fn the_other_replica_does_not_wait_for_the_full_copy_of_the_emptied_master() {
+    on_each_kind(|kind| {
+        let mut group = filled(kind, 2, &Options::new());
+        let name = group.master.addr();
+        let daemon = guard(&group, &["-check_interval=100", "-crash_down_time=3"]);
+        for _ in 0..3 {
+            let view = wait_until_whole(&daemon, &name, &group);
+            let old = view["master"].as_str().expect("an address");
+            for server in group.servers() {
+                server.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "300"]);
+            }
+            // An earlier full copy may have left this file.
+            std::fs::remove_file(group.server(old).dir().join("data/dump.rdb")).ok();
+            group.server(old).cmd(&["CONFIG", "REWRITE"]);
+            crash(group.server_mut(old));
+            let view = daemon.wait_for(&name, PATIENCE, |view| view["master"] != old);
+            let new = group.server(view["master"].as_str().expect("an address"));
+            let other =
+                group.servers().find(|server| ![old, &new.addr()].contains(&&*server.addr()));
+            // After 10 s, a full copy that has not begun delays no replica anyway.
+            wait_until("the other replica follows", Duration::from_secs(8), || {
+                other?.master_link().filter(|link| *link == (new.addr(), true))
+            });
+            assert_eq!(group.server(old).cmd(&["DBSIZE"]), "0");
+            new.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+        }
+    });
+}

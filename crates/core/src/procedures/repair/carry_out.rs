@@ -159,7 +159,10 @@ impl Repair {
         let step = match see.record.saga.as_ref()?.history.kind == Kind::Repair {
             true if is_master => "promoted",
             true => {
-                self.note_repaired(target, see.now);
+                // A replica that continues from its own data may have passed one that is still loading its copy.
+                if see.needs_full_copy(target) || self.other_copy(plan, target).is_none() {
+                    self.note_repaired(target, see.now);
+                }
                 "repointed"
             }
             false => "demoted",

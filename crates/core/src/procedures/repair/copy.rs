@@ -75,8 +75,16 @@ impl Repair {
         self.wait_for_other_copy(plan, addr).or_else(|| self.snapshot.wait(plan))
     }
 
-    /// Says so if another instance is loading a full copy from the recorded master, which should serve one at a time.
+    /// Says so if an instance needs a full copy while another is loading one. The master should serve one at a time.
     pub(super) fn wait_for_other_copy(&self, plan: &Plan<'_>, addr: &Addr) -> Option<String> {
+        let see = plan.see;
+        let needs_copy = !see.manners().finds_common || see.needs_full_copy(addr);
+        let other = self.other_copy(plan, addr).filter(|_| needs_copy)?;
+        Some(format!("waiting until {other} has its copy"))
+    }
+
+    /// Another instance that is loading a full copy from the recorded master.
+    pub(super) fn other_copy<'a>(&self, plan: &Plan<'a>, addr: &Addr) -> Option<&'a Addr> {
         let see = plan.see;
         // Where histories are compared, it may be the instance that was repaired last.
         let copies_since = |other: &Addr, watch: &Watch| match &self.last_repaired {
@@ -91,7 +99,7 @@ impl Repair {
         let is_recent = |since: Time| see.now < since + see.policy.link_timeout;
         let (other, _) =
             others.find(|(other, watch)| copies_since(other, watch).is_some_and(is_recent))?;
-        Some(format!("waiting until {other} has its copy"))
+        Some(other)
     }
 
     /// The next step that returns an instance to the recorded master.
