@@ -43,6 +43,12 @@ impl Group {
             because => because,
         };
         self.knowledge.conclusion.note_idle(because);
+        if ctx.leads()
+            && let Some(sentence) = self.knowledge.conclusion.take_explanation(ctx.now)
+        {
+            self.orders
+                .announce(&self.knowledge.see(ctx), [(What::Warned { addr: None }, sentence)]);
+        }
     }
 }
 

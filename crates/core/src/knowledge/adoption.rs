@@ -12,11 +12,11 @@ use crate::instance::Facts;
 use crate::node::NodeId;
 use crate::record::{GroupEntry, HistoryEntry, Kind, Outcome, Step};
 use crate::time::Time;
-use crate::watch::Watch;
+use crate::watch::{Death, Watch};
 
 impl See<'_> {
-    /// The master that was made by hand, when there is no doubt: it is the only one, the recorded master follows it or is
-    /// down, and it has the history of the group.
+    /// The master that was made by hand, when there is no doubt: the recorded master follows it or is down, and it has the
+    /// history of the group. Of several masters, only one that feeds the recorded master by an operator's choice counts.
     pub(crate) fn made_by_hand(&self, since: Time) -> Option<&Addr> {
         if !self.record.confirmed {
             return None;
@@ -29,11 +29,14 @@ impl See<'_> {
                 masters.push((addr, facts));
             }
         }
+        let recorded_facts = read(&self.record.master);
+        if masters.len() > 1 && !self.has_role_by_restart() {
+            masters.retain(|(_, heir)| recorded_facts.is_some_and(|facts| is_copy(heir, facts)));
+        }
         let [(addr, heir)] = masters.as_slice() else { return None };
         if **addr == self.record.master {
             return None;
         }
-        let recorded_facts = read(&self.record.master);
         // The recorded master cannot lose data that it has already replicated, directly or through another server.
         let taken_over = recorded_facts.is_some_and(|facts| is_copy(heir, facts));
         let followed = match recorded_facts {
@@ -45,6 +48,22 @@ impl See<'_> {
         let is_countable = self.reached_by(addr).is_none();
         let fits = taken_over && is_countable || !has_old_role && self.is_heir(heir);
         (followed && fits).then_some(*addr)
+    }
+
+    /// A master that was made by hand and has crashed since. The recorded master, with these facts, was pointed at it and has
+    /// received its history. Once it is adopted, it is replaced like any crashed master.
+    pub(crate) fn lost_heir(&self, facts: &Facts) -> Option<&Addr> {
+        let heir = self.record.followed_by(facts).filter(|of| self.record.is_attached(of))?;
+        let has_received = facts.was_linked()
+            && self.record.is_new_history(facts.replication_id.as_ref()?)
+            && !self.has_role_by_restart();
+        // A server that is only silent may have any role by now.
+        let refuses = self.watches.get(heir)?.death() == Some(Death::Refusing);
+        let is_lost = refuses && !facts.link_up() && !self.is_up(heir);
+        let is_master = |addr| self.current_since(addr, Time::ZERO).is_some_and(Facts::is_master);
+        let is_undisputed = !self.watches.keys().any(is_master)
+            && self.holder_of_more(&self.record.master, EMPTY_SHARE).is_none();
+        (has_received && is_lost && is_undisputed).then_some(heir)
     }
 
     /// Whether the recorded master is down for this node, and neither another node nor a replica knows better.
@@ -126,7 +145,9 @@ impl See<'_> {
         self.owe_copies_of(master, &mut entry);
         let facts = self.facts_of(master);
         entry.master_run_id = facts.and_then(|facts| facts.run_id.clone());
-        if let Some(id) = facts.and_then(|facts| facts.replication_id.as_ref()) {
+        // A lost heir may never have been read as a master.
+        let newest = if self.serves(master) { facts } else { self.master_facts() };
+        if let Some(id) = newest.and_then(|facts| facts.replication_id.as_ref()) {
             entry.begin_history(id);
         }
         let old = &self.record.master;

@@ -12,6 +12,8 @@ const RESTLESS: [Diagnosis; 2] = [Diagnosis::NoEligibleReplica, Diagnosis::Maste
 const RELAPSES_MAX: u32 = 5;
 /// How long such a problem must be absent to count as over.
 const OVER_AFTER: Duration = Duration::from_secs(10);
+/// How long an error lasts before the log says why nothing is done. A change by hand is undone earlier.
+const EXPLAIN_AFTER: Duration = Duration::from_secs(15);
 
 /// The last conclusion.
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub(crate) struct Conclusion {
     relapses: u32,
     /// Why nothing is done although something is wrong.
     idle_because: Option<String>,
+    /// The log has said that for this diagnosis.
+    is_explained: bool,
 }
 
 /// This node sees the master down, but others disagree or do not answer. Each variant has the reason.
@@ -61,6 +65,7 @@ impl Conclusion {
             found_at: now,
             relapses: 0,
             idle_because: None,
+            is_explained: false,
         }
     }
 
@@ -91,6 +96,7 @@ impl Conclusion {
         self.since = now;
         self.found_at = now;
         self.reason = reason;
+        self.is_explained = false;
     }
 
     /// Notes that the diagnosis still holds.
@@ -117,5 +123,15 @@ impl Conclusion {
     /// Notes why nothing is done although something is wrong.
     pub(crate) fn note_idle(&mut self, because: Option<String>) {
         self.idle_because = because;
+    }
+
+    /// A sentence for the log on why an error lasts, once for each diagnosis.
+    pub(crate) fn take_explanation(&mut self, now: Time) -> Option<String> {
+        let is_due = !self.is_explained
+            && self.diagnosis.severity(false) == Severity::Error
+            && now >= self.since + EXPLAIN_AFTER;
+        let why = self.idle_because.as_ref().filter(|why| is_due && !self.reason.contains(*why))?;
+        self.is_explained = true;
+        Some(format!("still {}; not acting: {why}", self.diagnosis.name()))
     }
 }

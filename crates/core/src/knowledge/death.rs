@@ -109,6 +109,8 @@ impl See<'_> {
         let detail = watch.describe_error();
         match death {
             Death::Refusing => {
+                // It may have hung for a long time before.
+                let since = watch.refused_since().map_or(since, |at| ago(self.now, at));
                 format!(
                     "the master {master} crashed or was shut down: connection refused for {since}"
                 )

@@ -306,7 +306,7 @@ impl See<'_> {
     }
 
     /// Whether a replica had no link long before its master restarted, or does not say since when.
-    fn was_cut_off(&self, restarted_at: Time, facts: &Facts) -> bool {
+    pub(crate) fn was_cut_off(&self, restarted_at: Time, facts: &Facts) -> bool {
         let Role::Replica { link: Link::Down { since_secs }, .. } = &facts.role else {
             return false;
         };

@@ -351,3 +351,17 @@ fn a_detached_copy_of_the_emptied_master_takes_a_full_copy_of_its_successor() {
     assert_eq!(desk.master(), 2);
     assert!(desk.copy(3).is_some() && !desk.told(3).contains(&"follow"));
 }
+
+#[test]
+fn the_loss_of_all_data_is_recorded_if_the_master_restarted_as_a_replica() {
+    let mut desk = Desk::new();
+    desk.server(1).follows = Some(2);
+    for port in [2, 3, 1] {
+        desk.server(port).offset = 0;
+    }
+    blinks(&mut desk, 1);
+    desk.pass(30_000);
+    assert_eq!((desk.master(), desk.server(1).follows), (1, None));
+    let [loss] = desk.of_kind(Kind::Failover)[..] else { panic!("one loss") };
+    assert!(loss.reason.contains("only a backup"), "{}", loss.reason);
+}

@@ -13,5 +13,7 @@ mod key_counts;
 mod meanwhile;
 mod pauses;
 mod replicas;
+mod reports;
 mod settings;
 mod stuck;
+mod swapped;

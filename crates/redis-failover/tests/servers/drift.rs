@@ -192,3 +192,54 @@ fn the_writes_of_a_failover_by_hand_that_the_node_has_missed_are_left_to_the_ope
     group.master.wait_for_link(heir);
     assert_eq!(group.master.cmd(&["GET", "meanwhile"]), "written");
 }
+
+/// Swaps the master and a replica during a pause, so that no node adopts the replica yet.
+fn swap_in_pause(daemon: &Daemon, name: &str, old: &Server, new: &Server) {
+    assert_eq!(daemon.post(&format!("/v1/groups/{name}/pause"), "").status, 200);
+    new.promote_by_hand();
+    old.replica_of(new);
+    old.wait_for_link(new);
+}
+
+fn resume(daemon: &Daemon, name: &str) {
+    assert_eq!(daemon.post(&format!("/v1/groups/{name}/resume"), "").status, 200);
+}
+
+#[test]
+fn a_master_that_dies_before_it_is_adopted_is_replaced() {
+    on_each_kind(|kind| {
+        let mut group = Group::start(kind, 1);
+        let name = group.master.addr();
+        let daemon = guard_and_see_replicas(&group);
+        for key in ["one", "two", "three"] {
+            swap_in_pause(&daemon, &name, &group.master, &group.replicas[0]);
+            group.replicas[0].cmd(&["SET", key, "kept"]);
+            wait_until("the write is copied", PATIENCE, || {
+                (group.master.cmd(&["GET", key]) == "kept").then_some(())
+            });
+            group.replicas[0].kill9();
+            resume(&daemon, &name);
+            group.master.wait_for_role("master");
+            group.replicas[0].restart();
+            wait_until_follows(&daemon, &name, &group.replicas[0], &group.master);
+            assert_eq!(group.replicas[0].cmd(&["GET", key]), "kept");
+            daemon.wait_for(&name, PATIENCE, |view| view["status"] == "active");
+        }
+    });
+}
+
+#[test]
+fn a_swap_is_adopted_beside_a_third_master_and_the_log_says_what_to_do_with_that() {
+    let group = Group::start(ServerKind::Redis, 2);
+    let (name, heir, third) = (group.master.addr(), &group.replicas[0], &group.replicas[1]);
+    let daemon = guard_and_see_replicas(&group);
+    swap_in_pause(&daemon, &name, &group.master, heir);
+    third.promote_by_hand();
+    third.cmd(&["SET", "own", "kept"]);
+    resume(&daemon, &name);
+    daemon.wait_for_master(&heir.addr(), PATIENCE);
+    wait_until("the log names the choices", DRIFT_LIMIT, || {
+        daemon.log().contains("keep them with a forced failover").then_some(())
+    });
+    assert_eq!(third.cmd(&["GET", "own"]), "kept");
+}

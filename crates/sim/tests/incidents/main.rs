@@ -12,5 +12,6 @@ mod late_promotion;
 mod refilled;
 mod returns;
 mod sequences;
+mod swapped;
 mod unreached;
 mod unseen;

@@ -66,6 +66,14 @@ impl See<'_> {
         })
     }
 
+    /// The same for a master without a run id that restarted as a replica, and has not got its data back. Nothing shows that
+    /// loss once it is a master again.
+    pub(crate) fn record_of_loss_as_replica(&self) -> Option<HistoryEntry> {
+        let watch = self.master().filter(|watch| watch.lost_writes())?;
+        let lacks_most = is_less(watch.keys_now()?, watch.keys_before(Time::ZERO)?, EMPTY_SHARE);
+        self.record_of_loss().filter(|_| lacks_most)
+    }
+
     fn loss_of(&self, watch: &Watch, facts: &Facts) -> Option<Loss> {
         let (master, manners) = (&self.record.master, self.manners());
         let bytes = self.bytes_lost(watch, facts);

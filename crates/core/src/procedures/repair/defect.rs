@@ -88,8 +88,8 @@ fn of_second_master(see: &See<'_>, addr: &Addr, known: &Known, watch: &Watch) ->
         return Some(Defect::LeaveAlone(why));
     } else if let Some(down) = see.members.stood_in_for(addr) {
         return Some(Defect::LeaveAlone(format!(
-            "{addr} was made a master by hand while {down} was down, and may have writes that no other instance has: keep \
-             them with a forced failover to it, or point it at {master} to drop them"
+            "{addr} was made a master by hand, was one while {down} was down, and may have writes that no other instance has: \
+             keep them with a forced failover to it, or point it at {master} to drop them"
         )));
     } else if watch.returned() {
         ("came back as a master", false)

@@ -82,8 +82,16 @@ impl Repair {
         if plan.awaits_all_counts(since) {
             return Err(format!("{what}; asking every instance how much data it has"));
         }
+        if let Some(heir) = see.lost_heir(facts) {
+            propose_adoption(plan, heir);
+            return Err(what);
+        }
         if let Some(why) = objection(see, facts, restarted, &what) {
             return Err(why);
+        }
+        if let Some(loss) = see.record_of_loss_as_replica() {
+            plan.propose(format!("{master} has lost data"), see.record.draft(), Some(loss));
+            return Err(what);
         }
         if restarted && see.record.instance_called(of).is_some() {
             // A ring of replicas without a master is never wanted.
@@ -121,15 +129,16 @@ fn adopt_successor(plan: &mut Plan<'_>, since: Time, what: &str) -> Result<(), S
             see.manners().amount(keys)
         )),
         Heir::Found(heir) => {
-            let (entry, history) = see.adopt(heir, Diagnosis::MasterBecameReplica);
-            plan.propose(
-                format!("{heir} is adopted as the master of {}", see.name),
-                entry,
-                Some(history),
-            );
+            propose_adoption(plan, heir);
             Err(what.to_owned())
         }
     }
+}
+
+fn propose_adoption(plan: &mut Plan<'_>, heir: &Addr) {
+    let (entry, history) = plan.see.adopt(heir, Diagnosis::MasterBecameReplica);
+    let what = format!("{heir} is adopted as the master of {}", plan.see.name);
+    plan.propose(what, entry, Some(history));
 }
 
 /// Why the recorded master, which reports these facts as a replica, must not become the master again. `what` happened to it.
@@ -145,7 +154,7 @@ fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Optio
     let has_our_history =
         facts.replication_id.as_ref().is_none_or(|id| see.record.lineage.contains(id));
     // A process that was just started has another history, but keeps its data until it has a link.
-    if !has_our_history && (!restarted || facts.link_up()) {
+    if !has_our_history && (!restarted || facts.link_up()) && !is_swapped_back(see, facts) {
         return Some(format!(
             "{what}, and has already copied its data, so that this cannot be undone. Promote an instance of the group with a \
              forced failover, or remove the group and register its new master"
@@ -169,6 +178,18 @@ fn objection(see: &See<'_>, facts: &Facts, restarted: bool, what: &str) -> Optio
         "{what}, and has almost no data, while {other} has {}: choose the master with a failover",
         see.manners().amount(keys)
     ))
+}
+
+/// Whether the server that replaced the recorded master by hand follows it again, as after a restart with an old configuration.
+/// The recorded master, with these facts, has then continued the group's history, and no instance has got further.
+fn is_swapped_back(see: &See<'_>, facts: &Facts) -> bool {
+    let followed = see.record.followed_by(facts).and_then(|of| see.watches.current(of));
+    let is_ahead =
+        |other: &Facts| other.replication_id == facts.replication_id && other.offset > facts.offset;
+    followed.is_some_and(|followed| see.record.follows_master(followed))
+        && see.record.shares_history(facts)
+        && !see.was_cut_off(see.now, facts)
+        && !see.watches.keys().filter_map(|addr| see.facts_of(addr)).any(is_ahead)
 }
 
 /// Whether the recorded master has lost writes, and is getting them back from `of`. A promotion would end that.

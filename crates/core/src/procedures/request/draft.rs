@@ -144,38 +144,7 @@ pub(super) fn draft_failover(
 ) -> Result<ChangeDraft, Refusal> {
     let old = &see.record.master;
     let is_healthy = see.watches.current_master(old).is_some();
-    let mut warnings = Vec::new();
-    let state = match (see.sees_dead(), see.restart_in_doubt()) {
-        (Some(seen), _) => see.describe_death(seen.death),
-        (None, Some(why)) if !force => return refused(why),
-        (None, Some(_)) => {
-            warnings
-                .push(format!("the writes that {old} has accepted since its restart may be lost"));
-            format!("{old} restarted, and may have lost its data")
-        }
-        (None, None) if is_healthy => {
-            let why = format!("{old} is healthy: use switchover, which loses nothing");
-            if !force {
-                return refused(why);
-            }
-            warnings.push(format!(
-                "{why}; until it follows, both accept writes, and those to the old master are lost"
-            ));
-            format!("{old} is healthy")
-        }
-        (None, None) if !force => {
-            return refused(format!(
-                "{old} is not down for this node ({}); use force to replace it anyway",
-                see.reason(None)
-            ));
-        }
-        (None, None) => {
-            warnings.push(format!(
-                "{old} may not be down: if it is alive, it accepts writes until it follows, and these are lost"
-            ));
-            format!("it is unknown whether {old} is down")
-        }
-    };
+    let (state, mut warnings) = judge_old_master(see, change, force)?;
     let contest = Contest { read_after: Some(asked), ..see.contest_since_death() };
     let election = elect_successor(&contest);
     let target = match (&change.to, &election.chosen) {
@@ -217,6 +186,59 @@ pub(super) fn draft_failover(
     let answer =
         Replacement { bytes_possibly_lost: lost, plan, warnings, ..dry_run(see, target, reason) };
     Ok(ChangeDraft { answer, ranking: election.ranking })
+}
+
+/// The state of the master that a failover is asked to replace, with what is worth a warning; or why that needs `force`.
+fn judge_old_master(
+    see: &See<'_>,
+    change: &RequestedChange,
+    force: bool,
+) -> Result<(String, Vec<String>), Refusal> {
+    let old = &see.record.master;
+    let is_healthy = see.watches.current_master(old).is_some();
+    let chosen = change.to.as_ref().and_then(|to| successor_named(see, to).ok());
+    let saves_data = chosen.is_some_and(|to| see.keys_at_risk(to).is_some());
+    let mut warnings = Vec::new();
+    let state = match (see.sees_dead(), see.restart_in_doubt()) {
+        (Some(seen), _) => see.describe_death(seen.death),
+        (None, Some(why)) if !force => return refused(why),
+        (None, Some(_)) => {
+            warnings
+                .push(format!("the writes that {old} has accepted since its restart may be lost"));
+            format!("{old} restarted, and may have lost its data")
+        }
+        (None, None) if is_healthy && saves_data => {
+            let why = format!("{old} has much less data than the chosen instance");
+            if !force {
+                return refused(format!("{why}, but is not down; use force to replace it"));
+            }
+            warnings.push(format!("the writes that only {old} has are lost"));
+            why
+        }
+        (None, None) if is_healthy => {
+            let why = format!("{old} is healthy: use switchover, which loses nothing");
+            if !force {
+                return refused(why);
+            }
+            warnings.push(format!(
+                "{why}; until it follows, both accept writes, and those to the old master are lost"
+            ));
+            format!("{old} is healthy")
+        }
+        (None, None) if !force => {
+            return refused(format!(
+                "{old} is not down for this node ({}); use force to replace it anyway",
+                see.reason(None)
+            ));
+        }
+        (None, None) => {
+            warnings.push(format!(
+                "{old} may not be down: if it is alive, it accepts writes until it follows, and these are lost"
+            ));
+            format!("it is unknown whether {old} is down")
+        }
+    };
+    Ok((state, warnings))
 }
 
 fn dry_run(see: &See<'_>, target: &Addr, reason: String) -> Replacement {
