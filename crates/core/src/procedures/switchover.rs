@@ -125,6 +125,8 @@ struct SwitchoverState {
     pause: WritePause,
     /// Why it is undone.
     abort_reason: Option<String>,
+    /// No demotion has reached the old master, and none can still reach it.
+    is_untouched: bool,
     /// Since when the demotion may have happened. Only a role that was read later tells.
     demotion_unknown: Option<Time>,
     /// The time and offset at which the old master was demoted.
@@ -148,6 +150,7 @@ impl SwitchoverState {
             since: see.now,
             deadline,
             gives_up_at: deadline + see.policy.failover_timeout,
+            is_untouched: is_decided_here,
             may_promote: !is_decided_here,
             ..Self::default()
         }
@@ -278,6 +281,7 @@ impl SwitchoverState {
         use SwitchStep::{Demote, Pause, Promote, Restore, Unpause};
         let Sent { to: addr, owner: Owner::Switchover(step), .. } = sent else { return };
         let (now, pause) = (plan.see.now, plan.see.policy.corroboration_interval * 50);
+        self.is_untouched &= !matches!((step, result), (Demote, Done { .. } | Unknown(_)));
         match (step, result) {
             (Pause, _) => self.pause_ended(plan, addr, result),
             (Demote, Done { facts, .. }) if !facts.takes_writes() => {
@@ -296,6 +300,12 @@ impl SwitchoverState {
             (Demote | Promote, NotSent(_)) => {}
             (Restore, Done { facts, .. }) if facts.takes_writes() => {
                 (self.restored, self.failures) = (true, 0);
+            }
+            // It refuses every change of role, for example by an ACL.
+            (Restore, Refused(_))
+                if self.is_untouched && plan.see.watches.current_master(addr).is_some() =>
+            {
+                self.restored = true
             }
             (Unpause, Done { .. }) => {
                 self.pause.note_released();

@@ -70,6 +70,26 @@ fn a_refused_demotion_is_undone() {
 }
 
 #[test]
+fn a_master_that_refuses_every_change_of_role_gets_its_writes_back_at_once() {
+    let mut desk = Desk::new();
+    desk.manners.extend(["demote", "promote"].map(|word| ((word, MASTER), Manner::Refuse)));
+    desk.switch_over(None, false);
+    desk.pass(100);
+    assert_eq!(desk.told.last(), Some(&("unpause", MASTER)));
+    desk.assert_undone();
+}
+
+#[test]
+fn such_a_master_halts_the_group_if_an_earlier_demotion_may_still_arrive() {
+    let mut desk = Desk::new();
+    desk.manners.insert(("demote", MASTER), Manner::Ignore);
+    desk.switch_over(None, false);
+    desk.manners.extend(["demote", "promote"].map(|word| ((word, MASTER), Manner::Refuse)));
+    desk.pass(70_000);
+    assert_eq!(desk.view().status, StatusView::Halted);
+}
+
+#[test]
 fn a_demotion_with_unknown_outcome_is_checked_before_anything_else_is_sent() {
     let mut desk = Desk::new();
     desk.manners.insert(("demote", MASTER), Manner::ObeyUnheard);

@@ -295,3 +295,24 @@ fn leaves_another_server_alone() -> bool {
     assert_eq!((foreign.role(), foreign.cmd(&["DBSIZE"])), ("master".into(), "1000".into()));
     true
 }
+
+#[test]
+fn a_master_that_forbids_replicaof_stays_the_master_and_is_still_guarded() {
+    on_each_kind(|kind| {
+        let mut group = Group::start(kind, 1);
+        let name = group.master.addr();
+        let daemon = guard(&group, &[]);
+        group.master.cmd(&["ACL", "SETUSER", "default", "-replicaof", "-slaveof"]);
+        for _ in 0..3 {
+            let answer = daemon.post(&format!("/v1/groups/{name}/switchover"), "{}");
+            assert!(
+                answer.body.contains("undone") && answer.body.contains("NOPERM"),
+                "{}",
+                answer.body
+            );
+            group.master.cmd(&["SET", "key", "value"]);
+        }
+        group.master.kill9();
+        daemon.wait_for_master(&group.replicas[0].addr(), PATIENCE);
+    });
+}
