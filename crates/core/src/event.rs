@@ -200,7 +200,7 @@ pub enum Health {
     Fine,
     /// It reads its data from disk (`-LOADING`).
     Loading,
-    /// It refuses writes because it cannot save (`-MISCONF`).
+    /// It refuses writes because it cannot save (`-MISCONF`), or its own `FAILOVER` command has paused them.
     Misconfigured(String),
     /// It executes a script that does not end (`-BUSY`), or takes no more clients.
     Busy(String),

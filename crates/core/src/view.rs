@@ -208,7 +208,8 @@ pub enum How {
     Loading,
     /// It does not know us.
     Auth,
-    /// It refuses writes because it cannot save. A master also if it is read-only, out of memory, or has too few replicas.
+    /// It refuses writes because it cannot save. A master also if it is read-only, out of memory, has too few replicas, or
+    /// waits in its own `FAILOVER` command.
     Misconf,
     /// A script blocks it, or it takes no more clients.
     Busy,

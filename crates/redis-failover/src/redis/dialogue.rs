@@ -14,7 +14,9 @@ use failover_core::instance::{Facts, Fence, Memory, MinReplicas, ReplicationId};
 use failover_core::time::Time;
 use secrecy::ExposeSecret;
 
-use super::flavor::{CommandSet, ErrorKind, MIN_REPLICAS_NAMES, ServerError, min_replicas};
+use super::flavor::{
+    CommandSet, ErrorKind, MIN_REPLICAS_NAMES, ServerError, min_replicas, replication_health,
+};
 use super::info::{self, FenceStatus, ServerInfo};
 use super::key_count::KeyCount;
 use super::login::Login;
@@ -473,6 +475,10 @@ impl Dialogue {
             (_, None) => {
                 return Err(Broken::Garbage("its reply to INFO is not a string".to_owned()));
             }
+        };
+        let health = match (health, frame.text()) {
+            (Health::Fine, Some(text)) => replication_health(text),
+            (health, _) => health,
         };
         Ok(Probed::Replied { health, facts, socket })
     }

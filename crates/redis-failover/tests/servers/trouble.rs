@@ -342,3 +342,23 @@ fn answer(listener: TcpListener, talk: Talk) {
         }
     });
 }
+
+/// Without `TIMEOUT`, the server's own `FAILOVER` pauses writes until its target has caught up, however long that takes.
+#[test]
+fn a_master_that_is_stuck_in_its_own_failover_command_is_reported() {
+    on_each_kind(|kind| {
+        let mut group = Group::start(kind, 2);
+        let name = group.master.addr();
+        let daemon = guard(&group, &["-check_interval=100"]);
+        let (ip, port) = (group.replicas[0].ip(), group.replicas[0].port().to_string());
+        group.replicas[0].stop();
+        for _ in 0..3 {
+            group.master.cmd(&["SET", "key", "value"]);
+            group.master.cmd(&["FAILOVER", "TO", &ip, &port]);
+            let view = wait_for_diagnosis(&daemon, &name, "MasterMisconfigured");
+            assert!(view["diagnosis"]["reason"].to_string().contains("FAILOVER ABORT"), "{view:#}");
+            group.master.cmd(&["FAILOVER", "ABORT"]);
+            assert_eq!(wait_for_diagnosis(&daemon, &name, "Healthy")["epoch"], 0);
+        }
+    });
+}
