@@ -372,18 +372,18 @@ fn reason_to_stop(see: &See<'_>) -> Option<String> {
 fn can_follow(see: &See<'_>, addr: &Addr) -> bool {
     let Some(watch) = see.watches.get(addr) else { return false };
     watch.shown_state() != State::Down
-            && watch.last_reply().is_some()
-            && !watch.facts().is_some_and(Facts::reads_copy)
+        && watch.last_reply().is_some()
+        && !watch.facts().is_some_and(Facts::reads_copy)
         // It would refuse the command, and only count as failed. It is pointed at the master when it serves.
-            && !matches!(watch.how(), How::Loading | How::Auth)
+        && !matches!(watch.how(), How::Loading | How::Auth)
         // A full copy is a repair of its own: one after the other, and longer than a failover.
-            && see.copy_state(addr).is_none()
+        && see.copy_state(addr).is_none()
         // An instance that was never seen attached may be the master of another group, and so may one that was given the
         // address of another server.
-            && see.record.is_attached(addr)
-            && see.is_ours(addr)
-            && see.members.stood_in_for(addr).is_none()
-            && see.record.address_for(addr, &see.record.master).is_some()
+        && see.record.is_attached(addr)
+        && see.is_ours(addr)
+        && see.members.stood_in_for(addr).is_none()
+        && see.record.address_for(addr, &see.record.master).is_some()
 }
 
 /// How many bytes the old master of a failover loses, if these are its facts right after it was told to follow.

@@ -305,7 +305,7 @@ impl SwitchoverState {
             (Restore, Refused(_))
                 if self.is_untouched && plan.see.watches.current_master(addr).is_some() =>
             {
-                self.restored = true
+                self.restored = true;
             }
             (Unpause, Done { .. }) => {
                 self.pause.note_released();
