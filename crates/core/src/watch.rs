@@ -338,7 +338,7 @@ impl Watch {
             self.past.ended(before, self.keys_since(Time::ZERO), &facts);
             self.keys.begin_process(now);
         }
-        self.past.note_role(&facts);
+        self.past.note_reading(now, before, &facts);
         if self.keys.update(before, &facts, self.how == How::Loading, self.flushed_at().is_some()) {
             // A probe on a new connection reads the count.
             self.schedule.reconnect_now(now);

@@ -165,8 +165,7 @@ impl See<'_> {
         let offsets = self.others().filter_map(|(addr, watch)| {
             let facts = watch.facts().filter(|facts| self.record.follows_master(facts))?;
             let is_copy = self.copy_state(addr).is_none() && !self.members.has_diverged(addr);
-            let is_earlier = facts.asked_at <= at && watch.last_reply() <= Some(at);
-            facts.writes_counted().filter(|_| is_copy && is_earlier)
+            facts.writes_counted().filter(|_| is_copy && watch.offset_known_at() <= at)
         });
         offsets.max()
     }

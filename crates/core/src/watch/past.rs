@@ -45,6 +45,8 @@ pub(super) struct Past {
     began_as_master: bool,
     /// When the present process was last read as a master.
     was_master_at: Option<Time>,
+    /// When the first answer with the present offset arrived.
+    offset_known_at: Time,
     /// An offset that the instance has reached since its last reading, as a replica shows.
     replicated: u64,
     /// The offset that the instance had before it lost writes.
@@ -69,8 +71,11 @@ impl Past {
         });
     }
 
-    /// The present process reported these facts.
-    pub(super) fn note_role(&mut self, facts: &Facts) {
+    /// The present process reported these facts, which follow `before`.
+    pub(super) fn note_reading(&mut self, now: Time, before: Option<&Facts>, facts: &Facts) {
+        if before.is_none_or(|before| before.offset != facts.offset) {
+            self.offset_known_at = now;
+        }
         if facts.is_master() {
             self.was_master_at = Some(facts.asked_at);
         }
@@ -117,6 +122,11 @@ impl Watch {
     /// When a client flushed the instance, if that happened since it became a master. The write count restarts there.
     pub fn flushed_at(&self) -> Option<Time> {
         self.past.flushed_at
+    }
+
+    /// When the first answer with the present offset arrived.
+    pub(crate) fn offset_known_at(&self) -> Time {
+        self.past.offset_known_at
     }
 
     /// A replica has this offset from the instance, which has lost writes if it restarts with less.

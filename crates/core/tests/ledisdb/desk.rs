@@ -51,6 +51,8 @@ pub(crate) struct Server {
     pub(crate) stays: bool,
     /// It has a current snapshot for the next full copy.
     pub(crate) has_new_copy: bool,
+    /// How long before its answer it was asked.
+    pub(crate) delay: Duration,
 }
 
 pub(crate) struct Desk {
@@ -112,6 +114,7 @@ impl Desk {
             restarts_empty: false,
             stays: false,
             has_new_copy: false,
+            delay: Duration::ZERO,
         };
         let servers = [(1, server(None)), (2, server(Some(1))), (3, server(Some(1)))];
         let mut desk = Self {
@@ -226,7 +229,7 @@ impl Desk {
     pub(crate) fn facts(&self, port: u16) -> Facts {
         let server = &self.servers[&port];
         Facts {
-            asked_at: self.now,
+            asked_at: self.now - server.delay,
             flavor: Flavor::Ledisdb,
             version: "0.5".into(),
             run_id: None,

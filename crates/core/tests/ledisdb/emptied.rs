@@ -49,6 +49,27 @@ fn a_master_that_lost_only_writes_after_its_last_check_is_replaced_too() {
     }
 }
 
+#[test]
+fn it_is_also_replaced_if_the_replicas_answer_again_before_it_does() {
+    let mut desk = Desk::new();
+    let request = Request::Pause { group: None, reason: None, until: None };
+    desk.handle(Event::Request { id: 2, request });
+    for port in [2, 3] {
+        desk.server(port).offset += 9;
+    }
+    desk.kill(1);
+    desk.server(1).mood = Mood::Hangs;
+    desk.pass(3500);
+    let master = desk.server(1);
+    (master.mood, master.delay) = (Mood::Serves, Duration::from_secs(2));
+    master.offset += 5;
+    desk.pass(1200);
+    desk.server(1).delay = Duration::ZERO;
+    desk.handle(Event::Request { id: 3, request: Request::Resume(group()) });
+    desk.pass(3000);
+    assert_eq!(desk.master(), 2);
+}
+
 /// A host that reboots closes no connection. The pause keeps the master from being replaced for its silence.
 #[test]
 fn a_loss_of_the_last_writes_is_also_found_after_a_long_silence() {
