@@ -386,3 +386,20 @@ fn the_loss_of_all_data_is_recorded_if_the_master_restarted_as_a_replica() {
     let [loss] = desk.of_kind(Kind::Failover)[..] else { panic!("one loss") };
     assert!(loss.reason.contains("only a backup"), "{}", loss.reason);
 }
+
+#[test]
+fn an_emptied_master_is_not_said_to_replay_a_log_that_is_empty() {
+    for (log_is_empty, advice) in [(false, "wait for that"), (true, "choose the master")] {
+        let mut desk = Desk::new();
+        desk.kill(3);
+        let source = desk.server(2);
+        (source.follows, source.read_only, source.log_is_empty) = (None, true, log_is_empty);
+        desk.pass(2000);
+        let master = desk.server(1);
+        (master.follows, master.link, master.offset) = (Some(2), UP, 0);
+        blinks(&mut desk, 1);
+        desk.pass(30_000);
+        let why = desk.view().diagnosis.not_acting_because.expect("a reason");
+        assert!(why.contains(advice), "{why}");
+    }
+}

@@ -194,9 +194,10 @@ fn is_swapped_back(see: &See<'_>, facts: &Facts) -> bool {
 
 /// Whether the recorded master has lost writes, and is getting them back from `of`. A promotion would end that.
 fn replays_lost_log(see: &See<'_>, facts: &Facts, of: &Addr) -> bool {
+    let has_more = |source: &Facts| source.offset > facts.offset && !source.log_is_empty;
     see.master().is_some_and(Watch::lost_writes)
         && facts.link_up()
-        && see.watches.current(of).is_some_and(|source| source.offset > facts.offset)
+        && see.watches.current(of).is_some_and(has_more)
 }
 
 /// A master that prevents the recorded master, now a replica, from being promoted again: it has the same data, or the
