@@ -233,7 +233,7 @@ impl Daemon {
     #[track_caller]
     pub fn history(&self, group: &str) -> Vec<Value> {
         let response = self.get(&format!("/v1/history?group={group}"));
-        if response.status == 404 {
+        if response.status == 404 || response.json["error"]["code"] == "no_leader" {
             return Vec::new();
         }
         response.json["history"].as_array().expect("the history is a list").clone()
