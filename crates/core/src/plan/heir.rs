@@ -1,4 +1,4 @@
-//! Finds out whether a master that was made by hand may be adopted. Every adoption asks here.
+//! Finds out whether a master that was made by hand may be adopted. Every adoption of a running server asks here.
 
 use super::Plan;
 use crate::addr::Addr;

@@ -78,8 +78,10 @@ impl Repair {
     /// Says so if an instance needs a full copy while another is loading one. The master should serve one at a time.
     pub(super) fn wait_for_other_copy(&self, plan: &Plan<'_>, addr: &Addr) -> Option<String> {
         let see = plan.see;
-        let needs_copy = !see.manners().finds_common || see.needs_full_copy(addr);
-        let other = self.other_copy(plan, addr).filter(|_| needs_copy)?;
+        if see.manners().finds_common && !see.needs_full_copy(addr) {
+            return None;
+        }
+        let other = self.other_copy(plan, addr)?;
         Some(format!("waiting until {other} has its copy"))
     }
 
