@@ -16,7 +16,7 @@ use failover_core::time::Time;
 use super::connection::ServerConnection;
 use super::dialogue::{Broken, ReplyMeaning};
 use super::flavor::CommandSet;
-use super::info::{self, ServerInfo};
+use super::info::{self, Replication, ServerInfo};
 use super::resp::Frame;
 use crate::clock::Clock;
 use crate::fault;
@@ -406,9 +406,9 @@ impl CommandExchange<'_> {
         else {
             return Err(refused());
         };
-        let (mut facts, dependence) = info::replication(text, server, None, asked_at)
+        let Replication { mut facts, fence, .. } = info::replication(text, server, None, asked_at)
             .map_err(|error| Broken::Garbage(error.to_string()))?;
-        self.connection.dialogue.complete_facts(&mut facts, dependence);
+        self.connection.dialogue.complete_facts(&mut facts, fence);
         if let Some(role) = role {
             info::apply_role_reply(&mut facts, role);
         }

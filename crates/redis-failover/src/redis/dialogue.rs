@@ -14,10 +14,8 @@ use failover_core::instance::{Facts, Fence, Memory, MinReplicas, ReplicationId};
 use failover_core::time::Time;
 use secrecy::ExposeSecret;
 
-use super::flavor::{
-    CommandSet, ErrorKind, MIN_REPLICAS_NAMES, ServerError, min_replicas, replication_health,
-};
-use super::info::{self, FenceStatus, ServerInfo};
+use super::flavor::{CommandSet, ErrorKind, MIN_REPLICAS_NAMES, ServerError, min_replicas};
+use super::info::{self, FenceStatus, Replication, ServerInfo};
 use super::key_count::KeyCount;
 use super::login::Login;
 use super::resp::{Decoder, Frame, ReplyLimits, encode_command};
@@ -420,14 +418,14 @@ impl Dialogue {
     }
 
     /// Adds the data that are not in the reply to `INFO replication`.
-    pub(super) fn complete_facts(&mut self, facts: &mut Facts, dependence: FenceStatus) {
+    pub(super) fn complete_facts(&mut self, facts: &mut Facts, fence: FenceStatus) {
         facts.ping_period_secs = self.ping_period_secs;
         facts.memory = self.memory;
-        if self.min_replicas.is_some_and(|set| set.is_on() != dependence.is_on) {
+        if self.min_replicas.is_some_and(|set| set.is_on() != fence.is_on) {
             // Somebody else has changed the setting.
             self.min_replicas_at = None;
         }
-        facts.fence = self.min_replicas.map(|set| Fence { set, online: dependence.online });
+        facts.fence = self.min_replicas.map(|set| Fence { set, online: fence.online });
     }
 
     fn health_of(&self, frame: &Frame) -> Result<Health, String> {
@@ -458,28 +456,22 @@ impl Dialogue {
             };
             return Ok(Probed::Replied { health, facts: None, socket });
         }
-        let facts = match (&self.server, frame.text()) {
-            (Some(server), Some(text)) => {
-                let (mut facts, dependence) =
-                    info::replication(text, server, self.history.as_ref(), asked_at)
-                        .map_err(|error| Broken::Garbage(error.to_string()))?;
-                self.history.clone_from(&facts.replication_id);
-                if let Some(announcement) = &mut self.announcement {
-                    announcement.note(info::is_announced(text));
-                }
-                self.complete_facts(&mut facts, dependence);
-                facts.keys = self.keys.end_probe(facts.offset);
-                Some(Box::new(facts))
-            }
-            (None, Some(_)) => None,
-            (_, None) => {
-                return Err(Broken::Garbage("its reply to INFO is not a string".to_owned()));
-            }
+        let Some(text) = frame.text() else {
+            return Err(Broken::Garbage("its reply to INFO is not a string".to_owned()));
         };
-        let health = match (health, frame.text()) {
-            (Health::Fine, Some(text)) => replication_health(text),
-            (health, _) => health,
+        let Some(server) = &self.server else {
+            return Ok(Probed::Replied { health, facts: None, socket });
         };
-        Ok(Probed::Replied { health, facts, socket })
+        let Replication { mut facts, fence, health: by_info, is_announced } =
+            info::replication(text, server, self.history.as_ref(), asked_at)
+                .map_err(|error| Broken::Garbage(error.to_string()))?;
+        self.history.clone_from(&facts.replication_id);
+        if let Some(announcement) = &mut self.announcement {
+            announcement.note(is_announced);
+        }
+        self.complete_facts(&mut facts, fence);
+        facts.keys = self.keys.end_probe(facts.offset);
+        let health = if health == Health::Fine { by_info } else { health };
+        Ok(Probed::Replied { health, facts: Some(Box::new(facts)), socket })
     }
 }

@@ -3,14 +3,12 @@
 //! The rest of the program only says promote or follow. This module sends nothing and decides nothing.
 
 use std::str;
-use std::sync::LazyLock;
 
 use bytes::Bytes;
 use failover_core::action::Keep;
 use failover_core::addr::Addr;
 use failover_core::event::Health;
 use failover_core::instance::{Flavor, MinReplicas};
-use memchr::memmem::Finder;
 
 use super::resp::Frame;
 
@@ -365,17 +363,6 @@ impl ServerError {
             ErrorKind::Other => Err(sentence()),
         }
     }
-}
-
-/// The health of a server that answers `PING` normally, by its reply to `INFO replication`.
-pub(crate) fn replication_health(info: &[u8]) -> Health {
-    static WAITING: LazyLock<Finder<'_>> =
-        LazyLock::new(|| Finder::new("_failover_state:waiting-for-sync"));
-    if WAITING.find(info).is_none() {
-        return Health::Fine;
-    }
-    let why = "its own FAILOVER command has paused them, and waits for a replica; FAILOVER ABORT ends that";
-    Health::Misconfigured(why.to_owned())
 }
 
 /// The kind of an error, from its text.

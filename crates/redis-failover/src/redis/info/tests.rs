@@ -1,8 +1,12 @@
 use bytes::Bytes;
-use failover_core::instance::Memory;
+use failover_core::addr::Addr;
+use failover_core::instance::{Facts, Link, Memory, ReplicationId, Role};
+use failover_core::time::Time;
 use proptest::prelude::*;
 
+use super::replication::REPLICAS_MAX;
 use super::*;
+use crate::redis::resp::Frame;
 
 const ASKED_AT: Time = Time::from_millis(1);
 
@@ -12,8 +16,9 @@ macro_rules! fixture {
     };
 }
 
-fn dependence(text: &[u8]) -> FenceStatus {
-    ReplicationFields::parse(text).fence_status()
+fn fence_status(text: &[u8]) -> FenceStatus {
+    let text = [b"role:master\r\nmaster_repl_offset:0\r\n", text].concat();
+    replication(&text, &server(Flavor::Redis, "7.0.15"), None, ASKED_AT).expect("a reply").fence
 }
 
 fn server(flavor: Flavor, version: &str) -> ServerInfo {
@@ -30,12 +35,12 @@ fn server(flavor: Flavor, version: &str) -> ServerInfo {
 
 fn redis(text: impl AsRef<[u8]>) -> Result<Facts, InfoError> {
     replication(text.as_ref(), &server(Flavor::Redis, "7.0.15"), None, ASKED_AT)
-        .map(|(facts, _)| facts)
+        .map(|reply| reply.facts)
 }
 
 fn ledisdb(text: impl AsRef<[u8]>) -> Result<Facts, InfoError> {
     replication(text.as_ref(), &server(Flavor::Ledisdb, "0.5"), None, ASKED_AT)
-        .map(|(facts, _)| facts)
+        .map(|reply| reply.facts)
 }
 
 fn address(text: &str) -> Addr {
@@ -126,7 +131,7 @@ fn primary_and_replica_are_read_like_master_and_slave() {
         let new = renamed(text);
         assert!(!new.contains("slave") && !new.contains("master_"), "{new}");
         assert_eq!(redis(&new), redis(text));
-        assert_eq!(dependence(new.as_bytes()), dependence(text));
+        assert_eq!(fence_status(new.as_bytes()), fence_status(text));
     }
 }
 
@@ -148,7 +153,7 @@ fn a_sentinel_or_a_reply_without_a_valid_version_is_an_error() {
 fn a_master_names_its_replicas() {
     let server = ServerInfo::parse(fixture!("redis-7.0-server")).expect("redis");
     let facts =
-        replication(fixture!("redis-7.0-master"), &server, None, ASKED_AT).map(|(facts, _)| facts);
+        replication(fixture!("redis-7.0-master"), &server, None, ASKED_AT).map(|reply| reply.facts);
     assert_eq!(
         facts,
         Ok(Facts {
@@ -519,7 +524,7 @@ proptest! {
 
 #[test]
 fn a_replica_counts_while_it_is_online_and_acknowledges() {
-    let of = |text: &str| dependence(text.as_bytes());
+    let of = |text: &str| fence_status(text.as_bytes());
     let slave = |state: &str, lag: &str| {
         format!("role:master\r\nslave0:ip=10.0.0.1,port=6379,state={state},offset=1,lag={lag}\r\n")
     };
@@ -539,7 +544,7 @@ fn a_replica_counts_while_it_is_online_and_acknowledges() {
         of("slave0:10.0.0.1,6379,online\r\nslave1:10.0.0.2,6379,send_bulk"),
         FenceStatus { is_on: false, online: 1 }
     );
-    assert_eq!(dependence(b"\xff\xfe:1\r\nslave0:,=\r\nslavex:1"), FenceStatus::default());
-    assert_eq!(dependence(fixture!("redis-7.0-master")).online, 2);
-    assert_eq!(dependence(fixture!("redis-7.0-replica")), FenceStatus::default());
+    assert_eq!(fence_status(b"\xff\xfe:1\r\nslave0:,=\r\nslavex:1"), FenceStatus::default());
+    assert_eq!(fence_status(fixture!("redis-7.0-master")).online, 2);
+    assert_eq!(fence_status(fixture!("redis-7.0-replica")), FenceStatus::default());
 }
