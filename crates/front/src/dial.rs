@@ -1,10 +1,11 @@
 //! How connections to servers are opened.
 
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -12,6 +13,12 @@ use tokio_util::either::Either;
 
 /// How long a server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A host that acknowledges nothing for this long is gone. The route does not show that if the server comes back in time.
+#[cfg(target_os = "linux")]
+const HOST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Subscribers and blocked clients send nothing, so the host is asked whether it still has their connection.
+const KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(1));
 
 /// A connection to a server other than plain TCP, for example TLS.
 pub trait Connection: AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin {}
@@ -54,13 +61,23 @@ impl Dial {
     pub(crate) async fn open(&self, addr: &Arc<str>) -> Result<Stream, NotOpened> {
         match self {
             Self::Host(open) => open(Arc::clone(addr)).await,
-            Self::Tcp => match timeout(CONNECT_TIMEOUT, TcpStream::connect(&**addr)).await {
-                Ok(Ok(stream)) => {
-                    let _ = stream.set_nodelay(true);
-                    Ok(Either::Left(stream))
-                }
-                Ok(Err(_)) | Err(_) => Err(NotOpened::NotNow),
-            },
+            Self::Tcp => connect_tcp(addr).await.map(Either::Left).map_err(|_| NotOpened::NotNow),
         }
     }
+}
+
+/// Opens a TCP connection to a server as a front does, for use in [`Front::dial_with`](crate::Front::dial_with). On Linux it
+/// ends when the server's host has not answered for 10 s.
+///
+/// # Errors
+/// If `host:port` does not accept the connection within 1 s.
+pub async fn connect_tcp(addr: &str) -> io::Result<TcpStream> {
+    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await??;
+    // The connection is usable without any of these options.
+    let socket = SockRef::from(&stream);
+    let _ = socket.set_tcp_nodelay(true);
+    let _ = socket.set_tcp_keepalive(&KEEPALIVE);
+    #[cfg(target_os = "linux")]
+    let _ = socket.set_tcp_user_timeout(Some(HOST_TIMEOUT));
+    Ok(stream)
 }

@@ -52,7 +52,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 
-pub use dial::{Connection, NotOpened, Stream};
+pub use dial::{Connection, NotOpened, Stream, connect_tcp};
 pub use route::{Role, Route};
 
 use balancer::Balancer;

@@ -181,7 +181,7 @@ impl IncomingConnection {
 }
 
 /// Sets the TCP options for a connection with requests and replies.
-pub(crate) fn set_options(socket: &TcpStream) {
+fn set_options(socket: &TcpStream) {
     // Messages are single writes, and the other side waits for them.
     let _ = socket.set_nodelay(true);
     // Subscribers are silent for days. Without keepalive the connection of a dead host would stay open.

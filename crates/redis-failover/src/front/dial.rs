@@ -11,17 +11,15 @@ use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::node::GroupName;
-use failover_front::{Connection, NotOpened, Stream};
+use failover_front::{Connection, NotOpened, Stream, connect_tcp};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
-use crate::listen::set_options;
 use crate::redis::Logins;
 use crate::tls::Tls;
 
-/// How long a server may take to accept a connection, or to answer without TLS.
+/// How long a server may take to answer without TLS.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time for the TLS handshake. After a change of master, thousands of clients connect at once.
 const TLS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,7 +78,7 @@ impl ServerDialer {
         let tls = GroupName::new(&self.group).ok().and_then(|group| self.logins.tls_of(&group));
         match tls {
             Some(tls) if tls.is_optional() => match answers_without_tls(addr).await? {
-                true => Ok(Either::Left(connect(addr).await?)),
+                true => Ok(Either::Left(connect_tcp(addr).await?)),
                 false => connect_tls(&tls, addr).await,
             },
             Some(tls) => connect_tls(&tls, addr).await,
@@ -93,7 +91,7 @@ impl ServerDialer {
                     }
                     self.is_plain.store(true, Ordering::Relaxed);
                 }
-                Ok(Either::Left(connect(addr).await?))
+                Ok(Either::Left(connect_tcp(addr).await?))
             }
         }
     }
@@ -115,15 +113,9 @@ impl ServerDialer {
     }
 }
 
-async fn connect(addr: &str) -> io::Result<TcpStream> {
-    let stream = timeout(ANSWER_TIMEOUT, TcpStream::connect(addr)).await??;
-    set_options(&stream);
-    Ok(stream)
-}
-
 /// Whether a server answers without TLS. A server that requires TLS closes the connection at once.
 async fn answers_without_tls(addr: &str) -> io::Result<bool> {
-    let mut stream = connect(addr).await?;
+    let mut stream = connect_tcp(addr).await?;
     Ok(timeout(ANSWER_TIMEOUT, send_reset(&mut stream)).await?.is_ok())
 }
 
@@ -141,7 +133,7 @@ async fn connect_tls(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
         // Try twice: a server that requires a client certificate closes every connection after the handshake, but a dying
         // server closes only one.
         for _ in 0..2 {
-            let mut stream = tls.connect(name, connect(addr).await?).await.map_err(failed)?;
+            let mut stream = tls.connect(name, connect_tcp(addr).await?).await.map_err(failed)?;
             match send_reset(&mut stream).await.map_err(failed) {
                 Ok(()) => return Ok(stream),
                 Err(DialError::Gone) => {}
