@@ -169,10 +169,10 @@ impl ClusterState {
         }
         let Some(session) = &self.session else { return Leadership::None };
         let is_fresh = self.contact.is_some_and(|contact| now.since(contact) < session.lease);
-        match self.candidates.first_key_value() {
-            Some((created, first))
-                if is_fresh && *created != session.own.created && self.is_alive(first) =>
-            {
+        // The first candidate may be this node's previous session, until the store ends it.
+        let me = self.candidates.get(&session.own.created).map(|own| &own.node);
+        match self.candidates.values().next() {
+            Some(first) if is_fresh && me != Some(&first.node) && self.is_alive(first) => {
                 Leadership::Follower { leader: first.node.clone() }
             }
             Some(_) | None => Leadership::None,
@@ -297,6 +297,15 @@ mod tests {
         assert_eq!(standing.acting_token(at(1)), None);
         standing.mark_read();
         standing.end();
+        assert_eq!(standing.leadership(at(1)), Leadership::None);
+    }
+
+    #[test]
+    fn a_node_does_not_follow_its_own_previous_session() {
+        let mut standing = standing(&[]);
+        let (path, previous) = candidate(3, "n7");
+        standing.apply_value(&path, Some(&previous));
+        standing.record_answer(at(0), None);
         assert_eq!(standing.leadership(at(1)), Leadership::None);
     }
 
