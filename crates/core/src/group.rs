@@ -317,6 +317,9 @@ impl Lead {
             let dead_at = since + plan.see.policy.max_loading_time;
             plan.wake_at(dead_at);
         }
+        if let Some(since) = plan.see.suspects_isolation() {
+            plan.ask_voters(since);
+        }
         plan.seek_lost_data_through_voters();
         if let Some(why) = self.repair.consider_master(plan) {
             self.replicas.look(plan);

@@ -186,6 +186,12 @@ impl Facts {
         }
     }
 
+    /// Whether its link is up, and has been silent for longer than that to an idle master with default settings.
+    pub(crate) fn has_silent_link(&self) -> bool {
+        const SILENT_SECS: u64 = 12;
+        self.link_last_io_secs().is_some_and(|secs| secs >= SILENT_SECS)
+    }
+
     /// Whether it is a master that refuses writes because it has no memory left for them.
     pub fn is_full(&self) -> bool {
         let full = |memory: Memory| !memory.evicts && memory.is_exceeded_by(memory.used);

@@ -40,6 +40,7 @@ pub(crate) mod diagnosis;
 pub(crate) mod elect;
 mod fences;
 pub(crate) mod identity;
+mod isolation;
 pub(crate) mod lineage;
 mod names;
 mod restart;
@@ -122,6 +123,7 @@ impl Knowledge {
             self.watches.note_standstills(&self.record.master);
         }
         self.members.update(&self.record, &self.watches, self.reign.since());
+        self.reign.note_isolation(self.see(ctx).judge_isolation());
         // Every node judges a restart, because the voters have to agree on it.
         let mut uncounted = Vec::new();
         let restarted = self.see(ctx).judge_restart(&mut uncounted);
@@ -144,6 +146,7 @@ impl Knowledge {
     /// Forgets what the other nodes reported under the previous leadership.
     pub(crate) fn begin_term(&mut self, now: Time) {
         self.term = Term::begin(now);
+        self.reign.note_isolation(None);
     }
 
     /// Forgets what applied only to the entry before the present one.

@@ -221,7 +221,9 @@ impl Group {
         let is_settled = |addr, facts: &Facts| {
             facts.follows().is_none_or(|of| {
                 let is_named = || record.instance_called(of).is_some() && is_listed(addr);
-                facts.link_up() && (record.instance_of(of).is_some() || is_named())
+                facts.link_up()
+                    && !facts.has_silent_link()
+                    && (record.instance_of(of).is_some() || is_named())
             })
         };
         conclusion.diagnosis() == Diagnosis::Healthy

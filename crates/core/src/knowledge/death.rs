@@ -29,7 +29,7 @@ pub(crate) struct SeenDeath {
 }
 
 impl See<'_> {
-    /// Whether the recorded master is dead for this node.
+    /// Whether the recorded master is dead for this node. For the leader that includes an [isolated](super::isolation) one.
     pub(crate) fn sees_dead(&self) -> Option<SeenDeath> {
         let watch = self.master()?;
         let (now, policy) = (self.now, &self.policy);
@@ -48,7 +48,8 @@ impl See<'_> {
         }
         let sign = watch.process_since();
         let emptied = SeenDeath { death: Death::Emptied, sign, down: sign };
-        self.reign.is_emptied().then_some(emptied)
+        let isolated = |sign| SeenDeath { death: Death::Unreachable, sign, down: sign };
+        self.reign.is_emptied().then_some(emptied).or(self.reign.isolated_since().map(isolated))
     }
 
     /// Whether the silence of the master may be only on the way to this node, so that its replicas know better.
@@ -124,6 +125,9 @@ impl See<'_> {
             ),
             Death::Hung => format!(
                 "the master {master} hangs: it accepts connections, but has not sent a valid reply for {since}{detail}"
+            ),
+            Death::Unreachable if self.reign.isolated_since().is_some() => format!(
+                "the master {master} answers the leading node, but most nodes and all replicas do not reach it"
             ),
             Death::Unreachable => {
                 format!("the master {master} has been unreachable for {since}{detail}")

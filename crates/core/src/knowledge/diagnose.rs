@@ -52,7 +52,9 @@ impl See<'_> {
                 "no leader is known, so no node acts on any group; this node continues to monitor";
             return (Diagnosis::QuorumLost, why.to_owned());
         }
-        if let Some(death) = watch.death() {
+        if let Some(death) =
+            watch.death().or(self.reign.isolated_since().and(Some(Death::Unreachable)))
+        {
             return self.dead(watch, death, dissent);
         }
         if let Some(why) = self.too_few_voters() {
@@ -189,6 +191,9 @@ impl See<'_> {
             return Some((Diagnosis::MasterBecameReplica, why));
         }
         if let Some(saga) = self.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted) {
+            if let Some(why) = self.describe_stuck_change() {
+                return Some((Diagnosis::ReplicationBroken, why));
+            }
             let epoch = saga.history.epoch;
             let mut why = format!(
                 "{master} is the master since epoch {epoch}, and the change is being completed"
@@ -321,6 +326,11 @@ impl See<'_> {
             return Some((Diagnosis::NoReplicas, why));
         }
         if let Some(why) = self.describe_broken_link() {
+            if self.master_refuses_writes() {
+                let why =
+                    format!("the fence of the master {master} stops all writes, because {why}");
+                return Some((Diagnosis::MasterMisconfigured, why));
+            }
             return Some((Diagnosis::ReplicationBroken, why));
         }
         let reasons = self.why_no_candidate()?;
@@ -342,6 +352,18 @@ impl See<'_> {
         let verb = if addrs.len() == 1 { "has" } else { "have" };
         (!addrs.is_empty())
             .then(|| format!("{} {verb} no link to the new master yet", addrs.join(", ")))
+    }
+
+    /// Names a replica that was pointed at the new master, and has had the time to connect or to begin a copy.
+    fn describe_stuck_change(&self) -> Option<String> {
+        let is_stuck = |(addr, watch): &(&Addr, &Watch)| {
+            self.follows(addr, watch.standing_since() + FIRST_COPY_WITHIN)
+                && self.is_link_broken(watch)
+        };
+        let ((addr, _), master) = (self.others().find(is_stuck)?, &self.record.master);
+        Some(format!(
+            "{addr} gets no link to the new master {master}: check its masterauth, its log, and the network between them"
+        ))
     }
 
     /// Whether the link of a replica has been down for so long that it is not expected to come up by itself.

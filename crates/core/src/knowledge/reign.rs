@@ -58,6 +58,7 @@ pub(crate) struct Reign {
     was_empty: bool,
     /// The history has the loss of data of any restart that was noticed up to this time.
     loss_recorded_until: Option<Time>,
+    isolated_since: Option<Time>,
 }
 
 impl Reign {
@@ -69,6 +70,7 @@ impl Reign {
             wait_ends_at: None,
             was_empty: false,
             loss_recorded_until: None,
+            isolated_since: None,
         }
     }
 
@@ -76,6 +78,7 @@ impl Reign {
     pub(crate) fn succeed(&mut self, now: Time) {
         self.since = now;
         self.wait_ends_at = None;
+        self.isolated_since = None;
     }
 
     /// The record names another process as the master, so the leader has settled the restarts so far.
@@ -116,6 +119,15 @@ impl Reign {
     /// Whether this process of the master was found to have its data, or no instance has more.
     pub(crate) fn has_kept_data(&self, process: &Option<Arc<str>>) -> bool {
         self.kept_process == *process
+    }
+
+    /// Since when it is [isolated](super::isolation). Only the leader can know that.
+    pub(crate) fn isolated_since(&self) -> Option<Time> {
+        self.isolated_since
+    }
+
+    pub(super) fn note_isolation(&mut self, since: Option<Time>) {
+        self.isolated_since = since;
     }
 
     pub(crate) fn note_loss_recorded(&mut self, until: Time) {

@@ -174,7 +174,7 @@ impl SecondMaster {
             }
         };
         match bytes {
-            Some(0) => format!("{span}; nothing was written to it"),
+            Some(0) => format!("{span}; nothing was written to it in that time"),
             Some(bytes) if self.may_be_pings(now, bytes, ping_period_secs) => format!(
                 "{span}; its offset grew by {bytes} bytes, which may be only its own pings to its replicas"
             ),

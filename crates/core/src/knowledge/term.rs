@@ -207,6 +207,11 @@ impl PeerReport {
         self.asked_at + policy.testimony_age_max / 2
     }
 
+    /// How this master has failed for that node, if it has.
+    pub(super) fn death_of(&self, master: &Addr) -> Option<Death> {
+        self.dead.filter(|_| self.master == *master)
+    }
+
     /// Whether it says since `sign` that this master is dead. A report about the previous master does not count, as from a
     /// node whose record is behind.
     pub(crate) fn says_dead(&self, master: &Addr, sign: Time, policy: &Policy) -> bool {

@@ -58,9 +58,9 @@ impl See<'_> {
         self.others().any(|(_, watch)| watch.is_out_of_reach())
     }
 
-    /// This node's own vote: 1, or 0 if it is no voter.
+    /// This node's own vote: 1, or 0 if it is no voter or only repeats what the others say.
     fn own_vote(&self) -> usize {
-        usize::from(self.ctx.voters.contains(self.ctx.me))
+        usize::from(self.ctx.voters.contains(self.ctx.me) && self.reign.isolated_since().is_none())
     }
 
     /// The report of a node, if it was asked at `since` or later and is still fresh.

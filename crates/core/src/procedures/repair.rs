@@ -15,6 +15,7 @@ use crate::time::Time;
 mod carry_out;
 mod choose;
 mod copy;
+mod dead_links;
 mod defect;
 mod deposed;
 mod drift;
@@ -22,6 +23,7 @@ mod failing;
 mod read_only;
 mod snapshot;
 
+use dead_links::DeadLinks;
 use drift::Drifts;
 use failing::Failures;
 use read_only::ReadOnlyOrders;
@@ -38,6 +40,8 @@ pub(crate) struct Repair {
     read_only: ReadOnlyOrders,
     /// The copy that the recorded master gives to replicas.
     snapshot: Snapshot,
+    /// Replicas that are told to reconnect.
+    dead_links: DeadLinks,
     /// The repairs that failed last.
     failures: Failures,
     /// The replicas that were given a new snapshot.

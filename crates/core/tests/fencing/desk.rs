@@ -41,6 +41,8 @@ pub(crate) struct Server {
     pub(crate) follows: Option<u16>,
     /// The server is in a full sync that never ends.
     pub(crate) copies: bool,
+    /// Whether it can connect to its master.
+    pub(crate) links: bool,
     pub(crate) history: String,
     /// `None`: it has no such setting.
     pub(crate) set: Option<MinReplicas>,
@@ -108,6 +110,7 @@ impl Desk {
             mood: Mood::Serves,
             follows,
             copies: false,
+            links: true,
             history: "h0".to_owned(),
             set: Some(FORMER),
             file: Some(FORMER),
@@ -214,7 +217,10 @@ impl Desk {
     /// Replicas that acknowledge what this server writes.
     fn online(&self, port: u16) -> Vec<u16> {
         let of = |server: &Server| {
-            server.follows == Some(port) && server.mood == Mood::Serves && !server.copies
+            server.follows == Some(port)
+                && server.mood == Mood::Serves
+                && server.links
+                && !server.copies
         };
         self.servers.iter().filter(|(_, server)| of(server)).map(|(port, _)| *port).collect()
     }
@@ -235,7 +241,7 @@ impl Desk {
             None => Role::Master { replicas: online.iter().map(|port| addr(*port)).collect() },
             Some(of) => {
                 let up = self.servers.get(&of).is_some_and(|of| of.mood == Mood::Serves);
-                let link = match (up, server.copies) {
+                let link = match (up && server.links, server.copies) {
                     (true, false) => Link::Up { last_io_secs: 0 },
                     (true, true) => Link::Syncing,
                     (false, _) => Link::Down { since_secs: Some(0) },

@@ -226,3 +226,13 @@ fn a_master_is_shown_to_refuse_writes_until_its_fence_is_lifted() {
     assert!(shown.contains(&How::Misconf), "{shown:?}");
     assert!(desk.takes_writes(1) && shown.last() == Some(&How::Replied), "{shown:?}");
 }
+
+#[test]
+fn broken_links_are_an_error_once_they_stop_the_master() {
+    let mut desk = Desk::fenced(2);
+    for (port, found) in [(2, (true, "ReplicationBroken")), (3, (false, "MasterMisconfigured"))] {
+        desk.server(port).links = false;
+        desk.pass(20_000);
+        assert_eq!((desk.takes_writes(1), desk.view().diagnosis.name), found);
+    }
+}

@@ -61,3 +61,28 @@ fn a_failover_that_saves_the_data_is_not_advised_to_be_a_switchover() {
         assert!(answer.contains(advice) && !answer.contains("switchover"), "{answer}");
     }
 }
+
+#[test]
+fn a_replica_that_gets_no_link_to_the_new_master_is_reported_before_the_failover_ends() {
+    let mut desk = Desk::new();
+    desk.server(3).broken = true;
+    desk.kill(1);
+    desk.pass(8_000);
+    assert_eq!((desk.master(), desk.view().diagnosis.name), (2, "Healthy"), "a copy may be due");
+    desk.pass(5_000);
+    let view = desk.view();
+    assert_eq!((view.status, view.diagnosis.name), (StatusView::FailingOver, "ReplicationBroken"));
+    desk.server(3).broken = false;
+    desk.pass(3_000);
+    assert_eq!(desk.view().diagnosis.name, "Healthy");
+}
+
+#[test]
+fn the_reason_why_a_repair_failed_is_shown_until_the_next_attempt() {
+    let mut desk = Desk::new();
+    desk.server(2).refuses_commands = true;
+    desk.server(2).follows = Some(99);
+    desk.pass(100_000);
+    let why = desk.view().diagnosis.not_acting_because.expect("a reason");
+    assert!(why.ends_with("is retried later: -NOPERM"), "{why}");
+}

@@ -3,8 +3,10 @@
 mod abandoned;
 mod by_hand;
 mod cut_off;
+mod dead_links;
 mod desk;
 mod diagnoses;
+mod isolated;
 mod latency;
 mod overload;
 mod readings;

@@ -7,6 +7,7 @@ mod by_hand;
 mod bystanders;
 mod every_step;
 mod incident;
+mod isolated;
 mod lasting;
 mod late_promotion;
 mod refilled;

@@ -313,6 +313,7 @@ fn is_only_candidate(see: &See<'_>, saga: &Saga) -> bool {
 /// Whether the recorded master came back with its data while its candidates failed. Then no other instance is promoted, and
 /// any that was already promoted is demoted.
 pub(super) fn master_serves(see: &See<'_>) -> bool {
-    let serves_here = see.watches.current_master(&see.record.master).is_some();
+    let serves_here = see.watches.current_master(&see.record.master).is_some()
+        && see.reign.isolated_since().is_none();
     !see.reign.is_emptied() && (serves_here || see.master_serves_others(see.decided_at()))
 }

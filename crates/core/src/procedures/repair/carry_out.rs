@@ -181,7 +181,7 @@ impl Repair {
             plan.copies.note_followed(see.now, &mut entry, target);
             self.failures.forget(target);
         } else {
-            self.failures.note(see, target, history.kind);
+            self.failures.note(see, target, history.kind, "the command was not confirmed");
         }
         entry.edit(target, |known| known.abandoned = None);
         if confirmation.is_some_and(|(_, warnings)| wrote_role(warnings)) {
@@ -199,7 +199,7 @@ impl Repair {
         plan.step("failed", target, Some(why.to_owned()));
         let (mut entry, mut history) = plan.close_saga(Outcome::Failed)?;
         if !is_replaced(plan.see, target) {
-            self.failures.note(plan.see, target, history.kind);
+            self.failures.note(plan.see, target, history.kind, why);
         }
         // A change by hand that is still in effect was not undone.
         entry.drifts_undone.pop_if(|at| *at >= history.started_at);

@@ -22,6 +22,7 @@ impl Repair {
             return Some(why);
         }
         self.renewals.look(plan);
+        self.dead_links.look(plan);
         recount_master_for_unreached(plan);
         let master = &see.record.master;
         let master_read_at = see.facts_of(master).filter(|facts| facts.is_master())?.asked_at;

@@ -19,6 +19,7 @@ pub(super) struct Failures(BTreeMap<Addr, LastFailure>);
 struct LastFailure {
     at: Time,
     kind: Kind,
+    why: String,
     backoff: Backoff,
 }
 
@@ -30,7 +31,10 @@ impl Failures {
     pub(super) fn check(&self, now: Time, addr: &Addr, need: &Need) -> Result<(), String> {
         match self.0.get(addr) {
             Some(last) if last.kind == need.kind && last.backoff.pause_end(now).is_some() => {
-                Err(format!("the last repair of {addr} failed and is retried later: {}", need.why))
+                Err(format!(
+                    "{}; the last repair of {addr} failed, and is retried later: {}",
+                    need.why, last.why
+                ))
             }
             Some(_) | None => Ok(()),
         }
@@ -38,12 +42,13 @@ impl Failures {
 
     /// A repair failed. Its pauses grow, but those of a second master stay short: the writes that it accepts meanwhile will
     /// be lost.
-    pub(super) fn note(&mut self, see: &See<'_>, addr: &Addr, kind: Kind) {
+    pub(super) fn note(&mut self, see: &See<'_>, addr: &Addr, kind: Kind, why: &str) {
         let mut backoff = self.0.get(addr).map(|last| last.backoff).unwrap_or_default();
         let longest =
             if kind == Kind::Demotion { see.policy.repair_interval } else { Duration::MAX };
         backoff.fail(see.now, &see.policy, longest);
-        self.0.insert(addr.clone(), LastFailure { at: see.now, kind, backoff });
+        self.0
+            .insert(addr.clone(), LastFailure { at: see.now, kind, why: why.to_owned(), backoff });
     }
 
     pub(super) fn forget(&mut self, addr: &Addr) {

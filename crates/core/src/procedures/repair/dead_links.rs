@@ -1,0 +1,58 @@
+//! Tells a replica to reconnect if its link is up and carries nothing.
+//!
+//! The replica itself notices only after a minute (`repl-timeout`) that the path is cut, or that its master's name has moved to
+//! another host. Until then it looks healthy, and receives no writes. Afterwards it has a working link, or reports none.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::action::Command;
+use crate::addr::Addr;
+use crate::instance::Facts;
+use crate::knowledge::See;
+use crate::plan::Plan;
+use crate::time::Time;
+
+/// How long data that the master has sent may take to arrive.
+const ARRIVES_WITHIN: Duration = Duration::from_secs(1);
+/// The pause before a replica that did not reconnect is told again.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+
+/// The replicas whose link seems dead, and from when a reading proves that.
+#[derive(Debug, Default)]
+pub(super) struct DeadLinks(BTreeMap<Addr, Time>);
+
+impl DeadLinks {
+    /// Takes the next step for each such replica. The data of the master must not be in doubt.
+    pub(super) fn look(&mut self, plan: &mut Plan<'_>) {
+        let see = plan.see;
+        self.0.retain(|addr, _| seems_dead(see, addr));
+        for (addr, _) in see.others().filter(|(addr, _)| seems_dead(see, addr)) {
+            let proof_at = self.0.entry(addr.clone()).or_insert(see.now + ARRIVES_WITHIN);
+            if see.now < *proof_at {
+                plan.wake_at(*proof_at);
+            } else if plan.read(addr, *proof_at).is_some() && plan.may_follow(addr) {
+                *proof_at = see.now + RETRY_PAUSE;
+                plan.command_untracked(addr, Command::Relink);
+                let master = &see.record.master;
+                let sentence = format!(
+                    "{addr} receives nothing from {master} although its link is up; it is told to connect again"
+                );
+                plan.warn(addr, sentence);
+            }
+        }
+    }
+}
+
+/// Whether the link of a replica is silent, although the recorded master has something that the replica lacks.
+fn seems_dead(see: &See<'_>, addr: &Addr) -> bool {
+    let Some(facts) = see.watches.current(addr).filter(|facts| facts.has_silent_link()) else {
+        return false;
+    };
+    let has_more = |master: &Facts| {
+        master.replication_id != facts.replication_id || master.offset > facts.offset
+    };
+    see.watches.current_master(&see.record.master).is_some_and(has_more)
+        && see.follows_recorded(addr, facts)
+        && see.is_ours(addr)
+}
