@@ -155,7 +155,8 @@ async fn connect_tls(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
 /// Sends `RESET`. Any reply, even an error, shows that the server accepted the connection. `RESET` also ends a login by
 /// certificate, so that clients do not inherit the user of this program.
 async fn send_reset(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
-    stream.write_all(b"RESET\r\n").await?;
+    // LedisDB closes a connection that sends an inline command.
+    stream.write_all(b"*1\r\n$5\r\nRESET\r\n").await?;
     stream.flush().await?;
     let mut answer = Vec::new();
     while !answer.ends_with(b"\n") {

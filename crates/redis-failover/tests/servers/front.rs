@@ -287,6 +287,24 @@ fn the_command_follows_any_node_and_goes_on_without_them() {
     assert_eq!(front.wait(PATIENCE).code(), Some(0));
 }
 
+#[test]
+fn a_client_of_ledisdb_keeps_its_connection_through_switchovers_and_a_kill() {
+    let mut group = Group::start(ServerKind::Ledisdb, 1);
+    let port = Port::take();
+    let daemon = guard_with_front(&group, &port, "");
+    let mut connection = connect(port.number());
+    let mut count = || redis::cmd("INCR").arg("a").query::<i64>(&mut connection).expect("a number");
+    for round in 1..=4 {
+        assert_eq!(count(), round);
+        wait_until_guarded(&daemon, GROUP, &group.addrs());
+        assert_eq!(switch_over(&daemon, GROUP, "")["outcome"], "done");
+    }
+    wait_until_guarded(&daemon, GROUP, &group.addrs());
+    group.master.kill9();
+    daemon.wait_for_master(&group.replicas[0].addr(), PATIENCE);
+    assert_eq!(count(), 5);
+}
+
 /// The front still reaches both, so only the other nodes can tell it that this master was replaced.
 #[test]
 fn the_command_leaves_a_master_that_is_cut_off_together_with_the_node_that_it_follows() {
