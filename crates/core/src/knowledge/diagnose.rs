@@ -333,6 +333,16 @@ impl See<'_> {
             }
             return Some((Diagnosis::ReplicationBroken, why));
         }
+        if let Some((addr, _)) = self
+            .others()
+            .find(|(addr, watch)| watch.state() == State::Up && self.watches.is_unfed(addr))
+        {
+            let why = format!(
+                "{addr} receives nothing from {master} although its link is up: check the network between them, and restart \
+                 the replica if this lasts"
+            );
+            return Some((Diagnosis::ReplicationBroken, why));
+        }
         let reasons = self.why_no_candidate()?;
         let why =
             format!("the master {master} answers, but no replica could replace it: {reasons}");

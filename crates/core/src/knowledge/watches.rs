@@ -24,7 +24,7 @@ pub(crate) struct Watches {
     watches: Vec<(Addr, Watch)>,
     /// How far replicas were behind when they were read.
     lags: BTreeMap<Addr, u64>,
-    /// How far replicas were behind their master, where only that tells which master they follow.
+    /// How far replicas were behind their master, where only that shows whether they receive its writes.
     standstills: BTreeMap<Addr, Standstill>,
 }
 

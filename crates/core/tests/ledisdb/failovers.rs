@@ -10,6 +10,7 @@ fn a_replica_with_a_prefix_of_the_data_keeps_it_and_all_others_copy() {
     desk.kill(1);
     assert_eq!((desk.master(), desk.told(2), desk.told(3)), (2, vec!["promote"], vec!["follow"]));
     assert_eq!((desk.copy(1), desk.copy(3)), (Some(FullCopy::Owed), None));
+    desk.server(3).offset = 110;
     // The old master returns with the same number of log entries, but different ones.
     desk.server(1).offset = 110;
     desk.starts(1, None);

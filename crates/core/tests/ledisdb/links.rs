@@ -42,6 +42,20 @@ fn a_link_that_is_up_for_a_moment_is_still_broken() {
     assert_eq!(desk.view().diagnosis.name, "Healthy");
 }
 
+#[test]
+fn a_link_that_is_up_and_carries_nothing_is_reported_and_left_alone() {
+    let mut desk = Desk::new();
+    for _ in 0..3 {
+        desk.writes(1);
+        desk.writes(2);
+        desk.pass(9_000);
+        assert_eq!(desk.view().diagnosis.name, "Healthy");
+        desk.pass(4_000);
+        assert_eq!((desk.view().diagnosis.name, desk.told(3)), ("ReplicationBroken", vec![]));
+        desk.writes(3);
+    }
+}
+
 /// The only replica is linked for a moment between two full copies. Returns the diagnosis of that moment.
 fn copies_again(desk: &mut Desk, replica: u16) -> &'static str {
     desk.server(replica).link = Link::Syncing;
