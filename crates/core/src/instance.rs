@@ -186,7 +186,7 @@ impl Facts {
         }
     }
 
-    /// Whether its link is up, and has been silent for longer than that to an idle master with default settings.
+    /// Whether its link is up, and has been silent for longer than the default pause between the pings of a master.
     pub(crate) fn has_silent_link(&self) -> bool {
         const SILENT_SECS: u64 = 12;
         self.link_last_io_secs().is_some_and(|secs| secs >= SILENT_SECS)

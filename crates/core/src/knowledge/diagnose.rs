@@ -52,9 +52,8 @@ impl See<'_> {
                 "no leader is known, so no node acts on any group; this node continues to monitor";
             return (Diagnosis::QuorumLost, why.to_owned());
         }
-        if let Some(death) =
-            watch.death().or(self.reign.isolated_since().and(Some(Death::Unreachable)))
-        {
+        let isolated = self.reign.isolated_since().map(|_| Death::Unreachable);
+        if let Some(death) = watch.death().or(isolated) {
             return self.dead(watch, death, dissent);
         }
         if let Some(why) = self.too_few_voters() {
@@ -326,17 +325,15 @@ impl See<'_> {
             return Some((Diagnosis::NoReplicas, why));
         }
         if let Some(why) = self.describe_broken_link() {
-            if self.master_refuses_writes() {
+            if self.master_refuses_writes() && self.linked() == 0 {
                 let why =
                     format!("the fence of the master {master} stops all writes, because {why}");
                 return Some((Diagnosis::MasterMisconfigured, why));
             }
             return Some((Diagnosis::ReplicationBroken, why));
         }
-        if let Some((addr, _)) = self
-            .others()
-            .find(|(addr, watch)| watch.state() == State::Up && self.watches.is_unfed(addr))
-        {
+        let mut up = self.others().filter(|(_, watch)| watch.state() == State::Up);
+        if let Some((addr, _)) = up.find(|(addr, _)| self.watches.is_unfed(addr)) {
             let why = format!(
                 "{addr} receives nothing from {master} although its link is up: check the network between them, and restart \
                  the replica if this lasts"

@@ -12,7 +12,8 @@ use crate::watch::{Death, Watch};
 impl See<'_> {
     /// If the master may be isolated and could be replaced: from when the reports of the other voters decide that.
     pub(crate) fn suspects_isolation(&self) -> Option<Time> {
-        let master = self.master_without_links()?;
+        // A loopback address leads the nodes on other hosts to something else.
+        let master = self.master_without_links().filter(|_| !self.record.master.is_loopback())?;
         let (_, heir) = self
             .others()
             .find(|(addr, watch)| self.is_link_broken(watch) && self.eligible(addr).is_ok())?;

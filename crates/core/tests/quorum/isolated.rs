@@ -82,3 +82,18 @@ fn the_same_failover_goes_on_with_the_next_candidate() {
     let saga = desk.fleet.record().entry(&group()).and_then(|entry| entry.saga.as_ref());
     assert_eq!((desk.promotions(), saga.map(|saga| saga.attempts.len())), (vec![OTHER], Some(1)));
 }
+
+#[test]
+fn at_a_loopback_address_it_stays() {
+    let mut desk = Desk::new();
+    let follows = |link| Server::Is(Role::Replica { master: addr(LOCAL), link });
+    desk.handle(Event::Request { id: 2, request: Request::Remove(vec![group().to_string()]) });
+    desk.servers.extend([(LOCAL, master(&[REPLICA])), (REPLICA, follows(up()))]);
+    let spec = GroupSpec { name: Some(group()), master: addr(LOCAL), replicas: Vec::new() };
+    desk.handle(Event::Request { id: 3, request: Request::Add(vec![spec]) });
+    desk.pass(3_000);
+    assert_eq!((desk.view().master, desk.diagnosis()), (addr(LOCAL), "Healthy"));
+    desk.servers.insert(REPLICA, follows(down()));
+    vote(&mut desk, [Some(Death::Refusing); 2]);
+    assert_eq!(desk.promotions(), [0; 0]);
+}
