@@ -123,7 +123,9 @@ impl Knowledge {
             self.watches.note_standstills(&self.record.master);
         }
         self.members.update(&self.record, &self.watches, self.reign.since());
-        self.reign.note_isolation(self.see(ctx).judge_isolation());
+        if ctx.leads() {
+            self.reign.note_isolation(self.see(ctx).judge_isolation());
+        }
         // Every node judges a restart, because the voters have to agree on it.
         let mut uncounted = Vec::new();
         let restarted = self.see(ctx).judge_restart(&mut uncounted);

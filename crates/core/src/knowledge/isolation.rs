@@ -37,10 +37,11 @@ impl See<'_> {
 
     /// The master, if it accepts writes here, and no replica receives them or copies it.
     fn master_without_links(&self) -> Option<&Watch> {
-        let is_fed = |facts: &Facts| facts.link_up() || facts.is_syncing();
+        let master = self.master().filter(|master| master.takes_writes())?;
+        let is_connected = |facts: &Facts| facts.link_up() || facts.is_syncing();
         let mut answering = self.others().filter(|(addr, _)| self.is_up(addr));
-        let has_links = answering.any(|(addr, _)| self.facts_of(addr).is_some_and(is_fed));
-        self.master().filter(|master| !has_links && master.takes_writes())
+        let has_links = answering.any(|(addr, _)| self.facts_of(addr).is_some_and(is_connected));
+        (!has_links).then_some(master)
     }
 
     /// Whether a majority and a quorum of the voters, asked at `since` or later, cannot connect to the master.
