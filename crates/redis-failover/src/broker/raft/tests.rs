@@ -1,5 +1,6 @@
 //! Clusters in one process, over real sockets.
 
+mod backups;
 mod founders;
 mod long_entries;
 mod membership;
