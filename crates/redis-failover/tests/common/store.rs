@@ -3,7 +3,7 @@
 use std::fs::{self, OpenOptions};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -225,6 +225,11 @@ impl Store {
         self.servers[at].process.as_mut().expect("it runs").cont();
     }
 
+    /// Where a server keeps its data.
+    pub fn data_dir(&self, at: usize) -> PathBuf {
+        self.servers[at].dir.path().join("data")
+    }
+
     /// Restarts a server with its data.
     pub fn restart(&mut self, at: usize) {
         assert!(self.servers[at].process.is_none(), "it runs");
@@ -249,7 +254,7 @@ impl Store {
     fn zookeeper(&self, at: usize) -> Command {
         let server = &self.servers[at];
         let dir = server.dir.path();
-        let data = dir.join("data");
+        let data = self.data_dir(at);
         fs::create_dir_all(&data).expect("the directory is ours");
         // A tick of half a second allows sessions of one second. Test data need not survive a crash
         // of the machine.
@@ -285,7 +290,7 @@ impl Store {
             .collect();
         let mut command = child::command("etcd");
         command.arg(format!("--name=e{at}"));
-        command.arg(format!("--data-dir={}", server.dir.path().join("data").display()));
+        command.arg(format!("--data-dir={}", self.data_dir(at).display()));
         for flag in ["listen-client-urls", "advertise-client-urls"] {
             command.arg(format!("--{flag}={}", url(server.port(0))));
         }

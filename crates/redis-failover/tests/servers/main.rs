@@ -4,6 +4,7 @@
 //! covers one topic. The tests run in parallel, because they mostly wait.
 
 mod access;
+mod backups;
 mod balancer;
 mod broker_conformance;
 mod broker_stores;

@@ -133,7 +133,7 @@ struct Header {
     revision: u64,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, PartialEq, Eq, Deserialize)]
 struct KeyValue {
     key: String,
     #[serde(default)]

@@ -143,12 +143,20 @@ impl StoredGroups {
         Ok(())
     }
 
-    /// Forgets everything that was stored, before all of it is read again.
-    pub(super) fn clear_stored(&mut self) {
+    /// Forgets what was stored, before all values are applied as they were at this change. Later writes of this node stay.
+    pub(super) fn clear_stored(&mut self, index: u64) {
+        self.mark_read_up_to(index);
         self.touched.extend(self.seen.keys().cloned());
-        self.seen.clear();
-        self.seen_removed = 0;
-        self.is_marked = false;
+        self.seen.retain(|name, _| self.own.contains_key(name));
+        if self.own.is_empty() {
+            self.seen_removed = 0;
+            self.is_marked = false;
+            self.own_marker_index = 0;
+        }
+    }
+
+    /// From now on the store is believed, even against what this node wrote.
+    pub(super) fn forget_own_writes(&mut self) {
         self.own.clear();
         self.own_marker_index = 0;
     }
@@ -162,6 +170,18 @@ impl StoredGroups {
     pub(super) fn lost_group_count(&self) -> Option<usize> {
         let sent = self.sent.as_ref().map_or(0, Record::len);
         (sent > 0 && !self.is_marked).then_some(sent)
+    }
+
+    /// The groups that are older in the store than on this node, or missing although they were not removed; with their
+    /// masters on this node.
+    pub(super) fn reverted(&self) -> impl Iterator<Item = (&GroupName, &Addr)> {
+        let stored = |name| self.seen.get(name).and_then(|seen| seen.entry.as_ref());
+        let revision = move |name| stored(name).map_or(self.seen_removed, |seen| seen.revision);
+        self.sent.iter().flat_map(move |sent| {
+            let older =
+                sent.entries().filter(move |(name, _)| revision(*name) < sent.revision(name));
+            older.map(|(name, entry)| (name, &entry.master))
+        })
     }
 
     /// The changes to send to the core for what was read.

@@ -12,6 +12,8 @@ const NEEDS_LOGIN: [&str; 3] = ["invalid auth token", "auth store is old", "user
 /// Messages of a server that cannot help, but did nothing.
 const NEEDS_ANOTHER_SERVER: [&str; 2] = ["no leader", "not supported for learner"];
 const HAS_NO_USERS: &str = "authentication is not enabled";
+const COMPACTED: &str = "has been compacted";
+const NOT_REACHED: &str = "future revision";
 
 /// A refusal and its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +76,16 @@ impl EtcdRefusal {
         } else {
             Remedy::None
         }
+    }
+
+    /// Whether etcd no longer has the requested revision.
+    pub(super) fn is_compacted(&self) -> bool {
+        self.message.contains(COMPACTED)
+    }
+
+    /// Whether etcd has not reached the requested revision.
+    pub(super) fn is_not_reached(&self) -> bool {
+        self.message.contains(NOT_REACHED)
     }
 
     /// Whether the login failed only because this etcd has no users.

@@ -57,6 +57,12 @@ struct WatchEvent {
     kv: KeyValue,
 }
 
+impl WatchEvent {
+    fn is_put(&self) -> bool {
+        self.kind != "DELETE"
+    }
+}
+
 /// Why a watch ended.
 enum WatchEnd {
     /// It can continue where it ended.
@@ -65,6 +71,8 @@ enum WatchEnd {
     Refused(String),
     /// etcd no longer has the missed changes.
     Compacted,
+    /// etcd lacks changes that this node has read. A backup includes the leases, so the session does not show that.
+    Reverted,
     /// Nothing receives the news any more.
     ReceiverDropped,
 }
@@ -72,6 +80,8 @@ enum WatchEnd {
 impl WatchEnd {
     fn of(failed: RequestError) -> Self {
         match failed {
+            RequestError::Refused(refusal) if refusal.is_compacted() => Self::Compacted,
+            RequestError::Refused(refusal) if refusal.is_not_reached() => Self::Reverted,
             RequestError::Refused(refusal) if refusal.remedy() != Remedy::AskAnother => {
                 Self::Refused(refusal.message)
             }
@@ -89,9 +99,9 @@ impl EtcdWatch {
 
     pub(in super::super) async fn load(&mut self) -> Result<StoreNews, String> {
         self.feed.stop().await;
-        let (news, index) = load(&self.http, &self.keys).await?;
+        let (news, progress) = load(&self.http, &self.keys).await?;
         let (http, keys) = (Arc::clone(&self.http), self.keys.clone());
-        self.feed.begin(|sender| run(http, keys, index + 1, sender));
+        self.feed.begin(|sender| run(http, keys, progress, sender));
         Ok(news)
     }
 
@@ -100,7 +110,7 @@ impl EtcdWatch {
     }
 }
 
-async fn load(http: &EtcdClient, keys: &Keys) -> Result<(StoreNews, u64), String> {
+async fn load(http: &EtcdClient, keys: &Keys) -> Result<(StoreNews, WatchProgress), String> {
     let (first, behind) = keys.below("");
     let body = json!({ "key": encode(first), "range_end": encode(behind) });
     let range: Range = http
@@ -110,20 +120,28 @@ async fn load(http: &EtcdClient, keys: &Keys) -> Result<(StoreNews, u64), String
     let index = range.header.revision;
     let item = |kv: &KeyValue| Some((keys.path(&decode(&kv.key))?, kv.item()));
     let items = range.kvs.iter().filter_map(item).collect();
-    Ok((StoreNews::AllValues { items, index }, index))
+    let newest = range.kvs.into_iter().max_by_key(|kv| kv.mod_revision).map(|kv| (kv, index));
+    let progress = WatchProgress { next: index + 1, newest, refused: 0 };
+    Ok((StoreNews::AllValues { items, index }, progress))
 }
 
 /// The progress of a watch.
 struct WatchProgress {
     /// The first change that has not been received.
     next: u64,
+    /// The value that was written last, and the revision at which it was read.
+    newest: Option<(KeyValue, u64)>,
     /// The number of refusals in a row.
     refused: u32,
 }
 
 /// Watches for ever, and moves to another server if necessary. Reports when all of them refuse.
-async fn run(http: Arc<EtcdClient>, keys: Keys, next: u64, sender: mpsc::Sender<StoreNews>) {
-    let mut progress = WatchProgress { next, refused: 0 };
+async fn run(
+    http: Arc<EtcdClient>,
+    keys: Keys,
+    mut progress: WatchProgress,
+    sender: mpsc::Sender<StoreNews>,
+) {
     let mut pause = RETRY_MIN;
     loop {
         let before = progress.next;
@@ -136,9 +154,14 @@ async fn run(http: Arc<EtcdClient>, keys: Keys, next: u64, sender: mpsc::Sender<
                 return;
             }
             WatchEnd::Refused(_) => progress.refused += 1,
+            WatchEnd::Reverted => {
+                let why = "it has lost changes, probably because a backup was restored";
+                let _ = sender.send(StoreNews::Lost(why.to_owned())).await;
+                return;
+            }
             WatchEnd::Compacted => {
-                if let Ok((news, index)) = load(&http, &keys).await {
-                    progress.next = index + 1;
+                if let Ok((news, loaded)) = load(&http, &keys).await {
+                    progress = loaded;
                     if sender.send(news).await.is_err() {
                         return;
                     }
@@ -151,6 +174,15 @@ async fn run(http: Arc<EtcdClient>, keys: Keys, next: u64, sender: mpsc::Sender<
         sleep(pause).await;
         pause = (pause * 2).min(RETRY_MAX);
     }
+}
+
+/// Checks that etcd has the changes that were read. Its revision alone does not show that, because other programs raise it.
+async fn check_history(http: &EtcdClient, progress: &WatchProgress) -> Result<(), WatchEnd> {
+    let Some((newest, read_at)) = &progress.newest else { return Ok(()) };
+    let body = json!({ "key": newest.key, "revision": read_at.to_string() });
+    let range: Range = http.call("/v3/kv/range", &body).await.map_err(WatchEnd::of)?;
+    let is_same = range.kvs.first() == Some(newest) && range.header.revision + 1 >= progress.next;
+    if is_same { Ok(()) } else { Err(WatchEnd::Reverted) }
 }
 
 /// Watches until it ends.
@@ -170,6 +202,10 @@ async fn watch(
         Ok(streamed) => streamed,
         Err(failed) => return WatchEnd::of(failed),
     };
+    // Only now that the stream is open: a restore after this check ends it.
+    if let Err(end) = check_history(http, progress).await {
+        return end;
+    }
     let mut buffer = Vec::new();
     let mut look = interval(CHECK_INTERVAL);
     loop {
@@ -230,12 +266,16 @@ async fn handle_line(
     }
     let update = |event: &WatchEvent| -> Option<Update> {
         let path = keys.path(&decode(&event.kv.key))?;
-        Some((path, (event.kind != "DELETE").then(|| event.kv.item())))
+        Some((path, event.is_put().then(|| event.kv.item())))
     };
     let updates: Vec<Update> = watched.events.iter().filter_map(update).collect();
     let last = watched.events.iter().map(|event| event.kv.mod_revision).max();
     let index = last.unwrap_or_default();
     progress.next = progress.next.max(index + 1);
+    if let Some(WatchEvent { kv, .. }) = watched.events.into_iter().rfind(WatchEvent::is_put) {
+        let read_at = kv.mod_revision;
+        progress.newest = Some((kv, read_at));
+    }
     sender
         .send(StoreNews::Changed { updates, index })
         .await

@@ -46,7 +46,7 @@ fn change(group: &str, expect: Revision, epoch: u64, id: Option<&str>) -> Change
 }
 
 /// A store in memory: values with versions.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct MemoryStore {
     values: BTreeMap<String, (Vec<u8>, u64)>,
     index: u64,
@@ -94,7 +94,7 @@ fn hear(groups: &mut StoredGroups, updates: &Written) -> Vec<Event> {
 }
 
 fn load(groups: &mut StoredGroups, shelf: &MemoryStore) -> Vec<Event> {
-    groups.clear_stored();
+    groups.clear_stored(shelf.index);
     let all: Written =
         shelf.values.iter().map(|(path, value)| (path.clone(), Some(value.clone()))).collect();
     hear(groups, &all)
@@ -111,6 +111,16 @@ fn write(
     let updates = shelf.write(&plan.ops);
     hear(leader, &updates);
     Ok(updates)
+}
+
+/// Like [`write`], but the leader applies its write before its watch reports it.
+fn write_and_apply(leader: &mut StoredGroups, shelf: &mut MemoryStore, change: Change) -> Written {
+    let changes = [change];
+    let mut plan = leader.plan(&changes, &WritePlan::default()).expect("new");
+    leader.finish_plan(&mut plan).expect("small");
+    let updates = shelf.write(&plan.ops);
+    leader.apply_written(plan, shelf.index, |_| shelf.index, &changes);
+    updates
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "nothing else is told by a follower")]
@@ -221,11 +231,7 @@ fn a_leader_ignores_late_watch_events_for_its_own_writes() {
     let mut heard = Vec::new();
     let gone = Change { entry: None, ..change("a", 2, 0, None) };
     for change in [change("a", 0, 0, None), change("a", 1, 1, None), gone] {
-        let mut plan =
-            leader.plan(std::slice::from_ref(&change), &WritePlan::default()).expect("new");
-        leader.finish_plan(&mut plan).expect("small");
-        heard.push(shelf.write(&plan.ops));
-        leader.apply_written(plan, shelf.index, |_| shelf.index, &[change]);
+        heard.push(write_and_apply(&mut leader, &mut shelf, change));
     }
     let truth = leader.record();
     for (index, updates) in (1..).zip(&heard) {
@@ -246,7 +252,7 @@ fn a_store_that_lost_everything_differs_from_one_whose_groups_were_removed() {
     load(&mut groups, &shelf);
     assert_eq!(groups.lost_group_count(), None, "there never was anything");
     write(&mut groups, &mut shelf, &[change("a", 0, 0, None)]).expect("it fits");
-    groups.clear_stored();
+    groups.clear_stored(shelf.index);
     assert_eq!(groups.lost_group_count(), Some(1));
     load(&mut groups, &shelf);
     assert_eq!(groups.lost_group_count(), None);
@@ -283,4 +289,45 @@ fn an_entry_of_a_newer_release_is_refused() {
     let why =
         groups.apply_value("groups/a", Some((br#"{"version":"9"}"#, 1)), 1).expect_err("unknown");
     assert!(why.contains("newer release"), "{why}");
+}
+
+/// After a compaction, all values are read while the leader continues to write.
+#[test]
+fn a_leader_keeps_its_writes_against_an_earlier_reading_of_the_same_session() {
+    let (mut leader, mut shelf) = (StoredGroups::default(), MemoryStore::default());
+    load(&mut leader, &shelf);
+    write_and_apply(&mut leader, &mut shelf, change("a", 0, 0, None));
+    let (earlier, earlier_record) = (shelf.clone(), leader.record());
+    write_and_apply(&mut leader, &mut shelf, change("a", 1, 1, Some("1")));
+    write_and_apply(&mut leader, &mut shelf, change("b", 0, 0, None));
+    let truth = leader.record();
+    assert_eq!(load(&mut leader, &earlier), []);
+    assert_eq!(leader.record(), truth);
+
+    leader.forget_own_writes();
+    assert_eq!(load(&mut leader, &earlier), [Event::Restored(earlier_record)]);
+}
+
+#[test]
+fn older_and_lost_groups_count_as_reverted_and_removed_ones_do_not() {
+    let (mut leader, mut follower, mut shelf) =
+        (StoredGroups::default(), StoredGroups::default(), MemoryStore::default());
+    load(&mut leader, &shelf);
+    write_and_apply(&mut leader, &mut shelf, change("older", 0, 0, None));
+    write_and_apply(&mut leader, &mut shelf, change("same", 0, 0, None));
+    let backup = shelf.clone();
+    write_and_apply(&mut leader, &mut shelf, change("older", 1, 1, None));
+    write_and_apply(&mut leader, &mut shelf, change("later", 0, 0, None));
+    load(&mut follower, &shelf);
+    write_and_apply(&mut leader, &mut shelf, Change { entry: None, ..change("later", 1, 0, None) });
+    for (shelf, expected) in [(&backup, vec!["later", "older"]), (&shelf, vec![])] {
+        follower.clear_stored(shelf.index);
+        for (path, (value, version)) in &shelf.values {
+            follower
+                .apply_value(path, Some((value, *version)), *version)
+                .expect("it is understood");
+        }
+        let reverted: Vec<String> = follower.reverted().map(|(name, _)| name.to_string()).collect();
+        assert_eq!(reverted, expected);
+    }
 }
