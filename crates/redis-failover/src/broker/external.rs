@@ -128,6 +128,8 @@ struct ExternalInner {
     session: Mutex<Option<Arc<StoreSession>>>,
     /// Why there is no session, or what is wrong with it: a sentence.
     problem: Mutex<Option<String>>,
+    /// Why the store would refuse a decision although the session works: a sentence.
+    write_problem: Mutex<Option<String>>,
     failed_calls: Mutex<unreached::FailedCalls>,
     /// The last change of the store that was sent to the core.
     applied: watch::Sender<u64>,
@@ -164,6 +166,7 @@ impl ExternalBroker {
             cluster_state: Mutex::default(),
             session: Mutex::default(),
             problem: Mutex::default(),
+            write_problem: Mutex::default(),
             failed_calls: Mutex::default(),
             applied: watch::Sender::default(),
             members_changed: watch::Sender::default(),
@@ -229,6 +232,7 @@ impl ExternalBroker {
             return why.or_else(|| Some(format!("{} does not answer yet", self.name())));
         }
         let own = self.duplicate_name_problem().or_else(|| self.not_member_problem());
+        let why = why.or_else(|| lock(&self.0.write_problem).clone());
         own.or(why).or_else(|| self.unreached_problem())
     }
 

@@ -3,6 +3,8 @@
 
 use crate::common;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use zookeeper_client::{Acl, AuthId, Client as ZkClient, CreateMode, Error as ZkError, Permission};
 
@@ -45,6 +47,20 @@ impl Zk {
 
     fn set(&self, path: &str, value: &str) -> Result<(), ZkError> {
         self.runtime.block_on(self.client.set_data(path, value.as_bytes(), None)).map(drop)
+    }
+
+    /// Deletes a tree in one transaction, like `deleteall` of ZooKeeper's own client.
+    fn delete_all(&self, base: &str) -> Option<()> {
+        let (mut paths, mut unlisted) = (Vec::new(), vec![base.to_owned()]);
+        while let Some(path) = unlisted.pop() {
+            unlisted.extend(self.children(&path).iter().map(|name| format!("{path}/{name}")));
+            paths.push(path);
+        }
+        let mut writer = self.client.new_multi_writer();
+        for path in paths.iter().rev() {
+            writer.add_delete(path, None).expect("a path");
+        }
+        self.runtime.block_on(writer.commit()).ok().map(drop)
     }
 
     fn create(&self, path: &str, value: &str) {
@@ -330,6 +346,58 @@ fn a_node_of_etcd_catches_up_with_what_it_missed_also_when_that_was_compacted() 
         assert_eq!(cluster.leader_of_all(), 0);
     }
     assert!(!cluster.log(1).contains("has no session"), "{}", cluster.log(1));
+}
+
+#[test]
+fn nodes_keep_their_groups_if_all_values_are_deleted_while_they_run() {
+    on_each_outer(|agree| {
+        let store = Store::shared(agree);
+        let server = Server::start(ServerKind::Redis, &common::Options::new());
+        let mut cluster = Cluster::plan_by(agree, 2);
+        cluster.start_all();
+        register(&cluster, 0, &server.addr());
+        wait_for_diagnosis_at(&cluster, 1, &server.addr(), "NoReplicas");
+        if let Some(prefix) = cluster.setting("-etcd_prefix") {
+            let [key, end] = ['/', '0'].map(|last| STANDARD.encode(format!("{prefix}{last}")));
+            store.ask("/v3/kv/deleterange", &json!({ "key": key, "range_end": end }));
+        } else {
+            let zk = Zk::connect(&store.addrs(), None);
+            let base = cluster.setting("-zk_path").expect("it was set");
+            wait_until("nothing is added meanwhile", PATIENCE, || zk.delete_all(base));
+        }
+        for node in 0..2 {
+            wait_until("it reports the loss", PATIENCE, || {
+                cluster.node(node).get("/v1/health").body.contains("is now empty").then_some(())
+            });
+            assert_eq!(cluster.masters(node), [server.addr()]);
+        }
+    });
+}
+
+/// It still renews sessions, and a calm cluster writes nothing.
+#[test]
+fn a_full_etcd_is_reported_before_a_failover_needs_it() {
+    if !Agree::Etcd.is_there() {
+        return;
+    }
+    let store = Store::start(Agree::Etcd, 1);
+    let mut cluster = Cluster::plan_through(&store, 1).set("-etcd_lease_ttl_ms=20000");
+    cluster.start_all();
+    cluster.leader_of_all();
+    wait_until("it votes", PATIENCE, || (cluster.member_addrs(0).len() == 1).then_some(()));
+    let revision =
+        || store.ask("/v3/kv/range", &json!({ "key": "AA==" }))["header"]["revision"].clone();
+    let mut revisions = Vec::new();
+    for (action, is_full) in [("ACTIVATE", true), ("DEACTIVATE", false)] {
+        let alarm = json!({ "action": action, "memberID": 1, "alarm": "NOSPACE" });
+        store.ask("/v3/maintenance/alarm", &alarm);
+        wait_until("the node notices it", PATIENCE, || {
+            let health = cluster.node(0).get("/v1/health").body;
+            (health.contains("database space exceeded") == is_full).then_some(())
+        });
+        revisions.push(revision());
+    }
+    assert_eq!(revisions[0], revisions[1], "the check stores nothing");
 }
 
 /// The record as a broker's URL.

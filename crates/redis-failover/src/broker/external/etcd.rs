@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use self::http::{EtcdClient, RequestError};
+use self::refusal::Remedy;
 pub(super) use self::watch::EtcdWatch;
 use super::OwnNode;
 use super::layout::{self, CandidateInfo, NodeInfo};
@@ -336,6 +337,19 @@ impl EtcdSession {
             fence.is_some_and(|fence| created == Some(fence.created))
         });
         Err(if fence.is_some() && !leads { NotWritten::Fenced } else { NotWritten::Conflict })
+    }
+
+    /// etcd checks space and permissions for both branches of a transaction, also for the one that it does not take.
+    pub(super) async fn why_not_writable(&self) -> Result<Option<String>, String> {
+        let put = json!({ "request_put": { "key": encode(self.keys.key(layout::LEADER)) } });
+        let body = json!({ "compare": [], "success": [], "failure": [put] });
+        match self.http.call::<Transaction>("/v3/kv/txn", &body).await {
+            Ok(_) => Ok(None),
+            Err(RequestError::Refused(refusal)) if refusal.remedy() == Remedy::None => {
+                Ok(Some(refusal.message))
+            }
+            Err(error) => Err(error.to_string()),
+        }
     }
 
     pub(super) async fn leader_now(&self) -> Result<Option<u64>, String> {

@@ -99,11 +99,12 @@ impl StoredGroups {
             ParsedPath::Marker if as_of < self.own_marker_index => {}
             ParsedPath::Marker => {
                 // It is empty until the first change.
-                if let Some((value, _)) = value.filter(|(value, _)| !value.is_empty()) {
+                let value = value.filter(|(value, _)| !value.is_empty());
+                self.is_marked = value.is_some();
+                if let Some((value, _)) = value {
                     let StoredMarker::V1 { removed } =
                         serde_json::from_slice(value).map_err(strange)?;
                     self.seen_removed = removed;
-                    self.is_marked = true;
                 }
             }
             ParsedPath::Group(name) if self.own.get(&name).is_some_and(|own| as_of < *own) => {}

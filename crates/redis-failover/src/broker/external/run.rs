@@ -24,6 +24,8 @@ use crate::tasks::stopped;
 
 /// How often the node checks whether it may still act.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// How often the node checks whether the store would accept a decision.
+const WRITABLE_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum time to open a session.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before a session is opened again: the first one, and the longest.
@@ -147,6 +149,7 @@ impl ExternalBroker {
         let renewing = self.clone().renew(Arc::clone(&session), lost);
         let _renewing = AbortOnDrop(tokio::spawn(renewing).abort_handle());
         let mut tasks = JoinSet::new();
+        tasks.spawn(self.clone().watch_writable(Arc::clone(&session)));
         let mut stopping = self.0.stopping.subscribe();
         let mut look = interval(CHECK_INTERVAL);
         look.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -276,6 +279,27 @@ impl ExternalBroker {
             tokio::select! {
                 () = sleep(pause) => {}
                 () = self.0.renew_now.notified() => {}
+            }
+        }
+    }
+
+    /// Reports a store that renews sessions but refuses writes. Otherwise only the next failover would show that.
+    async fn watch_writable(self, session: Arc<StoreSession>) {
+        loop {
+            sleep(WRITABLE_INTERVAL).await;
+            let Ok(why) = session.why_not_writable().await else { continue };
+            let problem = why.map(|why| {
+                format!(
+                    "{} does not accept writes ({why}), so a dead master would not be replaced: check its alarms, and the \
+                     permissions of its user",
+                    self.name()
+                )
+            });
+            let before = std::mem::replace(&mut *lock(&self.0.write_problem), problem.clone());
+            match (before, problem) {
+                (None, Some(problem)) => tracing::warn!("{problem}"),
+                (Some(_), None) => tracing::info!("{} accepts writes again", self.name()),
+                (None, None) | (Some(_), Some(_)) => {}
             }
         }
     }

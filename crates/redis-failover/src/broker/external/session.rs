@@ -120,6 +120,19 @@ impl StoreSession {
         }
     }
 
+    /// Why the store would refuse a write; `None` if it would accept it. Stores nothing.
+    ///
+    /// # Errors
+    /// Why that is not known, as a sentence.
+    pub(super) async fn why_not_writable(&self) -> Result<Option<String>, String> {
+        match self {
+            // A ZooKeeper whose disk is full stops, and then the session shows it.
+            #[cfg(not(redis_failover_no_zookeeper))]
+            Self::Zk(_) => Ok(None),
+            Self::Etcd(etcd) => etcd.why_not_writable().await,
+        }
+    }
+
     /// The new version of a value after the write with this number.
     pub(super) fn version_after(&self, expect: Expect, index: u64) -> u64 {
         match self {

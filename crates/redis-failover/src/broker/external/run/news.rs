@@ -68,7 +68,8 @@ impl ExternalBroker {
                 | ParsedPath::Other => {}
             }
         }
-        if let Some(count) = lasting.groups.lost_group_count().filter(|_| is_whole) {
+        let knows_marker = is_whole || updates.iter().any(|(path, _)| path == layout::MARKER);
+        if let Some(count) = lasting.groups.lost_group_count().filter(|_| knows_marker) {
             // A group is removed only on request, never because of a failure.
             return Err(format!(
                 "it had {count} groups and is now empty: restore a backup, or restart the nodes to \

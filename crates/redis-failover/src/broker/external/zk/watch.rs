@@ -200,6 +200,15 @@ impl TreeReader {
         let paths: BTreeSet<String> =
             self.dirty.iter().filter(|path| *path != layout::MARKER).cloned().collect();
         updates.extend(self.read(paths).await?);
+        // Deletions that include the marker are a loss of data, and must not be reported without it.
+        let is_removal = |(path, item): &Update| {
+            item.is_none() && matches!(ParsedPath::of(path), ParsedPath::Group(_))
+        };
+        if updates.iter().any(is_removal)
+            && self.get(layout::MARKER).await?.is_none_or(|item| item.value.is_empty())
+        {
+            updates.push((layout::MARKER.to_owned(), None));
+        }
         // The marker may have been written again after it was read.
         self.dirty.retain(|path| path == layout::MARKER);
         Ok(Some(StoreNews::Changed { updates, index: self.index }))
