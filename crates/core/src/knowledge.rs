@@ -42,6 +42,7 @@ mod fences;
 pub(crate) mod identity;
 mod isolation;
 pub(crate) mod lineage;
+mod links;
 mod names;
 mod restart;
 mod rules;

@@ -8,8 +8,6 @@ use std::time::Duration;
 
 use crate::action::Command;
 use crate::addr::Addr;
-use crate::instance::Facts;
-use crate::knowledge::See;
 use crate::plan::Plan;
 use crate::time::Time;
 
@@ -26,8 +24,8 @@ impl DeadLinks {
     /// Takes the next step for each such replica. The data of the master must not be in doubt.
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
-        self.0.retain(|addr, _| seems_dead(see, addr));
-        for (addr, _) in see.others().filter(|(addr, _)| seems_dead(see, addr)) {
+        self.0.retain(|addr, _| see.seems_link_dead(addr));
+        for (addr, _) in see.others().filter(|(addr, _)| see.seems_link_dead(addr)) {
             let proof_at = self.0.entry(addr.clone()).or_insert(see.now + ARRIVES_WITHIN);
             if see.now < *proof_at {
                 plan.wake_at(*proof_at);
@@ -42,17 +40,4 @@ impl DeadLinks {
             }
         }
     }
-}
-
-/// Whether the link of a replica is silent, although the recorded master has something that the replica lacks.
-fn seems_dead(see: &See<'_>, addr: &Addr) -> bool {
-    let Some(facts) = see.watches.current(addr).filter(|facts| facts.has_silent_link()) else {
-        return false;
-    };
-    let has_more = |master: &Facts| {
-        master.replication_id != facts.replication_id || master.offset > facts.offset
-    };
-    see.watches.current_master(&see.record.master).is_some_and(has_more)
-        && see.follows_recorded(addr, facts)
-        && see.is_ours(addr)
 }

@@ -1,0 +1,111 @@
+//! Whether the replicas receive the writes of the master.
+//!
+//! A *broken* link has been down for too long. A *dead* link is up and carries nothing. Redis and Valkey report that silence,
+//! and can be told to connect again. With LedisDB only an offset that stands still shows it.
+
+use std::time::Duration;
+
+use super::See;
+use super::diagnosis::Diagnosis;
+use crate::addr::Addr;
+use crate::instance::{Facts, Link, Role};
+use crate::view::State;
+use crate::watch::Watch;
+
+/// How long a replica may wait for its first copy: a master begins it 5 s after the first request, for all replicas that
+/// have asked by then (`repl-diskless-sync-delay`), and the link is down meanwhile.
+const FIRST_COPY_WITHIN: Duration = Duration::from_secs(10);
+
+impl See<'_> {
+    /// The number of replicas that answer and have a link.
+    pub(super) fn linked(&self) -> usize {
+        self.others().filter(|(_, watch)| watch.current().is_some_and(Facts::link_up)).count()
+    }
+
+    /// Whether the link of a replica has been down for so long that it is not expected to come up by itself.
+    pub(crate) fn is_link_broken(&self, watch: &Watch) -> bool {
+        // The link of LedisDB can flicker, so one reading does not show that it stays down.
+        let facts = watch.current().filter(|facts| facts.asked_at > watch.standing_since());
+        let Some(Role::Replica { link: Link::Down { since_secs }, .. }) =
+            facts.map(|facts| &facts.role)
+        else {
+            return false;
+        };
+        let first = if since_secs.is_none() { FIRST_COPY_WITHIN } else { Duration::ZERO };
+        self.now.since(watch.standing_since()) >= self.policy.max_down_time.max(first)
+    }
+
+    /// Whether the link of a replica is silent, although the recorded master has something that the replica lacks.
+    pub(crate) fn seems_link_dead(&self, addr: &Addr) -> bool {
+        let Some(facts) = self.watches.current(addr).filter(|facts| facts.has_silent_link()) else {
+            return false;
+        };
+        let has_more = |master: &Facts| {
+            master.replication_id != facts.replication_id || master.offset > facts.offset
+        };
+        self.watches.current_master(&self.record.master).is_some_and(has_more)
+            && self.follows_recorded(addr, facts)
+            && self.is_ours(addr)
+    }
+
+    /// Names a replica whose link is broken, or was reported so and may only flicker.
+    pub(super) fn describe_broken_link(&self) -> Option<String> {
+        let tells_time = self.manners().tells_last_io;
+        let was_broken = self.conclusion.diagnosis() == Diagnosis::ReplicationBroken;
+        self.others().rev().find_map(|(addr, watch)| {
+            let facts = watch.current()?;
+            let Role::Replica { link, .. } = &facts.role else { return None };
+            let is_linked = self.is_linked_since(facts, watch.standing_since());
+            let flickers = !tells_time && was_broken && !is_linked && !facts.is_syncing();
+            (flickers || self.is_link_broken(watch)).then(|| match link {
+                Link::Down { since_secs: None } => format!(
+                    "{addr} has not completed a synchronisation with its master since it became a replica"
+                ),
+                Link::Down { since_secs: Some(secs) } if tells_time => {
+                    format!("the link of {addr} to its master has been down for {secs} s")
+                }
+                Link::Down { .. } | Link::Up { .. } | Link::Syncing => {
+                    format!("the link of {addr} to its master is down")
+                }
+            })
+        })
+    }
+
+    /// Names a replica whose link is up, and whose offset stands still behind that of the master.
+    pub(super) fn describe_dead_link(&self) -> Option<String> {
+        let mut up = self.others().filter(|(_, watch)| watch.state() == State::Up);
+        let (addr, _) = up.find(|(addr, _)| self.watches.is_unfed(addr))?;
+        let master = &self.record.master;
+        Some(format!(
+            "{addr} receives nothing from {master} although its link is up: check the network between them, and restart the \
+             replica if this lasts"
+        ))
+    }
+
+    /// Names the replicas that answer and do not receive the writes of a new master that serves; `None` if all do.
+    pub(crate) fn describe_unlinked(&self) -> Option<String> {
+        self.watches.serving(&self.record.master)?;
+        let is_unlinked = |addr: &&Addr| {
+            let is_linked = |facts| self.record.follows_master(facts) && Facts::link_up(facts);
+            let is_replica = self.record.is_attached(addr) && self.is_ours(addr);
+            is_replica && self.watches.current(addr).is_some_and(|facts| !is_linked(facts))
+        };
+        let addrs = self.others().map(|(addr, _)| addr).filter(is_unlinked);
+        let addrs: Vec<String> = addrs.map(Addr::to_string).collect();
+        let verb = if addrs.len() == 1 { "has" } else { "have" };
+        (!addrs.is_empty())
+            .then(|| format!("{} {verb} no link to the new master yet", addrs.join(", ")))
+    }
+
+    /// Names a replica that was pointed at the new master, and has had the time to connect or to begin a copy.
+    pub(super) fn describe_stuck_change(&self) -> Option<String> {
+        let is_stuck = |(addr, watch): &(&Addr, &Watch)| {
+            self.follows(addr, watch.standing_since() + FIRST_COPY_WITHIN)
+                && self.is_link_broken(watch)
+        };
+        let ((addr, _), master) = (self.others().find(is_stuck)?, &self.record.master);
+        Some(format!(
+            "{addr} gets no link to the new master {master}: check its masterauth, its log, and the network between them"
+        ))
+    }
+}
