@@ -133,3 +133,19 @@ fn a_candidate_that_refuses_is_not_retried_in_a_busy_loop_while_another_is_in_do
     assert!((1..=5).contains(&failed.len()), "{} failovers", failed.len());
     assert!(failed.iter().all(|entry| entry.outcome == Outcome::Failed));
 }
+
+/// A record from a backup does not know the last changes of master.
+#[test]
+fn a_master_with_an_unknown_history_is_suggested_instead_of_its_replica() {
+    for (master, replica) in [(2, 3), (3, 2)] {
+        let mut desk = Desk::new();
+        desk.promote_by_hand(master);
+        desk.promote_by_hand(master);
+        desk.server(replica).follows = Some(master);
+        desk.server(1).mood = Mood::Refuses;
+        desk.restart();
+        desk.pass(5_000);
+        let why = desk.view().diagnosis.not_acting_because.expect("a sentence");
+        assert!(why.contains(&format!("promote {} with", addr(master))), "{why}");
+    }
+}

@@ -9,6 +9,7 @@ use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::CommandId;
 use crate::knowledge::See;
+use crate::knowledge::amounts::is_copy;
 use crate::knowledge::contest::Contest;
 use crate::knowledge::death::SeenDeath;
 use crate::knowledge::diagnosis::Diagnosis;
@@ -142,9 +143,15 @@ fn describe_no_candidate(see: &See<'_>, election: &Election) -> String {
         )
     };
     let serving =
-        election.ranking.iter().map(|place| &place.addr).filter(|addr| see.could_serve(addr));
-    let fullest =
-        serving.min_by_key(|addr| Reverse((see.is_ours(addr), see.watches.keys_now(addr))));
+        || election.ranking.iter().map(|place| &place.addr).filter(|addr| see.could_serve(addr));
+    // Promoting the replica of a working master would make two masters.
+    let is_original = |addr: &&Addr| {
+        let mut masters = serving().filter_map(|addr| see.watches.current_master(addr));
+        see.facts_of(addr).is_none_or(|facts| !masters.any(|master| is_copy(master, facts)))
+    };
+    let fullest = serving()
+        .filter(is_original)
+        .min_by_key(|addr| Reverse((see.is_ours(addr), see.watches.keys_now(addr))));
     let advice = fullest.map(advice).unwrap_or_default();
     format!(
         "no replica can be promoted: {reasons}; the failover starts as soon as that changes{advice}"
