@@ -30,6 +30,7 @@ pub(crate) enum Code {
     QuorumBelowMajority,
     LongDownTime,
     NodeUnreachable,
+    ClusterProblem,
     DistantNode,
     NodesOnOneHost,
     LoopbackAddress,

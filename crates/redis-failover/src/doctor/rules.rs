@@ -38,7 +38,7 @@ pub(super) struct Case<'a> {
 type DoctorRule = fn(&Case<'_>) -> Vec<Finding>;
 
 /// All rules. Their order means nothing: findings are sorted.
-const RULES: [DoctorRule; 37] = [
+const RULES: [DoctorRule; 38] = [
     access::announced_address,
     access::login,
     access::missing_rights,
@@ -58,6 +58,7 @@ const RULES: [DoctorRule; 37] = [
     distance::servers,
     encryption::certificates,
     encryption::tls_mismatch,
+    nodes::cluster_problem,
     nodes::down_time,
     nodes::loopback,
     nodes::number,

@@ -122,15 +122,19 @@ fn a_restored_etcd_is_noticed_although_its_revision_is_higher() {
 }
 
 #[test]
-fn a_raft_cluster_continues_from_the_backups_of_all_its_nodes() {
+fn a_raft_node_continues_from_its_backup_as_the_only_survivor() {
     let mut cluster = Cluster::plan(3);
     let mut group = start(&mut cluster);
-    let backups = [0, 1, 2].map(|node| Backup::take(cluster.data_dir(node)));
+    cluster.stop(0);
+    let backup = Backup::take(cluster.data_dir(0));
+    cluster.start(0);
     switch_over(&cluster, &group);
-    for (node, backup) in backups.iter().enumerate() {
+    for node in 0..3 {
         cluster.kill9(node);
-        backup.restore();
     }
-    cluster.start_all();
+    backup.restore();
+    cluster.set_for(0, "-raft_cluster_state=new");
+    cluster.set_for(0, &format!("-raft_cluster={}", cluster.id(0)));
+    cluster.start(0);
     assert_guarded_again(&cluster, &mut group);
 }

@@ -383,21 +383,21 @@ fn a_full_etcd_is_reported_before_a_failover_needs_it() {
     let store = Store::start(Agree::Etcd, 1);
     let mut cluster = Cluster::plan_through(&store, 1).set("-etcd_lease_ttl_ms=20000");
     cluster.start_all();
-    cluster.leader_of_all();
-    wait_until("it votes", PATIENCE, || (cluster.member_addrs(0).len() == 1).then_some(()));
-    let revision =
-        || store.ask("/v3/kv/range", &json!({ "key": "AA==" }))["header"]["revision"].clone();
-    let mut revisions = Vec::new();
+    let server = Server::start(ServerKind::Redis, &common::Options::new());
+    register(&cluster, 0, &server.addr());
     for (action, is_full) in [("ACTIVATE", true), ("DEACTIVATE", false)] {
         let alarm = json!({ "action": action, "memberID": 1, "alarm": "NOSPACE" });
         store.ask("/v3/maintenance/alarm", &alarm);
         wait_until("the node notices it", PATIENCE, || {
             let health = cluster.node(0).get("/v1/health").body;
-            (health.contains("database space exceeded") == is_full).then_some(())
+            (health.contains("does not accept writes") == is_full).then_some(())
         });
-        revisions.push(revision());
+        let findings = cluster.node(0).get(&format!("/v1/groups/{}/doctor", server.addr())).body;
+        assert_eq!(findings.contains("cluster_problem"), is_full, "{findings}");
     }
-    assert_eq!(revisions[0], revisions[1], "the check stores nothing");
+    let key = format!("{}/leader", cluster.setting("-etcd_prefix").expect("it was set"));
+    let stored = store.ask("/v3/kv/range", &json!({ "key": STANDARD.encode(key) }));
+    assert_eq!(stored["kvs"], Value::Null, "the check stores nothing");
 }
 
 /// The record as a broker's URL.

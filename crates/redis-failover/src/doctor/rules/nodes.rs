@@ -111,6 +111,12 @@ pub(super) fn reachable(case: &Case<'_>) -> Vec<Finding> {
     vec![Finding::new(severity, Code::NodeUnreachable, None, message, fix)]
 }
 
+pub(super) fn cluster_problem(case: &Case<'_>) -> Vec<Finding> {
+    let Some(problem) = &case.cluster.problem else { return Vec::new() };
+    let fix = "repair that first, because it affects every group; the log of this node has details";
+    vec![Finding::new(FindingSeverity::Warning, Code::ClusterProblem, None, problem, fix)]
+}
+
 /// Sentinel counts this time in milliseconds, so its value may have been copied.
 pub(super) fn down_time(case: &Case<'_>) -> Vec<Finding> {
     let seconds = case.policy.max_down_time.as_secs();
