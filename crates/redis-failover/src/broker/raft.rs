@@ -46,7 +46,7 @@ use self::leadership::Watcher;
 use self::lease::Lease;
 use self::machine::{Applied, Machine};
 use self::message::{FreshNode, MemberAnswer, MemberCall, MemberStatus};
-use self::network::{Contacts, Network};
+use self::network::{Contacts, DiskLag, Network};
 use self::propose::{OpenProposals, Proposer};
 use self::store::{Founder, Meta, Opened, Store, StoreThread, StoredCluster};
 pub(crate) use self::types::random;
@@ -113,6 +113,8 @@ struct RaftInner {
     contacts: Contacts,
     /// Says that configured nodes belong to another cluster, and when that was found.
     other_cluster: Mutex<Option<(String, Time)>>,
+    /// Says that a write does not end.
+    disk_problem: Mutex<Option<String>>,
     /// What this node waits for, while it is not in a cluster.
     waits_for: Mutex<Option<String>>,
     to_driver: mpsc::Sender<Event>,
@@ -174,6 +176,7 @@ impl RaftBroker {
             clock,
             contacts: Contacts::default(),
             other_cluster: Mutex::default(),
+            disk_problem: Mutex::default(),
             waits_for: Mutex::default(),
             to_driver,
             meta: Mutex::new(meta),
@@ -214,6 +217,7 @@ impl RaftBroker {
             lease: lease.clone(),
             contacts: contacts.clone(),
             written: store.written(),
+            disk_lag: DiskLag::default(),
             election_max: self.election_max(),
         };
         let failed = |error: &dyn std::fmt::Display| format!("Raft cannot be started: {error}");
@@ -252,6 +256,8 @@ impl RaftBroker {
         }
         let this = self.clone();
         self.spawn(async move { this.reconcile_members().await });
+        let this = self.clone();
+        self.spawn(async move { this.watch_disk().await });
         if !first {
             let this = self.clone();
             self.spawn(async move { this.ask_to_join().await });

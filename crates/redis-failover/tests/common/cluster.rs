@@ -150,7 +150,12 @@ impl Cluster {
 
     /// The faults of one node from its next start on, as in `REDIS_FAILOVER_FAULT`.
     pub fn set_fault(&mut self, node: usize, faults: &str) {
-        self.nodes[node].env.insert(FAULT.to_owned(), faults.to_owned());
+        self.set_env(node, FAULT, faults);
+    }
+
+    /// An environment variable of one node from its next start on.
+    pub fn set_env(&mut self, node: usize, name: &str, value: &str) {
+        self.nodes[node].env.insert(name.to_owned(), value.to_owned());
     }
 
     pub fn clear_fault(&mut self, node: usize) {

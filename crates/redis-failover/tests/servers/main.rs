@@ -11,6 +11,7 @@ mod broker_stores;
 mod cli;
 mod cluster;
 mod cluster_addresses;
+mod cluster_disks;
 mod cluster_failover;
 mod cluster_faults;
 mod cluster_fencing;

@@ -94,6 +94,14 @@ impl Lease {
         }
     }
 
+    /// Whether these members could elect a leader.
+    pub(crate) fn is_majority(&self, members: &[MemberId]) -> bool {
+        let has_most = |voters: &Vec<MemberId>| {
+            voters.iter().filter(|voter| members.contains(voter)).count() * 2 > voters.len()
+        };
+        !members.is_empty() && self.state().configs.iter().all(has_most)
+    }
+
     /// Whether this node may act under this token now.
     pub(crate) fn allows(&self, token: Token, now: Time) -> bool {
         let state = self.state();
@@ -283,5 +291,13 @@ mod tests {
         let lease = lease(&[]);
         lease.start_leading(id(1), 1);
         assert!(!lease.allows(Token(1), at(0)));
+    }
+
+    #[test]
+    fn a_majority_needs_most_of_each_set_of_voters() {
+        let lease = lease(&[&[1, 2, 3], &[1, 2, 4]]);
+        assert!(lease.is_majority(&[2, 3, 4].map(id)));
+        assert!(!lease.is_majority(&[2, 3, 9].map(id)));
+        assert!(!lease.is_majority(&[]));
     }
 }

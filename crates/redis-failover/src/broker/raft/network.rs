@@ -3,6 +3,7 @@
 //! Each message names the member and the cluster that it is for: an address may have belonged to another member before,
 //! and two parts of a cluster that an operator has separated must not join again.
 
+mod disk_lag;
 mod link;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use failover_core::time::Time;
 use openraft::error::RaftError;
 use openraft::raft::{AppendEntriesResponse, VoteResponse};
 
+pub(crate) use self::disk_lag::DiskLag;
 use super::lease::Lease;
 use super::message::{RaftCall, RaftReply, Rpc};
 use super::store::Written;
@@ -104,6 +106,7 @@ pub(crate) struct Network {
     pub(crate) contacts: Contacts,
     /// What is on this node's disk.
     pub(crate) written: Written,
+    pub(crate) disk_lag: DiskLag,
     /// Maximum time to wait for an answer. A later answer would not extend the lease.
     pub(crate) election_max: Duration,
 }
@@ -129,6 +132,12 @@ impl Network {
             Ok(reply) => reply,
             Err(why) => RaftReply::Refused(why),
         }
+    }
+
+    /// Whether this leader's disk holds up the cluster, and the others could continue without it.
+    fn should_give_way(&self) -> bool {
+        let written = *self.written.borrow();
+        self.lease.is_majority(&self.disk_lag.far_ahead(self.clock.now(), written))
     }
 
     async fn serve(

@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::node::Token;
+use tokio::time::sleep;
 
 use super::{RaftBroker, RunningRaft, lock};
 
 /// Older refusals are ignored.
 const REFUSED_AGE_MAX: Duration = Duration::from_secs(2);
+/// A write that is in progress at two checks in a row is reported.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl RaftBroker {
     /// Whether this node leads under this token, and its lease is valid.
@@ -55,8 +58,32 @@ impl RaftBroker {
         self.0.contacts.last_leader_contact().map(|at| self.0.clock.now().since(at))
     }
 
-    /// Why this node and the others are not one cluster, if they recently said so: a sentence.
+    /// Reports a disk that hangs, for as long as this node runs.
+    pub(super) async fn watch_disk(&self) {
+        let mut before = None;
+        loop {
+            sleep(DISK_CHECK_INTERVAL).await;
+            let write = self.store().and_then(|store| store.current_write());
+            let hangs = std::mem::replace(&mut before, write) == write && write.is_some();
+            let (mut problem, dir) =
+                (lock(&self.0.disk_problem), self.0.settings.data_dir.display());
+            if hangs && problem.is_none() {
+                let why = format!(
+                    "a write to {dir} (raft_data_dir) does not end, so this node takes no part in decisions: check its disk"
+                );
+                tracing::warn!("{why}");
+                *problem = Some(why);
+            } else if !hangs && problem.take().is_some() {
+                tracing::info!("the write to {dir} has ended");
+            }
+        }
+    }
+
+    /// Why this node cannot work as a member, or is not one cluster with the others: a sentence.
     pub(crate) fn problem(&self) -> Option<String> {
+        if let Some(why) = lock(&self.0.disk_problem).clone() {
+            return Some(why);
+        }
         if self.age().is_some_and(|age| age < REFUSED_AGE_MAX) {
             return self.other_cluster_problem();
         }

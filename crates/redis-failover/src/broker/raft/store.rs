@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 pub(crate) use disk::{Founder, Meta, OpenError, StoredCluster};
 use file::StoreFile;
 pub(crate) use writer::DiskFailure;
-use writer::{DiskWriter, JOBS_MAX, OnWritten, WriteJob};
+use writer::{DiskWriter, JOBS_MAX, OnWritten, WriteJob, Writes};
 
 use super::types::{
     LogEntry, LogId, MemberId, Membership, SnapshotMeta, StorageError, Types, Vote,
@@ -44,6 +44,7 @@ pub(crate) struct Store {
     jobs: mpsc::Sender<WriteJob>,
     failure: DiskFailure,
     written: Written,
+    writes: Writes,
     /// The member whose Raft uses this clone.
     own: Option<MemberId>,
     /// Held while a snapshot is written, so that an older one never follows a newer one.
@@ -144,20 +145,38 @@ impl Store {
 
     fn start(file: StoreFile, lock: disk::StoreLock, mirror: CachedContent) -> (Self, StoreThread) {
         let (sender, jobs) = mpsc::channel(JOBS_MAX);
-        let failure = DiskFailure::default();
+        let (failure, writes) = (DiskFailure::default(), Writes::default());
         let (last, written) = watch::channel(mirror.last_log_id());
-        let writer =
-            DiskWriter { file, _lock: lock, jobs, written: last, failure: failure.clone() };
+        let writer = DiskWriter {
+            file,
+            _lock: lock,
+            jobs,
+            written: last,
+            failure: failure.clone(),
+            writes: writes.clone(),
+        };
         let thread = std::thread::spawn(move || writer.run());
         let mirror = Arc::new(Mutex::new(mirror));
-        let store =
-            Self { mirror, jobs: sender, failure, written, own: None, snapshots: Arc::default() };
+        let store = Self {
+            mirror,
+            jobs: sender,
+            failure,
+            written,
+            writes,
+            own: None,
+            snapshots: Arc::default(),
+        };
         (store, StoreThread(thread))
     }
 
     /// Holds the reason once the store has failed.
     pub(crate) fn failure(&self) -> DiskFailure {
         self.failure.clone()
+    }
+
+    /// The number of the write that is in progress.
+    pub(super) fn current_write(&self) -> Option<u64> {
+        self.writes.current()
     }
 
     /// A clone for the Raft of this member. As leader it may send entries before they are on the local disk.

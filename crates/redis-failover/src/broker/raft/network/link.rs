@@ -153,6 +153,10 @@ impl MemberLink {
             }
             // Raft regards these entries as written on this disk (see `store`), and would count them as agreed.
             let mut written = link.network.written.clone();
+            if let (AppendEntriesResponse::Success, Some(last)) = (&reply, last) {
+                let (times, own) = ((sent, link.network.clock.now()), *written.borrow());
+                link.network.disk_lag.record_stored(link.to, last, times, own);
+            }
             if written.wait_for(|written| *written >= last).await.is_err() {
                 return Err(unreachable("this node is stopping".to_owned()));
             }
@@ -215,6 +219,9 @@ impl RaftNetwork<Types> for MemberLink {
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
     ) -> Appended {
+        if self.network.should_give_way() {
+            return Err(unreachable("the disk of this node hangs".to_owned()));
+        }
         if let Some(last) = request.entries.last().map(|entry| entry.log_id) {
             return self.append(request, last).await;
         }
@@ -267,7 +274,7 @@ mod tests {
 
     use super::*;
     use crate::broker::raft::lease::Lease;
-    use crate::broker::raft::network::Contacts;
+    use crate::broker::raft::network::{Contacts, DiskLag};
     use crate::broker::raft::store::Written;
     use crate::broker::raft::types::LogEntry;
     use crate::clock::Clock;
@@ -287,6 +294,7 @@ mod tests {
             lease: Lease::new(ELECTION_MAX),
             contacts: Contacts::default(),
             written,
+            disk_lag: DiskLag::default(),
             election_max: ELECTION_MAX,
         }
     }

@@ -3,6 +3,7 @@
 //! All jobs that wait when a write begins are written in one frame.
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -72,6 +73,24 @@ pub(super) enum WriteJob {
 /// Why the store no longer works: a sentence.
 pub(crate) type DiskFailure = Arc<OnceLock<String>>;
 
+/// Counts the beginnings and the ends of writes, so it is odd during one. Clones share their state.
+#[derive(Clone, Default)]
+pub(super) struct Writes(Arc<AtomicU64>);
+
+impl Writes {
+    /// The number of the write that is in progress.
+    pub(super) fn current(&self) -> Option<u64> {
+        Some(self.0.load(Ordering::Relaxed)).filter(|count| count % 2 == 1)
+    }
+
+    fn count<T>(&self, write: impl FnOnce() -> T) -> T {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        let result = write();
+        self.0.fetch_add(1, Ordering::Relaxed);
+        result
+    }
+}
+
 pub(super) struct DiskWriter {
     pub(super) file: StoreFile,
     /// Locks the store for this process while the thread runs.
@@ -80,6 +99,7 @@ pub(super) struct DiskWriter {
     /// The last entry that is on disk.
     pub(super) written: watch::Sender<Option<LogId>>,
     pub(super) failure: DiskFailure,
+    pub(super) writes: Writes,
 }
 
 impl DiskWriter {
@@ -150,7 +170,7 @@ impl DiskWriter {
                 break;
             }
         }
-        let Err(error) = self.file.append(&parts) else { return Ok(()) };
+        let Err(error) = self.writes.count(|| self.file.append(&parts)) else { return Ok(()) };
         Err(self.failure.get_or_init(|| self.unwritable(&error)).clone())
     }
 
