@@ -128,9 +128,13 @@ impl RaftBroker {
             return MemberAnswer::Refused("this node belongs to another cluster".to_owned());
         }
         if self.leading().is_err() {
-            return match running.leader() {
+            return match self.leader_addr() {
                 Some(leader) => MemberAnswer::Elsewhere(leader),
-                None => MemberAnswer::Refused("there is no leader now".to_owned()),
+                None => MemberAnswer::Refused(
+                    "there is no leader now; if most nodes have lost their data, see \"Recovering after losing a majority\" \
+                     in docs/cluster.md"
+                        .to_owned(),
+                ),
             };
         }
         if running.members_at(&addr).is_empty() {

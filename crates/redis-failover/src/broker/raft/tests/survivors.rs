@@ -82,3 +82,21 @@ async fn survivors_keep_committed_entries_and_drop_conflicting_uncommitted_ones(
     }
     until("it is stored so", &mut nodes, |nodes| whole(nodes, 4)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_lost_its_majority_tells_an_empty_node_what_to_do() {
+    let dir = TempDir::new().expect("directory");
+    let mut nodes = three(&addrs(3), &dir).await;
+    let mut alone = vec![nodes.remove(leader(&nodes).expect("leader"))];
+    let addr = nodes[0].addr().clone();
+    for node in nodes {
+        node.end().await;
+    }
+    let cluster = alone[0].broker.meta().cluster.expect("it is a member").id;
+    until("it steps back", &mut alone, |nodes| nodes[0].broker.leader_addr().is_none()).await;
+    let answer = alone[0].broker.answer_join(cluster, 9.into(), addr);
+    assert!(
+        matches!(&answer, MemberAnswer::Refused(why) if why.contains("losing a majority")),
+        "{answer:?}"
+    );
+}
