@@ -3,6 +3,8 @@
 
 use crate::common;
 
+use std::time::Duration;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -371,6 +373,23 @@ fn nodes_keep_their_groups_if_all_values_are_deleted_while_they_run() {
             });
             assert_eq!(cluster.masters(node), [server.addr()]);
         }
+    });
+}
+
+#[test]
+fn a_node_with_a_long_session_stays_ready() {
+    on_each_outer(|agree| {
+        let setting =
+            if agree == Agree::Zk { "zk_session_timeout_ms" } else { "etcd_lease_ttl_ms" };
+        let mut cluster = Cluster::plan_by(agree, 1).set(&format!("-{setting}=60000"));
+        cluster.start_all();
+        let mut since = common::now();
+        wait_until("it is ready for longer than its data count as current", PATIENCE, || {
+            if cluster.node(0).get("/v1/ready").status != 200 {
+                since = common::now();
+            }
+            (since.elapsed() > Duration::from_secs(4)).then_some(())
+        });
     });
 }
 

@@ -26,6 +26,8 @@ use crate::tasks::stopped;
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often the node checks whether the store would accept a decision.
 const WRITABLE_INTERVAL: Duration = Duration::from_secs(5);
+/// Even a long session is renewed this often, because that also shows that the data of this node are current.
+const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Maximum time to open a session.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before a session is opened again: the first one, and the longest.
@@ -257,7 +259,7 @@ impl ExternalBroker {
 
     /// Renews the session until it ends.
     async fn renew(self, session: Arc<StoreSession>, lost: mpsc::Sender<String>) {
-        let pause = session.renewal_interval();
+        let pause = session.renewal_interval().min(RENEWAL_INTERVAL_MAX);
         loop {
             let leading = self.cluster_state().leading_candidacy().cloned();
             let sent = self.0.clock.now();
