@@ -94,7 +94,6 @@ mod node_calls;
 mod notice_log;
 mod open_files;
 mod peers;
-#[cfg(feature = "cli")]
 mod plural;
 mod published;
 mod redis;

@@ -15,6 +15,7 @@ use crate::broker::external::groups::StoredGroups;
 use crate::broker::external::layout::{self, ParsedPath};
 use crate::broker::external::session::{StoreSession, StoreWatch};
 use crate::broker::external::store::{Expect, Item, NotWritten, Op, StoreNews, Update};
+use crate::plural::counted;
 
 /// Maximum time to read everything.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -69,11 +70,11 @@ impl ExternalBroker {
             }
         }
         let knows_marker = is_whole || updates.iter().any(|(path, _)| path == layout::MARKER);
-        if let Some(count) = lasting.groups.lost_group_count().filter(|_| knows_marker) {
+        if let Some(groups) = lasting.groups.lost_group_count().filter(|_| knows_marker) {
             // A group is removed only on request, never because of a failure.
             return Err(format!(
-                "it had {count} groups and is now empty: restore a backup, or restart the nodes to \
-                 start again"
+                "it had {} and is now empty: restore a backup, or restart the nodes to start again",
+                counted(groups, "group")
             ));
         }
         if is_whole {
