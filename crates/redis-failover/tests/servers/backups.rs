@@ -8,8 +8,9 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 
+use common::scenario::switch_over;
 use common::store::on_each_outer;
-use common::together::register;
+use common::together::start_guard;
 use common::wire::Wire;
 use common::{Agree, Cluster, Group, PATIENCE, ServerKind, Store, temporary_dir, wait_until};
 
@@ -51,24 +52,11 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.expect("cp is installed").success());
 }
 
-/// Starts the nodes, and a group of two servers that they monitor.
-fn start(cluster: &mut Cluster) -> Group {
-    let group = Group::start(ServerKind::Redis, 1);
-    cluster.start_all();
-    register(cluster, 0, &group.master.addr());
-    cluster.wait_until_guarded(&group.master.addr(), &group.addrs());
-    group
-}
-
-fn switch_over(cluster: &Cluster, group: &Group) {
-    let path = format!("/v1/groups/{}/switchover", group.master.addr());
-    let to = group.replicas[0].addr();
-    // It is undone if a busy machine delays the replica.
-    wait_until("the replica is the master", PATIENCE, || {
-        cluster.node(0).post(&path, &json!({ "to": to }).to_string());
-        cluster.masters(0).contains(&to).then_some(())
-    });
-    cluster.wait_until_guarded(&group.master.addr(), &group.addrs());
+fn switch_to_replica(cluster: &Cluster, group: &Group) {
+    let name = group.master.addr();
+    switch_over(cluster.node(cluster.leader_of_all()), &name, "{}");
+    cluster.wait_masters(&[&group.replicas[0].addr()], PATIENCE);
+    cluster.wait_until_guarded(&name, &group.addrs());
 }
 
 /// The master that the backup does not know is adopted, and replaced when it dies.
@@ -87,10 +75,10 @@ fn assert_guarded_again(cluster: &Cluster, group: &mut Group) {
 fn running_nodes_continue_with_a_store_that_was_restored() {
     on_each_outer(|agree| {
         let mut store = Store::start(agree, 1);
-        let mut cluster = Cluster::plan_through(&store, 2);
-        let mut group = start(&mut cluster);
+        let mut group = Group::start(ServerKind::Redis, 1);
+        let cluster = start_guard(Cluster::plan_through(&store, 2), &group, &[]);
         let backup = Backup::of_store(&mut store);
-        switch_over(&cluster, &group);
+        switch_to_replica(&cluster, &group);
         backup.restore_store(&mut store);
         assert_guarded_again(&cluster, &mut group);
         let logs = cluster.log(0) + &cluster.log(1);
@@ -109,9 +97,10 @@ fn a_restored_etcd_is_noticed_although_its_revision_is_higher() {
     let wire = Wire::to(&store.addrs());
     let mut cluster = Cluster::plan_through(&store, 1).set("-etcd_lease_ttl_ms=20000");
     cluster.set_for(0, &format!("-etcd_addr={}", wire.addr()));
-    let mut group = start(&mut cluster);
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let cluster = start_guard(cluster, &group, &[]);
     let backup = Backup::of_store(&mut store);
-    switch_over(&cluster, &group);
+    switch_to_replica(&cluster, &group);
     wire.break_off();
     backup.restore_store(&mut store);
     for _ in 0..50 {
@@ -123,12 +112,13 @@ fn a_restored_etcd_is_noticed_although_its_revision_is_higher() {
 
 #[test]
 fn a_raft_node_continues_from_its_backup_as_the_only_survivor() {
-    let mut cluster = Cluster::plan(3);
-    let mut group = start(&mut cluster);
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let mut cluster = start_guard(Cluster::plan(3), &group, &[]);
     cluster.stop(0);
     let backup = Backup::take(cluster.data_dir(0));
     cluster.start(0);
-    switch_over(&cluster, &group);
+    cluster.wait_until_guarded(&group.master.addr(), &group.addrs());
+    switch_to_replica(&cluster, &group);
     for node in 0..3 {
         cluster.kill9(node);
     }
