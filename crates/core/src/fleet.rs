@@ -102,6 +102,13 @@ impl Fleet {
         !self.absent.is_empty() && self.absent.len() * 2 >= self.voters.len()
     }
 
+    /// Whether another node should lead, because this one lacks the files or ports to probe an instance. Ask with each
+    /// [`Probed::NotAsked`](crate::event::Probed::NotAsked).
+    pub fn should_give_way(&self, now: Time, addr: &Addr) -> bool {
+        let group = self.owners.of(addr).and_then(|name| self.guarded(name));
+        group.is_some_and(|group| group.should_give_way(&self.context(now), addr))
+    }
+
     /// This node.
     pub fn me(&self) -> &NodeId {
         &self.me

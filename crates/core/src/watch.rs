@@ -42,6 +42,8 @@ pub struct Watch {
     since: Time,
     last_reply: Option<Time>,
     trouble: Option<Outage>,
+    /// Since when this node has lacked the files or ports for a probe.
+    unprobed_since: Option<Time>,
     loading: Option<Loading>,
     /// Whether the instance was away (down, silent, or restarted) since it was last seen as a replica.
     returned: bool,
@@ -87,6 +89,7 @@ impl Watch {
             since: now,
             last_reply: None,
             trouble: None,
+            unprobed_since: None,
             loading: None,
             returned: true,
             absence: Absence::default(),
@@ -94,7 +97,6 @@ impl Watch {
             role_since: now,
             process_since: now,
             keys: KeyCounts::default(),
-
             heard_master: None,
             past: past::Past::default(),
             history_since: now,
@@ -114,6 +116,7 @@ impl Watch {
         let asked_at = self.schedule.probe_ended(seq).unwrap_or(now);
         self.socket =
             if let Probed::Replied { socket, .. } = &outcome { socket.clone() } else { None };
+        let unprobed_since = self.unprobed_since.take();
         match outcome {
             Probed::Replied { .. } if self.schedule.is_stale(seq) => false,
             Probed::Replied { health, facts, socket } => {
@@ -141,6 +144,7 @@ impl Watch {
                 before != self.signs()
             }
             Probed::NotAsked(why) => {
+                self.unprobed_since = unprobed_since.or(Some(asked_at));
                 self.schedule.not_sent(now, policy);
                 if let Some(trouble) = self.trouble.as_mut().filter(|_| self.state != State::Down) {
                     trouble.note_not_sent();
@@ -170,7 +174,7 @@ impl Watch {
     /// to answer the probe on this connection. Returns whether this is new information.
     pub fn accepted(&mut self, now: Time, policy: &Policy) -> bool {
         let before = self.signs();
-        if self.unreached() {
+        if self.unprobed_since.take().is_some() || self.unreached() {
             self.detail = None;
         }
         if let Some(trouble) = &mut self.trouble {

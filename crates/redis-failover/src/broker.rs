@@ -150,6 +150,15 @@ impl Broker {
         }
     }
 
+    /// Ends the leadership with this token, so that the nodes choose again.
+    pub(crate) fn give_way(&self, token: Token) {
+        match self {
+            Self::Solo { .. } => {}
+            Self::Raft(raft) => raft.give_way(token),
+            Self::External(external) => external.give_way(token),
+        }
+    }
+
     /// The newest fencing token that this node knows; `None` if the broker has no terms.
     pub(crate) fn term(&self) -> Option<u64> {
         match self {

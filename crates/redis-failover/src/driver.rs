@@ -3,13 +3,15 @@
 //! One task owns all decision state, without a mutex. The loop never waits for an action. It hands the action to the
 //! task of an instance, a new task or the broker, and the result comes back as an event.
 
+mod cluster_log;
+
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::time::Duration;
 
 use failover_core::action::Action;
-use failover_core::event::{Answer, CommandResult, Event, ProposalId, RequestId};
+use failover_core::event::{Answer, CommandResult, Event, Probed, ProposalId, RequestId};
 use failover_core::journal::Recorded;
 use failover_core::node::{GroupName, Leadership, NodeId, Token};
 use failover_core::notice::Notice;
@@ -18,6 +20,7 @@ use failover_core::time::Time;
 use std::sync::Arc;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
+use self::cluster_log::log_cluster_event;
 use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::events::{EventReceivers, Events};
@@ -40,6 +43,8 @@ const REFRESH_GROUPS_MAX: usize = 50;
 const REFRESH_GROUPS_MIN: usize = 5;
 /// All groups are refreshed within this number of turns (10 s), unless that exceeds the maximum at once.
 const REFRESH_TURNS: usize = 100;
+/// A node gives way no more often than this, because the others may lack connections too.
+const GIVE_WAY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of the loop.
 pub(crate) struct Driver {
@@ -82,6 +87,7 @@ struct Round {
     next_request: RequestId,
     last_refreshed: Option<GroupName>,
     deferred: Vec<DeferredMessage>,
+    may_give_way_at: Time,
 }
 
 impl Driver {
@@ -101,6 +107,7 @@ impl Driver {
             next_request: FIRST_REQUEST,
             last_refreshed: None,
             deferred: Vec::new(),
+            may_give_way_at: Time::ZERO,
         };
         let mut refresh = tokio::time::interval(REFRESH_INTERVAL);
         refresh.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -207,7 +214,10 @@ impl Driver {
 
     async fn handle(&mut self, round: &mut Round, event: Event) {
         let event = after_commit(event).await;
-        self.log_cluster_event(&event);
+        if self.node_calls.is_some() {
+            log_cluster_event(&event, self.fleet.leadership());
+            self.give_way_if_unfit(round, &event);
+        }
         if let (Event::Voters(voters), Some(node_calls)) = (&event, &self.node_calls) {
             node_calls.preconnect(voters.iter().filter(|node| *node != self.fleet.me()));
         }
@@ -222,35 +232,19 @@ impl Driver {
         self.run_actions(round).await;
     }
 
-    /// Logs who leads and who votes. A single node does not log that.
-    fn log_cluster_event(&self, event: &Event) {
-        let leads = self.fleet.leadership().token().is_some();
-        match (event, &self.node_calls) {
-            (Event::Leadership(Leadership::Leader(token)), Some(_)) => {
-                tracing::info!("this node leads the cluster in term {}", token.0);
-            }
-            (Event::Leadership(Leadership::Follower { leader }), Some(_)) => {
-                tracing::info!("{leader} leads the cluster");
-            }
-            (Event::Leadership(Leadership::None), Some(_)) => {
-                tracing::warn!("no leader is known; no node acts until there is one");
-            }
-            (Event::Voters(voters), Some(_)) => {
-                let voters: Vec<String> = voters.iter().map(ToString::to_string).collect();
-                tracing::info!("the cluster's voters are {}", voters.join(", "));
-            }
-            // A node that stops leading reports nobody as missing, because it no longer knows.
-            (Event::Absent(absent), Some(_)) if absent.is_empty() && leads => {
-                tracing::info!("all nodes of the cluster are running");
-            }
-            (Event::Absent(absent), Some(_)) if !absent.is_empty() => {
-                let absent: Vec<String> = absent.iter().map(ToString::to_string).collect();
-                tracing::warn!(
-                    "not running or not reachable: {}; if too few nodes are left to agree, a dead master is not replaced",
-                    absent.join(", ")
-                );
-            }
-            _ => {}
+    /// A leader without new connections would not see a master die, and could run no hook.
+    fn give_way_if_unfit(&self, round: &mut Round, event: &Event) {
+        let Event::Probed { addr, outcome: Probed::NotAsked(why), .. } = event else { return };
+        let now = self.clock.now();
+        if let Some(token) = self.fleet.leadership().token()
+            && now >= round.may_give_way_at
+            && self.fleet.should_give_way(now, addr)
+        {
+            round.may_give_way_at = now + GIVE_WAY_INTERVAL;
+            tracing::warn!(
+                "another node has to lead, because {addr} cannot be probed from here: {why}"
+            );
+            self.broker.give_way(token);
         }
     }
 

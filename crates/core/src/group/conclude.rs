@@ -59,6 +59,7 @@ fn awaits_master(see: &See<'_>, next: Diagnosis) -> bool {
     let present = see.conclusion.diagnosis();
     see.master().is_some_and(is_doubted)
         && !matches!(present, Diagnosis::Healthy | Diagnosis::NotYetSeen)
+        && next != Diagnosis::MasterUnreachableFromHere
         && ![present, next].contains(&Diagnosis::QuorumLost)
 }
 

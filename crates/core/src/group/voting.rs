@@ -8,6 +8,7 @@ use crate::addr::Addr;
 use crate::event::{Sight, Testimony};
 use crate::instance::Facts;
 use crate::knowledge::Knowledge;
+use crate::limits::DENSE_INSTANCES_MAX;
 use crate::node::{Leadership, NodeId, Token};
 use crate::record::Known;
 use crate::time::{Time, micros, whole_millis};
@@ -17,6 +18,9 @@ use crate::watch::Watch;
 /// How long a follower sees a second master before it hints the leader, and the pause between such hints. A leader that reaches
 /// the server has found it by then, and can also tell how much was written to it.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a leader may lack connections while many instances are in trouble. Each of them takes a second one, on every node.
+const CROWDED_SHORTAGE_MAX: Duration = Duration::from_secs(15);
 
 /// What this node has said under the present leadership. Each trouble of the master is known by its beginning.
 #[derive(Debug, Default)]
@@ -104,6 +108,25 @@ impl Group {
             }
         });
         self.react(ctx);
+    }
+
+    /// Whether this leader cannot probe an instance, and the other voters could replace a master without it.
+    pub(crate) fn should_give_way(&self, ctx: &Context<'_>, addr: &Addr) -> bool {
+        let Knowledge { policy, watches, .. } = &self.knowledge;
+        let patience = match ctx.crowd > DENSE_INSTANCES_MAX {
+            true => CROWDED_SHORTAGE_MAX,
+            false => policy.corroboration_timeout,
+        };
+        // An address that never answered may be of a kind that no node can use.
+        let is_lost = |watch: &Watch| {
+            watch.last_reply().is_some() && watch.is_unprobed_since(ctx.now - patience)
+        };
+        let is_left = |node: &&NodeId| *node != ctx.me && !ctx.absent.contains(node);
+        let (left, all) = (ctx.voters.iter().filter(is_left).count(), ctx.voters.len());
+        ctx.leads()
+            && watches.get(addr).is_some_and(is_lost)
+            && left * 2 > all
+            && policy.quorum_of(all).is_ok_and(|quorum| left >= quorum)
     }
 
     /// What this node sees of the group, for the leader that asks. It probes again at once, so that the next question finds

@@ -64,6 +64,13 @@ impl See<'_> {
             _ if watch.state() == State::Unknown => {
                 (Diagnosis::NotYetSeen, format!("{master} has not answered yet{error}"))
             }
+            _ if watch.is_unprobed_since(self.now - self.policy.max_down_time) => (
+                Diagnosis::MasterUnreachableFromHere,
+                format!(
+                    "the master {master} is not monitored from here{error}; check this node's limit of open files, and the \
+                     free ports of its host"
+                ),
+            ),
             How::Busy => {
                 let why = format!("the master {master} answers, but serves no clients{error}");
                 (Diagnosis::MasterBusy, why)

@@ -150,6 +150,11 @@ impl Watch {
         self.away() || self.how == How::Auth
     }
 
+    /// Whether this node has lacked the files or ports for a probe since `at`. The instance keeps its last state meanwhile.
+    pub(crate) fn is_unprobed_since(&self, at: Time) -> bool {
+        self.unprobed_since.is_some_and(|since| since <= at)
+    }
+
     /// Whether the instance has not yet had time to answer its first probe.
     pub fn is_unheard(&self) -> bool {
         self.last_reply.is_none() && self.trouble.is_none()

@@ -39,6 +39,8 @@ pub(crate) enum Server {
     Denies,
     /// It is loading its data.
     Loads,
+    /// This node lacks the files for a connection.
+    Unprobed,
 }
 
 /// One node of three. The test simulates the servers, the broker and the other nodes.
@@ -226,6 +228,7 @@ impl Desk {
             Server::Silent => return None,
             Server::Unreachable => Probed::Unreachable("no answer".to_owned()),
             Server::Refuses => Probed::Refused,
+            Server::Unprobed => Probed::NotAsked("too many open files".to_owned()),
             Server::Denies => {
                 let health = Health::Auth("DENIED".to_owned());
                 Probed::Replied { health, facts: None, socket: None }

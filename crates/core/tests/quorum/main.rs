@@ -19,5 +19,6 @@ mod slow;
 mod storm;
 #[path = "../common/timers.rs"]
 mod timers;
+mod unprobed;
 mod unreached;
 mod votes;

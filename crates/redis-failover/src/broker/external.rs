@@ -139,6 +139,8 @@ struct ExternalInner {
     /// The masters that the original stored, as soon as they are read.
     inherited: watch::Sender<Option<Vec<Addr>>>,
     renew_now: Notify,
+    /// The leadership that this node wants to end.
+    giving_way: Mutex<Option<Token>>,
     stopping: watch::Sender<bool>,
     ended: watch::Sender<Option<Ended>>,
     /// Held while the members are changed.
@@ -173,6 +175,7 @@ impl ExternalBroker {
             secret: watch::Sender::default(),
             inherited: watch::Sender::default(),
             renew_now: Notify::new(),
+            giving_way: Mutex::default(),
             stopping: watch::Sender::default(),
             ended: watch::Sender::default(),
             changing: tokio::sync::Mutex::default(),
@@ -253,6 +256,11 @@ impl ExternalBroker {
         if let Ok(Ok(leader)) = timeout(CONFIRM_TIMEOUT, session.leader_now()).await {
             self.cluster_state().confirm(leader, sent);
         }
+    }
+
+    /// Ends the session that has this token. With the next one this node is the last candidate.
+    pub(crate) fn give_way(&self, token: Token) {
+        *lock(&self.0.giving_way) = Some(token);
     }
 
     /// The newest token that this node knows of.

@@ -218,6 +218,7 @@ impl RaftBroker {
             contacts: contacts.clone(),
             written: store.written(),
             disk_lag: DiskLag::default(),
+            leads_from_term: Arc::default(),
             election_max: self.election_max(),
         };
         let failed = |error: &dyn std::fmt::Display| format!("Raft cannot be started: {error}");

@@ -15,6 +15,7 @@ mod cluster_disks;
 mod cluster_failover;
 mod cluster_faults;
 mod cluster_fencing;
+mod cluster_files;
 mod cluster_hooks;
 mod cluster_members;
 mod cluster_partitions;

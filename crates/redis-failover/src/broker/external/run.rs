@@ -173,6 +173,9 @@ impl ExternalBroker {
                     return Some("this node was removed from the candidates".to_owned());
                 }
             }
+            if lock(&self.0.giving_way).take().is_some_and(|token| self.allows(token)) {
+                return Some("this node has given way".to_owned());
+            }
             self.advance(served, lasting, &mut tasks).await;
             tokio::select! {
                 biased;

@@ -7,6 +7,7 @@ mod disk_lag;
 mod link;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -107,6 +108,8 @@ pub(crate) struct Network {
     /// What is on this node's disk.
     pub(crate) written: Written,
     pub(crate) disk_lag: DiskLag,
+    /// This node has given way in the terms before this one.
+    pub(crate) leads_from_term: Arc<AtomicU64>,
     /// Maximum time to wait for an answer. A later answer would not extend the lease.
     pub(crate) election_max: Duration,
 }
@@ -134,10 +137,25 @@ impl Network {
         }
     }
 
-    /// Whether this leader's disk holds up the cluster, and the others could continue without it.
-    fn should_give_way(&self) -> bool {
+    /// Falls silent as the leader of this term, so that the others elect another one.
+    pub(super) fn give_way(&self, term: u64) {
+        self.leads_from_term.fetch_max(term + 1, Ordering::Relaxed);
+    }
+
+    /// Whether this leader has given way. It does so if its disk holds up the others, and they could continue without it.
+    fn gives_way(&self, term: u64) -> bool {
+        if term < self.leads_from_term.load(Ordering::Relaxed) {
+            return true;
+        }
         let written = *self.written.borrow();
-        self.lease.is_majority(&self.disk_lag.far_ahead(self.clock.now(), written))
+        let is_slow = self.lease.is_majority(&self.disk_lag.far_ahead(self.clock.now(), written));
+        if is_slow {
+            self.give_way(term);
+            tracing::warn!(
+                "another node has to lead, because the disk of this one (raft_data_dir) is far slower than theirs"
+            );
+        }
+        is_slow
     }
 
     async fn serve(

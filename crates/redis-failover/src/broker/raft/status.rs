@@ -28,6 +28,13 @@ impl RaftBroker {
             && self.leader_age(&running).is_some_and(|age| age < running.network.election_max)
     }
 
+    /// Ends the leadership with this token.
+    pub(crate) fn give_way(&self, token: Token) {
+        if let Some(running) = self.running() {
+            running.network.give_way(token.0);
+        }
+    }
+
     /// The address of this node for the others.
     pub(crate) fn addr(&self) -> &Addr {
         &self.0.settings.addr

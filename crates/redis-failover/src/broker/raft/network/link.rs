@@ -219,8 +219,8 @@ impl RaftNetwork<Types> for MemberLink {
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
     ) -> Appended {
-        if self.network.should_give_way() {
-            return Err(unreachable("the disk of this node hangs".to_owned()));
+        if self.network.gives_way(request.vote.leader_id.term) {
+            return Err(unreachable("this node has given way".to_owned()));
         }
         if let Some(last) = request.entries.last().map(|entry| entry.log_id) {
             return self.append(request, last).await;
@@ -295,6 +295,7 @@ mod tests {
             contacts: Contacts::default(),
             written,
             disk_lag: DiskLag::default(),
+            leads_from_term: std::sync::Arc::default(),
             election_max: ELECTION_MAX,
         }
     }
