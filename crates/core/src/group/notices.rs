@@ -3,7 +3,7 @@
 use crate::addr::Addr;
 use crate::knowledge::See;
 use crate::notice::What;
-use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Phase, Saga, Status, Step};
+use crate::record::{Attempt, GroupEntry, HistoryEntry, Kind, Outcome, Phase, Saga, Status};
 use crate::time::{Time, millis};
 use crate::view::{How, State};
 
@@ -69,7 +69,7 @@ pub(super) fn of_commit(
         }
     }
     notices.extend(of_master(see, before, history));
-    notices.extend(history.and_then(|history| of_end(see, before, history)));
+    notices.extend(history.and_then(of_end));
     notices.extend(of_status(see, &before.status));
     notices
 }
@@ -118,10 +118,12 @@ pub(super) fn of_master(
         format!(
             "{new} was made the master by hand in place of {old}, and is the recorded one since epoch {epoch}"
         )
-    } else if see.record.saga.as_ref().is_some_and(|saga| saga.phase == Phase::Promoted) {
-        let gap = millis(see.record.saga_age(see.now));
+    } else if let Some(saga) = see.record.saga.as_ref().filter(|saga| saga.phase == Phase::Promoted)
+    {
+        let ms = duration_ms(&saga.history);
         format!(
-            "{new} is the master since epoch {epoch}, verified and recorded {gap:.1} ms after the first sign; before it was {old}"
+            "{new} is the master since epoch {epoch}, verified and recorded; it was promoted {ms:.1} ms after the first sign, \
+             in place of {old}"
         )
     } else if epoch != before.epoch {
         // This node was too far behind to hear of it when it happened.
@@ -138,15 +140,21 @@ pub(super) fn of_master(
     ))
 }
 
-fn of_end(see: &See<'_>, before: &GroupEntry, history: &HistoryEntry) -> Option<NoticeText> {
+/// How long a change has taken by its history. This node may learn of it much later.
+fn duration_ms(history: &HistoryEntry) -> f64 {
+    let has_one_clock = history.steps.iter().all(|step| step.node == history.leader);
+    let whole = history
+        .finished_at
+        .filter(|_| has_one_clock)
+        .map(|at| millis(at.since(history.started_at)));
+    let steps = history.steps.iter().map(|step| step.at_ms);
+    steps.chain(history.write_gap_ms).chain(whole).fold(0.0, f64::max)
+}
+
+fn of_end(history: &HistoryEntry) -> Option<NoticeText> {
     use Kind::{Adoption, Demotion, Failover, ManualFailover, Repair, ReplicaEvent, Switchover};
     use Outcome::{Done, Failed, Running, Undone, Vetoed};
-    // A node that was behind has missed the beginning.
-    let begun = before.saga.as_ref().filter(|saga| saga.history.id == history.id);
-    // Only the leader knows how long it waited before it decided.
-    let age = history.steps.iter().map(Step::at).fold(see.record.saga_age(see.now), Ord::max);
-    let took = begun.map(|_| format!(" after {:.1} ms", millis(age)));
-    let (took, reason) = (took.unwrap_or_default(), &history.reason);
+    let (took, reason) = (format!(" after {:.1} ms", duration_ms(history)), &history.reason);
     let addr = history.old_master.clone();
     let target = history.new_master.as_ref().unwrap_or(&history.old_master);
     Some(match (history.kind, history.outcome) {

@@ -8,9 +8,11 @@ use crate::action::Action;
 use crate::addr::Addr;
 use crate::event::ProposalId;
 use crate::instance::Facts;
+use crate::knowledge::See;
 use crate::mutation::Mutation;
-use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Phase, Saga, Step};
+use crate::record::{Change, GroupEntry, HistoryEntry, Kind, Phase, Step};
 use crate::time::millis;
+use crate::watch::Watch;
 
 /// How sure it is that a proposal was not committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,11 +115,7 @@ impl Plan<'_> {
         let Some(mut saga) = self.saga() else { return Ok(()) };
         saga.phase = Phase::Promoted;
         saga.history.new_master = Some(target.clone());
-        // A failover on request may begin long after the master died.
-        let seen = see.sees_dead().filter(|_| saga.history.kind == Kind::ManualFailover);
-        let dead_for = seen.map(|seen| see.now.since(seen.sign)).unwrap_or_default();
-        let age = see.record.saga_age(see.now).max(dead_for);
-        saga.history.write_gap_ms = Some(millis(age.saturating_sub(writable_for(&saga))));
+        saga.history.write_gap_ms = Some(millis(write_gap(see, &saga.history)));
         saga.promoted_at = facts.second_offset;
         let mut entry = GroupEntry { saga: Some(saga), ..see.record.draft() };
         entry.make_master(target);
@@ -147,10 +145,21 @@ fn has_lower_offset(promoted: &Facts, elected_at: u64) -> bool {
     counts_on && promoted.offset < elected_at
 }
 
-/// For how long after its beginning the group could still be written to: a switchover's gap begins with the
-/// pause, any other change of master with the first sign.
-fn writable_for(saga: &Saga) -> Duration {
-    let ends = |name: &str| matches!(name, "write_paused" | "demoted");
-    let paused = saga.history.steps.iter().find(|step| ends(&step.name));
-    paused.filter(|_| saga.history.kind == Kind::Switchover).map_or(Duration::ZERO, Step::at)
+/// For how long the group has accepted no writes: in a switchover since the pause, otherwise since the first sign.
+fn write_gap(see: &See<'_>, history: &HistoryEntry) -> Duration {
+    let age = see.record.saga_age(see.now);
+    if history.kind == Kind::Switchover {
+        let ends_writes = |step: &&Step| matches!(step.name.as_str(), "write_paused" | "demoted");
+        return age.saturating_sub(
+            history.steps.iter().find(ends_writes).map_or(Duration::ZERO, Step::at),
+        );
+    }
+    let dead_since = if history.kind == Kind::ManualFailover {
+        // The request may have come long after the death.
+        see.sees_dead().map(|seen| seen.sign)
+    } else {
+        // This node may have learned late of another leader's decision. Silence may have been only on its own path.
+        see.master().and_then(Watch::refused_since).filter(|_| history.leader != *see.ctx.me)
+    };
+    age.max(see.now.since(dead_since.unwrap_or(see.now)))
 }

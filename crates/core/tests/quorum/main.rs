@@ -6,6 +6,7 @@ mod cut_off;
 mod dead_links;
 mod desk;
 mod diagnoses;
+mod durations;
 mod isolated;
 mod latency;
 mod overload;
