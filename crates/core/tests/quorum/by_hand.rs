@@ -140,9 +140,7 @@ fn a_node_that_did_not_lead_a_repair_logs_the_same_duration() {
         }
         if let Some((.., id)) = leader.commands.pop() {
             leader.servers.insert(MASTER, master(&[REPLICA, OTHER]));
-            let facts = Box::new(leader.facts(MASTER, as_master()));
-            let result = CommandResult::Done { facts, warnings: Vec::new() };
-            leader.handle(Event::Commanded { group: group(), id, result });
+            leader.command_done(id, MASTER, as_master());
         }
     }
     let end = follower.notices.iter().find(|notice| matches!(notice.what, What::Repaired { .. }));

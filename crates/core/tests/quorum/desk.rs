@@ -216,6 +216,13 @@ impl Desk {
         }
     }
 
+    /// A command has succeeded, and the server reports this role.
+    pub(crate) fn command_done(&mut self, id: u64, port: u16, role: Role) {
+        let facts = Box::new(self.facts(port, role));
+        let result = CommandResult::Done { facts, warnings: Vec::new() };
+        self.handle(Event::Commanded { group: group(), id, result });
+    }
+
     pub(crate) fn probed(&mut self, port: u16, seq: u64) {
         if let Some(outcome) = self.outcome_of_probe(port) {
             self.fleet.handle(self.now, Event::Probed { addr: addr(port), seq, outcome });

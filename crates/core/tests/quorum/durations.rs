@@ -13,9 +13,7 @@ fn decide(desk: &mut Desk) -> (ProposalId, Vec<Change>) {
 fn confirm_promotion(desk: &mut Desk) {
     let (.., id) = desk.commands.pop().expect("the promotion was sent");
     desk.servers.insert(REPLICA, master(&[]));
-    let facts = Box::new(desk.facts(REPLICA, Role::Master { replicas: Vec::new() }));
-    let result = CommandResult::Done { facts, warnings: Vec::new() };
-    desk.handle(Event::Commanded { group: group(), id, result });
+    desk.command_done(id, REPLICA, Role::Master { replicas: Vec::new() });
 }
 
 fn assert_took(desk: &Desk, ms: std::ops::Range<f64>) {

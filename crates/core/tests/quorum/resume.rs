@@ -44,9 +44,7 @@ fn a_promotion_that_was_not_recorded_is_completed_although_the_master_is_back() 
     let (_, _, _, id) = desk.commands.pop().expect("the candidate was read as a replica");
     desk.slow = true;
     desk.servers.insert(REPLICA, master(&[]));
-    let facts = Box::new(desk.facts(REPLICA, Role::Master { replicas: Vec::new() }));
-    let result = CommandResult::Done { facts, warnings: Vec::new() };
-    desk.handle(Event::Commanded { group: group(), id, result });
+    desk.command_done(id, REPLICA, Role::Master { replicas: Vec::new() });
     let (id, _) = desk.proposed.pop().expect("the new master is proposed");
     desk.slow = false;
     desk.servers.insert(MASTER, master(&[OTHER]));
@@ -141,9 +139,7 @@ fn the_write_gap_includes_the_time_in_which_the_node_restarted() {
     desk.pass(100);
     desk.testify("b", 2, desk.now, Some(Death::Refusing));
     let (_, _, _, id) = desk.commands.pop().expect("a promotion");
-    let facts = Box::new(desk.facts(REPLICA, Role::Master { replicas: Vec::new() }));
-    let result = CommandResult::Done { facts, warnings: Vec::new() };
-    desk.handle(Event::Commanded { group: group(), id, result });
+    desk.command_done(id, REPLICA, Role::Master { replicas: Vec::new() });
     assert_eq!(desk.view().history[0].write_gap_ms, Some(5_102.0));
 }
 

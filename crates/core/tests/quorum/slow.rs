@@ -219,9 +219,7 @@ fn no_further_replica_is_pointed_at_a_new_master_that_has_become_silent() {
     let obey = |desk: &mut Desk, role: Role| {
         let (port, .., id) = desk.commands.pop().expect("a command");
         desk.servers.insert(port, Server::Is(role.clone()));
-        let facts = Box::new(desk.facts(port, role));
-        let result = CommandResult::Done { facts, warnings: Vec::new() };
-        desk.handle(Event::Commanded { group: group(), id, result });
+        desk.command_done(id, port, role);
         desk.pass(10);
     };
     obey(&mut desk, Role::Master { replicas: Vec::new() });
