@@ -56,6 +56,27 @@ fn replicas_of_an_unreachable_master_reconnect_before_their_links_count() {
     }
 }
 
+/// A command that goes through another node may be executed well before its result arrives.
+#[test]
+fn a_link_that_is_down_while_the_replica_reconnects_does_not_count() {
+    let mut desk = Desk::new();
+    desk.servers.insert(MASTER, Server::Unreachable);
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    let vote_for = |desk: &mut Desk, tenths| {
+        for _ in 0..tenths {
+            desk.pass(100);
+            desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+            for (port, ..) in &desk.commands {
+                desk.servers.insert(*port, replica(down()));
+            }
+        }
+    };
+    vote_for(&mut desk, 23);
+    assert_eq!((desk.commands.len(), desk.epoch()), (2, 0));
+    vote_for(&mut desk, 10);
+    assert_eq!(desk.epoch(), 1, "the links have stayed down");
+}
+
 #[test]
 fn replicas_are_read_again_when_an_unreachable_master_turns_out_to_hang() {
     let mut desk = Desk::new();

@@ -1,4 +1,4 @@
-//! An operator changes roles by hand while the leader does not reach one of the servers. The other nodes reach it.
+//! The leader does not reach some of the servers. The other nodes reach them.
 
 use crate::incident::*;
 
@@ -27,5 +27,30 @@ fn a_replica_that_was_detached_during_a_pause_does_not_replace_an_unreached_mast
         run.operate(Operation::Resume);
         run.run_for(SECOND * 30);
         assert_eq!(run.recorded(), 0);
+    });
+}
+
+#[test]
+fn a_silent_master_is_replaced_without_waiting_for_the_link_of_an_unreached_replica() {
+    for unreached in [&[1][..], &[1, 2]] {
+        play_in_cluster(&[Servers::Redis], |run| {
+            unreached.iter().for_each(|replica| run.cut_leader_from(*replica));
+            for place in (0..3).map(Place::Node).chain([1, 2].map(Place::Server)) {
+                run.cut(Place::Server(0), place);
+            }
+            assert!(run.run_until(SECOND * 7, |world| world.recorded() != 0));
+        });
+    }
+}
+
+#[test]
+fn a_master_stays_if_only_an_unreached_replica_reaches_it() {
+    play_in_cluster(&[Servers::Redis], |run| {
+        run.cut_leader_from(1);
+        for place in (0..3).map(Place::Node).chain([Place::Server(2)]) {
+            run.cut(Place::Server(0), place);
+        }
+        run.run_for(SECOND * 40);
+        assert_eq!(run.entry().epoch, 0);
     });
 }

@@ -102,7 +102,7 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
             dissent = dissent.or_else(|| earlier_sign_of_life(evidence, addr, watch));
         }
         let Some(facts) = facts else { continue };
-        let relinked_at = evidence.relinks.counts_at(addr, sign).filter(|_| node.is_none());
+        let relinked_at = evidence.relinks.counts_at(addr, sign);
         if let Some(at) = relinked_at.filter(|at| facts.asked_at < *at) {
             ask(at, at);
         } else if !links_count || !facts.link_up() || !see.follows_recorded(addr, facts) {
@@ -116,15 +116,16 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
                 Some(_) => ask(now, asked_at),
                 None => ask(facts.asked_at + pause, facts.asked_at + Duration::from_micros(1)),
             }
-        } else if let Some(node) = node {
-            let replica = format!("{addr}, which {node} reaches,");
-            dissent =
-                dissent.or(sign_of_life(evidence, facts, &replica, facts.news_of_master(None)));
-        } else if let Some(news) =
-            sign_of_life(evidence, facts, &addr.to_string(), watch.heard_master())
-        {
+        } else {
+            let (replica, heard) = match node {
+                Some(node) => {
+                    (format!("{addr}, which {node} reaches,"), facts.news_of_master(None))
+                }
+                None => (addr.to_string(), watch.heard_master()),
+            };
+            let Some(news) = sign_of_life(evidence, facts, &replica, heard) else { continue };
             dissent.get_or_insert(news);
-            if watch.heard_master() <= Some(sign) {
+            if heard <= Some(sign) {
                 silent.push(addr.clone());
             }
         }

@@ -22,8 +22,8 @@ const LINKED_WITHIN: Duration = Duration::from_millis(1200);
 pub(super) struct Relinks {
     /// When that failure began.
     sign: Time,
-    /// When the report of each replica counts again, once it has confirmed the command.
-    counts_at: BTreeMap<Addr, Option<Time>>,
+    /// When the report of each replica counts again. Its link may be down for a moment before the command's result arrives.
+    counts_at: BTreeMap<Addr, Time>,
 }
 
 impl Relinks {
@@ -33,17 +33,17 @@ impl Relinks {
             *self = Self { sign, ..Self::default() };
         }
         for addr in replicas {
-            // This command is never sent through another node, which may run an older release.
-            if plan.see.watches.serving(&addr).is_some() && !self.counts_at.contains_key(&addr) {
+            if plan.see.serves(&addr) && !self.counts_at.contains_key(&addr) {
                 plan.command(&addr, Command::Relink, Owner::Relink);
-                self.counts_at.insert(addr, None);
+                self.counts_at
+                    .insert(addr, plan.see.now + plan.see.policy.command_timeout + LINKED_WITHIN);
             }
         }
     }
 
     /// When the report of a replica counts again, about a master whose trouble began at `sign`.
     pub(super) fn counts_at(&self, addr: &Addr, sign: Time) -> Option<Time> {
-        *self.counts_at.get(addr).filter(|_| self.sign == sign)?
+        self.counts_at.get(addr).copied().filter(|_| self.sign == sign)
     }
 }
 
@@ -55,10 +55,15 @@ impl Failover {
         addr: &Addr,
         result: &CommandResult,
     ) {
-        // A replica that refused or may not have received the command keeps its current link.
-        let CommandResult::Done { .. } = result else { return };
-        let at = plan.see.now + LINKED_WITHIN;
-        self.relinks.counts_at.entry(addr.clone()).and_modify(|counts_at| *counts_at = Some(at));
-        plan.ask_at(addr, at, at);
+        let Some(counts_at) = self.relinks.counts_at.get_mut(addr) else { return };
+        match result {
+            CommandResult::Done { .. } => {
+                *counts_at = plan.see.now + LINKED_WITHIN;
+                plan.ask_at(addr, *counts_at, *counts_at);
+            }
+            CommandResult::Unknown(_) => {}
+            // The replica has kept its link.
+            CommandResult::Refused(_) | CommandResult::NotSent(_) => *counts_at = Time::ZERO,
+        }
     }
 }
