@@ -129,6 +129,24 @@ fn a_stopping_node_keeps_the_entry_of_another_process_with_its_name() {
     assert_eq!(zk.children(&nodes), names);
 }
 
+/// Of two processes with one name, the operator stops the newer one, which has replaced the entry.
+#[test]
+fn a_node_whose_entry_is_gone_registers_again() {
+    if !Agree::Zk.is_there() {
+        return;
+    }
+    let mut cluster = Cluster::plan_by(Agree::Zk, 1);
+    cluster.start_all();
+    let zk = Zk::connect(&Store::shared(Agree::Zk).addrs(), None);
+    let nodes = format!("{}/nodes", cluster.setting("-zk_path").expect("it was set"));
+    for _ in 0..3 {
+        cluster.leader_of_all();
+        let entry = format!("{nodes}/{}", zk.children(&nodes)[0]);
+        zk.runtime.block_on(zk.client.delete(&entry, None)).expect("anybody may");
+        wait_until("the entry is back", PATIENCE, || zk.get(&entry).ok());
+    }
+}
+
 /// The original's tools can still read the list of masters, the leader and the candidates. The
 /// groups that the original guarded stay guarded without being registered again.
 #[test]

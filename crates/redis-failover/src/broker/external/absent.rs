@@ -17,6 +17,11 @@ pub(super) struct MissingMembers {
 }
 
 impl MissingMembers {
+    /// Whether this member was reported as missing.
+    pub(super) fn includes(&self, node: &NodeId) -> bool {
+        self.reported.contains(node)
+    }
+
     /// Whether to report these members now. A member that came back is reported at once.
     pub(super) fn should_report(&mut self, absent: &[NodeId], now: Time) -> bool {
         if absent == self.reported {

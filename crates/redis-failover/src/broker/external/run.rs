@@ -177,6 +177,10 @@ impl ExternalBroker {
                 return Some("this node has given way".to_owned());
             }
             self.advance(served, lasting, &mut tasks).await;
+            // Another process with the name of this node takes the entry along when it ends.
+            if lasting.absent.includes(&self.0.settings.own_node.node) {
+                return Some("the entry of this node was removed".to_owned());
+            }
             tokio::select! {
                 biased;
                 () = stopped(&mut stopping) => return None,
