@@ -109,6 +109,15 @@ impl Fleet {
         group.is_some_and(|group| group.should_give_way(&self.context(now), addr))
     }
 
+    /// Whether the running voters are the quorum of some group only with these among them. A leader that does not reach them
+    /// should give way.
+    pub fn needs_votes_of(&self, nodes: &[NodeId]) -> bool {
+        let is_left = |node: &&NodeId| !nodes.contains(node) && !self.absent.contains(node);
+        let left = self.voters.iter().filter(is_left).count();
+        let mut quorums = self.all_guarded().filter_map(|(_, group)| group.quorum(&self.voters));
+        !nodes.is_empty() && quorums.any(|quorum| left < quorum && quorum <= left + nodes.len())
+    }
+
     /// This node.
     pub fn me(&self) -> &NodeId {
         &self.me

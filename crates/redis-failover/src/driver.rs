@@ -4,6 +4,7 @@
 //! task of an instance, a new task or the broker, and the result comes back as an event.
 
 mod cluster_log;
+mod giving_way;
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -11,7 +12,7 @@ use std::future::poll_fn;
 use std::time::Duration;
 
 use failover_core::action::Action;
-use failover_core::event::{Answer, CommandResult, Event, Probed, ProposalId, RequestId};
+use failover_core::event::{Answer, CommandResult, Event, ProposalId, RequestId};
 use failover_core::journal::Recorded;
 use failover_core::node::{GroupName, Leadership, NodeId, Token};
 use failover_core::notice::Notice;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
 use self::cluster_log::log_cluster_event;
+use self::giving_way::GivingWay;
 use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::events::{EventReceivers, Events};
@@ -43,8 +45,6 @@ const REFRESH_GROUPS_MAX: usize = 50;
 const REFRESH_GROUPS_MIN: usize = 5;
 /// All groups are refreshed within this number of turns (10 s), unless that exceeds the maximum at once.
 const REFRESH_TURNS: usize = 100;
-/// A node gives way no more often than this, because the others may lack connections too.
-const GIVE_WAY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of the loop.
 pub(crate) struct Driver {
@@ -87,7 +87,7 @@ struct Round {
     next_request: RequestId,
     last_refreshed: Option<GroupName>,
     deferred: Vec<DeferredMessage>,
-    may_give_way_at: Time,
+    giving_way: GivingWay,
 }
 
 impl Driver {
@@ -107,7 +107,7 @@ impl Driver {
             next_request: FIRST_REQUEST,
             last_refreshed: None,
             deferred: Vec::new(),
-            may_give_way_at: Time::ZERO,
+            giving_way: GivingWay::default(),
         };
         let mut refresh = tokio::time::interval(REFRESH_INTERVAL);
         refresh.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -135,6 +135,7 @@ impl Driver {
                     Some(waiting) = self.requests.recv() => self.handle_request(&mut round, waiting),
                     _ = refresh.tick() => {
                         self.refresh(&mut round);
+                        self.give_way_if_cut_off(&mut round.giving_way);
                         // The timer does not count the time in which the system was suspended.
                         timer_at = None;
                     }
@@ -216,7 +217,7 @@ impl Driver {
         let event = after_commit(event).await;
         if self.node_calls.is_some() {
             log_cluster_event(&event, self.fleet.leadership());
-            self.give_way_if_unfit(round, &event);
+            self.give_way_if_unfit(&mut round.giving_way, &event);
         }
         if let (Event::Voters(voters), Some(node_calls)) = (&event, &self.node_calls) {
             node_calls.preconnect(voters.iter().filter(|node| *node != self.fleet.me()));
@@ -230,22 +231,6 @@ impl Driver {
             self.local_events.handle_leadership(&self.hooks, &self.fleet);
         }
         self.run_actions(round).await;
-    }
-
-    /// A leader without new connections would not see a master die, and could run no hook.
-    fn give_way_if_unfit(&self, round: &mut Round, event: &Event) {
-        let Event::Probed { addr, outcome: Probed::NotAsked(why), .. } = event else { return };
-        let now = self.clock.now();
-        if let Some(token) = self.fleet.leadership().token()
-            && now >= round.may_give_way_at
-            && self.fleet.should_give_way(now, addr)
-        {
-            round.may_give_way_at = now + GIVE_WAY_INTERVAL;
-            tracing::warn!(
-                "another node has to lead, because {addr} cannot be probed from here: {why}"
-            );
-            self.broker.give_way(token);
-        }
     }
 
     /// Answers a question of another node that only the loop can answer.

@@ -126,7 +126,12 @@ impl Group {
         ctx.leads()
             && watches.get(addr).is_some_and(is_lost)
             && left * 2 > all
-            && policy.quorum_of(all).is_ok_and(|quorum| left >= quorum)
+            && self.quorum(ctx.voters).is_some_and(|quorum| left >= quorum)
+    }
+
+    /// How many of these voters must see the master down; `None` if they are too few.
+    pub(crate) fn quorum(&self, voters: &[NodeId]) -> Option<usize> {
+        self.knowledge.policy.quorum_of(voters.len()).ok()
     }
 
     /// What this node sees of the group, for the leader that asks. It probes again at once, so that the next question finds

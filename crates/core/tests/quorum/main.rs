@@ -7,6 +7,7 @@ mod dead_links;
 mod desk;
 mod diagnoses;
 mod durations;
+mod giving_way;
 mod isolated;
 mod latency;
 mod overload;
@@ -20,6 +21,5 @@ mod slow;
 mod storm;
 #[path = "../common/timers.rs"]
 mod timers;
-mod unprobed;
 mod unreached;
 mod votes;

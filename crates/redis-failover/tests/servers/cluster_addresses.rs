@@ -16,7 +16,7 @@ fn reached(cluster: &Cluster, node: usize) -> Vec<Value> {
 }
 
 #[test]
-fn nodes_find_each_other_through_the_store_and_report_a_firewall_between_them() {
+fn nodes_find_each_other_through_the_store_and_cope_with_a_firewall_between_them() {
     on_each_outer(|agree| {
         let Some(network) = Network::start(4) else { return };
         let (nodes, servers) = (&network.hosts()[..3], Options::new().on(network.host(3)));
@@ -51,6 +51,11 @@ fn nodes_find_each_other_through_the_store_and_report_a_firewall_between_them() 
         wait_until("they reach each other again", PATIENCE, all_reach_all);
 
         group.wait_in_step();
+        // The store would let this node keep leading.
+        let leader = wait_until("a node leads", PATIENCE, || {
+            reached(&cluster, 0).iter().position(|member| member["role"] == "leader")
+        });
+        (1..3).for_each(|step| network.cut(&nodes[leader], &nodes[(leader + step) % 3]));
         group.master.kill9();
         cluster.wait_masters(&[&replica], PATIENCE);
     });

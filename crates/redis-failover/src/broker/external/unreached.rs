@@ -26,7 +26,7 @@ impl ExternalBroker {
     }
 
     /// The members that are not reached, each with the reason.
-    pub(super) fn unreached(&self) -> BTreeMap<NodeId, String> {
+    pub(crate) fn unreached(&self) -> BTreeMap<NodeId, String> {
         let now = self.0.clock.now();
         let failed = lock(&self.0.failed_calls).clone();
         let state = self.cluster_state();

@@ -1,4 +1,4 @@
-//! The leader lacks the files or ports for a connection to the master.
+//! The leader lacks the files or ports for a connection to the master, or does not reach other nodes.
 
 use super::desk::*;
 
@@ -53,4 +53,24 @@ fn the_diagnosis_replaces_that_of_an_earlier_problem() {
     let mut desk = lose_connection(desk);
     desk.pass(2_000);
     assert_eq!(desk.diagnosis(), "MasterUnreachableFromHere");
+}
+
+#[test]
+fn unreached_nodes_matter_if_they_would_complete_the_quorum() {
+    let cases = [
+        (0, "b c", "", true),
+        (0, "b c", "b c", true),
+        (0, "b", "", false),
+        (0, "b", "c", true),
+        (0, "", "b c", false),
+        (1, "b c", "", false),
+        (3, "b", "", true),
+        (3, "b", "c", false),
+    ];
+    let nodes = |names: &str| names.split_whitespace().map(node).collect::<Vec<_>>();
+    for case @ (quorum, unreached, absent, expected) in cases {
+        let mut desk = Desk::with(Policy { quorum, ..Policy::default() }, Flavor::Redis, &[]);
+        desk.handle(Event::Absent(nodes(absent)));
+        assert_eq!(desk.fleet.needs_votes_of(&nodes(unreached)), expected, "{case:?}");
+    }
 }
