@@ -14,6 +14,7 @@ mod members;
 pub(crate) mod message;
 mod network;
 mod other_cluster;
+mod pre_vote;
 mod propose;
 mod recover;
 mod runtime;
@@ -219,6 +220,7 @@ impl RaftBroker {
             written: store.written(),
             disk_lag: DiskLag::default(),
             leads_from_term: Arc::default(),
+            abandoned_term: Arc::default(),
             election_max: self.election_max(),
         };
         let failed = |error: &dyn std::fmt::Display| format!("Raft cannot be started: {error}");

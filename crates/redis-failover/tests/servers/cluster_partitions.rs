@@ -5,6 +5,7 @@
 //! `silent`, and each needs `max_down_time` (1 s) and the agreement of a majority.
 
 mod dead_links;
+mod elections;
 mod only_copy;
 mod relayed;
 

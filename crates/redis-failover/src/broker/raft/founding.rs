@@ -39,6 +39,8 @@ impl RaftBroker {
     pub(super) async fn ensure_started(&self, running: RunningRaft, cluster: StoredCluster) {
         let mut applied = running.applied.last();
         let mut said = RepeatedMessage::default();
+        // The first election may begin before the other founders can answer.
+        let log_from = self.0.clock.now() + self.election_max() * 2;
         loop {
             let agreed = timeout(BEGIN_WAIT, applied.wait_for(Option::is_some)).await.is_ok();
             // If there are more entries, there has been a leader.
@@ -54,7 +56,9 @@ impl RaftBroker {
                 return;
             }
             // It may have started while the others were asked.
-            if let Some(problem) = self.not_started_problem(&running) {
+            if let Some(problem) = self.not_started_problem(&running)
+                && self.0.clock.now() >= log_from
+            {
                 said.log(problem, self.0.clock.now());
             }
         }

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use super::machine::Applied;
 use super::network::Network;
+use super::pre_vote::PreVote;
 use super::runtime::CHECK_INTERVAL;
 use super::silence::{ElectionDelay, Silence};
 use super::store::DiskFailure;
@@ -28,6 +29,8 @@ const CALM_CHECKS_MIN: u32 = 3;
 /// without a majority. If this node was paused meanwhile, the time may be longer by the same factor.
 const SILENT_ELECTIONS: u32 = 2;
 const PAUSED_SILENCE_FACTOR: u32 = 5;
+/// After this number of election time-outs, a leader without a majority no longer keeps a member from electing another one.
+const ABANDON_ELECTIONS: u32 = 6;
 /// After this time without an answer, the leader reports a voter as absent. A node that is only restarted is not.
 const ABSENT_AFTER: Duration = Duration::from_secs(5);
 
@@ -70,6 +73,7 @@ impl Watcher {
         let mut voted = metrics.borrow().vote;
         let mut patience =
             ElectionDelay::new(own, self.election_min, election_max, voted.leader_id.term);
+        let mut pre_vote = None;
         loop {
             tokio::select! {
                 () = sleep(pause) => {}
@@ -86,8 +90,12 @@ impl Watcher {
                 let came_at = led_at.filter(|_| vote == voted).unwrap_or(now);
                 voted = vote;
                 let silent = silence.update(now, (vote, led_at), came_at);
+                let could_win = self.could_win(&mut pre_vote, &seen, silent);
+                let is_held_back =
+                    could_win && vote.committed && silent >= election_max * ABANDON_ELECTIONS;
+                self.network.abandon(is_held_back.then_some(vote.leader_id.term));
                 // The timers of Raft do not notice that the node was paused.
-                self.raft.runtime_config().elect(silent >= patience.after(&seen.vote));
+                self.raft.runtime_config().elect(silent >= patience.after(&seen.vote) && could_win);
                 // Raft does not wait for all writes, so errors are also checked here.
                 if seen.running_state.is_err() || self.failure.get().is_some() {
                     break;
@@ -121,6 +129,22 @@ impl Watcher {
         }
         let last = metrics.borrow().clone();
         self.end(&last).await;
+    }
+
+    /// Whether a majority lacks a leader. The questions begin before an election is due, so that they do not delay it.
+    fn could_win(
+        &self,
+        pre_vote: &mut Option<PreVote>,
+        seen: &MemberMetrics,
+        silent: Duration,
+    ) -> bool {
+        if silent < self.election_min || seen.state == ServerState::Leader {
+            *pre_vote = None;
+            return false;
+        }
+        let members = seen.membership_config.membership();
+        let interval = (silent / 4).clamp(self.election_min / 2, self.network.election_max);
+        pre_vote.get_or_insert_default().is_won(&self.network, members, interval)
     }
 
     fn evaluate_leadership(

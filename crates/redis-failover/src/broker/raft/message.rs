@@ -89,6 +89,8 @@ impl RaftCall {
 #[derive(Serialize, Deserialize)]
 pub(super) enum Rpc {
     Append(AppendEntriesRequest<Types>),
+    /// Asks whether the member has a leader.
+    PreVote,
     Vote(VoteRequest),
     Snapshot(SnapshotChunk),
 }
@@ -100,6 +102,9 @@ pub(crate) enum RaftReply {
         reply: AppendEntriesResponse<MemberId>,
         /// How long the member will not vote for another node, if it follows the sender.
         keeps_ms: u64,
+    },
+    PreVote {
+        has_leader: bool,
     },
     Vote(VoteResponse<MemberId>),
     Snapshot(Result<InstallSnapshotResponse<MemberId>, InstallSnapshotError>),

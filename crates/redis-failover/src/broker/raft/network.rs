@@ -16,6 +16,7 @@ use openraft::error::RaftError;
 use openraft::raft::{AppendEntriesResponse, VoteResponse};
 
 pub(crate) use self::disk_lag::DiskLag;
+pub(super) use self::link::MemberLink;
 use super::lease::Lease;
 use super::message::{RaftCall, RaftReply, Rpc};
 use super::store::Written;
@@ -110,6 +111,8 @@ pub(crate) struct Network {
     pub(crate) disk_lag: DiskLag,
     /// This node has given way in the terms before this one.
     pub(crate) leads_from_term: Arc<AtomicU64>,
+    /// See [`Self::abandon`]. 0 for none.
+    pub(crate) abandoned_term: Arc<AtomicU64>,
     /// Maximum time to wait for an answer. A later answer would not extend the lease.
     pub(crate) election_max: Duration,
 }
@@ -142,6 +145,12 @@ impl Network {
         self.leads_from_term.fetch_max(term + 1, Ordering::Relaxed);
     }
 
+    /// Ignores the leader of this term while it has no majority. Its heartbeats would keep this member from voting, and the
+    /// others may need that vote.
+    pub(super) fn abandon(&self, term: Option<u64>) {
+        self.abandoned_term.store(term.unwrap_or(0), Ordering::Relaxed);
+    }
+
     /// Whether this leader has given way. It does so if its disk holds up the others, and they could continue without it.
     fn gives_way(&self, term: u64) -> bool {
         if term < self.leads_from_term.load(Ordering::Relaxed) {
@@ -168,6 +177,12 @@ impl Network {
         let gone = |error: &dyn std::fmt::Display| format!("this node cannot answer: {error}");
         Ok(match rpc {
             Rpc::Append(request) => {
+                if !leads
+                    && request.vote.leader_id.term == self.abandoned_term.load(Ordering::Relaxed)
+                {
+                    return Err("the sender has lost its majority, and the others elect a leader"
+                        .to_owned());
+                }
                 let at = self.clock.now();
                 let reply = raft.append_entries(request).await.map_err(|error| gone(&error))?;
                 if leads && accepts_leader(&reply) {
@@ -176,10 +191,16 @@ impl Network {
                 let keeps_ms = u64::try_from(self.election_max.as_millis()).unwrap_or(u64::MAX);
                 RaftReply::Append { reply, keeps_ms }
             }
-            Rpc::Vote(_) if !is_known_member(raft, from) => {
+            Rpc::PreVote | Rpc::Vote(_) if !is_known_member(raft, from) => {
                 return Err(format!(
                     "{from} is not a member: it was removed or replaced, or has not been added yet"
                 ));
+            }
+            Rpc::PreVote => {
+                let is_recent = |at| self.clock.now().since(at) < self.election_max;
+                RaftReply::PreVote {
+                    has_leader: self.contacts.last_leader_contact().is_some_and(is_recent),
+                }
             }
             // In openraft, followers reject votes while they have a leader, but a leader steps down for any candidate.
             Rpc::Vote(_) if self.lease.is_valid(self.clock.now()) => {

@@ -78,8 +78,14 @@ async fn wait_for_answer(answer: &mut JoinHandle<Appended>) -> Appended {
 }
 
 impl MemberLink {
-    fn new(network: Network, to: MemberId, addr: Addr) -> Self {
+    pub(crate) fn new(network: Network, to: MemberId, addr: Addr) -> Self {
         Self { network, to, addr, sending: None }
+    }
+
+    /// Whether the member answers that it has no leader.
+    pub(crate) async fn is_leaderless(&self) -> bool {
+        let reply = self.call::<Infallible>(Rpc::PreVote, WRITE_TIMEOUT).await;
+        matches!(reply, Ok(RaftReply::PreVote { has_leader: false }))
     }
 
     async fn call<E: std::error::Error>(
@@ -93,8 +99,9 @@ impl MemberLink {
                 let token = Token(request.vote.leader_id.term);
                 lease.allows(token, clock.now())
             }
-            Rpc::Vote(_) | Rpc::Snapshot(_) => false,
+            Rpc::PreVote | Rpc::Vote(_) | Rpc::Snapshot(_) => false,
         };
+        let is_pre_vote = matches!(rpc, Rpc::PreVote);
         let (from, to, cluster) = (*own, self.to, *cluster);
         let ask = MemberCall::Raft(RaftCall { from, to, cluster, leads, rpc });
         let body = serde_json::to_vec(&ask).map_err(|error| refused(error.to_string()))?;
@@ -108,6 +115,10 @@ impl MemberLink {
                 contacts.record_refusal(&why, clock.now());
                 // The identity of a member does not change within milliseconds.
                 Err(unreachable(why))
+            }
+            // An older release cannot read the question, and must not prevent an election.
+            Ok(MemberAnswer::Refused(_)) if is_pre_vote => {
+                Ok(RaftReply::PreVote { has_leader: false })
             }
             // The member is still starting.
             Ok(MemberAnswer::Refused(why)) => Err(unreachable(why)),
@@ -238,9 +249,10 @@ impl RaftNetwork<Types> for MemberLink {
             RaftReply::Snapshot(Err(error)) => {
                 Err(RPCError::RemoteError(RemoteError::new(self.to, RaftError::APIError(error))))
             }
-            RaftReply::Append { .. } | RaftReply::Vote(_) | RaftReply::Refused(_) => {
-                Err(self.unexpected_answer())
-            }
+            RaftReply::Append { .. }
+            | RaftReply::PreVote { .. }
+            | RaftReply::Vote(_)
+            | RaftReply::Refused(_) => Err(self.unexpected_answer()),
         }
     }
 
@@ -252,9 +264,10 @@ impl RaftNetwork<Types> for MemberLink {
         // The time-out of openraft is shorter, but counts only while this node is not paused.
         match self.call(Rpc::Vote(request), WRITE_TIMEOUT).await? {
             RaftReply::Vote(reply) => Ok(reply),
-            RaftReply::Append { .. } | RaftReply::Snapshot(_) | RaftReply::Refused(_) => {
-                Err(self.unexpected_answer())
-            }
+            RaftReply::Append { .. }
+            | RaftReply::PreVote { .. }
+            | RaftReply::Snapshot(_)
+            | RaftReply::Refused(_) => Err(self.unexpected_answer()),
         }
     }
 
@@ -296,6 +309,7 @@ mod tests {
             written,
             disk_lag: DiskLag::default(),
             leads_from_term: std::sync::Arc::default(),
+            abandoned_term: std::sync::Arc::default(),
             election_max: ELECTION_MAX,
         }
     }
@@ -316,15 +330,28 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn a_followers_acknowledgement_counts_only_when_the_local_disk_has_the_entry() {
+    /// Starts a node that gives this answer to everything.
+    async fn node_that_answers(answer: &MemberAnswer) -> Addr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = Addr::from(listener.local_addr().expect("address"));
-        let reply = RaftReply::Append { reply: AppendEntriesResponse::Success, keeps_ms: 8000 };
-        let reply = serde_json::to_vec(&MemberAnswer::Raft(reply)).expect("JSON");
-        let answer = move |_, _| std::future::ready(reply.clone());
+        let body = serde_json::to_vec(answer).expect("JSON");
+        let answer = move |_, _| std::future::ready(body.clone());
         tokio::spawn(Peers::serve(listener, addr.clone(), None, answer, pending()));
+        addr
+    }
 
+    #[tokio::test]
+    async fn an_older_release_does_not_prevent_an_election() {
+        let unread = MemberAnswer::Refused("the message cannot be read".to_owned());
+        let addr = node_that_answers(&unread).await;
+        let link = MemberLink::new(network(watch::channel(None).1), 2.into(), addr);
+        assert!(link.is_leaderless().await);
+    }
+
+    #[tokio::test]
+    async fn a_followers_acknowledgement_counts_only_when_the_local_disk_has_the_entry() {
+        let reply = RaftReply::Append { reply: AppendEntriesResponse::Success, keeps_ms: 8000 };
+        let addr = node_that_answers(&MemberAnswer::Raft(reply)).await;
         let (disk, written) = watch::channel(None);
         let network = network(written);
         let mut link = MemberLink::new(network.clone(), 2.into(), addr);
