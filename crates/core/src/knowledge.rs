@@ -318,8 +318,9 @@ impl See<'_> {
 
     /// Whether an instance is up for this node or for another one, although it may not answer at the moment.
     pub(crate) fn is_up(&self, addr: &Addr) -> bool {
+        let mut sights = self.term.fresh_sights(self.now, &self.policy, addr);
         self.watches.get(addr).is_some_and(|watch| watch.state() == State::Up)
-            || self.term.sights_up(self.now, &self.policy, addr).next().is_some()
+            || sights.any(|(_, sight)| sight.state == State::Up)
     }
 
     /// Whether an instance is away for this node, and no other node is known to reach it.

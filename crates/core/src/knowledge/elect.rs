@@ -10,6 +10,7 @@ use crate::flavor::counted;
 use crate::instance::{Facts, ReplicationId};
 use crate::mutation::Mutation;
 use crate::record::RankedCandidate;
+use crate::view::State;
 
 mod drawbacks;
 mod judge;
@@ -29,6 +30,13 @@ impl See<'_> {
     /// Whether the instance answers and belongs to the group. That is enough if the operator forces this instance.
     pub(crate) fn could_serve(&self, addr: &Addr) -> bool {
         self.serves(addr) && self.record.is_attached(addr)
+    }
+
+    /// How many nodes are known not to reach an instance that others reach.
+    fn nodes_that_miss(&self, addr: &Addr) -> usize {
+        let sights = self.term.fresh_sights(self.now, &self.policy, addr);
+        let others = sights.filter(|(_, sight)| sight.state == State::Down).count();
+        others + usize::from(self.reached_by(addr).is_some())
     }
 }
 
@@ -129,8 +137,8 @@ impl<'a> Eligible<'a> {
 
 /// Ranks all instances but the master: the newest history first, since offsets of two histories cannot be compared and the
 /// older one has nothing of what the last master acknowledged. Within one history, instances that would be poor masters come
-/// last, and the rest of the order is by rules and locations, lower priority, larger offset, run id. The most advanced is
-/// chosen, and the best ranked among equally advanced ones: a replica that is ahead of the promoted one would be wiped by a
+/// last, and the rest of the order is by rules and locations, lower priority, larger offset, reach, run id. The most advanced
+/// is chosen, and the best ranked among equally advanced ones: a replica that is ahead of the promoted one would be wiped by a
 /// full resync, and acknowledged writes with it. (A replica without a master cannot feed another one: Redis answers
 /// `NOMASTERLINK`, so a preferred candidate that is behind cannot be fed before it is promoted.)
 pub(crate) fn elect(contest: &Contest<'_>) -> Election {
@@ -147,17 +155,15 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
             }
         }
     }
+    let quorum = contest.policy.quorum_of(contest.ctx.voters.len());
     eligible.sort_by_key(|one| {
         let penalty = drawbacks::penalty(contest, one.addr, one.facts);
         let preferred = (contest.preference(one.addr), one.priority);
-        (
-            one.age,
-            penalty,
-            preferred,
-            Reverse(one.progress()),
-            one.facts.run_id.as_deref(),
-            one.addr,
-        )
+        let missed_by = contest.nodes_that_miss(one.addr);
+        // As the master it would count as down at once.
+        let is_cut_off = quorum.as_ref().is_ok_and(|quorum| missed_by >= *quorum);
+        let tie = (missed_by, one.facts.run_id.as_deref(), one.addr);
+        (one.age, penalty, is_cut_off, preferred, Reverse(one.progress()), tie)
     });
     // Of equals, `min_by_key` takes the first.
     let chosen = match contest.policy.has(Mutation::OffsetsTurned) {

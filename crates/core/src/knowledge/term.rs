@@ -157,13 +157,13 @@ impl Term {
         policy: &Policy,
         addr: &Addr,
     ) -> Option<(&NodeId, &Facts)> {
-        let up = self.sights_up(now, policy, addr);
+        let up = self.fresh_sights(now, policy, addr).filter(|(_, sight)| sight.state == State::Up);
         let read = up.filter_map(|(node, sight)| Some((node, &*sight.facts.as_ref()?.0)));
         read.max_by_key(|(_, facts)| facts.asked_at)
     }
 
-    /// The nodes for which an instance is up by a fresh report. It may be too slow or too busy to give them facts.
-    pub(super) fn sights_up<'a>(
+    /// What the other nodes see of an instance, by their fresh reports.
+    pub(super) fn fresh_sights<'a>(
         &'a self,
         now: Time,
         policy: &Policy,
@@ -173,7 +173,7 @@ impl Term {
             // A hint outdates the vote of a node, but not what it has read.
             let is_fresh = now.since(report.answered_at) + report.took <= policy.testimony_age_max;
             let sight = report.sights.get(addr)?;
-            (is_fresh && sight.state == State::Up).then_some((node, sight))
+            is_fresh.then_some((node, sight))
         })
     }
 

@@ -367,3 +367,17 @@ fn a_node_that_is_asked_counts_the_keys_of_the_master_again_only_if_a_server_has
         assert_eq!(probes.any(|(port, _, is_fresh)| *port == MASTER && *is_fresh), counts);
     }
 }
+
+#[test]
+fn its_priority_counts_unless_a_quorum_does_not_reach_it() {
+    for (state, promoted) in [(State::Up, REPLICA), (State::Down, OTHER)] {
+        let mut desk = Desk::new();
+        desk.servers.insert(REPLICA, Server::Unreachable);
+        desk.pass(5_000);
+        desk.servers.insert(OTHER, replica(down()));
+        desk.kill_master_alone();
+        desk.testify_with("c", 1, desk.now, None, vec![Sight { state, facts: None, ..orphan() }]);
+        pass_with_reports(&mut desk, 50, &orphan_with(|facts| facts.priority = 1));
+        assert_eq!(desk.promotions(), [promoted]);
+    }
+}

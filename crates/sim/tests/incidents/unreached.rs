@@ -54,3 +54,16 @@ fn a_master_stays_if_only_an_unreached_replica_reaches_it() {
         assert_eq!(run.entry().epoch, 0);
     });
 }
+
+#[test]
+fn of_two_equal_replicas_the_one_that_more_nodes_reach_is_promoted() {
+    for unreached in [1, 2] {
+        play_in_cluster(&[Servers::Redis], |run| {
+            run.cut_leader_from(unreached);
+            run.wait_for("equal offsets", |world| {
+                (1..3).all(|at| world.server(at).offset() == world.server(0).offset())
+            });
+            assert_ne!(run.fail_over(), unreached);
+        });
+    }
+}
