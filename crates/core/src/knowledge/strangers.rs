@@ -87,10 +87,14 @@ impl See<'_> {
             Role::Master { .. } => {
                 let manners = self.manners();
                 let keys = watch.keys_now().map(|keys| manners.amount(keys));
+                let cause = match known.was_master {
+                    true => ". It had saved its role: check whether its configuration file is replaced at each start",
+                    false => "",
+                };
                 Some(format!(
                     "{addr} was a replica and is a master now, with {} that this group may not have: it may be a \
                      different server, and following {master} would delete its data. Forget it if it is, or point it at \
-                     {master} if its data can go",
+                     {master} if its data can go{cause}",
                     keys.as_deref().unwrap_or(manners.holds)
                 ))
             }

@@ -167,6 +167,7 @@ fn a_master_at_the_address_of_a_server_that_saved_its_replica_role_is_left_alone
     desk.start(1);
     desk.pass(20_000);
     assert_eq!(told(&desk), [0; 0], "{}", why(&desk));
+    assert!(why(&desk).contains("its configuration file is replaced"), "{}", why(&desk));
 }
 
 /// 127.0.0.1 is a different server on each host.

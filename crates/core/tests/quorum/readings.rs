@@ -139,3 +139,17 @@ fn a_replica_read_half_a_second_ago_is_read_again_before_its_promotion() {
     desk.pass(5);
     assert_eq!(desk.promotions(), [OTHER], "{}", desk.view().diagnosis.reason);
 }
+
+#[test]
+fn missing_votes_stay_the_reason_while_a_replica_is_asked_again() {
+    let mut desk = Desk::new();
+    desk.servers.extend([(REPLICA, replica(down())), (OTHER, replica(down()))]);
+    desk.kill_master_alone();
+    desk.pass(3_000);
+    desk.servers.insert(OTHER, Server::Silent);
+    for _ in 0..20 {
+        desk.pass(50);
+        let why = desk.view().diagnosis.not_acting_because.unwrap_or_default();
+        assert!(why.contains("only 1 of 3 voters"), "{why}");
+    }
+}

@@ -40,9 +40,9 @@ impl Failover {
         let evidence =
             Evidence { see, relinks: &self.relinks, death, sign, asked_at, patient_until };
         let because = match (corroborate(&evidence), votes.why_no_quorum) {
-            (Corroboration::Ask(questions), _) => {
+            (Corroboration::Ask(questions), missing) => {
                 send_questions(plan, questions, asked_at);
-                "asking the replicas".to_owned()
+                missing.unwrap_or_else(|| "asking the replicas".to_owned())
             }
             (Corroboration::Contradicted { why, again_at: at, silent, ask }, missing) => {
                 again_at = at;
