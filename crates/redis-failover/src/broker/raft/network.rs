@@ -20,7 +20,7 @@ pub(super) use self::link::MemberLink;
 use super::lease::Lease;
 use super::message::{RaftCall, RaftReply, Rpc};
 use super::store::Written;
-use super::types::{MemberId, Raft};
+use super::types::{LogId, MemberId, Raft};
 use crate::clock::Clock;
 use crate::peers::Peers;
 
@@ -167,6 +167,17 @@ impl Network {
         is_slow
     }
 
+    /// Whether the log of this node has its own removal, and every majority of the remaining voters includes the candidate.
+    ///
+    /// Such a candidate has all that was agreed, so its log counts as newer. It may lack the removal and then needs this vote,
+    /// and a removed node does not stand for election itself.
+    fn leaves_cluster_to(&self, raft: &Raft, candidate: MemberId) -> bool {
+        let members = Arc::clone(&raft.metrics().borrow().membership_config);
+        let [voters] = &members.membership().get_joint_config()[..] else { return false };
+        let is_removed = members.membership().get_node(&self.own).is_none();
+        is_removed && voters.contains(&candidate) && voters.len() <= 2
+    }
+
     async fn serve(
         &self,
         raft: &Raft,
@@ -207,7 +218,10 @@ impl Network {
                 let vote = raft.metrics().borrow().vote;
                 RaftReply::Vote(VoteResponse { vote, vote_granted: false, last_log_id: None })
             }
-            Rpc::Vote(request) => {
+            Rpc::Vote(mut request) => {
+                if self.leaves_cluster_to(raft, from) {
+                    request.last_log_id = Some(LogId::new(request.vote.leader_id, 0));
+                }
                 self.lease.discard_acks(self.clock.now());
                 RaftReply::Vote(raft.vote(request).await.map_err(|error| gone(&error))?)
             }

@@ -1,17 +1,35 @@
-//! Candidates that ask for votes while there is a leader.
+//! Candidates that ask for votes while there is a leader, or with a shorter log.
 
 use super::super::message;
-use super::super::types::{Vote, VoteRequest};
+use super::super::types::{LogId, Vote, VoteRequest};
 use super::*;
 
 /// Long enough that the leader keeps its lease on a busy host.
 const ELECTION_MS: u64 = 1200;
 
+async fn start_patient(addrs: &[Addr], dir: &TempDir) -> Vec<RaftNode> {
+    let mut nodes = Vec::new();
+    for addr in addrs {
+        let patient = RaftSettings {
+            election_min_ms: ELECTION_MS,
+            election_max_ms: 2 * ELECTION_MS,
+            ..settings(addr, addrs, dir)
+        };
+        nodes.push(start(patient).await);
+    }
+    until("one leads", &mut nodes, |nodes| whole(nodes, 0)).await;
+    nodes
+}
+
 /// Whether a node votes for a candidate for the next term that has all committed entries.
 async fn ask_for_vote(of: &RaftNode, candidate: MemberId) -> bool {
+    let last_log_id = *of.broker.running().expect("runs").applied.last().borrow();
+    ask_with_log(of, candidate, last_log_id).await
+}
+
+async fn ask_with_log(of: &RaftNode, candidate: MemberId, last_log_id: Option<LogId>) -> bool {
     let running = of.broker.running().expect("runs");
     let term = of.broker.term().expect("has a term") + 1;
-    let last_log_id = *running.applied.last().borrow();
     let request = VoteRequest { vote: Vote::new(term, candidate), last_log_id };
     let ask = message::RaftCall::candidate(candidate, of.id(), running.network.cluster, request);
     let message::RaftReply::Vote(reply) = running.network.answer(&running.raft, ask).await else {
@@ -23,17 +41,7 @@ async fn ask_for_vote(of: &RaftNode, candidate: MemberId) -> bool {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_grants_no_vote_while_its_lease_holds() {
     let dir = TempDir::new().expect("directory");
-    let addrs = addrs(3);
-    let mut nodes = Vec::new();
-    for addr in &addrs {
-        let patient = RaftSettings {
-            election_min_ms: ELECTION_MS,
-            election_max_ms: 2 * ELECTION_MS,
-            ..settings(addr, &addrs, &dir)
-        };
-        nodes.push(start(patient).await);
-    }
-    until("one leads", &mut nodes, |nodes| whole(nodes, 0)).await;
+    let mut nodes = start_patient(&addrs(3), &dir).await;
     let at = leader(&nodes).expect("leader");
     let token = nodes[at].leadership.token().expect("leads");
     // Wait until openraft's own lease has expired: it counts from the leader's election.
@@ -49,4 +57,20 @@ async fn a_leader_grants_no_vote_while_its_lease_holds() {
     until("it steps back", &mut alone, |nodes| nodes[0].leadership == Leadership::None).await;
     assert!(ask_for_vote(&alone[0], candidate).await, "nothing binds it");
     assert!(!alone[0].broker.allows(token));
+}
+
+/// A crash may keep the last entry of the removal from the others.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_removed_itself_votes_for_a_member_that_must_have_all_agreed_entries() {
+    for (count, votes) in [(2, true), (3, true), (4, false)] {
+        let dir = TempDir::new().expect("directory");
+        let addrs = addrs(count);
+        let mut nodes = start_patient(&addrs, &dir).await;
+        let at = leader(&nodes).expect("leader");
+        let removed = nodes.remove(at);
+        let before = *removed.broker.running().expect("runs").applied.last().borrow();
+        removed.broker.remove(&addrs[at]).await.expect("it is removed");
+        until("another one leads", &mut nodes, |nodes| leader(nodes).is_some()).await;
+        assert_eq!(ask_with_log(&removed, nodes[0].id(), before).await, votes, "{count}");
+    }
 }
