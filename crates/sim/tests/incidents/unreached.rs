@@ -2,6 +2,14 @@
 
 use crate::incident::*;
 
+/// Cuts the paths from the master to all nodes, and to these replicas.
+fn cut_off_master(run: &mut Incident, replicas: &[usize]) {
+    let nodes = (0..run.nodes()).map(Place::Node);
+    for place in nodes.chain(replicas.iter().copied().map(Place::Server)) {
+        run.cut(Place::Server(0), place);
+    }
+}
+
 #[test]
 fn a_switch_by_hand_is_adopted() {
     for (unreached, pauses) in [(0, false), (0, true), (1, false), (1, true)] {
@@ -35,9 +43,7 @@ fn a_silent_master_is_replaced_without_waiting_for_the_link_of_an_unreached_repl
     for unreached in [&[1][..], &[1, 2]] {
         play_in_cluster(&[Servers::Redis], |run| {
             unreached.iter().for_each(|replica| run.cut_leader_from(*replica));
-            for place in (0..3).map(Place::Node).chain([1, 2].map(Place::Server)) {
-                run.cut(Place::Server(0), place);
-            }
+            cut_off_master(run, &[1, 2]);
             assert!(run.run_until(SECOND * 7, |world| world.recorded() != 0));
         });
     }
@@ -47,9 +53,7 @@ fn a_silent_master_is_replaced_without_waiting_for_the_link_of_an_unreached_repl
 fn a_master_stays_if_only_an_unreached_replica_reaches_it() {
     play_in_cluster(&[Servers::Redis], |run| {
         run.cut_leader_from(1);
-        for place in (0..3).map(Place::Node).chain([Place::Server(2)]) {
-            run.cut(Place::Server(0), place);
-        }
+        cut_off_master(run, &[2]);
         run.run_for(SECOND * 40);
         assert_eq!(run.entry().epoch, 0);
     });
@@ -66,4 +70,13 @@ fn of_two_equal_replicas_the_one_that_more_nodes_reach_is_promoted() {
             assert_ne!(run.fail_over(), unreached);
         });
     }
+}
+
+#[test]
+fn a_master_that_the_leader_lost_first_is_replaced_soon_after_it_falls_silent() {
+    play(&[Servers::Redis], |run| {
+        run.cut_leader_from(0);
+        cut_off_master(run, &[1, 2]);
+        assert!(run.run_until(SECOND * 7, |world| world.recorded() != 0));
+    });
 }

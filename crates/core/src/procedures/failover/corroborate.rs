@@ -13,6 +13,9 @@ use crate::time::Time;
 use crate::view::State;
 use crate::watch::{Death, Watch};
 
+/// Servers count whole seconds, so a shorter pause may be reported for a link that carries writes all the time.
+const QUIET_MIN: Duration = Duration::from_secs(3);
+
 /// What the replicas' answers amount to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Corroboration {
@@ -125,7 +128,8 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
             };
             let Some(news) = sign_of_life(evidence, facts, &replica, heard) else { continue };
             dissent.get_or_insert(news);
-            if heard <= Some(sign) {
+            let quiet = Duration::from_secs(facts.link_last_io_secs().unwrap_or(0));
+            if heard <= Some(sign) || quiet >= policy.max_down_time.max(QUIET_MIN) {
                 silent.push(addr.clone());
             }
         }
