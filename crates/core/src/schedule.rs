@@ -147,6 +147,11 @@ impl Schedule {
         policy.check_interval.max(needed).min(policy.max_down_time / 2)
     }
 
+    /// About the longest time between two probes of a lost instance.
+    pub(crate) fn probe_gap(&self, policy: &Policy) -> Duration {
+        self.reply_deadline(policy) + self.lost_pause
+    }
+
     /// A reply has arrived, which ends the oldest probe.
     pub(crate) fn note_wait(&mut self, now: Time) {
         if let Some((_, sent_at)) = self.unanswered.front() {

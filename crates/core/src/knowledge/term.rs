@@ -89,7 +89,7 @@ impl Term {
     }
 
     /// Whether another node reports that the process of this master has ended.
-    pub(super) fn has_seen_crash(&self, now: Time, policy: &Policy, master: &Addr) -> bool {
+    pub(crate) fn has_seen_crash(&self, now: Time, policy: &Policy, master: &Addr) -> bool {
         self.reports_on(now, policy, master).any(|report| {
             matches!(report.dead, Some(Death::Refusing | Death::Loading | Death::Emptied))
         })

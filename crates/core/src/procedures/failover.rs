@@ -23,6 +23,7 @@ mod hold;
 mod promote;
 mod recheck;
 mod relink;
+mod reunion;
 mod vet;
 
 use candidate::Candidate;
@@ -30,6 +31,7 @@ use doubt::Doubt;
 use hold::Hold;
 use promote::Promotion;
 use relink::Relinks;
+use reunion::Reunion;
 use vet::Vetting;
 
 /// The replacement of a dead master.
@@ -44,6 +46,8 @@ pub(crate) struct Failover {
     hold: Hold,
     /// The replicas that were told to reconnect to a silent master.
     relinks: Relinks,
+    /// The pause at the end of a partition.
+    reunion: Reunion,
 }
 
 #[derive(Debug, Default)]

@@ -24,6 +24,11 @@ impl Watch {
         self.schedule.ask(at, since, self.condition(), no_facts_at);
     }
 
+    /// About the longest time between two probes while it is lost.
+    pub(crate) fn probe_gap(&self, policy: &Policy) -> Duration {
+        self.schedule.probe_gap(policy)
+    }
+
     /// There is a sign of life. Only the answer to a probe ends a silence, and the next regular one may come too late.
     pub(crate) fn recheck_trouble(&mut self, now: Time) {
         if self.trouble.is_some() {

@@ -195,7 +195,9 @@ fn a_follower_gives_the_record_time_to_explain_a_new_role() {
 fn a_single_late_vote_against_a_hung_master_is_asked_for_again() {
     let mut desk = Desk::new();
     desk.servers.insert(MASTER, Server::Silent);
-    desk.pass(3_000);
+    desk.pass(2_000);
+    desk.handle(Event::Accepted { addr: addr(MASTER) });
+    desk.pass(1_000);
     desk.testify("b", 1, desk.now, None);
     let asked_at = desk.now;
     desk.pass(600);

@@ -80,9 +80,12 @@ fn commit_late(mut desk: Desk, changed: &[(u16, Server)], sights: Vec<Sight>) ->
         desk.servers.insert(port, replica(down()));
     }
     desk.pass(3_000);
-    desk.testify("b", 1, desk.now, Some(Death::Unreachable));
-    desk.pass(10);
-    let (id, changes) = desk.proposed.pop().expect("a decision");
+    let vote = |_| {
+        desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+        desk.pass(10);
+        desk.proposed.pop()
+    };
+    let (id, changes) = (0..160).find_map(vote).expect("a decision");
     desk.servers.extend(changed.iter().cloned());
     desk.pass(4_000);
     desk.slow = false;

@@ -354,8 +354,12 @@ fn a_server_that_cannot_be_promoted_is_not_elected_under_a_second_address() {
             (facts.run_id, facts.offset) = (Some("again".into()), 150);
             seen
         });
-        desk.testify_with("c", 1, desk.now, None, sights.into());
-        desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+        // The first vote comes so late that a pause follows.
+        for _ in 0..16 {
+            desk.testify_with("c", 1, desk.now, None, sights.to_vec());
+            desk.testify("b", 1, desk.now, Some(Death::Unreachable));
+            desk.pass(100);
+        }
         assert_eq!(desk.promotions(), [OTHER], "a second address of {port}");
     }
 }

@@ -37,6 +37,9 @@ impl Failover {
         let patient_until = asked_at.max(refused).max(noticed_at) + policy.corroboration_timeout;
         let mut again_at =
             if now < patient_until { patient_until } else { now + policy.check_interval };
+        let pause = self.reunion.update(see, seen, votes.why_no_quorum.is_none());
+        let pause = pause
+            .map(|until| (until, "checking whether the master can be reached again".to_owned()));
         let evidence =
             Evidence { see, relinks: &self.relinks, death, sign, asked_at, patient_until };
         let because = match (corroborate(&evidence), votes.why_no_quorum) {
@@ -68,7 +71,7 @@ impl Failover {
             }
             (Corroboration::Dead, None) => {
                 self.end_dissent();
-                if let Some((until, why)) = see.failover_delay(death, sign) {
+                if let Some((until, why)) = see.failover_delay(death, sign).or(pause) {
                     again_at = again_at.min(until);
                     why
                 } else if death == Death::Emptied && recount_master(plan) {

@@ -1,0 +1,53 @@
+//! The pause at the end of a partition.
+//!
+//! All paths come back at once, but each is noticed at another moment. Without a pause, the first votes and replicas that are
+//! back would replace a master that is back too, and the writes that it accepted meanwhile would be lost.
+
+use std::time::Duration;
+
+use crate::knowledge::See;
+use crate::knowledge::death::SeenDeath;
+use crate::time::Time;
+
+/// Votes may be missing for this long without a partition: the voters count the silence from their own probes.
+const GAP_MAX: Duration = Duration::from_secs(2);
+/// A connection attempt that was lost is repeated after this time.
+const ATTEMPT_GAP: Duration = Duration::from_secs(1);
+/// The time that a master gets to accept the next connection.
+const ACCEPTS_WITHIN: Duration = Duration::from_millis(500);
+
+/// Whether this leader has lacked the votes or the replicas to replace a master that it does not reach.
+#[derive(Debug, Default)]
+pub(super) struct Reunion {
+    /// The failure of the master, by its first sign, during which it lacks them now.
+    apart_during: Option<Time>,
+    /// When it last had both.
+    complete_at: Time,
+    pause_until: Time,
+}
+
+impl Reunion {
+    /// Notes what this leader has now. Returns the end of the pause while it lasts.
+    pub(super) fn update(
+        &mut self,
+        see: &See<'_>,
+        seen: SeenDeath,
+        has_votes: bool,
+    ) -> Option<Time> {
+        let has_crashed = see.term.has_seen_crash(see.now, &see.policy, &see.record.master);
+        let master = see.master().filter(|_| see.may_serve_others(seen.death) && !has_crashed)?;
+        let has_replica = see.others().any(|(addr, _)| see.serves(addr));
+        if has_votes && has_replica {
+            self.complete_at = see.now;
+            if self.apart_during.take() == Some(seen.sign) {
+                self.pause_until =
+                    see.now + master.probe_gap(&see.policy).max(ATTEMPT_GAP) + ACCEPTS_WITHIN;
+            }
+        } else if see.now >= self.complete_at + GAP_MAX
+            && (!has_replica || see.now >= seen.down + GAP_MAX)
+        {
+            self.apart_during = Some(seen.sign);
+        }
+        Some(self.pause_until).filter(|until| see.now < *until)
+    }
+}
