@@ -46,6 +46,9 @@ impl Driver {
     /// A store, unlike Raft, lets a node lead that reaches no other one.
     pub(super) fn give_way_if_cut_off(&self, turns: &mut GivingWay) {
         let Broker::External(external) = &self.broker else { return };
+        if self.fleet.leadership().token().is_none() {
+            return;
+        }
         let unreached: Vec<NodeId> = external.unreached().into_keys().collect();
         if self.fleet.needs_votes_of(&unreached) {
             let names = unreached.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
