@@ -37,12 +37,10 @@ impl See<'_> {
         let Some(saga) = &entry.saga else { return };
         let before = self.record.saga.as_ref().map(|saga| saga.phase);
         let is_undone = saga.phase == Phase::Undoing && before != Some(Phase::Undoing);
-        // The recorded master, which became a replica by hand.
-        let is_brought_back = before.is_none() && saga.target == entry.master;
-        let addr = if entry.epoch != self.record.epoch {
-            saga.target.clone()
-        } else if is_undone || is_brought_back {
+        let addr = if is_undone {
             entry.master.clone()
+        } else if entry.epoch != self.record.epoch {
+            saga.target.clone()
         } else {
             return;
         };

@@ -213,3 +213,20 @@ fn nothing_is_set_on_a_paused_group() {
     desk.pass(5_000);
     assert!(desk.takes_writes(1));
 }
+
+/// The promotion of the candidate may still happen, so this takes a new epoch.
+#[test]
+fn a_switchover_that_another_leader_undoes_leaves_a_master_that_takes_writes() {
+    let mut desk = Desk::fenced(1);
+    // The decision, the pause, the decision to demote, and the demotion.
+    desk.dies_after = Some(4);
+    let (to, timeout) = (None, Duration::from_secs(2));
+    let request = Request::Switchover { group: group(), to, timeout, dry_run: false, by: None };
+    desk.handle(Event::Request { id: 2, request });
+    desk.pass(20);
+    assert_eq!(desk.servers[&1].follows, Some(2));
+    desk.kill(2);
+    desk.succeed();
+    desk.pass(500);
+    assert_eq!((desk.entry().epoch, desk.takes_writes(1)), (2, true));
+}
