@@ -3,7 +3,6 @@
 use super::See;
 use super::amounts::{EMPTY_SHARE, NOTHING_SHARE, is_copy};
 use super::contest::Contest;
-use super::death::SeenDeath;
 use super::diagnosis::Diagnosis;
 use super::elect::judge_heir;
 use super::identity::same_process;
@@ -41,7 +40,7 @@ impl See<'_> {
         let taken_over = recorded_facts.is_some_and(|facts| is_copy(heir, facts));
         let followed = match recorded_facts {
             Some(facts) => taken_over || self.record.followed_by(facts) == Some(*addr),
-            None => self.is_master_down_for_all(),
+            None => self.watches.is_down(&self.record.master) && !self.is_death_disputed(),
         };
         let has_old_role = recorded_facts.is_some() && self.has_old_role(addr);
         // Without the history of the group its keys have to be counted, which only this node can ask for.
@@ -64,17 +63,6 @@ impl See<'_> {
         let is_undisputed = !self.watches.keys().any(is_master)
             && self.holder_of_more(&self.record.master, EMPTY_SHARE).is_none();
         (has_received && is_lost && is_undisputed).then_some(heir)
-    }
-
-    /// Whether the recorded master is down for this node, and neither another node nor a replica knows better.
-    fn is_master_down_for_all(&self) -> bool {
-        let master = &self.record.master;
-        let feeds_replica = |seen: SeenDeath| {
-            self.may_serve_others(seen.death) && self.replica_with_news(seen.down).is_some()
-        };
-        self.watches.is_down(master)
-            && !self.is_up(master)
-            && !self.sees_dead().is_some_and(feeds_replica)
     }
 
     /// See [`Watch::has_old_role`]. This node cannot see whether an instance that it does not reach has restarted, and assumes

@@ -86,6 +86,16 @@ impl See<'_> {
         })
     }
 
+    /// Whether the master is down for this node, although another node reaches it or a replica receives its writes.
+    pub(crate) fn is_death_disputed(&self) -> bool {
+        let master = &self.record.master;
+        let feeds_replica = |seen: SeenDeath| {
+            self.may_serve_others(seen.death) && self.replica_with_news(seen.down).is_some()
+        };
+        self.watches.is_down(master)
+            && (self.is_up(master) || self.sees_dead().is_some_and(feeds_replica))
+    }
+
     /// Until when and why earlier failovers delay the replacement of a master that has been dead since `sign`.
     pub(crate) fn failover_delay(&self, death: Death, sign: Time) -> Option<(Time, String)> {
         let (now, policy) = (self.now, &self.policy);

@@ -97,3 +97,33 @@ fn a_switchover_request_that_waits_for_silent_replicas_causes_no_busy_loop() {
     desk.pass(500);
     assert!(matches!(desk.answers.last(), Some(Answer::Refused { .. })), "{:?}", desk.answers);
 }
+
+fn ask_for_failover(desk: &mut Desk, dry_run: bool) {
+    let request = Request::Failover { group: group(), to: None, force: false, dry_run, by: None };
+    desk.handle(Event::Request { id: 2, request });
+}
+
+#[test]
+fn a_failover_on_request_warns_of_a_master_that_only_the_leader_misses() {
+    for (link, is_reached, is_alive) in
+        [(up(), false, true), (down(), true, true), (down(), false, false)]
+    {
+        let mut desk = Desk::new();
+        desk.servers.insert(MASTER, Server::Unreachable);
+        desk.servers.extend([REPLICA, OTHER].map(|port| (port, replica(link.clone()))));
+        desk.pass(10_000);
+        let sights = is_reached.then(|| sight(MASTER, Role::Master { replicas: Vec::new() }));
+        desk.testify_with("b", 1, desk.now, None, sights.into_iter().collect());
+
+        ask_for_failover(&mut desk, true);
+        let Some(Answer::Replaced(plan)) = desk.answers.pop() else { panic!("it is refused") };
+        let is_warned = plan.warnings.iter().any(|warning| warning.contains("may be alive"));
+        assert_eq!(is_warned, is_alive, "{plan:?}");
+        ask_for_failover(&mut desk, false);
+        let lost = (!is_alive).then_some(0);
+        assert_eq!(
+            [plan.bytes_possibly_lost, desk.view().history[0].bytes_possibly_lost],
+            [lost; 2]
+        );
+    }
+}

@@ -168,7 +168,9 @@ pub(super) fn draft_failover(
     let against =
         see.facts_of(target).into_iter().flat_map(|facts| drawbacks(&contest, target, facts));
     warnings.extend(against.map(|why| format!("{target} {}", why.describe())));
-    let lost = behind(see, target).map(|lag| see.manners().possibly_written(lag));
+    // The last offset that this node has read says nothing of a master that still serves others.
+    let lag = behind(see, target).filter(|_| !see.is_death_disputed());
+    let lost = lag.map(|lag| see.manners().possibly_written(lag));
     let mut plan = vec![match lost {
         Some(0) => {
             format!("{target} is promoted; it has all writes up to the last known offset of {old}")
@@ -200,7 +202,15 @@ fn judge_old_master(
     let saves_data = chosen.is_some_and(|to| see.keys_at_risk(to).is_some());
     let mut warnings = Vec::new();
     let state = match (see.sees_dead(), see.restart_in_doubt()) {
-        (Some(seen), _) => see.describe_death(seen.death),
+        (Some(seen), _) => {
+            if see.is_death_disputed() {
+                warnings.push(format!(
+                    "{old} may be alive, because another node or a replica reaches it: it accepts writes until it follows, \
+                     and these are lost"
+                ));
+            }
+            see.describe_death(seen.death)
+        }
         (None, Some(why)) if !force => return refused(why),
         (None, Some(_)) => {
             warnings
