@@ -70,7 +70,7 @@ pub enum Action {
         /// Under which leadership.
         token: Token,
     },
-    /// Tell the leader that this node suspects the master of a group, or sees a second one. No event follows.
+    /// Tell the leader that this node suspects the master of a group, or sees another fault. No event follows.
     Hint {
         /// Which node leads.
         leader: NodeId,

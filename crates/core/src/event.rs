@@ -108,7 +108,7 @@ pub enum Event {
     },
     /// The rules of this node were replaced. Operations in progress continue under the new ones.
     Configured(Box<Policies>),
-    /// A follower suspects the master of a group, or sees a second one; only its testimony will count.
+    /// A follower suspects the master of a group, or sees another fault; only its testimony will count.
     Hinted {
         /// Which group.
         group: GroupName,

@@ -109,6 +109,14 @@ impl Fleet {
         group.is_some_and(|group| group.should_give_way(&self.context(now), addr))
     }
 
+    /// An instance that this leader needs for a repair of a group, and that a majority of the voters reaches while it does not.
+    /// It should give way then. Ask after each [`Event::Testified`].
+    pub fn missed_for_repair(&self, now: Time, name: &GroupName) -> Option<Addr> {
+        let addr = self.guarded(name)?.missed_for_repair(&self.context(now))?;
+        // An election would delay the change of another master.
+        self.all_guarded().all(|(_, group)| !group.is_changing_master()).then_some(addr)
+    }
+
     /// Whether the running voters are the quorum of some group only with these among them. A leader that does not reach them
     /// should give way.
     pub fn needs_votes_of(&self, nodes: &[NodeId]) -> bool {

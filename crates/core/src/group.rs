@@ -50,6 +50,7 @@ use crate::watch::Watch;
 
 // The events that arrive.
 mod commits;
+mod giving_way;
 mod hooks;
 mod lead;
 mod probing;
@@ -63,6 +64,7 @@ mod view;
 
 pub use crate::knowledge::context::Context;
 pub use crate::knowledge::diagnosis::Diagnosis;
+use giving_way::Unrepaired;
 use probing::Probing;
 use voting::Suspicion;
 
@@ -79,6 +81,8 @@ pub struct Group {
     probing: Probing,
     /// What this node has told the other nodes about a master in trouble.
     suspicion: Suspicion,
+    /// A fault that may need another leader.
+    unrepaired: Unrepaired,
     /// The events that the leader has delivered to hooks.
     deliveries: Deliveries,
 }
@@ -117,6 +121,7 @@ impl Group {
             orders,
             probing: Probing::new(now),
             suspicion: Suspicion::default(),
+            unrepaired: Unrepaired::default(),
             deliveries: Deliveries::default(),
         }
     }
@@ -137,7 +142,7 @@ impl Group {
         self.lead = std::mem::take(&mut self.lead).next_term();
         self.orders.begin_term();
         self.knowledge.begin_term(now);
-        (self.suspicion, self.deliveries) = Default::default();
+        (self.suspicion, self.unrepaired, self.deliveries) = Default::default();
     }
 
     /// Evaluates the group after an event.
@@ -153,6 +158,8 @@ impl Group {
         self.orders.mark_view_changed(self.knowledge.update(ctx));
         self.share_suspicion(ctx);
         self.report_second_master(ctx);
+        self.report_fault(ctx);
+        self.ask_if_shut_out(ctx);
         self.lead.expire(&self.knowledge.see(ctx), &mut self.orders);
         let because = self.run(ctx, Lead::act).unwrap_or_else(|| Some(self.lead.stand_by(ctx)));
         self.record_deliveries(ctx);

@@ -88,6 +88,8 @@ struct Round {
     last_refreshed: Option<GroupName>,
     deferred: Vec<DeferredMessage>,
     giving_way: GivingWay,
+    /// Has its own pause, so that it never delays the more urgent reasons.
+    giving_way_for_repair: GivingWay,
 }
 
 impl Driver {
@@ -108,6 +110,7 @@ impl Driver {
             last_refreshed: None,
             deferred: Vec::new(),
             giving_way: GivingWay::default(),
+            giving_way_for_repair: GivingWay::default(),
         };
         let mut refresh = tokio::time::interval(REFRESH_INTERVAL);
         refresh.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
@@ -226,7 +229,12 @@ impl Driver {
         if let Some(token) = leads {
             self.hooks.set_leader_token(token);
         }
+        let reported =
+            if let Event::Testified { group, .. } = &event { Some(group.clone()) } else { None };
         self.fleet.handle(self.clock.now(), event);
+        if let Some(group) = reported {
+            self.give_way_for_repair(&mut round.giving_way_for_repair, &group);
+        }
         if leads.is_some() {
             self.local_events.handle_leadership(&self.hooks, &self.fleet);
         }

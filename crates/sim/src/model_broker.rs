@@ -58,6 +58,10 @@ pub(crate) struct ModelBroker {
     reliable: bool,
     /// Whether unreliable proposals can also be committed after their node was told that their outcome is unknown.
     late_commits: bool,
+    /// Whether a leader gives way when its core asks for that.
+    allows_giving_way: bool,
+    /// The leader that has given way. It does not stand in the next election.
+    gave_way: Option<usize>,
 }
 
 impl ModelBroker {
@@ -72,6 +76,8 @@ impl ModelBroker {
             last_due_at: Time::ZERO,
             reliable: true,
             late_commits,
+            allows_giving_way: false,
+            gave_way: None,
         }
     }
 
@@ -121,6 +127,7 @@ impl ModelBroker {
     pub(crate) fn elect(&mut self, node: usize, now: Time) -> Token {
         self.term += 1;
         self.leader = Some(node);
+        self.gave_way = None;
         self.renew(now);
         self.token()
     }
@@ -128,6 +135,20 @@ impl ModelBroker {
     /// Removes the leader when no node can be elected.
     pub(crate) fn depose(&mut self) {
         self.leader = None;
+        self.gave_way = None;
+    }
+
+    pub(crate) fn allow_giving_way(&mut self) {
+        self.allows_giving_way = true;
+    }
+
+    /// The leader lets its lease run out, if that is allowed.
+    pub(crate) fn give_way(&mut self) {
+        self.gave_way = self.leader.filter(|_| self.allows_giving_way);
+    }
+
+    pub(crate) fn has_given_way(&self, node: usize) -> bool {
+        self.gave_way == Some(node)
     }
 
     /// Whether a node may act under a token right now.

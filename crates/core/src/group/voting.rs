@@ -8,7 +8,6 @@ use crate::addr::Addr;
 use crate::event::{Sight, Testimony};
 use crate::instance::Facts;
 use crate::knowledge::Knowledge;
-use crate::limits::DENSE_INSTANCES_MAX;
 use crate::node::{Leadership, NodeId, Token};
 use crate::record::Known;
 use crate::time::{Time, micros, whole_millis};
@@ -18,9 +17,6 @@ use crate::watch::Watch;
 /// How long a follower sees a second master before it hints the leader, and the pause between such hints. A leader that reaches
 /// the server has found it by then, and can also tell how much was written to it.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long a leader may lack connections while many instances are in trouble. Each of them takes a second one, on every node.
-const CROWDED_SHORTAGE_MAX: Duration = Duration::from_secs(15);
 
 /// What this node has said under the present leadership. Each trouble of the master is known by its beginning.
 #[derive(Debug, Default)]
@@ -86,7 +82,7 @@ impl Group {
         }
     }
 
-    /// A follower suspects the master, or sees a second one. Asks the master, and again every voter that did not see it down.
+    /// A follower suspects the master, or sees another fault. Asks the master, and again every voter that did not see it down.
     pub fn hinted(&mut self, ctx: &Context<'_>) {
         let knowledge = &mut self.knowledge;
         // During a rush, skip probes whose result is already known.
@@ -101,6 +97,7 @@ impl Group {
             self.orders.voters.keep_only(&[]);
         }
         knowledge.term.distrust_denials();
+        self.unrepaired.note_hint(ctx.now);
         self.run(ctx, |_, plan| {
             // While the master is in trouble, the failover asks them.
             if plan.see.is_blind() && plan.see.master().is_some_and(Watch::serves) {
@@ -108,30 +105,6 @@ impl Group {
             }
         });
         self.react(ctx);
-    }
-
-    /// Whether this leader cannot probe an instance, and the other voters could replace a master without it.
-    pub(crate) fn should_give_way(&self, ctx: &Context<'_>, addr: &Addr) -> bool {
-        let Knowledge { policy, watches, .. } = &self.knowledge;
-        let patience = match ctx.crowd > DENSE_INSTANCES_MAX {
-            true => CROWDED_SHORTAGE_MAX,
-            false => policy.corroboration_timeout,
-        };
-        // An address that never answered may be of a kind that no node can use.
-        let is_lost = |watch: &Watch| {
-            watch.last_reply().is_some() && watch.is_unprobed_since(ctx.now - patience)
-        };
-        let is_left = |node: &&NodeId| *node != ctx.me && !ctx.absent.contains(node);
-        let (left, all) = (ctx.voters.iter().filter(is_left).count(), ctx.voters.len());
-        ctx.leads()
-            && watches.get(addr).is_some_and(is_lost)
-            && left * 2 > all
-            && self.quorum(ctx.voters).is_some_and(|quorum| left >= quorum)
-    }
-
-    /// How many of these voters must see the master down; `None` if they are too few.
-    pub(crate) fn quorum(&self, voters: &[NodeId]) -> Option<usize> {
-        self.knowledge.policy.quorum_of(voters.len()).ok()
     }
 
     /// What this node sees of the group, for the leader that asks. It probes again at once, so that the next question finds
@@ -204,6 +177,7 @@ impl Group {
                 self.knowledge.term.note_report(ctx.now, node, asked_at, testimony),
             );
             self.react(ctx);
+            self.note_unreached_fault(ctx);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::See;
 use crate::addr::Addr;
-use crate::instance::{Fence, MinReplicas};
+use crate::instance::{Facts, Fence, MinReplicas};
 use crate::record::{Fenced, GroupEntry, Kept, Phase};
 
 impl MinReplicas {
@@ -29,6 +29,11 @@ impl See<'_> {
             is_second && self.holds_more_than_ever(addr).is_some()
         };
         facts.fence.filter(|_| !is_doubted() && self.is_ours(addr))
+    }
+
+    /// Whether fencing is on, and a master with these facts refuses writes because no replica acknowledges them.
+    pub(crate) fn is_stopped_by_fence(&self, facts: &Facts) -> bool {
+        self.policy.fence().and(facts.fence).is_some_and(|it| it.set.is_on() && it.online == 0)
     }
 
     /// Lifts the fence of the next master in the decision that elects it, because its replicas attach only after the

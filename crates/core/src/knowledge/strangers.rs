@@ -158,7 +158,15 @@ impl See<'_> {
     pub(super) fn most_keys_of_master(&self) -> u64 {
         let elsewhere = self.facts_from_other_node(&self.record.master).map(|(_, facts)| facts);
         let recorded = elsewhere.filter(|facts| facts.run_id == self.record.master_run_id);
-        let counted = recorded.and_then(|facts| facts.keys.or(facts.writes_counted()));
+        // The newest reading may carry an older count than that of another node.
+        let counted = recorded.and_then(|newest| {
+            let readings = self.term.readings(self.now, &self.policy, &self.record.master);
+            let same = readings.filter(|(_, facts)| same_process(facts, newest));
+            same.filter_map(|(_, facts)| facts.keys)
+                .max()
+                .or(newest.keys)
+                .or(newest.writes_counted())
+        });
         // The process that this node read last at that address may have been another server.
         let is_the_same =
             recorded.is_none_or(|facts| facts.run_id == self.run_id_here(&self.record.master));

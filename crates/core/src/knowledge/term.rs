@@ -110,7 +110,7 @@ impl Term {
     }
 
     /// The fresh reports of the nodes that have this master in their record.
-    fn reports_on(
+    pub(crate) fn reports_on(
         &self,
         now: Time,
         policy: &Policy,
@@ -157,9 +157,18 @@ impl Term {
         policy: &Policy,
         addr: &Addr,
     ) -> Option<(&NodeId, &Facts)> {
+        self.readings(now, policy, addr).max_by_key(|(_, facts)| facts.asked_at)
+    }
+
+    /// The facts of an instance from each node that reaches it.
+    pub(super) fn readings<'a>(
+        &'a self,
+        now: Time,
+        policy: &Policy,
+        addr: &Addr,
+    ) -> impl Iterator<Item = (&'a NodeId, &'a Facts)> {
         let up = self.fresh_sights(now, policy, addr).filter(|(_, sight)| sight.state == State::Up);
-        let read = up.filter_map(|(node, sight)| Some((node, &*sight.facts.as_ref()?.0)));
-        read.max_by_key(|(_, facts)| facts.asked_at)
+        up.filter_map(|(node, sight)| Some((node, &*sight.facts.as_ref()?.0)))
     }
 
     /// What the other nodes see of an instance, by their fresh reports.
@@ -193,6 +202,11 @@ impl PeerReport {
         self.sights.values().map(shown).eq(other.sights.values().map(shown))
     }
 
+    /// What that node has read of an instance that answers it.
+    pub(crate) fn facts(&self, addr: &Addr) -> Option<&Facts> {
+        Some(&self.sights.get(addr)?.facts.as_ref()?.0)
+    }
+
     /// See [`Term::distrust_denials`].
     pub(crate) fn is_distrusted(&self) -> bool {
         self.asked_at == Time::ZERO
@@ -208,7 +222,7 @@ impl PeerReport {
     }
 
     /// How this master has failed for that node, if it has.
-    pub(super) fn death_of(&self, master: &Addr) -> Option<Death> {
+    pub(crate) fn death_of(&self, master: &Addr) -> Option<Death> {
         self.dead.filter(|_| self.master == *master)
     }
 

@@ -62,9 +62,7 @@ impl Fences {
         }
         // The state of the replicas is unknown until it is known which instances belong to the master.
         let Some(facts) = see.watches.current_master(&see.record.master) else { return };
-        let may_be_lost = is_on
-            && !see.policy.has(Mutation::FenceKept)
-            && facts.fence.is_some_and(|actual| actual.set.is_on() && actual.online == 0);
+        let may_be_lost = see.is_stopped_by_fence(facts) && !see.policy.has(Mutation::FenceKept);
         let lost = if may_be_lost { confirm_replicas_lost(plan) } else { None };
         let entry = fenced_entry(see, lost.is_some());
         if entry == *see.record {

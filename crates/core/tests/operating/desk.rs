@@ -269,8 +269,8 @@ impl Desk {
                     self.told.push(notice.what);
                     continue;
                 }
-                Action::AskPeer { .. } | Action::Hint { .. } => panic!("there is no other node"),
-                Action::Forget { .. } => continue,
+                Action::AskPeer { .. } => panic!("there is no other node"),
+                Action::Hint { .. } | Action::Forget { .. } => continue,
             };
             self.fleet.handle(self.now, event);
         }

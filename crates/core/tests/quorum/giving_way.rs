@@ -1,4 +1,4 @@
-//! The leader lacks the files or ports for a connection to the master, or does not reach other nodes.
+//! The leader lacks the files or ports for a connection to the master, or does not reach other nodes or a faulty server.
 
 use super::desk::*;
 
@@ -73,4 +73,116 @@ fn unreached_nodes_matter_if_they_would_complete_the_quorum() {
         desk.handle(Event::Absent(nodes(absent)));
         assert_eq!(desk.fleet.needs_votes_of(&nodes(unreached)), expected, "{case:?}");
     }
+}
+
+fn following(port: u16) -> Role {
+    Role::Replica { master: addr(port), link: down() }
+}
+
+/// What a node sees that reaches all servers, of which one has this role.
+fn all_with(port: u16, role: Role) -> Vec<Sight> {
+    let master = Role::Master { replicas: Vec::new() };
+    let roles = [(MASTER, master), (REPLICA, following(MASTER)), (OTHER, following(MASTER))];
+    let mut roles = BTreeMap::from(roles);
+    roles.insert(port, role);
+    roles.into_iter().map(|(port, role)| sight(port, role)).collect()
+}
+
+/// A follower hints the leader after a while, and the two others answer with these sights if they are asked.
+fn missed_after_hint(desk: &mut Desk, sights: [&[Sight]; 2]) -> Option<u16> {
+    desk.pass(3_000);
+    desk.asked.clear();
+    desk.handle(Event::Hinted { group: group() });
+    for (name, sights) in ["b", "c"].into_iter().zip(sights) {
+        if desk.asked.contains(&node(name)) {
+            desk.testify_with(name, 1, desk.now, None, sights.to_vec());
+        }
+    }
+    desk.fleet.missed_for_repair(desk.now, &group()).map(|addr| addr.port())
+}
+
+fn missing(port: u16, how: Server) -> Desk {
+    let mut desk = Desk::new();
+    desk.servers.insert(port, how);
+    desk
+}
+
+#[test]
+fn it_gives_way_if_a_fault_lasts_that_only_the_others_could_repair() {
+    for (missed, faulty) in [(OTHER, OTHER), (MASTER, MASTER), (MASTER, OTHER)] {
+        for how in [Server::Unreachable, Server::Denies] {
+            let mut desk = missing(missed, how.clone());
+            let all = all_with(faulty, following(REPLICA));
+            assert_eq!(missed_after_hint(&mut desk, [&all, &all]), None, "not at once");
+            assert_eq!(missed_after_hint(&mut desk, [&all, &all]), Some(missed), "{how:?}");
+        }
+    }
+}
+
+#[test]
+fn it_keeps_leading_unless_a_majority_could_do_more() {
+    let (faulty, healthy) =
+        (all_with(OTHER, following(REPLICA)), all_with(OTHER, following(MASTER)));
+    let within_reach = all_with(REPLICA, following(OTHER));
+    let without = |port| {
+        let mut sights = faulty.clone();
+        sights.retain(|sight| sight.addr != addr(port));
+        sights
+    };
+    for (case, of_b, of_c) in [
+        ("nothing is wrong", &healthy, &healthy),
+        ("it reaches the faulty one", &within_reach, &within_reach),
+        ("another node misses the same", &faulty, &without(OTHER)),
+        ("another node misses a replica", &faulty, &without(REPLICA)),
+        ("another node misses the master", &faulty, &without(MASTER)),
+    ] {
+        let mut desk = missing(OTHER, Server::Unreachable);
+        for _ in 0..3 {
+            assert_eq!(missed_after_hint(&mut desk, [of_b, of_c]), None, "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_follower_hints_less_and_less_often_while_it_sees_a_fault() {
+    let mut desk = Desk::new();
+    desk.handle(Event::Leadership(Leadership::Follower { leader: node("b") }));
+    let hints_in = |desk: &mut Desk, secs: u64| {
+        desk.pass(secs * 1_000);
+        desk.hinted.drain(..).count()
+    };
+    desk.servers.insert(OTHER, Server::Is(following(REPLICA)));
+    assert_eq!([2, 9].map(|secs| hints_in(&mut desk, secs)), [0, 3]);
+    hints_in(&mut desk, 400);
+    assert_eq!(hints_in(&mut desk, 60), 2);
+    desk.servers.insert(OTHER, replica(up()));
+    hints_in(&mut desk, 2);
+    assert_eq!(hints_in(&mut desk, 60), 0);
+}
+
+#[test]
+fn it_gives_way_at_once_if_a_master_that_refuses_its_login_has_lost_its_data() {
+    let policy = Policy { crash_down_time: Duration::from_secs(2), ..Policy::default() };
+    let mut desk = Desk::with(policy, Flavor::Redis, &[]);
+    desk.kill_master();
+    // The followers find the new process first.
+    desk.handle(Event::Hinted { group: group() });
+    desk.asked.clear();
+    desk.servers.insert(MASTER, Server::Denies);
+    desk.pass(100);
+    assert_eq!(desk.asked, ["b", "c"].map(node));
+    let missed = ["b", "c"].map(|by| {
+        desk.testify(by, 1, desk.now, Some(Death::Emptied));
+        desk.fleet.missed_for_repair(desk.now, &group())
+    });
+    assert_eq!(missed, [None, Some(addr(MASTER))]);
+}
+
+#[test]
+fn it_keeps_leading_while_the_group_is_paused() {
+    let mut desk = missing(OTHER, Server::Unreachable);
+    let request = Request::Pause { group: Some(group()), reason: None, until: None };
+    desk.handle(Event::Request { id: 2, request });
+    let all = all_with(OTHER, following(REPLICA));
+    assert_eq!([(); 3].map(|()| missed_after_hint(&mut desk, [&all, &all])), [None; 3]);
 }

@@ -420,3 +420,23 @@ fn a_rescue_needs_a_reading_from_after_the_master_was_reached_again() {
     testify(&mut desk, 0, Some(Death::Emptied));
     assert_eq!(desk.promotions(), [REPLICA]);
 }
+
+#[test]
+fn a_newer_report_with_an_older_key_count_does_not_stop_its_demotion() {
+    let mut desk = after_a_failover();
+    desk.servers.insert(REPLICA, Server::Unreachable);
+    desk.pass(5_000);
+    desk.slow = true;
+    for (by, keys_of_new_master) in [("b", 1_000), ("c", 10)] {
+        let sights = [(MASTER, 1_000), (REPLICA, keys_of_new_master)].map(|(port, keys)| {
+            let mut seen = sight(port, Role::Master { replicas: Vec::new() });
+            seen.facts.as_mut().expect("it was read").0.keys = Some(keys);
+            seen
+        });
+        desk.testify_with(by, 1, desk.now, None, sights.into());
+        desk.pass(300);
+    }
+    let (id, changes) = desk.proposed.pop().expect("a decision");
+    desk.handle(Event::Committed { id: Some(id), changes });
+    assert!(desk.commands.iter().any(|(to, ..)| *to == MASTER), "{:?}", desk.proposed);
+}

@@ -1,9 +1,9 @@
-//! A leader that could not replace a master lets another node lead.
+//! A leader that could not replace a master, or repair a group, lets another node lead.
 
 use std::time::Duration;
 
 use failover_core::event::{Event, Probed};
-use failover_core::node::NodeId;
+use failover_core::node::{GroupName, NodeId};
 use failover_core::time::Time;
 
 use super::Driver;
@@ -53,6 +53,15 @@ impl Driver {
         if self.fleet.needs_votes_of(&unreached) {
             let names = unreached.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
             self.give_way(turns, &format!("this one has no quorum: it cannot reach {names}"));
+        }
+    }
+
+    /// Most repairs need the leader's own connection to the servers.
+    pub(super) fn give_way_for_repair(&self, turns: &mut GivingWay, group: &GroupName) {
+        if let Some(addr) = self.fleet.missed_for_repair(self.clock.now(), group) {
+            let why =
+                format!("the group {group} needs a repair, and only other nodes can read {addr}");
+            self.give_way(turns, &why);
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod dead_links;
 mod elections;
+mod giving_way;
 mod only_copy;
 mod relayed;
 

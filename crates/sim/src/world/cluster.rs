@@ -48,19 +48,36 @@ impl World {
         heard > self.nodes.len() / 2
     }
 
+    fn can_lead(&self, node: usize) -> bool {
+        self.has_majority(node) && !self.broker.has_given_way(node)
+    }
+
+    /// From now on a leader gives way if a repair needs a server that only other nodes reach. Otherwise it stays, as a real one
+    /// does while another node is down, which is the harder case.
+    pub fn allow_giving_way(&mut self) {
+        self.broker.allow_giving_way();
+    }
+
+    fn should_give_way(&self, node: usize) -> bool {
+        self.nodes[node].shell.fleet.missed_for_repair(self.local(node), &self.group).is_some()
+    }
+
     /// The leader renews its lease, or a new leader is elected. All reachable nodes learn the result.
     pub(super) fn heartbeat(&mut self) {
         if self.nodes.len() > 1 {
             self.schedule_after(HEARTBEAT_INTERVAL, WorldEvent::Heartbeat);
         }
         let leader = self.broker.leader();
-        let leads_on = leader.is_some_and(|leader| self.has_majority(leader));
+        if leader.is_some_and(|leader| self.should_give_way(leader)) {
+            self.broker.give_way();
+        }
+        let leads_on = leader.is_some_and(|leader| self.can_lead(leader));
         if leads_on && !self.broker.is_vacant(self.now) {
             self.broker.renew(self.now);
         } else if self.broker.is_vacant(self.now) {
             // An election does not succeed at every heartbeat: it takes time, and may fail.
             let possible: Vec<usize> =
-                (0..self.nodes.len()).filter(|node| self.has_majority(*node)).collect();
+                (0..self.nodes.len()).filter(|node| self.can_lead(*node)).collect();
             if possible.is_empty() {
                 self.broker.depose();
                 // Without a leader, the leader's work does not count as overdue.

@@ -28,6 +28,8 @@ enum Handicap {
     OtherUnreached,
     HeirUnreached,
     MasterUnreached,
+    /// The same, and the leader may give way.
+    MasterUnreachedAtFirst,
     LeaderStopped,
 }
 
@@ -43,8 +45,12 @@ impl Handicap {
         Self::OtherUnlinked,
         Self::OtherUnreached,
     ];
-    const OF_CLUSTERS: [Self; 3] =
-        [Self::HeirUnreached, Self::MasterUnreached, Self::LeaderStopped];
+    const OF_CLUSTERS: [Self; 4] = [
+        Self::HeirUnreached,
+        Self::MasterUnreached,
+        Self::MasterUnreachedAtFirst,
+        Self::LeaderStopped,
+    ];
 
     fn begin(self, run: &mut Incident, Cast { master, heir, other }: Cast) {
         let leader = run.leader().expect("a node leads");
@@ -67,6 +73,10 @@ impl Handicap {
             Self::OtherUnreached => run.cut_leader_from(other),
             Self::HeirUnreached => run.cut_leader_from(heir),
             Self::MasterUnreached => run.cut_leader_from(master),
+            Self::MasterUnreachedAtFirst => {
+                run.allow_giving_way();
+                run.cut_leader_from(master);
+            }
             Self::LeaderStopped => run.inject(Fault::StopNode(leader)),
         }
         run.run_for(SECOND * 5);

@@ -56,6 +56,9 @@ fn play_sequence(run: &mut Incident) {
             });
         }
     };
+    if run.seed() & INSTALLATIONS != 0 {
+        run.allow_giving_way();
+    }
     if rng.bool() {
         run.aim_clients(Aim::Everyone);
     }

@@ -124,8 +124,7 @@ impl See<'_> {
 
     /// Whether the master refuses writes although it answers: by its own settings, or until its fence is lifted.
     pub(crate) fn master_refuses_writes(&self) -> bool {
-        let fence = self.policy.fence().and_then(|_| self.facts_as_master()?.fence);
-        fence.is_some_and(|fence| fence.set.is_on() && fence.online == 0)
+        self.facts_as_master().is_some_and(|facts| self.is_stopped_by_fence(facts))
             || self.why_writes_are_refused().is_some()
     }
 

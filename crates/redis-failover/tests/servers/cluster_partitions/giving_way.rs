@@ -1,0 +1,43 @@
+//! A repair needs a server that only the leader does not reach, so another node leads.
+
+use super::*;
+
+#[test]
+fn a_replica_that_the_leader_does_not_reach_follows_the_new_master() {
+    common::store::on_each_broker(|agree| {
+        let Some(mut stage) = Stage::set_by(agree, 3, 2) else { return };
+        let leader = stage.cluster.leader();
+        stage.network.cut(stage.node_host(leader), stage.replica_host(1));
+        stage.wait_for_state(leader, &stage.group.replicas[1].addr(), "down");
+        stage.group.master.kill9();
+        stage.wait_for_failover_at(leader);
+        wait_until("the other replica follows", PATIENCE, || {
+            let view = stage.view(stage.others(&[leader])[0]);
+            let mut instances = view["instances"].as_array()?.iter();
+            instances.any(|it| it["link"] == "up" && it["lag_bytes"] == 0).then_some(())
+        });
+    });
+}
+
+#[test]
+fn a_master_that_the_leader_does_not_reach_is_unfenced_when_its_last_replica_is_gone() {
+    let args = ["-fencing=min-replicas"];
+    let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 1, &Options::new(), &args) else {
+        return;
+    };
+    for _ in 0..3 {
+        let leader = stage.cluster.leader_of_all();
+        let wait_for_fence = |stage: &Stage, replicas: u64| {
+            let follower = stage.cluster.node(stage.others(&[leader])[0]);
+            follower
+                .wait_for(&stage.name, PATIENCE, |view| view["fencing"]["min_replicas"] == replicas)
+        };
+        wait_for_fence(&stage, 1);
+        stage.network.cut(stage.node_host(leader), stage.master_host());
+        stage.wait_for_state(leader, &stage.name, "down");
+        stage.group.replicas[0].kill9();
+        assert_eq!(wait_for_fence(&stage, 0)["epoch"], 0);
+        stage.network.heal(stage.node_host(leader), stage.master_host());
+        stage.group.replicas[0].restart();
+    }
+}
