@@ -246,6 +246,11 @@ impl See<'_> {
         self.history(self.now, self.ctx.me, kind, reason)
     }
 
+    /// How many voters must see the master down, or why there are too few.
+    pub(crate) fn quorum(&self) -> Result<usize, String> {
+        self.policy.quorum_of(self.ctx.voters.len())
+    }
+
     /// When the last change began, by this node's clock.
     pub(crate) fn saga_began_at(&self) -> Time {
         self.now - self.record.saga_age(self.now)
@@ -297,6 +302,11 @@ impl See<'_> {
     /// The same, if the instance still [serves](Self::serves).
     pub(crate) fn current_since(&self, addr: &Addr, since: Time) -> Option<&Facts> {
         self.facts_since(addr, since).filter(|_| self.serves(addr))
+    }
+
+    /// The newest facts of an instance that still [serves](Self::serves).
+    pub(crate) fn current(&self, addr: &Addr) -> Option<&Facts> {
+        self.current_since(addr, Time::ZERO)
     }
 
     /// The node that reaches an instance which this node does not reach, or which refuses its login; `None` when this node

@@ -109,7 +109,7 @@ impl Group {
     /// An instance that this leader needs, and that only other nodes reach.
     pub(crate) fn missed_for_repair(&self, ctx: &Context<'_>) -> Option<Addr> {
         let see = self.knowledge.see(ctx);
-        if is_blind_to_loss(&see) {
+        if misses_data_loss(&see) {
             // Its replicas are about to be wiped, so there is no time to wait.
             return Some(see.record.master.clone());
         }
@@ -140,7 +140,7 @@ fn is_shut_out(knowledge: &Knowledge) -> bool {
 }
 
 /// Whether the master has restarted without its data, and counts as alive here because it refuses this node's login.
-fn is_blind_to_loss(see: &See<'_>) -> bool {
+fn misses_data_loss(see: &See<'_>) -> bool {
     let emptied = |report: &PeerReport| {
         report.death_of(&see.record.master).filter(|death| *death == Death::Emptied)
     };

@@ -42,7 +42,7 @@ impl Group {
                 since_at: see.conclusion.since(),
                 not_acting_because: see.conclusion.idle_because().cloned(),
             },
-            quorum: see.policy.quorum_of(ctx.voters.len()).unwrap_or(see.policy.quorum),
+            quorum: see.quorum().unwrap_or(see.policy.quorum),
             instances: master
                 .into_iter()
                 .chain(see.others())

@@ -100,7 +100,7 @@ impl Group {
         self.unrepaired.note_hint(ctx.now);
         self.run(ctx, |_, plan| {
             // While the master is in trouble, the failover asks them.
-            if plan.see.is_blind() && plan.see.master().is_some_and(Watch::serves) {
+            if plan.see.misses_replica() && plan.see.master().is_some_and(Watch::serves) {
                 plan.ask_voters(ctx.now);
             }
         });

@@ -59,7 +59,7 @@ impl See<'_> {
         // A server that is only silent may have any role by now.
         let refuses = self.watches.get(heir)?.death() == Some(Death::Refusing);
         let is_lost = refuses && !facts.link_up() && !self.is_up(heir);
-        let is_master = |addr| self.current_since(addr, Time::ZERO).is_some_and(Facts::is_master);
+        let is_master = |addr| self.current(addr).is_some_and(Facts::is_master);
         let is_undisputed = !self.watches.keys().any(is_master)
             && self.holder_of_more(&self.record.master, EMPTY_SHARE).is_none();
         (has_received && is_lost && is_undisputed).then_some(heir)
@@ -92,7 +92,7 @@ impl See<'_> {
 
     /// An instance with so much more data that the server which the recorded master follows is not adopted, and its key count.
     pub(crate) fn outweighs_heir(&self, heir: &Addr) -> Option<(&Addr, u64)> {
-        self.current_since(&self.record.master, Time::ZERO)?;
+        self.current(&self.record.master)?;
         // After a restart an old configuration file, not an operator, chose the data of that server.
         self.holder_of_more(
             heir,

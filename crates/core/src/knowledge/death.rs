@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::See;
 use super::amounts::describe_keys;
 use crate::addr::Addr;
+use crate::instance::Facts;
 use crate::time::{Time, ago};
 use crate::watch::{Death, Watch};
 
@@ -76,14 +77,18 @@ impl See<'_> {
     /// A replica that has received data from the master after `since`, and too recently to count it as silent.
     pub(crate) fn replica_with_news(&self, since: Time) -> Option<&Addr> {
         let since = since.max(self.now - self.silence_max());
-        self.others().find_map(|(addr, watch)| {
-            let (facts, heard) = match self.facts_from_other_node(addr) {
-                Some((_, facts)) => (facts, facts.news_of_master(None)),
-                None => (watch.current()?, watch.heard_master()),
-            };
-            (facts.link_up() && self.follows_recorded(addr, facts) && heard > Some(since))
-                .then_some(addr)
+        self.others().map(|(addr, _)| addr).find(|addr| {
+            let is_linked = |facts: &Facts| facts.link_up() && self.follows_recorded(addr, facts);
+            self.current(addr).is_some_and(is_linked) && self.heard_master_at(addr) > Some(since)
         })
+    }
+
+    /// When a replica last received data from its master, by the readings of this node or of one that reaches it.
+    pub(crate) fn heard_master_at(&self, addr: &Addr) -> Option<Time> {
+        match self.facts_from_other_node(addr) {
+            Some((_, facts)) => facts.news_of_master(None),
+            None => self.watches.get(addr)?.heard_master(),
+        }
     }
 
     /// Whether the master is down for this node, although another node reaches it or a replica receives its writes.

@@ -96,7 +96,7 @@ impl See<'_> {
     /// Says so if too few voters are running to agree that a master is dead.
     fn too_few_voters(&self) -> Option<String> {
         let Context { voters, absent, .. } = *self.ctx;
-        let quorum = match self.policy.quorum_of(voters.len()) {
+        let quorum = match self.quorum() {
             Err(why) if !voters.is_empty() => {
                 return Some(format!(
                     "{why}, so a dead master would not be replaced; lower the quorum, or add nodes"

@@ -155,7 +155,7 @@ pub(crate) fn elect(contest: &Contest<'_>) -> Election {
             }
         }
     }
-    let quorum = contest.policy.quorum_of(contest.ctx.voters.len());
+    let quorum = contest.quorum();
     eligible.sort_by_key(|one| {
         let penalty = drawbacks::penalty(contest, one.addr, one.facts);
         let preferred = (contest.preference(one.addr), one.priority);

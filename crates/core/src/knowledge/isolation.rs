@@ -53,6 +53,6 @@ impl See<'_> {
         };
         let (votes, all) =
             (self.ctx.voters.iter().filter(is_against).count(), self.ctx.voters.len());
-        votes * 2 > all && self.policy.quorum_of(all).is_ok_and(|quorum| votes >= quorum)
+        votes * 2 > all && self.quorum().is_ok_and(|quorum| votes >= quorum)
     }
 }

@@ -54,7 +54,7 @@ impl See<'_> {
     }
 
     /// Whether an instance other than the master is out of this node's reach.
-    pub(crate) fn is_blind(&self) -> bool {
+    pub(crate) fn misses_replica(&self) -> bool {
         self.others().any(|(_, watch)| watch.is_out_of_reach())
     }
 
@@ -78,7 +78,7 @@ impl See<'_> {
             });
         let votes =
             self.own_vote() + self.other_voters().filter(|node| votes_against(node)).count();
-        was_read && self.policy.quorum_of(self.ctx.voters.len()).is_ok_and(|quorum| votes < quorum)
+        was_read && self.quorum().is_ok_and(|quorum| votes < quorum)
     }
 
     /// Whether a node has answered since `sign`, without a vote. That holds while it is asked again because of a hint.
@@ -100,7 +100,7 @@ impl Plan<'_> {
     /// Counts the voters that see the master down since `sign`, and asks those that do not, or not any more.
     pub(crate) fn count_votes(&mut self, sign: Time) -> Votes {
         let see = self.see;
-        let quorum = match see.policy.quorum_of(see.ctx.voters.len()) {
+        let quorum = match see.quorum() {
             Ok(quorum) => quorum,
             Err(why) => return Votes { why_no_quorum: Some(why), silent: true, again_at: None },
         };
@@ -135,7 +135,7 @@ impl Plan<'_> {
     /// enough. Where this node's own connections are refused at this moment, the time that the answer took is not counted.
     pub(crate) fn renews_old_votes(&mut self, SeenDeath { death, sign, .. }: SeenDeath) -> bool {
         let (see, policy) = (self.see, &self.see.policy);
-        let Ok(quorum) = policy.quorum_of(see.ctx.voters.len()) else { return false };
+        let Ok(quorum) = see.quorum() else { return false };
         let is_old = |vote: &PeerReport| {
             let since = if death == Death::Refusing { vote.answered_at } else { vote.asked_at };
             let age_max = policy.vote_age_max.max(vote.round_trip * 2);
@@ -163,7 +163,7 @@ impl Plan<'_> {
     /// promoted.
     pub(crate) fn voters_see_lost(&mut self, since: Time, lost: &[Addr]) -> bool {
         let see = self.see;
-        let Ok(quorum) = see.policy.quorum_of(see.ctx.voters.len()) else { return false };
+        let Ok(quorum) = see.quorum() else { return false };
         let (since, timeout) = (since.max(see.term.since()), see.policy.testimony_timeout);
         self.ask_voters(since);
         let (mut votes, mut may_disagree) = (see.own_vote(), false);
@@ -195,11 +195,11 @@ impl Plan<'_> {
     /// when an instance can be reached only through one of them.
     pub(crate) fn ask_voters(&mut self, sign: Time) {
         let see = self.see;
-        let is_blind = see.is_blind();
+        let misses_replica = see.misses_replica();
         for node in see.other_voters() {
             let agrees =
                 see.vote_of(node, sign).is_some_and(|vote| vote.renew_at(&see.policy) > see.now);
-            if (is_blind || !agrees) && self.next_question_at(node, sign) <= see.now {
+            if (misses_replica || !agrees) && self.next_question_at(node, sign) <= see.now {
                 self.ask_voter(node);
             }
         }
@@ -235,7 +235,7 @@ impl Plan<'_> {
         let see = self.see;
         if let Some(master) = see.watches.serving(&see.record.master)
             && see.restart_in_doubt().is_some()
-            && see.is_blind()
+            && see.misses_replica()
         {
             self.keep_asking_voters(master.process_since());
         }

@@ -49,7 +49,7 @@ impl Switchover {
     /// The record has no open change any more.
     pub(crate) fn end(&mut self, orders: &mut Orders) {
         self.open = None;
-        orders.commands.forget(is_ours);
+        orders.commands.forget(is_for_switchover);
     }
 
     /// This node was paused, and could not read any role meanwhile.
@@ -65,10 +65,10 @@ impl Switchover {
         let epoch = see.record.epoch;
         self.open.take_if(|state| state.epoch != epoch);
         let state = self.open.get_or_insert_with(|| {
-            plan.commands.forget(is_ours);
+            plan.commands.forget(is_for_switchover);
             Box::new(SwitchoverState::new(see, saga, self.decided_here))
         });
-        if let Some(sent) = plan.take_overdue(is_ours) {
+        if let Some(sent) = plan.take_overdue(is_for_switchover) {
             state.command_ended(
                 plan,
                 &sent,
@@ -77,7 +77,7 @@ impl Switchover {
         }
         match saga.phase {
             // First wait for the result of the pending command.
-            _ if plan.commands.sent_at(is_ours).is_some() => {}
+            _ if plan.commands.sent_at(is_for_switchover).is_some() => {}
             Phase::Decided => state.pause(plan, &saga.target),
             Phase::Demoting => state.demote(plan, &saga.target),
             Phase::Promoted => state.release(plan, &saga.history.old_master),
@@ -323,7 +323,7 @@ impl SwitchoverState {
     }
 }
 
-fn is_ours(owner: Owner) -> bool {
+fn is_for_switchover(owner: Owner) -> bool {
     matches!(owner, Owner::Switchover(_))
 }
 

@@ -120,12 +120,9 @@ pub(super) fn corroborate(evidence: &Evidence<'_>) -> Corroboration {
                 None => ask(facts.asked_at + pause, facts.asked_at + Duration::from_micros(1)),
             }
         } else {
-            let (replica, heard) = match node {
-                Some(node) => {
-                    (format!("{addr}, which {node} reaches,"), facts.news_of_master(None))
-                }
-                None => (addr.to_string(), watch.heard_master()),
-            };
+            let heard = see.heard_master_at(addr);
+            let replica =
+                node.map_or(addr.to_string(), |node| format!("{addr}, which {node} reaches,"));
             let Some(news) = sign_of_life(evidence, facts, &replica, heard) else { continue };
             dissent.get_or_insert(news);
             let quiet = Duration::from_secs(facts.link_last_io_secs().unwrap_or(0));

@@ -114,10 +114,10 @@ impl Retries {
 impl Fences {
     /// Whether a command is in flight. A command that times out has an unknown outcome.
     pub(crate) fn poll_command(&mut self, plan: &mut Plan<'_>) -> bool {
-        if let Some(sent) = plan.take_overdue(is_ours) {
+        if let Some(sent) = plan.take_overdue(is_for_fence) {
             self.retries.note_failed(plan, &sent.to, "the outcome is unknown");
         }
-        plan.commands.sent_at(is_ours).is_some()
+        plan.commands.sent_at(is_for_fence).is_some()
     }
 
     /// The command with this setting ended. Its result is recorded only if the group `is_idle`; else it is sent again.
@@ -185,6 +185,6 @@ pub(super) fn send(plan: &mut Plan<'_>, addr: &Addr, set: MinReplicas) {
     plan.command(addr, Command::Fence { set }, Owner::Fence(set));
 }
 
-fn is_ours(owner: Owner) -> bool {
+fn is_for_fence(owner: Owner) -> bool {
     matches!(owner, Owner::Fence(_))
 }
