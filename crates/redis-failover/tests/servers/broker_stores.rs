@@ -147,6 +147,25 @@ fn a_node_whose_entry_is_gone_registers_again() {
     }
 }
 
+#[test]
+fn a_node_whose_entry_in_etcd_is_gone_registers_again() {
+    if !Agree::Etcd.is_there() {
+        return;
+    }
+    let mut cluster = Cluster::plan_by(Agree::Etcd, 1);
+    cluster.start_all();
+    let prefix = cluster.setting("-etcd_prefix").expect("it was set");
+    let [key, end] = ['/', '0'].map(|last| STANDARD.encode(format!("{prefix}/nodes{last}")));
+    let ask = |path| Store::shared(Agree::Etcd).ask(path, &json!({ "key": key, "range_end": end }));
+    for _ in 0..3 {
+        cluster.leader_of_all();
+        assert_eq!(ask("/v3/kv/deleterange")["deleted"], "1");
+        wait_until("the entry is back", PATIENCE, || {
+            (ask("/v3/kv/range")["count"] == "1").then_some(())
+        });
+    }
+}
+
 /// The original's tools can still read the list of masters, the leader and the candidates. The
 /// groups that the original guarded stay guarded without being registered again.
 #[test]
