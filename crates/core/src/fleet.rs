@@ -109,7 +109,7 @@ impl Fleet {
         group.is_some_and(|group| group.should_give_way(&self.context(now), addr))
     }
 
-    /// An instance that this leader needs for a repair of a group, and that a majority of the voters reaches while it does not.
+    /// An instance that this leader cannot read, although a majority of the voters reports a fault for which it would have to.
     /// It should give way then. Ask after each [`Event::Testified`].
     pub fn missed_for_repair(&self, now: Time, name: &GroupName) -> Option<Addr> {
         let addr = self.guarded(name)?.missed_for_repair(&self.context(now))?;

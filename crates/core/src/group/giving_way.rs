@@ -92,9 +92,13 @@ impl Group {
     /// A leader that cannot log in to the master asks the other nodes for a while after a hint. It may find the master's new
     /// process later than they do.
     pub(super) fn ask_if_shut_out(&mut self, ctx: &Context<'_>) {
-        if let Some(at) = self.unrepaired.hinted_at.filter(|at| ctx.now < *at + FAULT_PATIENCE)
-            && is_shut_out(&self.knowledge)
-        {
+        let Some(at) = self.unrepaired.hinted_at.filter(|_| is_shut_out(&self.knowledge)) else {
+            return;
+        };
+        if misses_death(&self.knowledge.see(ctx)) {
+            // No more hints come, and this node may not be able to give way yet.
+            self.run(ctx, |_, plan| plan.keep_asking_voters(at));
+        } else if ctx.now < at + FAULT_PATIENCE {
             self.run(ctx, |_, plan| plan.ask_voters(at));
         }
     }
@@ -109,8 +113,8 @@ impl Group {
     /// An instance that this leader needs, and that only other nodes reach.
     pub(crate) fn missed_for_repair(&self, ctx: &Context<'_>) -> Option<Addr> {
         let see = self.knowledge.see(ctx);
-        if misses_data_loss(&see) {
-            // Its replicas are about to be wiped, so there is no time to wait.
+        if misses_death(&see) {
+            // There is no time to wait: an empty master is about to wipe its replicas.
             return Some(see.record.master.clone());
         }
         self.reported_at().filter(|at| ctx.now >= *at + FAULT_PATIENCE)?;
@@ -139,14 +143,15 @@ fn is_shut_out(knowledge: &Knowledge) -> bool {
     knowledge.master().is_some_and(|master| master.how() == How::Auth)
 }
 
-/// Whether the master has restarted without its data, and counts as alive here because it refuses this node's login.
-fn misses_data_loss(see: &See<'_>) -> bool {
-    let emptied = |report: &PeerReport| {
-        report.death_of(&see.record.master).filter(|death| *death == Death::Emptied)
+/// Whether the master is dead for a majority, and counts as alive here because it refuses this node's login.
+fn misses_death(see: &See<'_>) -> bool {
+    // This node sees a crash for itself, with its next connection.
+    let death = |report: &PeerReport| {
+        report.death_of(&see.record.master).filter(|death| *death != Death::Refusing)
     };
     see.record.status == Status::Active
         && is_shut_out(see)
-        && found_by_majority(see, emptied).is_some()
+        && found_by_majority(see, death).is_some()
 }
 
 /// An instance that this node misses for a repair.

@@ -186,3 +186,20 @@ fn it_keeps_leading_while_the_group_is_paused() {
     let all = all_with(OTHER, following(REPLICA));
     assert_eq!([(); 3].map(|()| missed_after_hint(&mut desk, [&all, &all])), [None; 3]);
 }
+
+#[test]
+fn it_gives_way_if_a_master_that_refuses_its_login_is_silent_for_the_others() {
+    for (death, missed) in [(Death::Unreachable, Some(addr(MASTER))), (Death::Refusing, None)] {
+        let mut desk = missing(MASTER, Server::Denies);
+        desk.pass(3_000);
+        desk.handle(Event::Hinted { group: group() });
+        // The answer holds long after the last hint.
+        for _ in 0..100 {
+            desk.pass(100);
+            for by in std::mem::take(&mut desk.asked) {
+                desk.testify(&by.to_string(), 1, desk.now, Some(death));
+            }
+        }
+        assert_eq!(desk.fleet.missed_for_repair(desk.now, &group()), missed);
+    }
+}

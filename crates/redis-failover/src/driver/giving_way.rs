@@ -58,9 +58,12 @@ impl Driver {
 
     /// Most repairs need the leader's own connection to the servers.
     pub(super) fn give_way_for_repair(&self, turns: &mut GivingWay, group: &GroupName) {
-        if let Some(addr) = self.fleet.missed_for_repair(self.clock.now(), group) {
-            let why =
-                format!("the group {group} needs a repair, and only other nodes can read {addr}");
+        let now = self.clock.now();
+        // The answer may need a look at all groups.
+        if now >= turns.next_at
+            && let Some(addr) = self.fleet.missed_for_repair(now, group)
+        {
+            let why = format!("the group {group} has a fault, and this node cannot read {addr}");
             self.give_way(turns, &why);
         }
     }
