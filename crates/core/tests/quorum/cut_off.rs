@@ -108,3 +108,21 @@ fn a_link_contradicts_a_refusal_that_only_other_nodes_see_for_as_long_as_any_ref
     }
     assert_eq!(desk.promotions(), [REPLICA], "{:?}", desk.view().diagnosis);
 }
+
+#[test]
+fn an_order_to_reconnect_that_ended_with_its_term_is_sent_again() {
+    let mut desk = Desk::new();
+    desk.servers.insert(MASTER, Server::Unreachable);
+    desk.servers.extend([REPLICA, OTHER].map(|port| (port, replica(Link::Up { last_io_secs: 9 }))));
+    desk.handle(Event::Ended { addr: addr(MASTER) });
+    for token in [1, 2] {
+        desk.lead(token);
+        for _ in 0..40 {
+            desk.pass(100);
+            desk.testify("b", token, desk.now, Some(Death::Unreachable));
+        }
+        let sent: Vec<_> =
+            desk.commands.drain(..).map(|(port, command, ..)| (port, command)).collect();
+        assert_eq!(sent, [REPLICA, OTHER].map(|port| (port, Command::Relink)), "term {token}");
+    }
+}

@@ -24,16 +24,20 @@ pub(super) struct Relinks {
     sign: Time,
     /// When the report of each replica counts again. Its link may be down for a moment before the command's result arrives.
     counts_at: BTreeMap<Addr, Time>,
+    /// When each was told. An order of an earlier term may never have been sent.
+    told_at: BTreeMap<Addr, Time>,
 }
 
 impl Relinks {
-    /// Tells these replicas to reconnect, each once for a master whose trouble began at `sign`.
+    /// Tells these replicas to reconnect, each once in a term, for a master whose trouble began at `sign`.
     pub(super) fn order(&mut self, plan: &mut Plan<'_>, sign: Time, replicas: Vec<Addr>) {
         if self.sign != sign {
             *self = Self { sign, ..Self::default() };
         }
         for addr in replicas {
-            if plan.see.serves(&addr) && !self.counts_at.contains_key(&addr) {
+            let is_told = self.told_at.get(&addr).is_some_and(|at| *at >= plan.see.term.since());
+            if plan.see.serves(&addr) && !is_told {
+                self.told_at.insert(addr.clone(), plan.see.now);
                 plan.command(&addr, Command::Relink, Owner::Relink);
                 self.counts_at
                     .insert(addr, plan.see.now + plan.see.policy.command_timeout + LINKED_WITHIN);
