@@ -225,6 +225,18 @@ impl Store {
         self.servers[at].process.as_mut().expect("it runs").cont();
     }
 
+    /// Waits until a server takes part in writes. One that was frozen says that it is serving before it notices what it missed.
+    pub fn wait_until_rejoined(&self, at: usize) {
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        wait_until("the server is back in its ensemble", PATIENCE * 3, || match self.agree {
+            // A new session is a write.
+            Agree::Zk => {
+                runtime.block_on(zookeeper_client::Client::connect(&self.addr(at))).ok().map(drop)
+            }
+            Agree::Etcd | Agree::Raft => self.answers(at).then_some(()),
+        });
+    }
+
     /// Where a server keeps its data.
     pub fn data_dir(&self, at: usize) -> PathBuf {
         self.servers[at].dir.path().join("data")

@@ -301,6 +301,7 @@ fn an_ensemble_that_loses_one_server_goes_on() {
             store.freeze(server);
             register(&cluster, server, addr);
             store.thaw(server);
+            store.wait_until_rejoined(server);
         }
         cluster.leader_of_all();
         for (server, addr) in killed.iter().enumerate() {
