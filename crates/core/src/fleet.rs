@@ -109,8 +109,8 @@ impl Fleet {
         group.is_some_and(|group| group.should_give_way(&self.context(now), addr))
     }
 
-    /// An instance that this leader cannot read, although a majority of the voters reports a fault for which it would have to.
-    /// It should give way then. Ask after each [`Event::Testified`].
+    /// An instance that this leader needs and cannot read, while a majority of the voters reports a fault in its group. The
+    /// leader should give way then. Ask after each [`Event::Testified`].
     pub fn missed_for_repair(&self, now: Time, name: &GroupName) -> Option<Addr> {
         let addr = self.guarded(name)?.missed_for_repair(&self.context(now))?;
         // An election would delay the change of another master.

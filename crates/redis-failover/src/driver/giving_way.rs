@@ -13,6 +13,9 @@ use crate::broker::Broker;
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
+/// The time in which all other nodes lead and give way in turn.
+const ROTATION_MAX: Duration = Duration::from_secs(60);
+
 /// When this node may give way. The pause doubles while the leadership keeps coming back, because then no node does better.
 #[derive(Debug, Default)]
 pub(super) struct GivingWay {
@@ -26,8 +29,9 @@ impl GivingWay {
         if now < self.next_at {
             return false;
         }
-        let is_repeated = now < self.next_at + self.pause;
-        self.pause = if is_repeated { (self.pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
+        let is_repeated = now < self.next_at + self.pause.max(ROTATION_MAX);
+        self.pause =
+            if is_repeated { (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX) } else { PAUSE_MIN };
         self.next_at = now + self.pause;
         true
     }
@@ -89,5 +93,13 @@ mod tests {
         let taken: Vec<u64> =
             outages.filter(|secs| turns.take_turn(Time::from_millis(secs * 1_000))).collect();
         assert_eq!(taken, [0, 10, 30, 70, 150, 310, 610, 910, 2_000, 2_010]);
+    }
+
+    #[test]
+    fn the_pause_also_grows_if_the_leadership_comes_back_slowly() {
+        let mut turns = GivingWay::default();
+        let taken =
+            [100, 130, 160, 190].map(|secs| turns.take_turn(Time::from_millis(secs * 1_000)));
+        assert_eq!(taken, [true, true, true, false]);
     }
 }
