@@ -185,6 +185,11 @@ impl Knowledge {
         self.master_facts().filter(|facts| facts.is_master())
     }
 
+    /// Whether these facts are of the process that was read last as the recorded master.
+    pub(crate) fn is_master_process(&self, facts: &Facts) -> bool {
+        self.master_facts().is_some_and(|master| identity::same_process(master, facts))
+    }
+
     /// What this node sees of all instances except the recorded master.
     pub(crate) fn others(&self) -> impl DoubleEndedIterator<Item = (&Addr, &Watch)> {
         self.watches.except(&self.record.master)

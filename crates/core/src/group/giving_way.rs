@@ -9,7 +9,6 @@ use super::{Context, Group};
 use crate::action::Action;
 use crate::addr::Addr;
 use crate::instance::Facts;
-use crate::knowledge::identity::same_process;
 use crate::knowledge::term::PeerReport;
 use crate::knowledge::{Knowledge, See};
 use crate::limits::DENSE_INSTANCES_MAX;
@@ -184,6 +183,6 @@ fn needs_repair(see: &See<'_>, addr: &Addr, facts: &Facts) -> bool {
     if *addr == see.record.master {
         return !facts.takes_writes() || see.is_stopped_by_fence(facts);
     }
-    let is_the_master = see.master_facts().is_some_and(|master| same_process(master, facts));
-    !is_the_master && (!see.follows_recorded(addr, facts) || see.copy_state(addr).is_some())
+    !see.is_master_process(facts)
+        && (!see.follows_recorded(addr, facts) || see.copy_state(addr).is_some())
 }

@@ -6,7 +6,6 @@ use super::Finding;
 use crate::instance::Role;
 use crate::knowledge::See;
 use crate::knowledge::diagnosis::Diagnosis;
-use crate::knowledge::identity::same_process;
 use crate::view::State;
 use crate::watch::Watch;
 
@@ -24,10 +23,8 @@ impl See<'_> {
             self.others()
                 .filter_map(|(addr, watch)| Some((addr, watch.facts().filter(|_| counts(watch))?)))
         };
-        let is_itself =
-            |facts| self.master_facts().is_some_and(|master| same_process(master, facts));
         if let Some((addr, _)) =
-            others().find(|(_, facts)| facts.takes_writes() && !is_itself(facts))
+            others().find(|(_, facts)| facts.takes_writes() && !self.is_master_process(facts))
         {
             let why = format!("{addr} is a master, in addition to the recorded master {master}");
             return Some((Diagnosis::TwoMasters, why));

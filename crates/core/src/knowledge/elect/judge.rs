@@ -26,9 +26,7 @@ pub(crate) fn judge<'a>(contest: &'a Contest<'_>, addr: &Addr) -> Result<&'a Fac
     }
     let facts = read(contest, addr)?;
     // The facts may be from another node, which the first test does not look at.
-    if contest.is_the_master_itself(addr)
-        || contest.master_facts().is_some_and(|master| same_process(master, facts))
-    {
+    if contest.is_the_master_itself(addr) || contest.is_master_process(facts) {
         return Err("is the recorded master under another address".into());
     }
     if let Some(member) = attached_twin(contest, addr, facts) {
