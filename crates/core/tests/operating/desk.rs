@@ -269,8 +269,9 @@ impl Desk {
                     self.told.push(notice.what);
                     continue;
                 }
-                Action::AskPeer { .. } => panic!("there is no other node"),
-                Action::Hint { .. } | Action::Forget { .. } => continue,
+                Action::Hint { .. } if self.fleet.leadership().token().is_none() => continue,
+                Action::AskPeer { .. } | Action::Hint { .. } => panic!("there is no other node"),
+                Action::Forget { .. } => continue,
             };
             self.fleet.handle(self.now, event);
         }

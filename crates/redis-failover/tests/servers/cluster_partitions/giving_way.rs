@@ -14,6 +14,8 @@ fn a_replica_that_the_leader_does_not_reach_follows_the_new_master() {
         wait_until("the other replica follows", PATIENCE, || {
             let view = stage.view(stage.others(&[leader])[0]);
             let mut instances = view["instances"].as_array()?.iter();
+            // Until this node has read the new master, a link may be one to the old master.
+            instances.next().filter(|it| it["addr"] != stage.name && it["role"] == "master")?;
             instances.any(|it| it["link"] == "up" && it["lag_bytes"] == 0).then_some(())
         });
     });
