@@ -26,12 +26,13 @@ pub(crate) struct Resolver {
     permits: Arc<Semaphore>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct CachedName {
     /// In the order in which they are tried.
     sockets: Vec<SocketAddr>,
     /// A connection to them failed. The name is resolved again; without an answer they are still used.
     is_stale: bool,
+    last_accepted: Option<SocketAddr>,
 }
 
 impl Resolver {
@@ -42,13 +43,14 @@ impl Resolver {
     /// The addresses of a server, at least one, in the order in which they should be tried.
     pub(crate) async fn resolve(&self, addr: &Addr) -> Result<Vec<SocketAddr>, String> {
         let known = self.lock().get(addr).cloned();
-        if let Some(CachedName { sockets, is_stale: false }) = known {
+        if let Some(CachedName { sockets, is_stale: false, .. }) = known {
             return Ok(sockets);
         }
         match (self.look_up(addr).await, known) {
             (Ok(sockets), _) => {
-                let known = CachedName { sockets: sockets.clone(), is_stale: false };
-                self.lock().insert(addr.clone(), known);
+                let mut all = self.lock();
+                let known = all.entry(addr.clone()).or_default();
+                (known.sockets, known.is_stale) = (sockets.clone(), false);
                 Ok(sockets)
             }
             (Err(_), Some(known)) => Ok(known.sockets),
@@ -62,7 +64,13 @@ impl Resolver {
             && let Some(at) = known.sockets.iter().position(|known| *known == socket)
         {
             known.sockets[..=at].rotate_right(1);
+            known.last_accepted = Some(socket);
         }
+    }
+
+    /// The address of a name that accepted the last connection.
+    pub(crate) fn last_accepted(&self, addr: &Addr) -> Option<SocketAddr> {
+        self.lock().get(addr)?.last_accepted
     }
 
     /// Resolves the name again next time, because no address accepted a connection.
@@ -103,7 +111,7 @@ impl Resolver {
     /// Sets an answer for a test.
     #[cfg(test)]
     pub(crate) fn set_answer(&self, addr: &Addr, socket: SocketAddr) {
-        let known = CachedName { sockets: vec![socket], is_stale: false };
+        let known = CachedName { sockets: vec![socket], ..CachedName::default() };
         self.lock().insert(addr.clone(), known);
     }
 

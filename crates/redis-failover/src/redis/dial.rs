@@ -8,7 +8,7 @@ use failover_core::addr::Addr;
 use tokio::net::TcpStream;
 
 use super::connection::ServerConnection;
-use crate::resolve::Resolver;
+use crate::resolve::{Resolver, own_ip_towards};
 
 /// Maximum time for a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub(super) async fn connect(
         return connect_socket(socket).await;
     }
     let sockets = resolver.resolve(&addr).await.map_err(ConnectError::Unresolved)?;
-    let mut opened = connect_first(&sockets).await;
+    let mut opened = connect_first(&sockets, resolver.last_accepted(&addr)).await;
     match &mut opened {
         Ok(connection) => {
             connection.dialogue.mark_reached_by_name();
@@ -48,17 +48,22 @@ pub(super) async fn connect(
 }
 
 /// Connects to the first address that accepts. A name like `localhost` has several, and the server need not listen on
-/// all of them. It counts as refused only if all of them refuse.
-async fn connect_first(sockets: &[SocketAddr]) -> Result<ServerConnection, ConnectError> {
-    let mut worst = ConnectError::Refused;
+/// all of them. If none accepts, the error is that of the address where the server was last. Without one, the name counts as
+/// refused only if all of them refuse.
+async fn connect_first(
+    sockets: &[SocketAddr],
+    last_accepted: Option<SocketAddr>,
+) -> Result<ServerConnection, ConnectError> {
+    let (mut of_server, mut worst) = (None, ConnectError::Refused);
     for socket in sockets {
         match connect_socket(*socket).await {
             Ok(connection) => return Ok(connection),
+            Err(error) if Some(*socket) == last_accepted => of_server = Some(error),
             Err(ConnectError::Refused) => {}
             Err(error) => worst = error,
         }
     }
-    Err(worst)
+    Err(of_server.unwrap_or(worst))
 }
 
 /// A connection attempt can be lost, for example if the process dies at that moment. The system repeats it only after a
@@ -82,7 +87,7 @@ async fn connect_once(socket: SocketAddr) -> Result<ServerConnection, ConnectErr
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
             Err(ConnectError::Refused)
         }
-        Ok(Err(error)) if is_local_error(&error) => {
+        Ok(Err(error)) if is_local_error(&error, socket) => {
             Err(ConnectError::Local(format!("this node cannot open a connection: {error}")))
         }
         Ok(Err(error)) => Err(ConnectError::Unreachable(format!("connecting failed: {error}"))),
@@ -94,13 +99,14 @@ async fn connect_once(socket: SocketAddr) -> Result<ServerConnection, ConnectErr
 }
 
 /// Whether a connection failed because this node lacks a resource.
-fn is_local_error(error: &std::io::Error) -> bool {
+fn is_local_error(error: &std::io::Error, socket: SocketAddr) -> bool {
     use rustix::io::Errno;
-    let code = error.raw_os_error().map(Errno::from_raw_os_error);
-    matches!(
-        code,
-        Some(Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM | Errno::ADDRNOTAVAIL)
-    )
+    match error.raw_os_error().map(Errno::from_raw_os_error) {
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM) => true,
+        // A host without IPv6 gives the same error as one without free ports.
+        Some(Errno::ADDRNOTAVAIL) => socket.is_ipv4() || own_ip_towards(socket).is_some(),
+        _ => false,
+    }
 }
 
 #[cfg(test)]
@@ -117,16 +123,20 @@ mod tests {
         let open = listener.local_addr().expect("it is bound");
         // No process listens on this other loopback address.
         let closed = SocketAddr::from(([127, 0, 0, 2], open.port()));
-        let connection = connect_first(&[closed, open]).await.ok().expect("the second accepts");
+        let connection =
+            connect_first(&[closed, open], None).await.ok().expect("the second accepts");
         assert_eq!(connection.dialogue.socket(), open);
-        assert!(matches!(connect_first(&[closed, reserve()]).await, Err(ConnectError::Refused)));
+        assert!(matches!(
+            connect_first(&[closed, reserve()], None).await,
+            Err(ConnectError::Refused)
+        ));
     }
 
     #[tokio::test]
     async fn dropping_a_connection_resets_it_instead_of_closing_it_gracefully() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("it is bound");
-        let mut connection = connect_first(&[addr]).await.ok().expect("it accepts");
+        let mut connection = connect_first(&[addr], None).await.ok().expect("it accepts");
         let (mut stream, _) = listener.accept().await.expect("a client");
         connection.send_probe(1, Time::ZERO).await.expect("it is written");
         drop(connection);

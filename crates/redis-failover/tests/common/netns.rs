@@ -42,10 +42,16 @@ impl Host {
     /// Makes a name resolve to another host, for processes on this host that were started after the
     /// first call.
     pub fn let_name_mean(&self, name: &str, other: &Self) {
+        self.give_name(name, &[&other.ip()]);
+    }
+
+    /// The same with any IP addresses.
+    pub fn give_name(&self, name: &str, ips: &[&str]) {
         let dir = self.etc();
         std::fs::create_dir_all(&dir).expect("root may");
         // Written in place: the file is bound over /etc/hosts.
-        let hosts = format!("127.0.0.1 localhost\n{} {name}\n", other.ip);
+        let lines: Vec<String> = ips.iter().map(|ip| format!("{ip} {name}\n")).collect();
+        let hosts = format!("127.0.0.1 localhost\n{}", lines.concat());
         std::fs::write(dir.join("hosts"), hosts).expect("root may");
     }
 

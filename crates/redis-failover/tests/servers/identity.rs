@@ -5,7 +5,7 @@ use crate::common;
 use std::time::Duration;
 
 use common::daemon::Launch;
-use common::netns::Network;
+use common::netns::{Host, Network};
 use common::scenario::{guard, holds_for, on_each_kind, wait_for_failover};
 use common::{Daemon, Group, Options, PATIENCE, Server, ServerKind};
 
@@ -40,6 +40,32 @@ fn another_teams_replica_at_the_address_of_a_dead_one_keeps_its_data() {
 
 const PORT: u16 = 6379;
 
+fn guard_on(host: &Host, master: &str) -> Daemon {
+    let (masters, addr) = (format!("-masters={master}"), format!("-addr={}:0", host.ip()));
+    let args = [&*masters, &addr, "-check_interval=100", "-crash_down_time=0"];
+    Daemon::try_start(&Launch { host: Some(host), ..Launch::of(&args) }).expect("it starts")
+}
+
+/// In many containers `localhost` is such a name.
+#[test]
+fn a_crash_is_noticed_although_the_name_also_has_an_address_that_cannot_be_used() {
+    let Some(network) = Network::start(3) else { return };
+    let [here, first, second] = [0, 1, 2].map(|at| network.host(at));
+    let no_ipv6 = "echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6";
+    here.command("sh").args(["-c", no_ipv6]).status().expect("there is a shell");
+    here.give_name("db", &["::1", &first.ip()]);
+    let on = |host| Options::new().on(host).at(PORT);
+    let mut group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
+    let name = format!("db:{PORT}");
+    let daemon = guard_on(here, &name);
+    daemon.wait_for(&name, PATIENCE, |view| view["successor"].is_string());
+    group.master.kill9();
+    assert_eq!(wait_for_failover(&daemon, &name)["cause"], "MasterCrashed");
+
+    // This node has never reached the server.
+    guard_on(here, &name).wait_for(&name, PATIENCE, |view| view["instances"][0]["state"] == "down");
+}
+
 /// Scripts that are notified of a new master often point a host name at it.
 #[test]
 fn an_old_master_whose_name_was_moved_to_the_new_one_is_brought_back() {
@@ -49,11 +75,7 @@ fn an_old_master_whose_name_was_moved_to_the_new_one_is_brought_back() {
     let mut group = Group::start_each(ServerKind::Redis, &on(first), &[on(second)]);
     here.let_name_mean("db", first);
     let name = format!("db:{PORT}");
-    let masters = format!("-masters={name}");
-    let addr = format!("-addr={}:0", here.ip());
-    let args = [&*masters, &addr, "-check_interval=100", "-crash_down_time=0"];
-    let launch = Launch { host: Some(here), ..Launch::of(&args) };
-    let daemon = Daemon::try_start(&launch).expect("it starts");
+    let daemon = guard_on(here, &name);
     let in_step = |master: String| {
         daemon.wait_for(&name, PATIENCE, |view| {
             view["master"] == *master
