@@ -309,10 +309,6 @@ impl Hook {
         if let Target::Proxy { proxy, .. } = &self.target { Some(proxy.as_ref()) } else { None }
     }
 
-    fn is_script(&self) -> bool {
-        matches!(&self.target, Target::Script(_))
-    }
-
     fn is_script_of(&self, kind: ScriptKind) -> bool {
         matches!(&self.target, Target::Script(script) if script.kind == kind)
     }

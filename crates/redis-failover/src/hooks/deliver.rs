@@ -58,7 +58,7 @@ async fn run_handler(
     AttemptResult::Failed { why, is_retryable }
 }
 
-/// Runs a script. As in Sentinel, it is run again only after exit status 1 or if it was killed.
+/// Runs a script. As in Sentinel, 1 is the only exit status after which it is run again.
 async fn run_script(script: &ScriptHook, job: &Delivery) -> AttemptResult {
     let Some(path) = script.path(job.call.group.as_ref()) else { return AttemptResult::Done };
     let args = match script.kind {
@@ -85,7 +85,8 @@ async fn run_script(script: &ScriptHook, job: &Delivery) -> AttemptResult {
         ScriptEnd::Killed { why } => AttemptResult::Failed { why, is_retryable: true },
         ScriptEnd::NotStarted(error) => {
             let why = format!("{} cannot be started: {error}", path.display());
-            AttemptResult::Failed { why, is_retryable: false }
+            // The host may lack memory or files for a moment, or the script is being replaced.
+            AttemptResult::Failed { why, is_retryable: true }
         }
     }
 }

@@ -27,8 +27,6 @@ use crate::tasks::stopped;
 
 /// Maximum number of messages that wait for this task. Events that are lost here are sent by the next leader.
 const MESSAGES_MAX: usize = 65_536;
-/// Maximum number of scripts that run at the same time, as in Sentinel.
-const SCRIPTS_RUNNING_MAX: usize = 16;
 /// When a new leader first looks for problems of the next failover, and how often after that.
 const PROBLEM_SEARCH_DELAY: Duration = Duration::from_secs(1);
 const PROBLEM_SEARCH_INTERVAL: Duration = Duration::from_secs(60);
@@ -252,7 +250,7 @@ impl DispatcherTask {
                 self.add_recorded(group, token, &occurrence).await;
             }
             DispatcherMessage::Local { call, token, audience } => {
-                self.add_local(*call, token, audience);
+                self.add_local(*call, token, audience).await;
             }
             DispatcherMessage::Asked(AskResult { index, error }) => {
                 let now = self.hook_context.clock.now();
@@ -264,12 +262,20 @@ impl DispatcherTask {
         }
     }
 
-    /// Adds an event that is not in the record. If the queue is full, the oldest one is dropped.
-    fn add_local(&mut self, call: HookCall, token: Option<Token>, audience: Audience) {
+    /// Adds an event that is not in the record.
+    async fn add_local(&mut self, call: HookCall, token: Option<Token>, audience: Audience) {
         let call = Arc::new(call);
         for index in self.queues_for(&call, audience) {
             let job = Delivery { call: Arc::clone(&call), token, number: None, audience, tries: 0 };
-            let _ = self.queues[index].push(job);
+            self.enqueue(index, job).await;
+        }
+    }
+
+    /// If the queue is full, its oldest event is dropped.
+    async fn enqueue(&mut self, index: usize, job: Delivery) {
+        if let Some(gone) = self.queues[index].push(job) {
+            log_failure(&self.queues[index].hook, &gone, "too many calls were waiting");
+            self.finish_delivery(index, &gone).await;
         }
     }
 
@@ -293,9 +299,7 @@ impl DispatcherTask {
             let number = Some(occurrence.number);
             let call = Arc::clone(&call);
             let job = Delivery { call, token: Some(token), number, audience, tries: 0 };
-            if let Some(gone) = self.queues[*index].push(job) {
-                self.finish_delivery(*index, &gone).await;
-            }
+            self.enqueue(*index, job).await;
         }
         if wanting.is_empty() {
             self.finish_event(key).await;
@@ -356,11 +360,8 @@ impl DispatcherTask {
 
     fn start_due(&mut self) {
         let now = Instant::now();
-        let is_script = |queue: &&HookQueue| queue.hook.is_script();
-        let mut scripts: usize = self.queues.iter().filter(is_script).map(HookQueue::running).sum();
         for (index, queue) in self.queues.iter_mut().enumerate() {
-            while let Some(job) = queue.start_next(now, scripts < SCRIPTS_RUNNING_MAX) {
-                scripts += usize::from(queue.hook.is_script());
+            while let Some(job) = queue.start_next(now) {
                 let (hook, hook_context) = (Arc::clone(&queue.hook), self.hook_context.clone());
                 self.running.spawn(async move {
                     let allowed = job.token.is_none_or(|token| hook_context.broker.allows(token));
@@ -406,7 +407,7 @@ impl DispatcherTask {
                 log_failure(&hook, &job, &format!("{why}; it will not be retried"));
                 self.finish_delivery(index, &job).await;
             }
-            FollowUp::Retry(_) if job.token.is_some() && job.token != self.leader_token => {}
+            FollowUp::Retry(_) if !job.carry_over(&hook, self.leader_token) => {}
             FollowUp::Retry(pause) => {
                 if tried {
                     let again = format!("{why}; next attempt in {} s", pause.as_secs_f64());

@@ -12,10 +12,12 @@ use super::script::ScriptKind;
 use super::views::HookView;
 use super::{Hook, HookCall, Target, printable};
 
-/// Maximum queue of a handler or webhook: one or two events of every group that a node can monitor.
+/// Maximum queue of a hook: one or two events of every group that a node can monitor.
 const WAITING_MAX: usize = 20_000;
-/// Maximum queue of a script, as in Sentinel.
-const SCRIPTS_WAITING_MAX: usize = 256;
+/// Maximum queue of a notification script, as in Sentinel.
+const NOTIFICATIONS_WAITING_MAX: usize = 256;
+/// Maximum number of concurrent runs of one kind of script. Slow notifications must not keep clients at a dead master.
+const SCRIPTS_RUNNING_MAX: usize = 16;
 /// Maximum number of concurrent calls of a handler or webhook.
 const RUNNING_MAX: usize = 8;
 /// The first pause after a failure. Each pause is twice as long as the one before.
@@ -40,6 +42,17 @@ pub(super) struct Delivery {
     pub(super) audience: Audience,
     /// The number of attempts so far.
     pub(super) tries: u32,
+}
+
+impl Delivery {
+    /// Whether this node still sends the event under another leadership. A client-reconfig script runs on every node, so a node
+    /// that no longer leads runs it as an observer.
+    pub(super) fn carry_over(&mut self, hook: &Hook, token: Option<Token>) -> bool {
+        if self.token != token && hook.is_script_of(ScriptKind::ClientReconfig) {
+            (self.token, self.number, self.audience) = (None, None, Audience::Observers);
+        }
+        self.token.is_none() || self.token == token
+    }
 }
 
 /// Which of the hooks that want an event receive it.
@@ -121,7 +134,10 @@ impl HookQueue {
     pub(super) fn push(&mut self, job: Delivery) -> Option<Delivery> {
         self.changed = true;
         self.pushes += 1;
-        let max = if self.hook.is_script() { SCRIPTS_WAITING_MAX } else { WAITING_MAX };
+        let max = match self.hook.is_script_of(ScriptKind::Notification) {
+            true => NOTIFICATIONS_WAITING_MAX,
+            false => WAITING_MAX,
+        };
         let full = self.ready.len() + self.retries.len() >= max;
         let gone = if full {
             self.failed += 1;
@@ -135,15 +151,15 @@ impl HookQueue {
         gone
     }
 
-    /// The next event that can be sent now. `room_for_script`: another script may be started.
-    pub(super) fn start_next(&mut self, now: Instant, room_for_script: bool) -> Option<Delivery> {
+    /// The next event that can be sent now.
+    pub(super) fn start_next(&mut self, now: Instant) -> Option<Delivery> {
         while let Some(entry) = self.retries.first_entry().filter(|entry| entry.key().0 <= now) {
             self.ready.push_back(entry.remove());
         }
         // As in Sentinel, a notification does not wait for the end of the one before.
         let overlaps = self.hook.is_script_of(ScriptKind::Notification);
         let room = match &self.hook.target {
-            Target::Script(_) => room_for_script,
+            Target::Script(_) => self.running < SCRIPTS_RUNNING_MAX,
             Target::Proxy { proxy, .. } if !proxy.is_concurrent() => self.running == 0,
             Target::Before(_) | Target::Handler(_) | Target::Webhook(_) | Target::Proxy { .. } => {
                 self.running < RUNNING_MAX
@@ -265,15 +281,9 @@ impl HookQueue {
 
     /// Drops waiting events that need another leadership than this one.
     pub(super) fn retain_for_token(&mut self, token: Option<Token>) {
-        let fits = |job: &Delivery| job.token.is_none() || job.token == token;
-        self.ready.retain(fits);
-        self.retries.retain(|_, job| fits(job));
+        self.ready.retain_mut(|job| job.carry_over(&self.hook, token));
+        self.retries.retain(|_, job| job.carry_over(&self.hook, token));
         self.changed = true;
-    }
-
-    /// The number of running calls.
-    pub(super) fn running(&self) -> usize {
-        self.running
     }
 
     /// Whether no event is running or waits for its first attempt.

@@ -1,5 +1,7 @@
 //! Tests of the queues and their limits, on a single node that is the leader.
 
+mod scripts;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,8 +48,12 @@ fn job(group: &str, number: u64) -> Delivery {
 }
 
 fn script(path: &Path) -> Hook {
+    script_of(ScriptKind::Notification, path)
+}
+
+fn script_of(kind: ScriptKind, path: &Path) -> Hook {
     let script = ScriptHook {
-        kind: ScriptKind::Notification,
+        kind,
         default: Some(path.to_owned()),
         by_group: BTreeMap::new(),
         limits: ScriptLimits::default(),
@@ -78,13 +84,12 @@ fn deliveries_are_ordered_within_a_group_and_parallel_across_groups() {
     for (group, number) in [("a", 1), ("a", 2), ("b", 3)] {
         assert!(line.push(job(group, number)).is_none());
     }
-    let (first, other) =
-        (line.start_next(Instant::now(), true), line.start_next(Instant::now(), true));
+    let (first, other) = (line.start_next(Instant::now()), line.start_next(Instant::now()));
     let first = first.expect("there is room");
     assert_eq!((first.number, other.expect("another group").number), (Some(1), Some(3)));
-    assert!(line.start_next(Instant::now(), true).is_none(), "the group is busy");
+    assert!(line.start_next(Instant::now()).is_none(), "the group is busy");
     assert_eq!(line.handle_result(&first, AttemptResult::Done, Time::ZERO), FollowUp::Delivered);
-    assert_eq!(line.start_next(Instant::now(), true).expect("now").number, Some(2));
+    assert_eq!(line.start_next(Instant::now()).expect("now").number, Some(2));
 }
 
 #[test]
@@ -93,7 +98,7 @@ fn retry_delays_grow_until_the_delivery_is_given_up() {
     let mut pauses = Vec::new();
     for tries in 0..10 {
         assert!(line.push(job("a", 1)).is_none());
-        let mut job = line.start_next(Instant::now(), true).expect("there is room");
+        let mut job = line.start_next(Instant::now()).expect("there is room");
         job.tries = tries;
         match line.handle_result(&job, failed(), Time::ZERO) {
             FollowUp::Retry(pause) => pauses.push(pause.as_secs()),
@@ -107,7 +112,7 @@ fn retry_delays_grow_until_the_delivery_is_given_up() {
     let mut line = HookQueue::new(Arc::new(handler()));
     let mut end = |tries: u32, hours: u64| {
         assert!(line.push(job("a", 1)).is_none());
-        let mut job = line.start_next(Instant::now(), true).expect("there is room");
+        let mut job = line.start_next(Instant::now()).expect("there is room");
         job.tries = tries;
         line.handle_result(&job, failed(), Time::ZERO + Duration::from_secs(hours * 3600))
     };
@@ -125,53 +130,9 @@ fn deliveries_of_another_leadership_are_dropped() {
     assert!(line.push(of_node).is_none());
     line.schedule_retry(job("c", 3), Instant::now());
     line.retain_for_token(Some(Token(2)));
-    let left: Vec<_> = std::iter::from_fn(|| line.start_next(Instant::now(), true))
-        .map(|job| job.number)
-        .collect();
+    let left: Vec<_> =
+        std::iter::from_fn(|| line.start_next(Instant::now())).map(|job| job.number).collect();
     assert_eq!(left, [Some(2)]);
-}
-
-/// Sentinel's bounds, with a real script.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sixteen_scripts_run_at_once_and_256_wait() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let path = dir.path().join("script");
-    let text = format!(
-        "#!/bin/sh\ncd {}\necho >> runs\nwhile [ ! -e go ]; do sleep 0.02; done\n",
-        dir.path().display()
-    );
-    write_script(&path, &text);
-    let runs = || std::fs::read(dir.path().join("runs")).map_or(0, |lines| lines.len());
-    let hooks = Hooks { all: vec![script(&path)] };
-    let (node, clock) = (NodeId::new("a"), Clock::start());
-    let broker = Broker::Solo { node: node.clone() };
-    let (events, _lanes) = Events::channel();
-    let (stop, stopped) = watch::channel(false);
-    let groups = crate::published::Published::new(node.clone(), broker.clone(), clock).into();
-    let hook_context = HookContext { node, clock, broker, events, groups, stop: stopped };
-    let (dispatcher, work) = Dispatcher::open(hooks, hook_context);
-    let work = tokio::spawn(work);
-    for number in 0..300 {
-        dispatcher.send_local(call("a", number), None);
-    }
-    let limit = Instant::now() + Duration::from_secs(20);
-    while runs() != 16 || dispatcher.views().all()[0].queued != 16 + 256 {
-        assert!(Instant::now() < limit, "{} run: {:?}", runs(), dispatcher.views().all());
-        sleep(Duration::from_millis(5)).await;
-    }
-    // Wait as long as one or two runs take, to check that no further script starts.
-    sleep(Duration::from_millis(100)).await;
-    assert_eq!(runs(), 16);
-    let shown = dispatcher.views().all().remove(0);
-    assert_eq!((shown.failed, shown.delivered), (300 - 16 - 256, 0), "the oldest went");
-    std::fs::write(dir.path().join("go"), "").expect("the directory is ours");
-    let limit = Instant::now() + Duration::from_secs(60);
-    while dispatcher.views().all()[0].delivered < 16 + 256 {
-        assert!(Instant::now() < limit, "{:?}", dispatcher.views().all());
-        sleep(Duration::from_millis(5)).await;
-    }
-    stop.send_replace(true);
-    timeout(Duration::from_secs(5), work).await.expect("it ends").expect("it does not panic");
 }
 
 #[tokio::test]
