@@ -64,7 +64,14 @@ impl<C: AsyncRead + AsyncWrite + Unpin> Relay<C> {
             return line(frame).map(|(first, _)| self.skip_refused(first)).transpose();
         }
         let reply = head.map_or(OwedReply::FromServer, |head| head.reply);
-        Ok(Some(FrameKind::Answer { reply, is_error }))
+        // After a change of a watched key, no request of the transaction was executed.
+        let is_aborted = kind == Some(CommandClass::Exec)
+            && match frame {
+                [b'*'] => return Ok(None),
+                [b'*', b'-', ..] | [b'_', ..] => true,
+                _ => reply != OwedReply::FromServer,
+            };
+        Ok(Some(FrameKind::Answer { reply, is_error: is_error || is_aborted }))
     }
 
     /// Completes the oldest unanswered request.

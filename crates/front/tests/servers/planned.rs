@@ -19,6 +19,8 @@ const CASES: &[(&str, &str, &str, &str)] = &[
     ("SELECT 3|INCR j", "+OK :1", "INCR j", ":2"),
     ("CLIENT SETNAME ann", "+OK", "INCR k|CLIENT GETNAME", ":1 $3 ann"),
     ("WATCH l|MULTI|INCR l", "+OK +OK +QUEUED", "EXEC|INCR l", "*-1 :1"),
+    ("WATCH q|INCR q|MULTI|SELECT 3|EXEC", "+OK :1 +OK +QUEUED *-1", "INCR q", ":2"),
+    ("MULTI|SELECT 3|INCR r|EXEC", "+OK +QUEUED +QUEUED *2 +OK :1", "INCR r", ":2"),
     ("HELLO 3 SETNAME bob", "%7", "INCR m|CLIENT GETNAME|HGETALL none", ":1 $3 bob %0"),
     ("", "", "INCR n|WAIT 1 9000", ":1 :1"),
     ("INCR o", ":1", "FLUSHALL|INCR p", "+OK :1"),
