@@ -1,10 +1,10 @@
-//! Translates the configuration for the core and for the connections to servers.
+//! Translates the configuration for the core and for the connections to servers, and registers its groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use failover_core::event::{GroupSpec, Request};
+use failover_core::event::{Answer, GroupSpec, RefusalCode, Request};
 use failover_core::fleet::Policies;
 use failover_core::node::GroupName;
 
@@ -12,7 +12,11 @@ use crate::config::{Config, ConfigError, GroupConfig, SavedState};
 use crate::open_files::instance_capacity;
 use crate::published::Published;
 use crate::redis::{Login, LoginsByGroup};
+use crate::requests::Requests;
 use crate::start_error::StartError;
+
+/// Pause before the configured groups are registered again, if there was no leader.
+const REGISTER_RETRY: Duration = Duration::from_millis(200);
 
 /// The request that registers the configured groups, in addition to the present ones or in their place; `None` if there
 /// is nothing to do.
@@ -34,6 +38,47 @@ pub(crate) fn registration_request(config: &Config) -> Result<Option<Request>, S
         }
         SavedState::Existing => Request::Add(specs),
     }))
+}
+
+/// Registers the configured groups once, as soon as there is a leader.
+pub(crate) async fn register(requests: Requests, mut request: Request, published: Arc<Published>) {
+    while let Err(why) = ask_until_answered(&requests, &request).await {
+        if !skip_registered(&mut request, &published) {
+            return tracing::error!("the configured groups were refused: {why}");
+        }
+        tracing::warn!("{why}; registering only the configured groups that are new");
+    }
+}
+
+/// Repeats a request until a leader has carried it out. The error says why it never will.
+pub(crate) async fn ask_until_answered(
+    requests: &Requests,
+    request: &Request,
+) -> Result<(), String> {
+    use RefusalCode::{Busy, NoLeader, NoQuorum, UnknownOutcome};
+    loop {
+        match requests.ask(request.clone()).await {
+            Answer::Done | Answer::Replaced(_) => return Ok(()),
+            Answer::Refused { code: NoLeader | NoQuorum | Busy | UnknownOutcome, message } => {
+                tracing::debug!("the configured groups are not registered yet: {message}");
+            }
+            Answer::Refused { message, .. } => return Err(message),
+        }
+        tokio::time::sleep(REGISTER_RETRY).await;
+    }
+}
+
+/// Leaves the names that are registered out of a request to add groups, and returns whether there were any. The configuration
+/// may still name a server that such a group has replaced, and then the whole request would be refused.
+pub(crate) fn skip_registered(request: &mut Request, published: &Published) -> bool {
+    let (Request::Add(specs) | Request::AddPaused { groups: specs, .. }) = request else {
+        return false;
+    };
+    let all = specs.len();
+    specs.retain(|spec| {
+        spec.name.as_ref().is_none_or(|name| published.named(name.as_str()).is_none())
+    });
+    specs.len() < all
 }
 
 /// Calls [`warn_of_other_names`] until all groups were found, which needs a leader in a cluster, or for an hour.

@@ -7,12 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
-use failover_core::event::{Answer, Event, GroupSpec, RefusalCode, Request};
+use failover_core::event::{Event, GroupSpec, Request};
 use failover_core::node::NodeId;
 use futures_util::future::join_all;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
-use tokio::time::sleep;
 
 use crate::broker::external::{self, EtcdPlace, ExternalBroker, OwnNode, StorePlace, ZkPlace};
 use crate::broker::raft::{RaftBroker, RaftSettings, random};
@@ -20,6 +19,7 @@ use crate::broker::{Broker, Ended};
 use crate::clock::Clock;
 use crate::cluster::{Cluster, MultiNodeCluster, NodeListener};
 use crate::config::{BrokerKind, Config, ListenAddr, SavedState};
+use crate::configured::ask_until_answered;
 use crate::events::Events;
 use crate::http_addr::HttpAddr;
 use crate::node_calls::{self, Ask, Inbound, NodeCalls, Reply};
@@ -29,9 +29,6 @@ use crate::resolve::{Resolver, own_ip_towards};
 use crate::start_error::StartError;
 use crate::tasks::Tasks;
 use crate::watched_files::FileFault;
-
-/// Pause before the configured groups are registered again, if there was no leader.
-const REGISTER_RETRY: Duration = Duration::from_millis(200);
 
 /// The host to listen on if none is configured.
 const LOOPBACK: &str = "127.0.0.1";
@@ -131,12 +128,10 @@ impl MemberParts {
         if let Broker::External(external) = &broker
             && config.masters_state == SavedState::Existing
         {
-            let inherit = register_inherited_masters(
+            tasks.spawn_until_stopped(register_inherited_masters(
                 external.clone(),
                 context.requests.clone(),
-                Arc::clone(&context.stop),
-            );
-            tasks.push(tokio::spawn(inherit));
+            ));
         }
         let (node, node_calls, cluster) =
             (place.node, Some(node_calls), Cluster::MultiNode(several));
@@ -295,23 +290,17 @@ async fn serve(
 }
 
 /// Continues to monitor the masters that the original redis-failover stored under the same path.
-async fn register_inherited_masters(
-    broker: ExternalBroker,
-    requests: Requests,
-    stop: Arc<watch::Sender<bool>>,
-) {
-    let mut stopped = stop.subscribe();
-    let masters = tokio::select! {
-        masters = broker.inherited() => masters,
-        _ = stopped.wait_for(|stop| *stop) => return,
-    };
+async fn register_inherited_masters(broker: ExternalBroker, requests: Requests) {
+    let masters = broker.inherited().await;
     if masters.is_empty() {
         return;
     }
     tracing::info!("{} masters from an earlier run are still monitored", masters.len());
     let spec = |master| GroupSpec { name: None, master, replicas: Vec::new() };
     let request = Request::Add(masters.into_iter().map(spec).collect());
-    register(requests, request, stop).await;
+    if let Err(why) = ask_until_answered(&requests, &request).await {
+        tracing::error!("the masters from an earlier run were refused: {why}");
+    }
 }
 
 async fn answer_node_call(listener: &NodeListener, body: &[u8]) -> Vec<u8> {
@@ -340,35 +329,6 @@ async fn stop_when_broker_ends(
     }
     stop.send_replace(true);
     broker.stop().await;
-}
-
-/// Registers the configured groups once, as soon as there is a leader.
-pub(crate) async fn register(requests: Requests, request: Request, stop: Arc<watch::Sender<bool>>) {
-    let mut stopped = stop.subscribe();
-    let registered = async {
-        loop {
-            match requests.ask(request.clone()).await {
-                Answer::Done | Answer::Replaced(_) => return,
-                Answer::Refused {
-                    code:
-                        RefusalCode::NoLeader
-                        | RefusalCode::NoQuorum
-                        | RefusalCode::Busy
-                        | RefusalCode::UnknownOutcome,
-                    message,
-                } => tracing::debug!("the configured groups are not registered yet: {message}"),
-                Answer::Refused { code: _, message } => {
-                    tracing::error!("the configured groups were refused: {message}");
-                    return;
-                }
-            }
-            sleep(REGISTER_RETRY).await;
-        }
-    };
-    tokio::select! {
-        () = registered => {}
-        _ = stopped.wait_for(|stop| *stop) => {}
-    }
 }
 
 fn raft_settings(config: &Config, addr: Addr) -> RaftSettings {

@@ -260,7 +260,7 @@ impl NodeCalls {
         });
     }
 
-    /// Forwards a request to the leader. When it is done, this node has the result as well.
+    /// Forwards a request to the leader. When it is done or conflicts with the record, this node has that record as well.
     pub(crate) fn forward(
         &self,
         leader: NodeId,
@@ -273,7 +273,12 @@ impl NodeCalls {
             let reply = this.call(&leader, &Ask::Request(request), limit).await;
             let end = match reply {
                 Ok(Reply::Answered(end, index)) => {
-                    if matches!(end, Answer::Done | Answer::Replaced(_)) {
+                    if matches!(
+                        end,
+                        Answer::Done
+                            | Answer::Replaced(_)
+                            | Answer::Refused { code: RefusalCode::Refused, .. }
+                    ) {
                         let _ = timeout(CATCH_UP_TIMEOUT, this.catch_up(index)).await;
                     }
                     end

@@ -15,7 +15,9 @@ use serde::Serialize;
 use tokio::sync::Mutex;
 
 use crate::config::{Config, ConfigError, GroupConfig, SavedState};
-use crate::configured::{logins, policies, registration_request, warn_of_other_names};
+use crate::configured::{
+    logins, policies, registration_request, skip_registered, warn_of_other_names,
+};
 use crate::events::Events;
 use crate::published::Published;
 use crate::redis::{Logins, LoginsByGroup};
@@ -210,7 +212,10 @@ impl ReloaderInner {
     async fn register(&self, config: &Config) -> Result<(), Refused> {
         let refuse =
             |error: StartError| Refused { code: RefusalCode::Refused, message: error.to_string() };
-        let Some(request) = registration_request(config).map_err(refuse)? else { return Ok(()) };
+        let Some(mut request) = registration_request(config).map_err(refuse)? else {
+            return Ok(());
+        };
+        skip_registered(&mut request, &self.published);
         match self.requests.ask_within(request, REGISTER_TIMEOUT).await {
             Some(Answer::Done | Answer::Replaced(_)) => Ok(()),
             Some(Answer::Refused { code, message }) => Err(Refused { code, message }),

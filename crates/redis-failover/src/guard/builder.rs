@@ -12,7 +12,7 @@ use tokio::sync::{broadcast, oneshot, watch};
 use crate::auth::{self, Access};
 use crate::clock::Clock;
 use crate::config::{BrokerKind, Config, ConfigError};
-use crate::configured::{logins, policies, registration_request, watch_names};
+use crate::configured::{logins, policies, register, registration_request, watch_names};
 use crate::doctor::{Examiner, Rounds};
 use crate::driver::{Driver, FIRST_REQUEST};
 use crate::events::Events;
@@ -27,7 +27,7 @@ use crate::hooks::{
 use crate::http;
 use crate::journal::Journal;
 use crate::listen::Listener;
-use crate::member::{self, MemberContext, MemberParts};
+use crate::member::{MemberContext, MemberParts};
 use crate::notice_log::NoticeLog;
 use crate::published::Published;
 use crate::redis::{Instances, Logins, ProbeContext, RewriteSchedule};
@@ -244,8 +244,8 @@ impl Builder {
             None => {}
             // A leader must be elected before groups can be registered.
             Some(wanted) if first.is_empty() => {
-                let register = member::register(requests.clone(), wanted, Arc::clone(&stop));
-                tasks.push(tokio::spawn(register));
+                let registered = register(requests.clone(), wanted, Arc::clone(&published));
+                tasks.spawn_until_stopped(registered);
             }
             Some(wanted) => first.push(Event::Request { id: FIRST_REQUEST, request: wanted }),
         }

@@ -102,6 +102,41 @@ fn a_group_that_was_renamed_in_the_file_is_warned_of_at_the_start() {
     cluster.node(0).wait_for_log("the settings of the group renamed are not used", PATIENCE);
 }
 
+/// The file names the first master of a group for years, also after that server was replaced.
+#[test]
+fn new_groups_are_registered_although_the_master_of_an_old_one_is_outdated() {
+    let [mut one, two, three] = [(); 3].map(|()| Group::start(ServerKind::Redis, 1));
+    let dir = temporary_dir();
+    let path = dir.path().join("failover.toml");
+    let mut text = String::new();
+    let mut add = |name, group: &Group| {
+        text += &section(name, &group.master.addr());
+        fs::write(&path, &text).expect("it is ours");
+    };
+    let mut cluster = common::Cluster::plan(3).set(&format!("-config={}", path.display()));
+    add("one", &one);
+    cluster.start_all();
+    cluster.wait_until_guarded("one", &one.addrs());
+    one.master.kill9();
+    cluster.wait_for_failover("one");
+    let (node, forget) =
+        (cluster.follower(), format!("/v1/groups/one/replicas/{}", one.master.addr()));
+    wait_until("it is forgotten", PATIENCE, || {
+        (cluster.node(node).delete(&forget).status == 200).then_some(())
+    });
+
+    add("two", &two);
+    cluster.kill9(node);
+    cluster.start(node);
+    cluster.wait_until_guarded("two", &two.addrs());
+    cluster.node(node).wait_for_log("a group named one is already monitored", PATIENCE);
+
+    add("three", &three);
+    cluster.leader_of_all();
+    let answer = cluster.node(node).post("/v1/reload", "");
+    assert_eq!(answer.json["added"], json!(["three"]), "{}", answer.body);
+}
+
 #[test]
 fn an_invalid_file_is_refused_with_its_position_and_changes_nothing() {
     let group = Group::start(ServerKind::Redis, 1);
