@@ -142,7 +142,7 @@ pub struct InstanceView {
     pub offset: Option<u64>,
     /// How far it was behind the most advanced instance.
     pub lag_bytes: Option<u64>,
-    /// Its link to its master: `up` or `down`.
+    /// Its link to its master: `up` or `down`. A replica with the data of a server outside the group has none.
     pub link: Option<&'static str>,
     /// For how long the link has been down.
     pub link_down_ms: Option<u64>,

@@ -15,7 +15,7 @@ use futures_util::FutureExt as _;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::either::Either;
 
 use crate::config::FrontConfig;
@@ -33,6 +33,8 @@ pub use failover_front::{Front, Role, Route, Settings};
 const CLIENTS_MAX: usize = 50_000;
 /// How often the group is read without a notice. Changes of replication lag cause no notice.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for the election of a leader and the registration of the groups.
+const GROUP_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The part of a group that determines the route. The fields are those of the HTTP API.
 #[derive(Clone, Debug, Deserialize)]
@@ -146,9 +148,14 @@ impl RouteUpdater {
 
     /// Follows a group of this node until no front uses the route, or the program stops.
     pub(crate) async fn follow(mut self, mut feed: Feed, group: String) {
+        let mut warn_at = Some(Instant::now() + GROUP_PATIENCE);
         while self.is_needed() {
             if let Some(view) = feed.group(&group) {
                 self.update(RoutedGroup::from(&*view));
+            } else if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+                tracing::warn!(
+                    "no group is named {group}, so its front learns of no master: register it, or correct the name"
+                );
             }
             if let Ok(None) = timeout(POLL_INTERVAL, feed.next()).await {
                 return;

@@ -13,7 +13,7 @@ use failover_core::addr::Addr;
 use failover_core::node::GroupName;
 use failover_front::{Connection, NotOpened, Stream, connect_tcp};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::either::Either;
 
 use crate::redis::Logins;
@@ -23,6 +23,8 @@ use crate::tls::Tls;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time for the TLS handshake. After a change of master, thousands of clients connect at once.
 const TLS_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a server must be unreachable before that is logged. A failover ends it sooner.
+const GONE_PATIENCE: Duration = Duration::from_secs(2);
 /// Maximum length of a reply to `RESET`.
 const ANSWER_BYTES_MAX: usize = 1024;
 
@@ -33,14 +35,20 @@ pub(super) struct ServerDialer {
     logins: Logins,
     /// A server has answered without TLS, so this check is no longer needed.
     is_plain: AtomicBool,
-    /// The logged problem of each server that cannot be used now.
-    problems: Mutex<BTreeMap<Arc<str>, String>>,
+    /// The servers that cannot be used now.
+    problems: Mutex<BTreeMap<Arc<str>, ServerProblem>>,
+}
+
+#[derive(Debug)]
+struct ServerProblem {
+    since: Instant,
+    logged: Option<String>,
 }
 
 /// Why there is no connection.
 enum DialError {
     /// The server is unreachable, or closed the connection.
-    Gone,
+    Gone(String),
     /// The server accepts the connection but does not answer. The sentence is for the log.
     Silent(String),
     /// An operator must fix the problem that the sentence describes.
@@ -48,8 +56,8 @@ enum DialError {
 }
 
 impl From<io::Error> for DialError {
-    fn from(_: io::Error) -> Self {
-        Self::Gone
+    fn from(error: io::Error) -> Self {
+        Self::Gone(error.to_string())
     }
 }
 
@@ -60,17 +68,12 @@ impl ServerDialer {
     }
 
     pub(super) async fn open(&self, addr: Arc<str>) -> Result<Stream, NotOpened> {
-        let (why, problem) = match self.connect(&addr).await {
-            Ok(stream) => {
-                self.log_problem(&addr, None);
-                return Ok(stream);
-            }
-            Err(DialError::Gone) => return Err(NotOpened::NotNow),
-            Err(DialError::Silent(problem)) => (NotOpened::NotNow, problem),
-            Err(DialError::Refused(problem)) => (NotOpened::NoTls, problem),
-        };
-        self.log_problem(&addr, Some(problem));
-        Err(why)
+        let connected = self.connect(&addr).await;
+        self.log_problem(&addr, connected.as_ref().err());
+        connected.map_err(|error| match error {
+            DialError::Gone(_) | DialError::Silent(_) => NotOpened::NotNow,
+            DialError::Refused(_) => NotOpened::NoTls,
+        })
     }
 
     async fn connect(&self, addr: &str) -> Result<Stream, DialError> {
@@ -97,18 +100,25 @@ impl ServerDialer {
     }
 
     /// Logs a server's problem when it changes.
-    fn log_problem(&self, addr: &Arc<str>, problem: Option<String>) {
+    fn log_problem(&self, addr: &Arc<str>, error: Option<&DialError>) {
         let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         let group = &self.group;
-        match problem {
-            None if problems.remove(addr).is_some() => {
+        let Some(error) = error else {
+            if problems.remove(addr).is_some_and(|problem| problem.logged.is_some()) {
                 tracing::info!("clients of the group {group} reach {addr} again");
             }
-            Some(problem) if problems.get(addr) != Some(&problem) => {
-                tracing::error!("clients of the group {group} cannot reach {addr}: {problem}");
-                problems.insert(Arc::clone(addr), problem);
-            }
-            None | Some(_) => {}
+            return;
+        };
+        let new = ServerProblem { since: Instant::now(), logged: None };
+        let ServerProblem { since, logged } = problems.entry(Arc::clone(addr)).or_insert(new);
+        let (why, is_news) = match error {
+            // The errors of many clients alternate.
+            DialError::Gone(why) => (why, logged.is_none() && since.elapsed() >= GONE_PATIENCE),
+            DialError::Silent(why) | DialError::Refused(why) => (why, logged.as_ref() != Some(why)),
+        };
+        if is_news {
+            tracing::error!("clients of the group {group} cannot reach {addr}: {why}");
+            *logged = Some(why.clone());
         }
     }
 }
@@ -120,14 +130,14 @@ async fn answers_without_tls(addr: &str) -> io::Result<bool> {
 }
 
 async fn connect_tls(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
-    let host = addr.parse::<Addr>().map_err(|_| DialError::Gone)?.host().to_owned();
+    let host = addr.parse::<Addr>().map_err(io::Error::other)?.host().to_owned();
     let (name, tls) = (tls.name_of(&host), tls.outgoing());
     let failed = |error: io::Error| match tls.explain(name, &error) {
         Some(why) => DialError::Refused(why),
         None if error.kind() == io::ErrorKind::InvalidInput => {
             DialError::Refused(error.to_string())
         }
-        None => DialError::Gone,
+        None => error.into(),
     };
     let agreeing = async {
         // Try twice: a server that requires a client certificate closes every connection after the handshake, but a dying
@@ -136,11 +146,12 @@ async fn connect_tls(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
             let mut stream = tls.connect(name, connect_tcp(addr).await?).await.map_err(failed)?;
             match send_reset(&mut stream).await.map_err(failed) {
                 Ok(()) => return Ok(stream),
-                Err(DialError::Gone) => {}
+                Err(DialError::Gone(_)) => {}
                 Err(failed) => return Err(failed),
             }
         }
-        Err(tls.why_ended().map_or(DialError::Gone, DialError::Refused))
+        let closed = || DialError::Gone("it closes the connection".to_owned());
+        Err(tls.why_ended().map_or_else(closed, DialError::Refused))
     };
     match timeout(TLS_TIMEOUT, agreeing).await {
         Ok(agreed) => agreed.map(|stream| Either::Right(stream as Box<dyn Connection>)),

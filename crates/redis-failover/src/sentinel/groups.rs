@@ -1,6 +1,7 @@
 //! The `SENTINEL` commands that read groups. They use only what this node shows, and never wait for another node.
 
 use bytes::{Bytes, BytesMut};
+use failover_core::group::Diagnosis;
 use failover_core::view::{GroupView, InstanceView, State};
 
 use super::SentinelState;
@@ -32,14 +33,27 @@ pub(super) fn replicas(context: &SentinelState, proto: Proto, name: &str) -> Cli
     let policies = context.policies.load();
     let policy = policies.in_force(&group);
     let hidden = context.published.unannounced();
-    let replicas: Vec<&InstanceView> =
-        replicas_of(&group).filter(|replica| !hidden.contains(&replica.addr)).collect();
+    let is_listed = |replica: &&InstanceView| {
+        !hidden.contains(&replica.addr) && !has_other_data(&group, replica)
+    };
+    let replicas: Vec<&InstanceView> = replicas_of(&group).filter(is_listed).collect();
     let mut out = BytesMut::new();
     put_array_head(&mut out, replicas.len());
     for replica in replicas {
         maps::replica(shared_fields(context, proto), replica, &policy, &mut out);
     }
     ClientReply::Encoded(out.freeze())
+}
+
+/// Whether an instance is a second master, or the replica of a server outside the group. Clients read from every listed one
+/// that is up, and such a server may be left alone for days.
+fn has_other_data(group: &GroupView, instance: &InstanceView) -> bool {
+    instance.state == State::Up
+        && match instance.role {
+            "master" => group.diagnosis.name == Diagnosis::TwoMasters.name(),
+            "replica" => instance.link.is_none(),
+            _ => false,
+        }
 }
 
 pub(super) fn sentinels(context: &SentinelState, proto: Proto, name: &str) -> ClientReply {

@@ -8,7 +8,9 @@ use serde_json::json;
 use crate::common::child::{Owned, command};
 use crate::common::netns::Host;
 use crate::common::ports::Port;
-use crate::common::scenario::{guard_by_file, holds_for, switch_over, wait_until_guarded};
+use crate::common::scenario::{
+    guard_by_file, holds_for, switch_over, wait_for_diagnosis, wait_until_guarded,
+};
 use crate::common::together::{start_guard, wait_until_settled};
 use crate::common::webhook::{Answer, Webhook};
 use crate::common::{
@@ -140,15 +142,20 @@ fn connect(port: u16) -> Connection {
     wait_until("the front accepts connections", PATIENCE, || client.get_connection().ok())
 }
 
-/// The program with a group of this name and a front for it.
-fn guard_with_front(group: &Group, port: &Port, more: &str) -> Daemon {
-    let daemon = guard_by_file(&format!(
+/// Settings that end in the section of a front for the group.
+fn front_config(group: &Group, port: &Port) -> String {
+    format!(
         "addr = '127.0.0.1:0'\ncheck_interval = 100\ncooldown = 0\n\
          [[group]]\nname = '{GROUP}'\nmaster = '{}'\n\
-         [[front]]\nlisten = '127.0.0.1:{}'\ngroup = '{GROUP}'\n{more}",
+         [[front]]\nlisten = '127.0.0.1:{}'\ngroup = '{GROUP}'\n",
         group.master.addr(),
         port.number()
-    ));
+    )
+}
+
+/// The program with a group of this name and a front for it.
+fn guard_with_front(group: &Group, port: &Port, more: &str) -> Daemon {
+    let daemon = guard_by_file(&(front_config(group, port) + more));
     wait_until_guarded(&daemon, GROUP, &group.addrs());
     daemon
 }
@@ -238,6 +245,59 @@ fn reads_are_routed_to_a_replica_and_to_the_master_when_there_is_none() {
     wait_until("the master answers", PATIENCE, || (role()? == "master").then_some(()));
     let written: Result<(), RedisError> = redis::cmd("SET").arg("a").arg(1).query(&mut connection);
     assert_eq!(written.expect_err("it is for reads").code(), Some("READONLY"));
+}
+
+#[test]
+fn no_reader_is_sent_to_another_server_at_the_address_of_a_replica() {
+    let mut group = Group::start(ServerKind::Redis, 1);
+    let theirs = Server::start(ServerKind::Redis, &Options::new());
+    theirs.cmd(&["SET", "whose", "theirs"]);
+    group.master.cmd(&["SET", "whose", "ours"]);
+    let (port, sentinel) = (Port::take(), Port::take());
+    let daemon = guard_by_file(&format!(
+        "sentinel_addr = '127.0.0.1:{}'\n{}role = 'prefer-replica'\n",
+        sentinel.number(),
+        front_config(&group, &port)
+    ));
+    wait_until_guarded(&daemon, GROUP, &group.addrs());
+    let listed = || {
+        let mut sentinel = connect(sentinel.number());
+        let replicas = redis::cmd("SENTINEL").arg("REPLICAS").arg(GROUP).query(&mut sentinel);
+        replicas.map(|all: Vec<redis::Value>| all.len()).expect("an answer")
+    };
+    let replica = &mut group.replicas[0];
+    let check = format!("/v1/instances/{}/replica", replica.addr());
+    replica.kill9();
+    replica.restart_as_replica_of(&theirs);
+    replica.wait_for_link(&theirs);
+    for diagnosis in ["ReplicaOfWrongMaster", "TwoMasters"] {
+        wait_for_diagnosis(&daemon, GROUP, diagnosis);
+        holds_for(Duration::from_millis(1500), "readers get the data of the group", || {
+            let whose = redis::cmd("GET").arg("whose").query(&mut connect(port.number()));
+            whose.is_ok_and(|whose: String| whose == "ours")
+        });
+        assert_eq!((daemon.get(&check).status, listed()), (503, 0), "{diagnosis}");
+        replica.promote_by_hand();
+    }
+    replica.replica_of(&group.master);
+    let is_used = || daemon.get(&check).status == 200 && listed() == 1;
+    wait_until("it is used again", PATIENCE, || is_used().then_some(()));
+}
+
+#[test]
+fn the_log_says_why_the_clients_of_a_front_get_no_server() {
+    let (mut group, port) = (Group::start(ServerKind::Redis, 0), Port::take());
+    let misspelled = "[[front]]\nlisten = '127.0.0.1:0'\ngroup = 'shpo'\n";
+    let daemon = guard_by_file(&(front_config(&group, &port) + misspelled));
+    group.master.kill9();
+    let mut client = connect(port.number());
+    client.send_packed_command(b"PING\r\n").expect("it is connected");
+    let master = group.master.addr();
+    daemon.wait_for_log(&format!("cannot reach {master}: Connection refused"), PATIENCE);
+    group.master.restart();
+    redis::cmd("PING").exec(&mut connect(port.number())).expect("it is back");
+    daemon.wait_for_log(&format!("reach {master} again"), PATIENCE);
+    daemon.wait_for_log("no group is named shpo", PATIENCE);
 }
 
 /// Runs the documented command with the addresses of this test.
