@@ -39,11 +39,11 @@ const WAITING_LINES_MAX: usize = 10_000;
 /// How often the number of lost lines is checked.
 const LOST_LINES_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The log of this process. When it is dropped, it writes the waiting lines, for at most a second.
+/// The log of this process. When it is dropped, it writes the waiting lines, for at most a second in each log.
 pub(crate) struct Log {
     lost_lines: ErrorCounter,
     level: Level,
-    _writer: WorkerGuard,
+    _writers: Vec<WorkerGuard>,
 }
 
 /// The level of the log.
@@ -84,14 +84,21 @@ impl Log {
 /// Starts the log.
 ///
 /// A stopped terminal or a hanging log collector does not read standard error, so a write can block for ever.
-/// For that reason a separate thread does all writes.
+/// So can one to a disk. For that reason separate threads do all writes.
 ///
 /// # Errors
 /// A sentence, if the log file or that of Raft cannot be written.
 pub(crate) fn start(config: &Config) -> Result<Log, String> {
+    let mut writers = Vec::new();
+    let mut in_thread = |output: Box<dyn Write + Send>| {
+        let builder = NonBlockingBuilder::default().buffered_lines_limit(WAITING_LINES_MAX);
+        let (lines, writer) = builder.thread_name("log").finish(output);
+        writers.push(writer);
+        lines
+    };
     let raft = match &config.raft.log_dir {
         Some(dir) if config.broker == BrokerKind::Raft => {
-            Some(raft_layer(BoundedFile::open(dir, RAFT_LOG_BYTES_MAX)?))
+            Some(raft_layer(in_thread(Box::new(BoundedFile::open(dir, RAFT_LOG_BYTES_MAX)?))))
         }
         Some(_) | None => None,
     };
@@ -101,10 +108,7 @@ pub(crate) fn start(config: &Config) -> Result<Log, String> {
         None => (Box::new(io::stderr()), io::stderr().is_terminal()),
     };
     // Lines that wait together are written at once: there are many when the masters of a hundred groups die together.
-    let (lines, writer) = NonBlockingBuilder::default()
-        .buffered_lines_limit(WAITING_LINES_MAX)
-        .thread_name("log")
-        .finish(BufWriter::new(output));
+    let lines = in_thread(Box::new(BufWriter::new(output)));
     let lost_lines = lines.error_counter();
     let own = fmt::layer().with_writer(lines).with_target(false).with_ansi(has_colours);
     let own = match config.log.format {
@@ -118,7 +122,7 @@ pub(crate) fn start(config: &Config) -> Result<Log, String> {
         // This fails only after the log has ended.
         let _ = handle.reload(own_filter(level));
     }));
-    Ok(Log { lost_lines, level, _writer: writer })
+    Ok(Log { lost_lines, level, _writers: writers })
 }
 
 /// Whether standard error is the journal of systemd. systemd passes the device and inode of that stream.
