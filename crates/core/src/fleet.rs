@@ -27,6 +27,7 @@ mod commits;
 mod hooks;
 mod merge;
 mod proposals;
+mod registration;
 mod requests;
 mod slot;
 
@@ -452,6 +453,12 @@ impl Fleet {
 
     fn note_changed(&mut self, name: &GroupName) {
         self.changed.insert(name.clone());
+    }
+
+    /// A change of the present revision of a group. Without an entry it removes the group.
+    fn change(&self, name: &GroupName, what: String, entry: Option<GroupEntry>) -> Change {
+        let (group, expect) = (name.clone(), self.record.revision(name));
+        Change { group, expect, what, entry: entry.map(Arc::new), history: None }
     }
 
     fn propose(&mut self, token: Token, purpose: Purpose, changes: Vec<Change>) {

@@ -6,7 +6,6 @@ use super::{Fleet, Purpose};
 use crate::addr::Addr;
 use crate::event::Probed;
 use crate::node::GroupName;
-use crate::record::Change;
 use crate::time::Time;
 
 impl Fleet {
@@ -73,13 +72,8 @@ impl Fleet {
         if self.proposals.merging().contains(name) {
             return;
         }
-        let change = Change {
-            group: name.clone(),
-            expect: self.record.revision(name),
-            what: format!("{name} belongs to the group {owner}, which is already monitored"),
-            entry: None,
-            history: None,
-        };
+        let what = format!("{name} belongs to the group {owner}, which is already monitored");
+        let change = self.change(name, what, None);
         self.propose(token, Purpose::Merge(name.clone()), vec![change]);
     }
 

@@ -13,13 +13,16 @@ use crate::instance::Facts;
 use crate::knowledge::See;
 use crate::knowledge::second_master::SecondMaster;
 use crate::notice::What;
-use crate::plan::commands::{Owner, cut_clients, wrote_role};
+use crate::plan::commands::{Owner, wrote_role};
 use crate::plan::{Orders, Plan};
 use crate::policy::Policy;
 use crate::record::Outcome;
 use crate::time::Time;
 use crate::view::{How, State};
 use crate::watch::Watch;
+use report::{not_fenced_because, report_repointed};
+
+mod report;
 
 /// The delay before a completed failover is checked again during a rush (many failures at once).
 const RUSH_REST: Duration = Duration::from_millis(250);
@@ -107,7 +110,6 @@ impl Repoint {
                 if see.copy_state(addr).is_none() {
                     progress.active.insert(addr.clone(), active);
                 }
-                plan.note_lost(lost_with_old_master(see, addr, &facts));
                 report_repointed(plan, addr, &facts, &warnings);
             }
             CommandResult::Unknown(why) => {
@@ -386,32 +388,6 @@ fn can_follow(see: &See<'_>, addr: &Addr) -> bool {
         && see.record.address_for(addr, &see.record.master).is_some()
 }
 
-/// How many bytes the old master of a failover loses, if these are its facts right after it was told to follow.
-fn lost_with_old_master(see: &See<'_>, addr: &Addr, facts: &Facts) -> Option<u64> {
-    let saga = see.record.saga.as_ref().filter(|_| see.record.switched_from().is_none())?;
-    // Only in the history that the new master left can the offsets be compared.
-    let left = see.record.lineage.get(1)?;
-    let is_it = *addr == saga.history.old_master && facts.replication_id.as_ref() == Some(left);
-    let grown = facts.offset.checked_sub(saga.promoted_at.filter(|_| is_it)?)?;
-    Some(see.manners().possibly_written(grown))
-}
-
-/// Notes the steps of a replica that accepted the command, and publishes them.
-fn report_repointed(plan: &mut Plan<'_>, addr: &Addr, facts: &Facts, warnings: &[String]) {
-    plan.publish_warnings(addr, warnings);
-    let second = plan.end_second_master(addr, Some(facts));
-    let had_clients = second.is_some() || plan.see.record.switched_from() == Some(addr);
-    if let Some((note, _)) = second {
-        plan.step("demoted", addr, Some(note));
-    }
-    plan.step("repointed", addr, None);
-    if had_clients && cut_clients(facts, warnings) {
-        plan.step("clients_cut", addr, None);
-    }
-    let sentence = format!("{addr} was told to follow the new master {}", plan.see.record.master);
-    plan.publish(What::Repointed { addr: addr.clone() }, sentence);
-}
-
 /// Since when the present process of an instance answers.
 fn back_since(watch: &Watch) -> Time {
     watch.answers_since().max(watch.process_since())
@@ -428,27 +404,4 @@ fn link_pause(policy: &Policy, age: Duration) -> Duration {
     } else {
         policy.check_interval
     }
-}
-
-/// Why the old master may still accept writes after a failover has done all it could.
-fn not_fenced_because(see: &See<'_>, old: &Addr) -> Option<String> {
-    if see.policy.fence().is_none() || see.follows(old, see.reign.since()) {
-        return None;
-    }
-    if see.record.fence_for(old).is_some_and(|set| set.to_write == 0) {
-        return Some(format!(
-            "the old master {old} is not fenced, because no replica followed it when it was lost"
-        ));
-    }
-    let may_follow_old = |addr: &&Addr| {
-        *addr != old && see.record.is_attached(addr) && !see.follows(addr, Time::ZERO)
-    };
-    let left: Vec<String> =
-        see.others().map(|(addr, _)| addr).filter(may_follow_old).map(Addr::to_string).collect();
-    (!left.is_empty()).then(|| {
-        format!(
-            "the old master {old} is not fenced as long as it is followed by {}",
-            left.join(", ")
-        )
-    })
 }
