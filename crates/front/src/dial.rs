@@ -7,12 +7,14 @@ use std::{fmt, io};
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
 /// How long a server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// While the first name server is down, the system asks the second one after 5 s.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// A host that acknowledges nothing for this long is gone. The route does not show that if the server comes back in time.
 #[cfg(target_os = "linux")]
 const HOST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,9 +72,21 @@ impl Dial {
 /// ends when the server's host has not answered for 10 s.
 ///
 /// # Errors
-/// If `host:port` does not accept the connection within 1 s.
+/// If the name in `host:port` is not resolved within 8 s, or none of its addresses accepts the connection within 1 s.
 pub async fn connect_tcp(addr: &str) -> io::Result<TcpStream> {
-    let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(addr)).await??;
+    let timed_out = |why| Err(io::Error::new(io::ErrorKind::TimedOut, why));
+    let Ok(sockets) = timeout(RESOLVE_TIMEOUT, lookup_host(addr)).await else {
+        return timed_out("the name server does not answer");
+    };
+    let mut connected = Err(io::Error::other("its name has no address"));
+    for socket in sockets? {
+        let attempt = timeout(CONNECT_TIMEOUT, TcpStream::connect(socket)).await;
+        connected = attempt.unwrap_or_else(|_| timed_out("its host does not answer"));
+        if connected.is_ok() {
+            break;
+        }
+    }
+    let stream = connected?;
     // The connection is usable without any of these options.
     let socket = SockRef::from(&stream);
     let _ = socket.set_tcp_nodelay(true);

@@ -154,7 +154,7 @@ impl RouteUpdater {
                 self.update(RoutedGroup::from(&*view));
             } else if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
                 tracing::warn!(
-                    "no group is named {group}, so its front learns of no master: register it, or correct the name"
+                    "this node knows no group named {group}, so its front learns of no master: check the name, and whether a node leads"
                 );
             }
             if let Ok(None) = timeout(POLL_INTERVAL, feed.next()).await {

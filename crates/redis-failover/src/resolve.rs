@@ -11,7 +11,7 @@ use std::time::Duration;
 use failover_core::addr::Addr;
 use tokio::sync::Semaphore;
 
-/// Maximum time for the name server. After that the last answer is used.
+/// Maximum time for the name server. After that the last answer is used, and a late one is kept for the next time.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent lookups.
 const RESOLVING_MAX: usize = 64;
@@ -46,16 +46,18 @@ impl Resolver {
         if let Some(CachedName { sockets, is_stale: false, .. }) = known {
             return Ok(sockets);
         }
-        match (self.look_up(addr).await, known) {
-            (Ok(sockets), _) => {
-                let mut all = self.lock();
-                let known = all.entry(addr.clone()).or_default();
-                (known.sockets, known.is_stale) = (sockets.clone(), false);
-                Ok(sockets)
-            }
-            (Err(_), Some(known)) => Ok(known.sockets),
-            (Err(why), None) => Err(why),
-        }
+        self.look_up(addr).await.or_else(|why| known.map(|known| known.sockets).ok_or(why))
+    }
+
+    /// The same, but asks the name server each time. If there is an earlier answer, it waits only for `patience`.
+    pub(crate) async fn resolve_anew(
+        &self,
+        addr: &Addr,
+        patience: Duration,
+    ) -> Result<Vec<SocketAddr>, String> {
+        let Some(known) = self.lock().get(addr).cloned() else { return self.look_up(addr).await };
+        let found = tokio::time::timeout(patience, self.look_up(addr)).await;
+        Ok(found.ok().and_then(Result::ok).unwrap_or(known.sockets))
     }
 
     /// Tries this address first from now on, because it accepted a connection.
@@ -81,16 +83,22 @@ impl Resolver {
     }
 
     async fn look_up(&self, addr: &Addr) -> Result<Vec<SocketAddr>, String> {
-        let name = addr.host().to_owned();
-        let target = (name.clone(), addr.port());
+        let name = addr.host();
+        let (this, addr) = (self.clone(), addr.clone());
         let asked = async {
             let permit = Arc::clone(&self.permits).acquire_owned().await;
             // A task of its own keeps the permit until the name server answers. After a time-out, no more lookups may
             // pile up behind those that hang.
             let lookup = tokio::spawn(async move {
                 let _permit = permit;
-                let sockets = tokio::net::lookup_host(target).await?;
-                Ok::<Vec<_>, std::io::Error>(sockets.take(SOCKETS_MAX).collect())
+                let found = tokio::net::lookup_host((addr.host(), addr.port())).await?;
+                let sockets: Vec<SocketAddr> = found.take(SOCKETS_MAX).collect();
+                if !sockets.is_empty() {
+                    let mut all = this.lock();
+                    let known = all.entry(addr).or_default();
+                    (known.sockets, known.is_stale) = (sockets.clone(), false);
+                }
+                std::io::Result::Ok(sockets)
             });
             lookup.await
         };

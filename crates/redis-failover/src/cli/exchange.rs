@@ -10,7 +10,7 @@ use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use super::login::NodeLogin;
@@ -18,6 +18,8 @@ use crate::http_addr::HttpAddr;
 
 /// The reason if nothing listens at the address of a node.
 pub(super) const REFUSED: &str = "connection refused";
+/// While the first name server is down, the system asks the second one after 5 s.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum time to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time to read the body of an answer.
@@ -71,9 +73,13 @@ pub(super) async fn send(
     body: Option<&Value>,
     limit: Duration,
 ) -> Result<Response<Incoming>, NoAnswer> {
+    let sockets: Vec<_> =
+        match timeout(RESOLVE_TIMEOUT, lookup_host((node.addr.host(), node.addr.port()))).await {
+            Ok(found) => found.map_err(|error| NoAnswer::NotSent(error.to_string()))?.collect(),
+            Err(_) => return Err(NoAnswer::NotSent("the name server does not answer".to_owned())),
+        };
     let connect = async {
-        let addr = (node.addr.host(), node.addr.port());
-        let stream = TcpStream::connect(addr).await.map_err(|error| {
+        let stream = TcpStream::connect(&*sockets).await.map_err(|error| {
             let refused = error.kind() == std::io::ErrorKind::ConnectionRefused;
             if refused { REFUSED.to_owned() } else { error.to_string() }
         })?;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::ports::{Port, lock_one};
 
+const DNS_HEADER_BYTES: usize = 12;
 /// The name server's delay for each query.
 const NAME_DELAY: Duration = Duration::from_secs(5);
 /// How often its thread checks whether it should stop, and whether an answer is due.
@@ -134,18 +135,28 @@ impl Drop for SlowNames {
     }
 }
 
-/// Answers every query with "no such name".
+/// The answer to a query. Only `here.example` exists, at 127.0.0.1.
+fn answer_to(question: &[u8]) -> Vec<u8> {
+    let mut answer = question.to_vec();
+    let kind = question[DNS_HEADER_BYTES..].strip_prefix(b"\x04here\x07example\0");
+    answer[2..4].copy_from_slice(&[0x81, if kind.is_some() { 0x80 } else { 0x83 }]);
+    if kind == Some(&[0, 1, 0, 1]) {
+        // One record of the type A, which points at the name in the question.
+        answer[7] = 1;
+        answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, 1]);
+    }
+    answer
+}
+
 fn answer_slowly(socket: &UdpSocket, ended: &AtomicBool) {
-    const IS_ANSWER_AND_RECURSES: [u8; 2] = [0x81, 0x83];
     let mut open = std::collections::VecDeque::<(Instant, std::net::SocketAddr, Vec<u8>)>::new();
     let mut question = [0; 512];
     while !ended.load(Ordering::Relaxed) {
         if let Ok((bytes, from)) = socket.recv_from(&mut question)
-            && bytes > 4
+            && bytes > DNS_HEADER_BYTES
             && open.len() < QUESTIONS_MAX
         {
-            let mut answer = question[..bytes].to_vec();
-            answer[2..4].copy_from_slice(&IS_ANSWER_AND_RECURSES);
+            let answer = answer_to(&question[..bytes]);
             open.push_back((super::now() + NAME_DELAY, from, answer));
         }
         while open.front().is_some_and(|(due, ..)| *due <= super::now()) {

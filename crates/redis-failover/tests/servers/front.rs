@@ -297,7 +297,7 @@ fn the_log_says_why_the_clients_of_a_front_get_no_server() {
     group.master.restart();
     redis::cmd("PING").exec(&mut connect(port.number())).expect("it is back");
     daemon.wait_for_log(&format!("reach {master} again"), PATIENCE);
-    daemon.wait_for_log("no group is named shpo", PATIENCE);
+    daemon.wait_for_log("no group named shpo", PATIENCE);
 }
 
 /// Runs the documented command with the addresses of this test.

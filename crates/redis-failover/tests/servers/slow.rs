@@ -10,6 +10,7 @@ use common::child::Owned;
 use common::http::Client;
 use common::ports::Port;
 use common::slow::{Mute, SlowNames};
+use common::store::{Agree, Store};
 use common::together::start_guard;
 use common::{Cluster, Daemon, Group, PATIENCE, ServerKind, Told, Writer, child, turn, wait_until};
 use rustix::process::Signal;
@@ -49,6 +50,37 @@ fn a_name_server_that_takes_five_seconds_does_not_delay_a_failover() {
     is_replaced_at_once(&mut group, &cluster);
 }
 
+/// Every lookup takes that long while the first of two name servers is down.
+#[test]
+fn servers_and_etcd_are_reached_by_names_that_take_five_seconds() {
+    let Some(names) = SlowNames::start().filter(|_| Agree::Etcd.is_there()) else { return };
+    let (mut group, port, dir) =
+        (Group::start(ServerKind::Redis, 1), Port::take(), common::temporary_dir());
+    let by_name = |addr: String| addr.replace("127.0.0.1", "here.example");
+    let (name, front) = (by_name(group.master.addr()), format!("127.0.0.1:{}", port.number()));
+    let path = dir.path().join("failover.toml");
+    let text = format!(
+        "masters = ['{name}']\n[[front]]\nlisten = '{front}'\ngroup = '{name}'\nhold_max_ms = 30000\n"
+    );
+    std::fs::write(&path, text).expect("it is ours");
+    let mut cluster = Cluster::plan(1)
+        .through(Agree::Etcd, &by_name(Store::shared(Agree::Etcd).addrs()))
+        .set(&format!("-config={}", path.display()));
+    cluster.set_names(&names);
+    cluster.start_all();
+    cluster.node(0).wait_for(&name, PATIENCE * 2, |view| view["successor"].is_string());
+    let mut client = redis::Client::open(format!("redis://{front}/")).expect("a URL");
+    redis::cmd("PING").exec(&mut client).expect("the front reaches the master");
+    let node = cluster.node(0);
+    let mut status = child::command("nsenter");
+    status.args(["--mount", "--target", &node.pid().to_string()]).arg(Daemon::binary());
+    status.args(["status", "--nodes", &by_name(node.http().to_string())]).stdout(Stdio::piped());
+    let shown = status.output().expect("it runs");
+    assert!(String::from_utf8_lossy(&shown.stdout).contains(&name), "{shown:?}");
+    group.master.kill9();
+    assert_eq!(cluster.wait_for_failover(&name)["outcome"], "done");
+}
+
 #[test]
 fn five_hundred_silent_instances_do_not_delay_a_failover() {
     turn::alone();
@@ -66,6 +98,20 @@ fn a_silent_peer_does_not_delay_a_failover() {
     let mut cluster = start_guard(Cluster::plan(3), &group, &[]);
     let follower = cluster.follower();
     cluster.freeze(follower);
+    is_replaced_at_once(&mut group, &cluster);
+}
+
+/// A pipe that is not read stands in for a disk that hangs.
+#[test]
+fn a_blocked_log_of_raft_does_not_delay_a_failover() {
+    let (mut group, dir) = (Group::start(ServerKind::Redis, 2), common::temporary_dir());
+    let path = dir.path().join("raft.log");
+    assert!(child::command("mkfifo").arg(&path).status().is_ok_and(|status| status.success()));
+    let mut pipe = std::fs::File::options().read(true).write(true).open(path).expect("it is ours");
+    rustix::io::ioctl_fionbio(&pipe, true).expect("a pipe need not block");
+    while pipe.write(&[0; 4096]).is_ok() {}
+    let flag = format!("-raft_log_dir={}", dir.path().display());
+    let cluster = start_guard(Cluster::plan(3), &group, &[&flag]);
     is_replaced_at_once(&mut group, &cluster);
 }
 

@@ -26,6 +26,7 @@ use super::OwnNode;
 use super::layout::{self, CandidateInfo, NodeInfo};
 use super::store::{Candidacy, Expect, Item, NotWritten, Op};
 use crate::config::EtcdConfig;
+use crate::resolve::Resolver;
 use crate::tls::Outgoing;
 use crate::watched_files::FileFault;
 
@@ -49,6 +50,8 @@ pub(crate) struct EtcdPlace {
     /// The requested lease; the servers may grant a longer one.
     pub(crate) lease_ttl: Duration,
     pub(crate) login: Option<(String, SecretString)>,
+    /// Outlives the sessions, so that a new one needs no name server.
+    resolver: Resolver,
 }
 
 impl EtcdPlace {
@@ -60,6 +63,7 @@ impl EtcdPlace {
             prefix: config.prefix(),
             lease_ttl: config.lease_ttl,
             login: config.user.clone().zip(config.password.clone()),
+            resolver: Resolver::new(),
         })
     }
 }
@@ -206,7 +210,7 @@ impl EtcdSession {
             let session = Self {
                 http: Arc::new(
                     EtcdClient::new(&place.servers, first, place.login.clone())
-                        .with_tls(place.tls.clone()),
+                        .connecting_with(place.resolver.clone(), place.tls.clone()),
                 ),
                 keys: Keys { prefix: place.prefix.clone() },
                 ttl: place.lease_ttl,

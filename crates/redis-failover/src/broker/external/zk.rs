@@ -62,7 +62,7 @@ impl ZkSession {
         let (client, relay) = match &place.tls {
             None => (connector.connect(&servers).await.map_err(no_session)?, None),
             Some(tls) => {
-                let relay = TlsRelay::open(&place.servers, tls).await?;
+                let relay = TlsRelay::open(&place.servers, &place.resolver, tls).await?;
                 // A certificate that was refused will be refused again. Further attempts would only hide the
                 // reason.
                 let connected = connector.with_fail_eagerly().connect(relay.addrs()).await;

@@ -23,6 +23,7 @@ use tokio_util::either::Either;
 
 use super::super::dial;
 use super::refusal::{EtcdRefusal, Remedy};
+use crate::resolve::Resolver;
 use crate::tls::Outgoing;
 
 /// Maximum time for a server to accept a connection.
@@ -77,6 +78,7 @@ pub(super) struct EtcdClient {
     /// From the last login.
     token: Mutex<Option<LoginToken>>,
     idle: Mutex<Vec<(usize, EtcdConnection)>>,
+    resolver: Resolver,
     tls: Option<Outgoing>,
 }
 
@@ -104,13 +106,14 @@ impl EtcdClient {
             login,
             token: Mutex::default(),
             idle: Mutex::default(),
+            resolver: Resolver::new(),
             tls: None,
         }
     }
 
-    /// Encrypts the connections, if `tls` is given.
-    pub(super) fn with_tls(self, tls: Option<Outgoing>) -> Self {
-        Self { tls, ..self }
+    /// Uses the names that this resolver knows, and encrypts the connections if `tls` is given.
+    pub(super) fn connecting_with(self, resolver: Resolver, tls: Option<Outgoing>) -> Self {
+        Self { resolver, tls, ..self }
     }
 
     /// Sends a request, and waits for the whole answer.
@@ -391,7 +394,7 @@ impl EtcdClient {
 
     async fn connect(&self, server: usize) -> Result<EtcdConnection, String> {
         let addr = &self.servers[server];
-        let stream = dial::connect(addr, CONNECT_TIMEOUT).await?;
+        let stream = dial::connect(addr, &self.resolver, CONNECT_TIMEOUT).await?;
         let stream = match &self.tls {
             None => Either::Left(stream),
             Some(tls) => Either::Right(dial::encrypt(addr, stream, tls, CONNECT_TIMEOUT).await?),

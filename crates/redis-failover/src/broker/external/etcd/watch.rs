@@ -226,6 +226,10 @@ async fn watch(
         if buffer.len() > MESSAGE_BYTES_MAX {
             return WatchEnd::Broken;
         }
+        // A long message must not be searched from its beginning with every frame.
+        if !data.contains(&b'\n') {
+            continue;
+        }
         while let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = buffer.drain(..=end).collect();
             if let Some(refusal) = EtcdRefusal::of(&line) {
