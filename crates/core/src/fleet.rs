@@ -114,8 +114,19 @@ impl Fleet {
     /// leader should give way then. Ask after each [`Event::Testified`].
     pub fn missed_for_repair(&self, now: Time, name: &GroupName) -> Option<Addr> {
         let addr = self.guarded(name)?.missed_for_repair(&self.context(now))?;
-        // An election would delay the change of another master.
-        self.all_guarded().all(|(_, group)| !group.is_changing_master()).then_some(addr)
+        self.can_afford_election().then_some(addr)
+    }
+
+    /// Whether a majority of the voters finds a master silent or emptied that refuses this leader's login. The leader should give
+    /// way at once, because an empty master is about to wipe its replicas. Ask after each [`Event::Testified`].
+    pub fn misses_death(&self, now: Time, name: &GroupName) -> bool {
+        self.guarded(name).is_some_and(|group| group.misses_death(&self.context(now)))
+            && self.can_afford_election()
+    }
+
+    /// An election would delay every change of master that is in progress.
+    fn can_afford_election(&self) -> bool {
+        self.all_guarded().all(|(_, group)| !group.is_changing_master())
     }
 
     /// Whether the running voters are the quorum of some group only with these among them. A leader that does not reach them

@@ -233,6 +233,7 @@ impl Driver {
             if let Event::Testified { group, .. } = &event { Some(group.clone()) } else { None };
         self.fleet.handle(self.clock.now(), event);
         if let Some(group) = reported {
+            self.give_way_if_shut_out(&mut round.giving_way, &group);
             self.give_way_for_repair(&mut round.giving_way_for_repair, &group);
         }
         if leads.is_some() {

@@ -94,12 +94,24 @@ impl Group {
         let Some(at) = self.unrepaired.hinted_at.filter(|_| is_shut_out(&self.knowledge)) else {
             return;
         };
-        if misses_death(&self.knowledge.see(ctx)) {
+        if self.misses_death(ctx) {
             // No more hints come, and this node may not be able to give way yet.
             self.run(ctx, |_, plan| plan.keep_asking_voters(at));
         } else if ctx.now < at + FAULT_PATIENCE {
             self.run(ctx, |_, plan| plan.ask_voters(at));
         }
+    }
+
+    /// Whether the master is dead for a majority, and counts as alive here because it refuses this node's login.
+    pub(crate) fn misses_death(&self, ctx: &Context<'_>) -> bool {
+        let see = self.knowledge.see(ctx);
+        // This node sees a crash for itself, with its next connection.
+        let death = |report: &PeerReport| {
+            report.death_of(&see.record.master).filter(|death| *death != Death::Refusing)
+        };
+        see.record.status == Status::Active
+            && is_shut_out(&see)
+            && found_by_majority(&see, death).is_some()
     }
 
     /// Starts the wait for a fault that the other nodes have just reported.
@@ -111,13 +123,8 @@ impl Group {
 
     /// An instance that this leader needs, and that only other nodes reach.
     pub(crate) fn missed_for_repair(&self, ctx: &Context<'_>) -> Option<Addr> {
-        let see = self.knowledge.see(ctx);
-        if misses_death(&see) {
-            // There is no time to wait: an empty master is about to wipe its replicas.
-            return Some(see.record.master.clone());
-        }
         self.reported_at().filter(|at| ctx.now >= *at + FAULT_PATIENCE)?;
-        needed_instance(&see).cloned()
+        needed_instance(&self.knowledge.see(ctx)).cloned()
     }
 
     /// Whether a new master is chosen, and not recorded yet.
@@ -140,17 +147,6 @@ fn found_by_majority<T>(see: &See<'_>, find: impl Fn(&PeerReport) -> Option<T>) 
 
 fn is_shut_out(knowledge: &Knowledge) -> bool {
     knowledge.master().is_some_and(|master| master.how() == How::Auth)
-}
-
-/// Whether the master is dead for a majority, and counts as alive here because it refuses this node's login.
-fn misses_death(see: &See<'_>) -> bool {
-    // This node sees a crash for itself, with its next connection.
-    let death = |report: &PeerReport| {
-        report.death_of(&see.record.master).filter(|death| *death != Death::Refusing)
-    };
-    see.record.status == Status::Active
-        && is_shut_out(see)
-        && found_by_majority(see, death).is_some()
 }
 
 /// An instance that this node misses for a repair.

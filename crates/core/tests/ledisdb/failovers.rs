@@ -193,3 +193,17 @@ fn replicas_take_a_full_copy_of_a_replica_with_another_log_that_is_promoted_by_f
     assert_eq!((desk.master(), desk.copy(2)), (2, None));
     assert!(desk.copy(3).is_some() && !desk.told(3).contains(&"follow"));
 }
+
+#[test]
+fn a_failover_does_not_wait_for_the_replicas_of_a_new_master_that_is_a_replica_again() {
+    let mut desk = Desk::new();
+    desk.server(3).is_deaf = true;
+    desk.kill(1);
+    assert_eq!((desk.master(), desk.of_kind(Kind::Failover).len()), (2, 0));
+    // It restarts between two probes, and its flags name the old master.
+    desk.starts(2, Some(1));
+    desk.handle(Event::Ended { addr: addr(2) });
+    desk.pass(10);
+    let reasons: Vec<_> = desk.of_kind(Kind::Failover).iter().map(|entry| &entry.reason).collect();
+    assert!(matches!(reasons[..], [why] if why.contains("became a replica")), "{reasons:?}");
+}

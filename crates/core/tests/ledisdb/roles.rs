@@ -130,3 +130,20 @@ fn a_second_master_refuses_writes_while_another_server_is_being_parted() {
     desk.pass(3000);
     assert_eq!((desk.told(3), desk.copy(1)), (vec!["copy"], None));
 }
+
+#[test]
+fn a_replica_that_was_a_master_while_no_node_led_has_to_copy_although_it_follows_again() {
+    let mut desk = Desk::new();
+    desk.handle(Event::Leadership(Leadership::None));
+    desk.server(2).follows = None;
+    desk.writes(2);
+    desk.writes(1);
+    desk.writes(3);
+    desk.pass(500);
+    desk.kill(2);
+    desk.starts(2, Some(1));
+    desk.pass(500);
+    desk.lead();
+    desk.pass(3000);
+    assert_eq!((desk.told(2), desk.told(3)), (vec!["copy"], vec![]));
+}

@@ -14,6 +14,7 @@ pub(crate) use failover_core::instance::{Facts, Flavor, Link, ReplicationId, Rol
 pub(crate) use failover_core::node::{GroupName, Leadership, NodeId, Token};
 pub(crate) use failover_core::notice::{Notice, What};
 pub(crate) use failover_core::policy::Policy;
+use failover_core::record::GroupEntry;
 pub(crate) use failover_core::record::{Change, HookEvent, Outcome, Phase, Record};
 pub(crate) use failover_core::time::Time;
 pub(crate) use failover_core::view::{How, State};
@@ -205,6 +206,14 @@ impl Desk {
     pub(crate) fn handle(&mut self, event: Event) {
         self.fleet.handle(self.now, event);
         self.drain();
+    }
+
+    /// Another node has committed this entry.
+    pub(crate) fn commit(&mut self, group: GroupName, entry: GroupEntry) {
+        let (expect, entry) = (self.fleet.record().revision(&group), Some(entry.into()));
+        let change =
+            Change { group, expect, what: "the scene is set".to_owned(), entry, history: None };
+        self.handle(Event::Committed { id: None, changes: vec![change] });
     }
 
     /// What a server of this group reports now.

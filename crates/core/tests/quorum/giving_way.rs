@@ -1,5 +1,7 @@
 //! The leader lacks the files or ports for a connection to the master, or does not reach other nodes or a faulty server.
 
+use failover_core::record::{GroupEntry, Saga};
+
 use super::desk::*;
 
 fn lose_connection(mut desk: Desk) -> Desk {
@@ -173,9 +175,9 @@ fn it_gives_way_at_once_if_a_master_that_refuses_its_login_has_lost_its_data() {
     assert_eq!(desk.asked, ["b", "c"].map(node));
     let missed = ["b", "c"].map(|by| {
         desk.testify(by, 1, desk.now, Some(Death::Emptied));
-        desk.fleet.missed_for_repair(desk.now, &group())
+        desk.fleet.misses_death(desk.now, &group())
     });
-    assert_eq!(missed, [None, Some(addr(MASTER))]);
+    assert_eq!(missed, [false, true]);
 }
 
 #[test]
@@ -189,7 +191,7 @@ fn it_keeps_leading_while_the_group_is_paused() {
 
 #[test]
 fn it_gives_way_if_a_master_that_refuses_its_login_is_silent_for_the_others() {
-    for (death, missed) in [(Death::Unreachable, Some(addr(MASTER))), (Death::Refusing, None)] {
+    for (death, missed) in [(Death::Unreachable, true), (Death::Refusing, false)] {
         let mut desk = missing(MASTER, Server::Denies);
         desk.pass(3_000);
         desk.handle(Event::Hinted { group: group() });
@@ -200,6 +202,42 @@ fn it_gives_way_if_a_master_that_refuses_its_login_is_silent_for_the_others() {
                 desk.testify(&by.to_string(), 1, desk.now, Some(death));
             }
         }
-        assert_eq!(desk.fleet.missed_for_repair(desk.now, &group()), missed);
+        assert_eq!(desk.fleet.misses_death(desk.now, &group()), missed);
+    }
+}
+
+#[test]
+fn it_keeps_leading_until_the_new_master_of_another_group_is_recorded() {
+    let decided = Desk::new().decided_elsewhere();
+    let mut saga =
+        decided.entry(&group()).and_then(|entry| entry.saga.clone()).expect("it is open");
+    saga.target = addr(9);
+    for (phase, missed) in [(Phase::Decided, None), (Phase::Promoted, Some(OTHER))] {
+        let mut desk = missing(OTHER, Server::Unreachable);
+        let all = all_with(OTHER, following(REPLICA));
+        assert_eq!(
+            [(); 2].map(|()| missed_after_hint(&mut desk, [&all, &all])),
+            [None, Some(OTHER)]
+        );
+        desk.servers.insert(9, Server::Silent);
+        desk.slow = true;
+        let mut entry = GroupEntry::new(addr(9));
+        entry.saga = Some(Saga { phase, ..saga.clone() });
+        desk.commit(GroupName::from(&addr(9)), entry);
+        assert_eq!(desk.fleet.missed_for_repair(desk.now, &group()), missed.map(addr));
+    }
+}
+
+#[test]
+fn at_a_loopback_address_only_a_server_with_the_history_of_the_group_counts() {
+    for (history, missed) in [("h", Some(LOCAL)), ("another", None)] {
+        let mut desk = missing(LOCAL, replica(up()));
+        desk.servers.insert(MASTER, master(&[REPLICA, OTHER, LOCAL]));
+        desk.pass(3_000);
+        desk.servers.insert(LOCAL, Server::Refuses);
+        let mut all = all_with(LOCAL, following(REPLICA));
+        let (facts, _) = all[3].facts.as_mut().expect("it was read");
+        facts.replication_id = Some(ReplicationId(history.into()));
+        assert_eq!([(); 2].map(|()| missed_after_hint(&mut desk, [&all, &all])), [None, missed]);
     }
 }

@@ -1,7 +1,5 @@
 //! Servers that only another node reaches: a master at the address of the old one, and a replica that has the only data.
 
-use std::sync::Arc;
-
 use failover_core::record::{GivenRule, GroupEntry, Known, Rule};
 
 use crate::desk::*;
@@ -39,10 +37,7 @@ fn with_old_master(server: Server) -> Desk {
 }
 
 fn commit(desk: &mut Desk, group: GroupName, entry: GroupEntry) {
-    let (expect, entry) = (desk.fleet.record().revision(&group), Some(Arc::new(entry)));
-    let change =
-        Change { group, expect, what: "the scene is set".to_owned(), entry, history: None };
-    desk.handle(Event::Committed { id: None, changes: vec![change] });
+    desk.commit(group, entry);
     desk.pass(5_000);
 }
 

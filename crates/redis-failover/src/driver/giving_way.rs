@@ -60,6 +60,17 @@ impl Driver {
         }
     }
 
+    /// A master that refuses the login tells this node nothing about its data.
+    pub(super) fn give_way_if_shut_out(&self, turns: &mut GivingWay, group: &GroupName) {
+        let now = self.clock.now();
+        if now >= turns.next_at && self.fleet.misses_death(now, group) {
+            self.give_way(
+                turns,
+                &format!("the master of {group} has failed, and refuses the login of this one"),
+            );
+        }
+    }
+
     /// Most repairs need the leader's own connection to the servers.
     pub(super) fn give_way_for_repair(&self, turns: &mut GivingWay, group: &GroupName) {
         let now = self.clock.now();
