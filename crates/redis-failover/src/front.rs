@@ -20,7 +20,7 @@ use tokio_util::either::Either;
 
 use crate::config::FrontConfig;
 use crate::feed::Feed;
-use crate::listen::{IncomingConnection, Listener, WITHOUT_TLS};
+use crate::listen::{ClientLimit, IncomingConnection, Listener, WITHOUT_TLS};
 use crate::open_files::front_clients_max;
 use crate::redis::Logins;
 use crate::thread_priority;
@@ -230,16 +230,11 @@ async fn accept(
     if let Ok(addr) = listener.local_addr() {
         tracing::info!("clients of the group {group} are served at {addr}");
     }
-    let what = format!("the front of the group {group}");
-    let (places, mut failures) = (Arc::new(()), 0);
+    let limit = ClientLimit::new(format!("the front of the group {group}"), clients_max);
+    let mut failures = 0;
     loop {
-        let arrival = listener.accept(&what, &mut failures).await;
-        if Arc::strong_count(&places) <= clients_max {
-            let counted = (Arc::clone(&counter), Arc::clone(&places));
-            tokio::spawn(serve_client(front.clone(), arrival, counted));
-        } else {
-            tokio::spawn(arrival.refuse());
-        }
+        let (arrival, place) = limit.accept(&listener, &mut failures).await;
+        tokio::spawn(serve_client(front.clone(), arrival, (Arc::clone(&counter), place)));
     }
 }
 

@@ -4,13 +4,13 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::either::Either;
 
 use crate::config::ListenAddr;
@@ -38,6 +38,9 @@ pub(crate) const WITHOUT_TLS: &str = "-ERR this port requires TLS: connect with 
 /// Maximum time for sending such a refusal.
 const REFUSAL_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// The pause between two warnings that clients are refused.
+const REFUSAL_WARNING_PAUSE: Duration = Duration::from_secs(60);
+
 /// The connected clients. Each connection holds a copy of its counter.
 #[derive(Debug, Default)]
 pub(crate) struct Connections {
@@ -51,6 +54,46 @@ impl Connections {
     pub(crate) fn counts(&self) -> [(&'static str, usize); 3] {
         [("http", &self.http), ("sentinel", &self.sentinel), ("redis", &self.front)]
             .map(|(name, counter)| (name, Arc::strong_count(counter) - 1))
+    }
+}
+
+/// Limits the clients of one service in the Redis protocol, over all of its addresses.
+#[derive(Debug)]
+pub(crate) struct ClientLimit {
+    /// Its name in the log.
+    service: String,
+    clients_max: usize,
+    places: Arc<()>,
+    warned_at: Mutex<Option<Instant>>,
+}
+
+impl ClientLimit {
+    pub(crate) fn new(service: String, clients_max: usize) -> Self {
+        Self { service, clients_max, places: Arc::default(), warned_at: Mutex::default() }
+    }
+
+    /// Waits for the next client that fits, and refuses the others. The client counts until the second value is dropped.
+    pub(crate) async fn accept(
+        &self,
+        listener: &Listener,
+        failures: &mut u32,
+    ) -> (IncomingConnection, Arc<()>) {
+        let Self { service, clients_max, places, warned_at } = self;
+        loop {
+            let arrival = listener.accept(service, failures).await;
+            if Arc::strong_count(places) <= *clients_max {
+                return (arrival, Arc::clone(places));
+            }
+            tokio::spawn(arrival.refuse());
+            let mut warned_at = warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+            if warned_at.is_none_or(|at| at.elapsed() >= REFUSAL_WARNING_PAUSE) {
+                *warned_at = Some(Instant::now());
+                tracing::warn!(
+                    "{service} refuses new clients, because {clients_max} are connected: raise the limit of open files, or \
+                     spread the clients over more processes"
+                );
+            }
+        }
     }
 }
 
@@ -170,7 +213,7 @@ impl IncomingConnection {
 
     /// Tells a client of the Redis protocol that there are too many clients, so that it tries another address. Without
     /// that it would wait in the queue of the system.
-    pub(crate) async fn refuse(self) {
+    async fn refuse(self) {
         let refusal = async {
             let mut client = self.handshake(WITHOUT_TLS).await?;
             client.write_all(b"-ERR max number of clients reached\r\n").await?;

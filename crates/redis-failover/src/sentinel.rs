@@ -50,14 +50,13 @@ use failover_core::time::Time;
 use failover_core::view::GroupView;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{broadcast, oneshot, watch};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::cluster::Cluster;
 use crate::config::ListenAddr;
 use crate::feed::Feed;
 use crate::hooks;
-use crate::listen::Listener;
+use crate::listen::{ClientLimit, Listener};
 use crate::open_files::clients_max;
 use crate::published::Published;
 use crate::redis::Logins;
@@ -298,37 +297,29 @@ fn serve_connections(
 }
 
 async fn accept_all(endpoint: Endpoint, context: Arc<SentinelState>) {
-    let places: Vec<ListenSlot> = std::iter::once(endpoint.first).chain(endpoint.more).collect();
-    let connections_max = context.connections_max / places.len();
-    let accepting = places.into_iter().map(|place| accept(place, &context, connections_max));
+    let limit =
+        ClientLimit::new("the port for Sentinel clients".to_owned(), context.connections_max);
+    let places = std::iter::once(endpoint.first).chain(endpoint.more);
+    let accepting = places.map(|place| accept(place, &context, &limit));
     futures_util::future::join_all(accepting).await;
 }
 
-async fn accept(place: ListenSlot, context: &Arc<SentinelState>, connections_max: usize) {
+async fn accept(place: ListenSlot, context: &Arc<SentinelState>, limit: &ClientLimit) {
     let listener = place.listener().await;
     if let Ok(addr) = listener.local_addr() {
         context.port.store(addr.port(), Ordering::Relaxed);
         tracing::info!("Sentinel clients are answered at {addr}");
     }
-    let mut connections = JoinSet::new();
     let mut failures = 0;
     loop {
-        tokio::select! {
-            Some(_) = connections.join_next() => {}
-            arrival = listener.accept("the port for Sentinel clients", &mut failures) => {
-                match connections.len() < connections_max {
-                    true => {
-                        let context = Arc::clone(context);
-                        let counted = Arc::clone(&context.published.connections().sentinel);
-                        connections.spawn(async move {
-                            let _counted = counted;
-                            serve::client(arrival, context).await;
-                        })
-                    }
-                    false => connections.spawn(arrival.refuse()),
-                };
-            }
-        }
+        let (arrival, place) = limit.accept(&listener, &mut failures).await;
+        let counted = (place, Arc::clone(&context.published.connections().sentinel));
+        let context = Arc::clone(context);
+        // The task ends with the runtime of this thread at the latest.
+        tokio::spawn(async move {
+            let _counted = counted;
+            serve::client(arrival, context).await;
+        });
     }
 }
 

@@ -1,4 +1,4 @@
-//! Clients that speak TLS with the program.
+//! The listeners of the program: clients that speak TLS, and too many clients.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -218,4 +218,25 @@ fn a_flood_of_clients_with_tls_does_not_hold_up_a_failover() {
     let gap = read("/v1/history")["history"][0]["write_gap_ms"].clone();
     println!("writable again after {gap} ms");
     assert!(gap.as_f64().is_some_and(|gap| gap < FLOOD_GAP_MAX_MS), "{gap}");
+}
+
+#[test]
+fn all_addresses_for_sentinel_clients_share_one_limit_and_the_log_says_when_it_is_reached() {
+    let (port, dir, binary) = (Port::take(), common::temporary_dir(), Daemon::binary());
+    let path = dir.path().join("sentinel.conf");
+    let text =
+        format!("port {}\nbind 127.0.0.1 127.0.0.2\ndir {}\n", port.number(), dir.path().display());
+    fs::write(&path, text).expect("it is ours");
+    let [binary, path] = [&binary, &path].map(|path| path.to_str().expect("it is ASCII"));
+    let args = ["--nofile=1024:1024", "--", binary, "--sentinel", path, "-broker=none"];
+    let daemon = Daemon::start_with("prlimit".as_ref(), &args, &[]);
+    let connect = |host| {
+        let mut client = redis::Client::open((host, port.number()))?.get_connection()?;
+        redis::cmd("PING").exec(&mut client).map(|()| client)
+    };
+    let mut clients: Vec<_> = (0..16).map(|_| connect("127.0.0.1").expect("it fits")).collect();
+    assert!(connect("127.0.0.2").is_err());
+    daemon.wait_for_log("refuses new clients, because 16 are connected", PATIENCE);
+    clients.pop();
+    wait_until("its place is free", PATIENCE, || connect("127.0.0.2").ok());
 }
