@@ -43,3 +43,34 @@ fn a_master_that_the_leader_does_not_reach_is_unfenced_when_its_last_replica_is_
         stage.group.replicas[0].restart();
     }
 }
+
+#[test]
+fn the_data_are_saved_if_the_master_restarts_empty_and_refuses_the_login_of_the_leader() {
+    common::store::on_each_broker(|agree| {
+        let (mut cluster, mut options) = (Cluster::plan_by(agree, 3), Options::new());
+        for node in 0..3 {
+            options = options.user(&format!("node{node}"), "on >secret ~* &* +@all");
+            cluster.set_for(node, &format!("-redis_user=node{node}"));
+            cluster.set_env(node, "REDIS_FAILOVER_REDIS_PASSWORD", "secret");
+        }
+        let mut group = Group::start_with(ServerKind::Redis, 1, &options);
+        group.master.fill(500);
+        let keys = group.master.cmd(&["DBSIZE"]);
+        let cluster = start_guard(
+            cluster,
+            &group,
+            &["-crash_down_time=5", "-max_down_time=5"],
+        );
+        // Its open connection keeps working.
+        group.master.cmd(&["ACL", "SETUSER", &format!("node{}", cluster.leader_of_all()), "off"]);
+        group.master.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "15"]);
+        group.master.cmd(&["CONFIG", "REWRITE"]);
+        group.master.kill9();
+        group.master.restart();
+        assert_eq!(
+            cluster.wait_for_failover(&group.master.addr())["cause"],
+            "MasterRestartedEmpty"
+        );
+        assert_eq!(group.replicas[0].cmd(&["DBSIZE"]), keys);
+    });
+}
