@@ -66,11 +66,13 @@ struct Newcomer<'a> {
     nonce: u64,
     list: &'a [Addr],
     began: Time,
+    /// Since when a majority has answered. If the network comes up late, the remaining nodes answer a moment after that.
+    majority_since: Option<Time>,
 }
 
 impl Newcomer<'_> {
     fn decide(
-        &self,
+        &mut self,
         last_answers: &BTreeMap<Addr, (Time, LastAnswer)>,
         now: Time,
     ) -> BootstrapStep {
@@ -100,7 +102,8 @@ impl Newcomer<'_> {
         }
         let all = fresh.len() == self.list.len();
         let majority = fresh.len() * 2 > self.list.len();
-        if !(all || majority && now.since(self.began) >= MAJORITY_WAIT) {
+        self.majority_since = majority.then(|| self.majority_since.unwrap_or(now));
+        if !all && self.majority_since.is_none_or(|since| now < since + MAJORITY_WAIT) {
             return BootstrapStep::Wait;
         }
         fresh.sort_by(|one, other| one.addr.cmp(&other.addr));
@@ -163,11 +166,12 @@ impl RaftBroker {
     ) -> Result<(), String> {
         let settings = &self.0.settings;
         let list = settings.initial_members();
-        let newcomer = Newcomer {
+        let mut newcomer = Newcomer {
             addr: &settings.addr,
             nonce: self.meta().nonce,
             list: &list,
             began: self.0.clock.now(),
+            majority_since: None,
         };
         let mut last_answers = BTreeMap::new();
         let mut hello = interval(HELLO_INTERVAL);
@@ -338,8 +342,13 @@ mod tests {
     /// The next step of one of three nodes, with store number 1 and start time 0.
     fn decide(own: u16, last_answers: &[(u16, u64, LastAnswer)], now: u64) -> BootstrapStep {
         let (addr_own, list) = (addr(own), [1, 2, 3].map(addr));
-        let newcomer =
-            Newcomer { addr: &addr_own, nonce: u64::from(own), list: &list, began: at(0) };
+        let mut newcomer = Newcomer {
+            addr: &addr_own,
+            nonce: u64::from(own),
+            list: &list,
+            began: at(0),
+            majority_since: Some(at(0)),
+        };
         let last_answers = last_answers
             .iter()
             .map(|(from, ms, last_answers)| (addr(*from), (at(*ms), last_answers.clone())))
@@ -393,6 +402,17 @@ mod tests {
     }
 
     #[test]
+    fn that_second_begins_when_the_majority_answers() {
+        let (own, list) = (addr(2), [1, 2, 3].map(addr));
+        let mut newcomer =
+            Newcomer { addr: &own, nonce: 2, list: &list, began: at(0), majority_since: None };
+        let waits = [5000, 5999, 6000].map(|ms| {
+            newcomer.decide(&[(addr(3), (at(ms), fresh(3)))].into(), at(ms)) == BootstrapStep::Wait
+        });
+        assert_eq!(waits, [true, true, false]);
+    }
+
+    #[test]
     fn no_cluster_is_founded_while_a_node_has_another_list() {
         let other = LastAnswer::Fresh(FreshNode { nonce: 2, list: vec![addr(1), addr(2)] });
         assert_eq!(decide(1, &[(2, 0, other), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
@@ -426,7 +446,13 @@ mod tests {
     #[test]
     fn a_waiting_node_says_what_it_waits_for() {
         let (own, list) = (addr(2), [1, 2, 3].map(addr));
-        let newcomer = Newcomer { addr: &own, nonce: 2, list: &list, began: at(0) };
+        let newcomer = Newcomer {
+            addr: &own,
+            nonce: 2,
+            list: &list,
+            began: at(0),
+            majority_since: Some(at(0)),
+        };
         let waits_for = |last_answers: &[(u16, LastAnswer)], now| {
             let last_answers = last_answers
                 .iter()
