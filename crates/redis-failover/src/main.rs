@@ -3,6 +3,7 @@
 mod log;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use redis_failover::cli::{self, Doctor, Found, Job, Migrate, Parsed};
 use redis_failover::config::{BrokerKind, Config, ConfigError, ListenAddr};
@@ -61,6 +62,8 @@ fn main() -> ExitCode {
     };
     runtime.spawn(log.report_lost_lines());
     let ended = runtime.block_on(run(config, log.level()));
+    // A lookup at a silent name server cannot be cancelled.
+    runtime.shutdown_timeout(Duration::from_secs(1));
     // The log is ended first, so that its lines do not mix with the message.
     drop(log);
     match ended {

@@ -18,6 +18,8 @@ const RESOLVING_MAX: usize = 64;
 /// Maximum number of addresses of a name that are tried. `localhost` has two; a name with many belongs to a load
 /// balancer.
 const SOCKETS_MAX: usize = 4;
+/// Maximum number that are kept. One name may stand for all servers of a store, with IPv4 and IPv6.
+const SOCKETS_KEPT_MAX: usize = 32;
 
 /// Resolves names and keeps the answers.
 #[derive(Clone, Debug)]
@@ -43,21 +45,24 @@ impl Resolver {
     /// The addresses of a server, at least one, in the order in which they should be tried.
     pub(crate) async fn resolve(&self, addr: &Addr) -> Result<Vec<SocketAddr>, String> {
         let known = self.lock().get(addr).cloned();
-        if let Some(CachedName { sockets, is_stale: false, .. }) = known {
-            return Ok(sockets);
-        }
-        self.look_up(addr).await.or_else(|why| known.map(|known| known.sockets).ok_or(why))
+        let mut sockets = match known {
+            Some(known) if known.is_stale => self.look_up(addr).await.unwrap_or(known.sockets),
+            Some(known) => known.sockets,
+            None => self.look_up(addr).await?,
+        };
+        sockets.truncate(SOCKETS_MAX);
+        Ok(sockets)
     }
 
-    /// The same, but asks the name server each time. If there is an earlier answer, it waits only for `patience`.
+    /// All addresses of a name, as the name server gives them now. An earlier answer is used only if that takes longer than
+    /// `patience`: the address of a name that is gone may belong to another server.
     pub(crate) async fn resolve_anew(
         &self,
         addr: &Addr,
         patience: Duration,
     ) -> Result<Vec<SocketAddr>, String> {
         let Some(known) = self.lock().get(addr).cloned() else { return self.look_up(addr).await };
-        let found = tokio::time::timeout(patience, self.look_up(addr)).await;
-        Ok(found.ok().and_then(Result::ok).unwrap_or(known.sockets))
+        tokio::time::timeout(patience, self.look_up(addr)).await.unwrap_or(Ok(known.sockets))
     }
 
     /// Tries this address first from now on, because it accepted a connection.
@@ -92,7 +97,7 @@ impl Resolver {
             let lookup = tokio::spawn(async move {
                 let _permit = permit;
                 let found = tokio::net::lookup_host((addr.host(), addr.port())).await?;
-                let sockets: Vec<SocketAddr> = found.take(SOCKETS_MAX).collect();
+                let sockets: Vec<SocketAddr> = found.take(SOCKETS_KEPT_MAX).collect();
                 if !sockets.is_empty() {
                     let mut all = this.lock();
                     let known = all.entry(addr).or_default();

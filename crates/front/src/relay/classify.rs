@@ -14,7 +14,7 @@ use crate::words::{line, words};
 /// The kind of a frame from the server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum FrameKind {
-    /// The reply to the oldest unanswered request.
+    /// The reply to the oldest unanswered request. An aborted transaction counts as an error.
     Answer { reply: OwedReply, is_error: bool },
     /// One of several confirmations that answer a request.
     Confirmation { is_last: bool },

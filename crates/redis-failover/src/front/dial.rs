@@ -13,7 +13,7 @@ use failover_core::addr::Addr;
 use failover_core::node::GroupName;
 use failover_front::{Connection, NotOpened, Stream, connect_tcp};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::either::Either;
 
 use crate::redis::Logins;
@@ -139,28 +139,28 @@ async fn connect_tls(tls: &Tls, addr: &str) -> Result<Stream, DialError> {
         }
         None => error.into(),
     };
-    let agreeing = async {
-        // Try twice: a server that requires a client certificate closes every connection after the handshake, but a dying
-        // server closes only one.
-        for _ in 0..2 {
-            let mut stream = tls.connect(name, connect_tcp(addr).await?).await.map_err(failed)?;
-            match send_reset(&mut stream).await.map_err(failed) {
-                Ok(()) => return Ok(stream),
-                Err(DialError::Gone(_)) => {}
-                Err(failed) => return Err(failed),
-            }
-        }
-        let closed = || DialError::Gone("it closes the connection".to_owned());
-        Err(tls.why_ended().map_or_else(closed, DialError::Refused))
-    };
-    match timeout(TLS_TIMEOUT, agreeing).await {
-        Ok(agreed) => agreed.map(|stream| Either::Right(stream as Box<dyn Connection>)),
-        Err(_) => Err(DialError::Silent(format!(
+    let silent = |_| {
+        DialError::Silent(format!(
             "it accepts connections, but does not finish the TLS handshake within {} s: it hangs, or it does not speak \
              TLS at this port",
             TLS_TIMEOUT.as_secs()
-        ))),
+        ))
+    };
+    // Try twice: a server that requires a client certificate closes every connection after the handshake, but a dying
+    // server closes only one.
+    for _ in 0..2 {
+        let socket = connect_tcp(addr).await?;
+        let deadline = Instant::now() + TLS_TIMEOUT;
+        let agreed = timeout_at(deadline, tls.connect(name, socket)).await.map_err(silent)?;
+        let mut stream = agreed.map_err(failed)?;
+        match timeout_at(deadline, send_reset(&mut stream)).await.map_err(silent)?.map_err(failed) {
+            Ok(()) => return Ok(Either::Right(stream as Box<dyn Connection>)),
+            Err(DialError::Gone(_)) => {}
+            Err(failed) => return Err(failed),
+        }
     }
+    let closed = || DialError::Gone("it closes the connection".to_owned());
+    Err(tls.why_ended().map_or_else(closed, DialError::Refused))
 }
 
 /// Sends `RESET`. Any reply, even an error, shows that the server accepted the connection. `RESET` also ends a login by
