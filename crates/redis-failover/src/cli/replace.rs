@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 use super::consent::{self, Consent, Preview};
 use super::history::cost;
 use super::nodes::{self, Nodes, segment};
+use super::ours::OurGroup;
 use super::output::{self, Output, Tone};
 use super::table::{Text, wrapped};
 use super::{Environment, Exit, Failure, Job, Parsed};
@@ -97,6 +98,7 @@ pub(super) fn read(
                 return Ok(Exit::Done);
             }
             consent.ask(&plan, output)?;
+            check_master(&nodes, &planned.group, &planned.old_master).await?;
             // A switchover waits for the replica that the user confirmed. A failover promotes the best replica, which may be
             // a different one.
             if kind == "switchover" {
@@ -116,6 +118,19 @@ pub(super) fn read(
         }
         Ok(Exit::Done)
     })))
+}
+
+/// The nodes or another person may have replaced the master while the user read the plan.
+async fn check_master(nodes: &Nodes, group: &str, planned: &str) -> Result<(), Failure> {
+    let master = OurGroup::get(nodes, group).await?.master.to_string();
+    if master == planned {
+        return Ok(());
+    }
+    let why = format!(
+        "nothing was changed: {master} has replaced {planned} since the plan was shown; see {}",
+        command_line(&["history", group])
+    );
+    Err(Failure::new(Exit::Refused, why))
 }
 
 impl ReplacementReport {

@@ -141,6 +141,24 @@ test('a reason that also says why nothing is done is shown once', async () => {
   assert.equal(shown.split(words).length, 2, shown);
 });
 
+test('a plan is not carried out if the master changed before it was confirmed', async () => {
+  const { master, replicas } = await rig.group(2);
+  const node = await guard({ cache: { master } });
+  const page = await rig.window();
+  await page.goto(node.url);
+  await until('both can take over', async () =>
+    (await api(node, 'v1/groups/cache')).group.instances.filter(({ eligible }) => eligible).length === 2);
+  await row(page, 'cache').getByRole('link').click();
+  await page.getByRole('button', { name: 'Switch over…' }).click();
+  const act = dialog(page).getByRole('button', { name: 'Switch over to' });
+  const planned = await act.textContent();
+  const to = replicas.find(({ addr }) => !planned.endsWith(addr)).addr;
+  await api(node, 'v1/groups/cache/switchover', { method: 'POST', body: JSON.stringify({ to }) });
+  await act.click();
+  await dialog(page).getByText(`Nothing was changed: ${to} has replaced ${master.addr}`).waitFor();
+  assert.equal(await masterOf(node, 'cache'), to);
+});
+
 test('a switchover by mouse, and one by keyboard alone', async () => {
   const { master, replicas } = await rig.group(1);
   const node = await guard({ cache: { master } });

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::common::child::{self, Owned};
 use crate::common::daemon::Ended;
 use crate::common::ports::Port;
-use crate::common::scenario::wait_for_diagnosis;
+use crate::common::scenario::{wait_for_diagnosis, wait_for_failover};
 use crate::common::{Cluster, Daemon, Group, PATIENCE, ServerKind, wait_until};
 
 /// Runs a command against these nodes, without a terminal.
@@ -378,6 +378,22 @@ fn a_command_at_a_terminal_asks_for_confirmation() {
         assert!(shown.contains(words) && shown.contains(status), "{shown}");
     }
     daemon.wait_for_master(&group.replicas[0].addr(), PATIENCE);
+}
+
+#[test]
+fn a_plan_is_not_carried_out_if_the_master_changed_before_it_was_confirmed() {
+    let mut group = Group::start(ServerKind::Redis, 2);
+    let daemon = guard(&group, &[]);
+    let (nodes, name) = (daemon.http().to_string(), group.master.addr());
+    let mut terminal =
+        Terminal::run(&format!("{} failover {name} --force", Daemon::binary().display()), &nodes);
+    terminal.wait_for("Continue? [y/N]");
+    group.master.kill9();
+    wait_for_failover(&daemon, &name);
+    terminal.press("y\n");
+    let shown = terminal.end();
+    assert_eq!(daemon.group(&name).expect("it is known")["epoch"], 1, "{shown}");
+    assert!(shown.contains("nothing was changed") && shown.contains("status 3"), "{shown}");
 }
 
 #[test]

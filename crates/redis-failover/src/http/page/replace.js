@@ -1,6 +1,6 @@
 // Another master: switchover and failover, each with the dry run of the node first.
 
-import { send, within } from './api.js';
+import { get, send, within } from './api.js';
 import { ask, choice, tick } from './dialog.js';
 import { exact, size } from './words.js';
 
@@ -37,8 +37,14 @@ async function prepare(group, kind, wish, verb) {
     steps: draft.plan,
     warnings: draft.warnings,
     verb: `${verb} to ${to}`,
-    // Use the replica that was shown, even if another one is the best now.
-    act: async () => ended(await send('POST', path, { ...wish, to }), group, draft.warnings),
+    act: async () => {
+      const { master } = (await get(within(group.name))).group;
+      if (master !== draft.old_master) {
+        throw new Error(`Nothing was changed: ${master} has replaced ${draft.old_master} since the plan was shown.`);
+      }
+      // Use the replica that was shown, even if another one is the best now.
+      return ended(await send('POST', path, { ...wish, to }), group, draft.warnings);
+    },
   };
 }
 

@@ -56,11 +56,7 @@ fn the_data_are_saved_if_the_master_restarts_empty_and_refuses_the_login_of_the_
         let mut group = Group::start_with(ServerKind::Redis, 1, &options);
         group.master.fill(500);
         let keys = group.master.cmd(&["DBSIZE"]);
-        let cluster = start_guard(
-            cluster,
-            &group,
-            &["-crash_down_time=5", "-max_down_time=5"],
-        );
+        let cluster = start_guard(cluster, &group, &["-crash_down_time=5", "-max_down_time=5"]);
         // Its open connection keeps working.
         group.master.cmd(&["ACL", "SETUSER", &format!("node{}", cluster.leader_of_all()), "off"]);
         group.master.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "15"]);
