@@ -135,14 +135,13 @@ pub struct InstanceView {
     /// Since when.
     #[serde(serialize_with = "rfc3339::serialize")]
     pub since_at: Time,
-    /// The master that it reports to follow; `None` for a master. For Sentinel clients, and not part of the HTTP API.
-    #[serde(skip)]
+    /// The master that it reports to follow; `None` for a master.
     pub follows: Option<Addr>,
     /// Its offset when it was last read.
     pub offset: Option<u64>,
     /// How far it was behind the most advanced instance.
     pub lag_bytes: Option<u64>,
-    /// Its link to its master: `up` or `down`. A replica with the data of a server outside the group has none.
+    /// Its link to its master: `up` or `down`.
     pub link: Option<&'static str>,
     /// For how long the link has been down.
     pub link_down_ms: Option<u64>,

@@ -5,14 +5,11 @@
 
 mod dial;
 
-use std::borrow::Cow;
 use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
-use failover_core::view::{GroupView, State, StatusView};
 use futures_util::FutureExt as _;
-use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -23,6 +20,7 @@ use crate::feed::Feed;
 use crate::listen::{ClientLimit, IncomingConnection, Listener, WITHOUT_TLS};
 use crate::open_files::front_clients_max;
 use crate::redis::Logins;
+use crate::routed_group::{ChangeStatus, RoutedGroup};
 use crate::thread_priority;
 use crate::tls::Certificates;
 use dial::ServerDialer;
@@ -35,63 +33,6 @@ const CLIENTS_MAX: usize = 50_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for the election of a leader and the registration of the groups.
 const GROUP_PATIENCE: Duration = Duration::from_secs(5);
-
-/// The part of a group that determines the route. The fields are those of the HTTP API.
-#[derive(Clone, Debug, Deserialize)]
-pub(crate) struct RoutedGroup {
-    master: Arc<str>,
-    status: ChangeStatus,
-    instances: Vec<RoutedInstance>,
-}
-
-/// Whether a change of master is in progress, including the reconfiguration of replicas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum ChangeStatus {
-    FailingOver,
-    SwitchingOver,
-    #[serde(other)]
-    Settled,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-struct RoutedInstance {
-    addr: Arc<str>,
-    role: Cow<'static, str>,
-    state: State,
-    link: Option<Cow<'static, str>>,
-    lag_bytes: Option<u64>,
-}
-
-impl From<&GroupView> for RoutedGroup {
-    fn from(group: &GroupView) -> Self {
-        let instances = group.instances.iter().map(|instance| RoutedInstance {
-            addr: instance.addr.to_string().into(),
-            role: instance.role.into(),
-            state: instance.state,
-            link: instance.link.map(Cow::from),
-            lag_bytes: instance.lag_bytes,
-        });
-        Self {
-            master: group.master.to_string().into(),
-            status: match group.status {
-                StatusView::FailingOver => ChangeStatus::FailingOver,
-                StatusView::SwitchingOver => ChangeStatus::SwitchingOver,
-                StatusView::Active | StatusView::Paused | StatusView::Halted => {
-                    ChangeStatus::Settled
-                }
-            },
-            instances: instances.collect(),
-        }
-    }
-}
-
-impl RoutedInstance {
-    /// Whether it answers as a replica and has a link to its master.
-    fn is_replica(&self) -> bool {
-        self.role == "replica" && self.state == State::Up && self.link.as_deref() == Some("up")
-    }
-}
 
 /// Derives the route from the state of a group.
 #[derive(Debug)]
@@ -120,24 +61,17 @@ impl RouteUpdater {
 
     /// Updates the route from the current state of the group.
     pub(crate) fn update(&mut self, group: RoutedGroup) {
-        let RoutedGroup { master, status, instances } = group;
+        let replicas = group.readable(self.max_lag_bytes).collect();
+        let RoutedGroup { master, status, .. } = group;
         let is_replaced = status != ChangeStatus::Settled;
         if !is_replaced {
             self.settled = Some(Arc::clone(&master));
         }
-        let is_in_step = |lag: Option<u64>| match self.max_lag_bytes {
-            0 => true,
-            max => lag.is_some_and(|lag| lag <= max),
-        };
         let next = Route {
             // The new master already accepts writes while the replicas are still being reconfigured.
             is_changing: is_replaced && self.settled.as_ref() == Some(&master),
             master: Some(master),
-            replicas: instances
-                .into_iter()
-                .filter(|instance| instance.is_replica() && is_in_step(instance.lag_bytes))
-                .map(|instance| instance.addr)
-                .collect(),
+            replicas,
         };
         self.route.send_if_modified(|route| {
             let is_news = *route != next;
@@ -250,22 +184,17 @@ async fn serve_client(front: Front, arrival: IncomingConnection, counted: (Arc<(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn seen(master: &str, is_replaced: bool) -> RoutedGroup {
-        let replica = |(addr, lag_bytes): (&str, _)| RoutedInstance {
-            addr: addr.into(),
-            role: "replica".into(),
-            state: State::Up,
-            link: Some("up".into()),
-            lag_bytes,
-        };
-        let replicas = [("r:1", Some(5)), ("r:2", Some(50)), ("r:3", None)];
-        RoutedGroup {
-            master: master.into(),
-            status: if is_replaced { ChangeStatus::SwitchingOver } else { ChangeStatus::Settled },
-            instances: replicas.map(replica).into(),
-        }
+        let replicas = [("r:1", Some(5)), ("r:2", Some(50)), ("r:3", None)].map(|(addr, lag)| {
+json!({ "addr": addr, "role": "replica", "state": "up", "link": "up", "lag_bytes": lag })
+});
+        let status = if is_replaced { "switching_over" } else { "active" };
+        let group = json!({ "master": master, "status": status, "instances": replicas });
+        serde_json::from_value(group).expect("it is a group")
     }
 
     #[test]

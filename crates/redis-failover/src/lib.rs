@@ -103,6 +103,7 @@ mod requests;
 mod reserved_port;
 mod resolve;
 mod restored;
+mod routed_group;
 mod sentinel;
 mod start_error;
 #[cfg(feature = "cli")]

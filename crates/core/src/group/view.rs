@@ -106,8 +106,6 @@ fn instance_view(see: &See<'_>, addr: &Addr, watch: &Watch) -> InstanceView {
     let (role, link) = match facts.map(|facts| &facts.role) {
         None => ("unknown", None),
         Some(Role::Master { .. }) => ("master", None),
-        // Clients read from replicas that have a link.
-        Some(Role::Replica { .. }) if see.follows_stranger(addr) => ("replica", None),
         Some(Role::Replica { link, .. }) => ("replica", Some(link)),
     };
     let eligible = see.eligible(addr);

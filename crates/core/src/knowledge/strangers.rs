@@ -136,14 +136,6 @@ impl See<'_> {
         })
     }
 
-    /// Whether a replica has its data from a server outside the group.
-    pub(crate) fn follows_stranger(&self, addr: &Addr) -> bool {
-        let follows_other = |facts| !self.follows_recorded(addr, facts);
-        self.record.confirmed
-            && self.is_unrelated(addr)
-            && self.facts_of(addr).is_some_and(follows_other)
-    }
-
     /// Whether a server has the group's history, or follows one of its members. An address that was only listed, or that a
     /// registration passed through, may be the master of another group.
     fn is_related(&self, facts: &Facts) -> bool {

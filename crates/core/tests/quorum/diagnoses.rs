@@ -114,17 +114,3 @@ fn a_master_is_not_said_to_accept_connections_and_to_be_unreachable_at_once() {
     let why = desk.view().diagnosis.reason;
     assert!(why.contains("is unreachable now (no answer)") && !why.contains("accepts"), "{why}");
 }
-
-#[test]
-fn a_replica_with_the_data_of_a_server_outside_the_group_is_shown_without_a_link() {
-    for (of, history, link) in
-        [(9, "theirs", None), (9, "h", Some("up")), (MASTER, "new", Some("up"))]
-    {
-        let mut desk = Desk::new();
-        desk.restarted = Some(OTHER);
-        desk.of_history.insert(OTHER, history.to_owned());
-        desk.servers.insert(OTHER, Server::Is(Role::Replica { master: addr(of), link: up() }));
-        desk.pass(2_000);
-        assert_eq!(desk.view().instances[2].link, link, "{of} {history}");
-    }
-}

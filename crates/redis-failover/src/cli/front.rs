@@ -16,8 +16,9 @@ use super::events::EventSource;
 use super::nodes::{self, Nodes, segment};
 use super::{Environment, Exit, Failure, Job, Parsed};
 use crate::config::{ConfigError, Draft, FrontConfig, Given, Origin, Setting, Value};
-use crate::front::{RouteUpdater, RoutedGroup, for_group, serve};
+use crate::front::{RouteUpdater, for_group, serve};
 use crate::redis::{Login, Logins, LoginsByGroup};
+use crate::routed_group::RoutedGroup;
 
 const LISTEN: &str = "listen";
 const GROUP: &str = "group";

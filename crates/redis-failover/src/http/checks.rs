@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::health::LOOP_STALL_MAX;
 use super::reply::{self, Problem};
 use super::{ApiState, STALE_MAX};
+use crate::routed_group::RoutedGroup;
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ServerRole"))]
@@ -57,7 +58,9 @@ pub(super) async fn replica(
             Some("it is the master".to_owned())
         } else if instance.state != view::State::Up {
             Some("it is not up".to_owned())
-        } else if instance.link != Some("up") {
+        } else if instance.link != Some("up")
+            || RoutedGroup::from(group).follows_stranger(&addr.to_string())
+        {
             Some(format!("it has no link to {}", group.master))
         } else if let (Some(limit), Some(lag)) = (lag, instance.lag_bytes)
             && lag > limit

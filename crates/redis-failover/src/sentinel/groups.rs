@@ -9,6 +9,7 @@ use super::maps::{self, SharedFields};
 use super::reply::{ClientReply, Proto, put_array_head};
 use super::request::text;
 use crate::broker::MemberRole;
+use crate::routed_group::RoutedGroup;
 
 pub(super) fn role(context: &SentinelState) -> ClientReply {
     let names = context.groups().into_iter().map(|group| group.name.to_string());
@@ -51,7 +52,7 @@ fn has_other_data(group: &GroupView, instance: &InstanceView) -> bool {
     instance.state == State::Up
         && match instance.role {
             "master" => group.diagnosis.name == Diagnosis::TwoMasters.name(),
-            "replica" => instance.link.is_none(),
+            "replica" => RoutedGroup::from(group).follows_stranger(&instance.addr.to_string()),
             _ => false,
         }
 }

@@ -73,9 +73,9 @@ export function stateOf(instance, group) {
   if (instance.state !== 'up') return instance.state;
   if (instance.addr === group.master) return instance.role === 'master' ? 'writable' : `is a ${instance.role}`;
   if (instance.role === 'master') return 'is a master too';
-  if (instance.link === null) return 'follows a server outside the group';
   if (instance.link === 'down') {
     return instance.link_down_ms === null ? 'is not linked' : `link down for ${duration(instance.link_down_ms)}`;
   }
+  if (instance.lag_bytes === null && instance.follows) return `follows ${instance.follows}`;
   return instance.lag_bytes ? `${size(instance.lag_bytes, group.flavor)} behind` : 'in sync';
 }

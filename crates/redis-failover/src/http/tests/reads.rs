@@ -38,7 +38,7 @@ fn full_group_json() -> Value {
         "quorum": 1,
         "instances": [{
             "addr": "[::1]:6380", "role": "replica", "state": "up", "how": "replied",
-            "since_at": "1970-01-01T00:00:02.000Z", "offset": 90, "lag_bytes": 10,
+            "since_at": "1970-01-01T00:00:02.000Z", "follows": "[::1]:6379", "offset": 90, "lag_bytes": 10,
             "link": "up", "link_down_ms": 0, "priority": 100, "run_id": "run",
             "replication_id": "repl", "version": "7.0.15", "rule": "prefer", "location": "here",
             "eligible": true, "not_eligible_because": null,
