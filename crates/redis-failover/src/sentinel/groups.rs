@@ -34,8 +34,9 @@ pub(super) fn replicas(context: &SentinelState, proto: Proto, name: &str) -> Cli
     let policies = context.policies.load();
     let policy = policies.in_force(&group);
     let hidden = context.published.unannounced();
+    let routed = RoutedGroup::from(&*group);
     let is_listed = |replica: &&InstanceView| {
-        !hidden.contains(&replica.addr) && !has_other_data(&group, replica)
+        !hidden.contains(&replica.addr) && !has_other_data(&group, &routed, replica)
     };
     let replicas: Vec<&InstanceView> = replicas_of(&group).filter(is_listed).collect();
     let mut out = BytesMut::new();
@@ -48,11 +49,11 @@ pub(super) fn replicas(context: &SentinelState, proto: Proto, name: &str) -> Cli
 
 /// Whether an instance is a second master, or the replica of a server outside the group. Clients read from every listed one
 /// that is up, and such a server may be left alone for days.
-fn has_other_data(group: &GroupView, instance: &InstanceView) -> bool {
+fn has_other_data(group: &GroupView, routed: &RoutedGroup, instance: &InstanceView) -> bool {
     instance.state == State::Up
         && match instance.role {
             "master" => group.diagnosis.name == Diagnosis::TwoMasters.name(),
-            "replica" => RoutedGroup::from(group).follows_stranger(&instance.addr.to_string()),
+            "replica" => routed.follows_stranger(&instance.addr.to_string()),
             _ => false,
         }
 }
