@@ -16,7 +16,8 @@ struct Node {
     dispatcher: Dispatcher,
     receivers: EventReceivers,
     dir: tempfile::TempDir,
-    _stop: watch::Sender<bool>,
+    stop: watch::Sender<bool>,
+    work: tokio::task::JoinHandle<()>,
 }
 
 impl Node {
@@ -36,13 +37,15 @@ impl Node {
         let (node, clock) = (NodeId::new("a"), Clock::start());
         let broker = Broker::Solo { node: node.clone() };
         let (events, receivers) = Events::channel();
-        let (_stop, stop) = watch::channel(false);
+        let (stop, stopped) = watch::channel(false);
         let groups = crate::published::Published::new(node.clone(), broker.clone(), clock).into();
-        let (dispatcher, work) =
-            Dispatcher::open(hooks, HookContext { node, clock, broker, events, groups, stop });
-        tokio::spawn(work);
+        let (dispatcher, work) = Dispatcher::open(
+            hooks,
+            HookContext { node, clock, broker, events, groups, stop: stopped },
+        );
+        let work = tokio::spawn(work);
         dispatcher.set_leader_token(Some(Token(1)));
-        Self { dispatcher, receivers, dir, _stop }
+        Self { dispatcher, receivers, dir, stop, work }
     }
 
     fn notify(&self, times: u64) {
@@ -97,8 +100,14 @@ async fn sixteen_notifications_run_at_once_and_256_wait() {
     node.notify(300);
     node.wait_for(|hook| (hook.queued, hook.failed) == (16 + 256, 300 - 16 - 256)).await;
     node.wait_for(|_| node.runs(ScriptKind::Notification).len() == 16).await;
+    // Wait as long as one or two runs take, to check that no further script starts.
+    sleep(Duration::from_millis(100)).await;
+    assert_eq!(node.runs(ScriptKind::Notification).len(), 16);
+    assert_eq!(node.dispatcher.views().all()[0].delivered, 0);
     node.go();
     node.wait_for(|hook| hook.delivered == 16 + 256).await;
+    node.stop.send_replace(true);
+    timeout(Duration::from_secs(5), node.work).await.expect("it ends").expect("it does not panic");
 }
 
 #[tokio::test]
