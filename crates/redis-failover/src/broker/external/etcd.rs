@@ -50,7 +50,7 @@ pub(crate) struct EtcdPlace {
     /// The requested lease; the servers may grant a longer one.
     pub(crate) lease_ttl: Duration,
     pub(crate) login: Option<(String, SecretString)>,
-    /// Outlives the sessions, so that a new one needs no name server.
+    /// Outlives the sessions, so that a new one can use the addresses that were found before.
     resolver: Resolver,
 }
 
