@@ -9,8 +9,8 @@
 # not have them. The script is fast when everything is installed, and safe to run twice at once. Services of the
 # packages are not started, and not enabled for the next boot.
 #
-# Debian has no LedisDB. Unless there is a `ledis-server` already, Go builds the one that ledisdb/go.mod names, into
-# /usr/local/bin.
+# Debian has no LedisDB. Unless there is a `ledis-server` already, Go builds the one that ledisdb/go.mod names, with the
+# fixes in ledisdb/races.sed, into /usr/local/bin.
 #
 # The tests use iproute2 to create and partition networks, which requires root.
 #
@@ -176,7 +176,6 @@ add_backports() {
 
 # --- Installing ----------------------------------------------------------------------------------
 
-# Without the two lines that can freeze a replica (see docs/ledisdb.md), because tests would fail at random.
 build_ledisdb() {
     command -v go >/dev/null || apt install --yes --no-install-recommends golang-go ca-certificates || return 1
     say "building LedisDB"
@@ -184,9 +183,9 @@ build_ledisdb() {
         module=github.com/ledisdb/ledisdb
         work=$(mktemp -d) || exit
         trap 'rm -rf "$work"' EXIT
-        cp "$(dirname "${BASH_SOURCE[0]}")"/ledisdb/go.{mod,sum} "$work" && cd "$work" && go mod download "$module" &&
+        cp "$(dirname "${BASH_SOURCE[0]}")"/ledisdb/* "$work" && cd "$work" && go mod download "$module" &&
             cp -r --no-preserve=mode "$(go list -m -f '{{.Dir}}' "$module")" source &&
-            sed -i '/var t bytes.Buffer/,/dumpReplication(&t)/d' source/server/replication.go &&
+            sed -i -f races.sed source/server/replication.go &&
             go mod edit -replace "$module=./source" &&
             CGO_ENABLED=0 go build -buildvcs=false -o /usr/local/bin/ledis-server "$module/cmd/ledis-server"
     )
