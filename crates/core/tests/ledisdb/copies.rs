@@ -270,3 +270,29 @@ fn a_repair_whose_command_blocks_the_server_is_retried_less_and_less_often() {
         assert_eq!(desk.told(3), ["copy"; 5], "each one makes the master write all its data");
     }
 }
+
+/// A copy empties the log. Its replicas would then ask for entries without a pause, and a command can crash them meanwhile.
+#[test]
+fn an_old_master_takes_its_copy_after_the_replicas_that_still_follow_it() {
+    let mut desk = Desk::new();
+    (desk.server(2).follows, desk.server(2).offset) = (Some(3), 120);
+    desk.pass(3000);
+    desk.force_failover(2);
+    desk.pass(3000);
+    assert!(desk.server(1).read_only && !desk.told(1).contains(&"copy"));
+    assert_eq!(desk.told(3), ["copy"]);
+    desk.copied(3);
+    desk.pass(6000);
+    assert_eq!(desk.told(1), ["copy"]);
+}
+
+#[test]
+fn a_replica_that_refuses_to_leave_an_old_master_does_not_keep_it_from_its_copy() {
+    let mut desk = Desk::new();
+    (desk.server(2).follows, desk.server(2).offset) = (Some(3), 120);
+    desk.server(3).stays = true;
+    desk.pass(3000);
+    desk.force_failover(2);
+    desk.pass(3000);
+    assert_eq!(desk.told(1).last(), Some(&"copy"));
+}

@@ -279,7 +279,10 @@ fn a_replica_that_may_have_only_writes_from_after_the_loss_takes_a_full_copy() {
     blinks(&mut desk, 3);
     assert_eq!(desk.master(), 1);
     desk.pass(10);
-    assert_eq!((desk.master(), desk.told(3), desk.copy(3)), (2, vec![], Some(FullCopy::Owed)));
+    assert_eq!(
+        (desk.master(), desk.told(3), desk.copy(3)),
+        (2, vec!["copy"], Some(FullCopy::Told))
+    );
 }
 
 /// Server 2 has the data, and a rule forbids its promotion. Server 3 has only what the master took after its loss.

@@ -1,7 +1,7 @@
 //! Chooses the instance that is repaired next, and proposes that.
 
 use super::Repair;
-use super::copy::copy_decided;
+use super::copy::{copies_last, copy_decided};
 use super::defect::{Defect, Need};
 use super::drift::count_undone;
 use super::read_only::needs_read_only;
@@ -32,7 +32,7 @@ impl Repair {
             .collect();
         self.drifts
             .retain(|addr| defects.iter().any(|(of, defect)| *of == addr && defect.is_by_hand()));
-        let (mut because, mut chosen) = (Vec::new(), None);
+        let (mut because, mut chosen, mut last) = (Vec::new(), None, None);
         for (addr, defect) in defects {
             match self.check(plan, addr, defect) {
                 Err(why) => because.push(why),
@@ -40,6 +40,7 @@ impl Repair {
                     if need.kind == Kind::Demotion && see.policy.has(Mutation::NobodyDemoted) => {}
                 Ok(need)
                     if need.kind == Kind::Repair && see.policy.has(Mutation::NobodyRepointed) => {}
+                Ok(need) if copies_last(see, addr) => last = Some((addr, need)),
                 // A second master takes writes that will be lost; a replica of the wrong one only lags.
                 Ok(need) if chosen.is_none() || need.kind == Kind::Demotion => {
                     chosen = Some((addr, need));
@@ -47,7 +48,7 @@ impl Repair {
                 Ok(_) => {}
             }
         }
-        let Some((addr, need)) = chosen else {
+        let Some((addr, need)) = chosen.or(last) else {
             because.truncate(REASONS_MAX);
             return (!because.is_empty()).then(|| because.join("; "));
         };

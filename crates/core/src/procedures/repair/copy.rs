@@ -9,6 +9,7 @@ use super::{Next, Repair};
 use crate::action::Command;
 use crate::addr::Addr;
 use crate::instance::Facts;
+use crate::knowledge::See;
 use crate::plan::Plan;
 use crate::plan::copies::Copied;
 use crate::record::FullCopy;
@@ -159,6 +160,18 @@ pub(super) fn copy_decided(plan: &Plan<'_>, addr: &Addr) -> Option<FullCopy> {
         None | Some(FullCopy::Owed) => false,
     });
     Some(if parts { FullCopy::Parted } else { FullCopy::Owed })
+}
+
+/// Whether an instance is a former master that refuses writes and still has replicas. A copy empties its log. They would then ask
+/// it for entries without a pause, and the command that repairs them can crash them in that state. A replica that has more than it
+/// is in that state already, and its data should be the last to go.
+pub(super) fn copies_last(see: &See<'_>, addr: &Addr) -> bool {
+    let Some(old) = see.watches.current_master(addr) else { return false };
+    let others = see.others().filter_map(|(_, watch)| watch.current());
+    let replicas = others.filter(|facts| see.record.followed_by(facts) == Some(addr));
+    old.read_only
+        && see.copy_state(addr) == Some(FullCopy::Owed)
+        && replicas.map(|facts| facts.offset).max().is_some_and(|most| most <= old.offset)
 }
 
 /// Whether a command detached an instance from its master as a step of its repair. Records the step if so.
