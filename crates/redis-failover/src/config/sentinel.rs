@@ -141,11 +141,12 @@ impl SentinelFile {
             let more = self.listen.iter().skip(1);
             config.sentinel_more_addrs = more.map(|(addr, _)| addr.clone()).collect();
         }
+        config.notes = self.node.notes;
         if config.sentinel_password_file.is_none() {
+            config.notes.extend(self.node.users.conflict());
             config.sentinel_users = self.node.users.all();
         }
         config.script_limits.dir = self.dir;
-        config.notes = self.node.notes;
         if let Some(at) = self.node.clients_speak_tls
             && !self.node.allows_no_certificate
             && config.tls.client_ca_file.is_none()

@@ -63,7 +63,7 @@ impl NodeDirectives {
             }
             "bind" => self.binds.clone_from(&line.args),
             "protected-mode" => self.is_protected = is_yes(single_arg(line)?)?,
-            "requirepass" => self.users.set_requirepass(&single_arg(line)?.text),
+            "requirepass" => self.users.set_requirepass(single_arg(line)?),
             "user" => self.users.add(&line.args)?,
             "loglevel" => {
                 let level = single_arg(line)?;
@@ -150,11 +150,15 @@ impl NodeDirectives {
             None => (PORT, start),
         };
         let mut addrs = Vec::new();
+        let binds = |host| self.binds.iter().any(|word| word.text.trim_start_matches('-') == host);
         for word in &self.binds {
             // A leading dash marks an address that may not exist on this host.
             let host = word.text.trim_start_matches('-');
             let text = match host {
+                "" => return Ok(Vec::new()),
                 "*" | "::*" => format!(":{port}"),
+                // Our socket for `::` includes IPv4, so only one of the two could be opened.
+                "0.0.0.0" if binds("::") => format!(":{port}"),
                 host if host.contains(':') => format!("[{host}]:{port}"),
                 host => format!("{host}:{port}"),
             };

@@ -289,3 +289,37 @@ fn protected_mode_that_does_not_hold_is_named() {
     assert!(!is_named("protected-mode yes\nbind 127.0.0.1 -::1"));
     assert!(!is_named("protected-mode yes\nbind 10.0.0.1\nrequirepass x"));
 }
+
+#[test]
+fn the_default_user_overrides_requirepass_unless_a_password_is_appended_to_an_open_one() {
+    for (text, same_as, note) in [
+        ("user default on >b +@all\nrequirepass a", "requirepass b", Some("is ignored")),
+        ("requirepass a\nuser default on >b +@all", "requirepass b", Some("is ignored")),
+        ("user default on >b +@all\nrequirepass \"\"", "requirepass b", None),
+        ("user default on >a >b +@all\nrequirepass a", "user default on >a >b +@all", None),
+        ("user default off\nrequirepass a", "user default off", Some("is ignored")),
+        ("user default off\nrequirepass \"\"", "user default off", None),
+        ("requirepass a\nuser default on nopass +@all", "port 1", Some("need no password")),
+        ("user default on nopass +@all\nrequirepass a", "requirepass a", Some("need the password")),
+        ("requirepass a\nuser ops off", "user ops off\nuser default on >a +@all", None),
+    ] {
+        let [config, same] = [text, same_as].map(|text| load(text, CLUSTER).expect("it is valid"));
+        assert_eq!(config.sentinel_users, same.sentinel_users, "{text}");
+        let notes = config.notes.concat();
+        assert!(note.map_or(notes.is_empty(), |note| notes.contains(note)), "{text}: {notes}");
+    }
+}
+
+#[test]
+fn both_wildcards_are_one_listener_and_an_empty_bind_is_none() {
+    for (text, expected) in [
+        ("bind 0.0.0.0 ::", Some(":26379")),
+        ("bind -:: 0.0.0.0", Some(":26379")),
+        ("bind 0.0.0.0", Some("0.0.0.0:26379")),
+        ("bind \"\"", None),
+    ] {
+        let config = load(text, CLUSTER).expect("it is valid");
+        assert_eq!(config.sentinel_addr.map(|addr| addr.to_string()).as_deref(), expected);
+        assert!(config.sentinel_more_addrs.is_empty(), "{text}");
+    }
+}

@@ -5,23 +5,35 @@ use std::collections::BTreeMap;
 use sha2::{Digest as _, Sha256};
 
 use super::lines::Word;
-use crate::config::{ConfigError, SentinelUser};
+use crate::config::{ConfigError, Origin, SentinelUser};
 
 /// The user of a client that sends no user name.
 const DEFAULT: &str = "default";
 
-/// The users by their names.
+/// The logins of a file.
 #[derive(Debug, Default)]
-pub(super) struct Users(BTreeMap<String, SentinelUser>);
+pub(super) struct Users {
+    /// The `user` lines by their names.
+    lines: BTreeMap<String, SentinelUser>,
+    requirepass: Option<Requirepass>,
+}
+
+#[derive(Debug)]
+struct Requirepass {
+    digest: [u8; 32],
+    at: Origin,
+    /// No line `user default` follows it.
+    is_last: bool,
+}
 
 impl Users {
     /// `requirepass`: the password of the default user; an empty one clears it.
-    pub(super) fn set_requirepass(&mut self, password: &str) {
-        let user = self.0.entry(DEFAULT.to_owned()).or_insert_with(default_user);
-        user.digests = match password {
-            "" => None,
-            password => Some(vec![Sha256::digest(password).into()]),
-        };
+    pub(super) fn set_requirepass(&mut self, password: &Word) {
+        self.requirepass = (!password.text.is_empty()).then(|| Requirepass {
+            digest: Sha256::digest(&password.text).into(),
+            at: password.at.clone(),
+            is_last: true,
+        });
     }
 
     /// `user NAME RULE …`, as Redis writes it or as people do.
@@ -76,19 +88,46 @@ impl Users {
         if !is_on || !may_read {
             user.digests = Some(Vec::new());
         }
-        self.0.insert(user.name.clone(), user);
+        if let Some(requirepass) = &mut self.requirepass {
+            requirepass.is_last &= user.name != DEFAULT;
+        }
+        self.lines.insert(user.name.clone(), user);
         Ok(())
+    }
+
+    /// As in Sentinel, `user default` overrides `requirepass`, wherever it stands. One exception: a password that was appended
+    /// below a user without one applies, because somebody relies on it.
+    fn default_in_force(&self) -> SentinelUser {
+        let mut user = self.lines.get(DEFAULT).cloned().unwrap_or_else(default_user);
+        if let Some(Requirepass { digest, is_last: true, .. }) = self.requirepass {
+            user.digests.get_or_insert(vec![digest]);
+        }
+        user
+    }
+
+    /// A note if `requirepass` and `user default` disagree.
+    pub(super) fn conflict(&self) -> Option<String> {
+        let Requirepass { digest, at, is_last } = self.requirepass.as_ref()?;
+        let effect = match &self.lines.get(DEFAULT)?.digests {
+            Some(digests) if digests.contains(digest) => return None,
+            Some(_) => "requirepass is ignored, as by Sentinel",
+            None if *is_last => "clients need the password, although Sentinel did not ask for it",
+            None => "clients need no password, as with Sentinel",
+        };
+        Some(format!(
+            "{at}: requirepass differs from the line \"user default\", and {effect}: remove one of the two lines"
+        ))
     }
 
     /// Whether a client needs no password.
     pub(super) fn is_open(&self) -> bool {
-        self.0.get(DEFAULT).is_none_or(|user| user.digests.is_none())
+        self.default_in_force().digests.is_none()
     }
 
     /// All users; empty if access is unrestricted, as in a file without these lines.
     pub(super) fn all(mut self) -> Vec<SentinelUser> {
-        self.0.entry(DEFAULT.to_owned()).or_insert_with(default_user);
-        let users: Vec<SentinelUser> = self.0.into_values().collect();
+        self.lines.insert(DEFAULT.to_owned(), self.default_in_force());
+        let users: Vec<SentinelUser> = self.lines.into_values().collect();
         if users == [default_user()] { Vec::new() } else { users }
     }
 }
