@@ -3,7 +3,7 @@
 //! A new node first receives the log without a vote, and becomes a voter when it is up to date. If a leader stops in
 //! the middle of a change, the next one completes it, but does not remove a member that the new node was to replace.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
@@ -12,16 +12,17 @@ use failover_core::node::Token;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use tokio::sync::MutexGuard;
+use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::bootstrap::RepeatedMessage;
 use super::message::{MemberAnswer, MemberCall};
-use super::types::{MemberId, RaftMember, name};
+use super::types::{MemberId, RaftMember, format_addrs, name};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::{MemberRole, MemberView, NotChanged};
 
-/// Maximum time for a new node to answer the invitation.
-const INVITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time for a node to answer a greeting or an invitation.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time until a new member is up to date.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A new member with at most this number of missing entries is up to date.
@@ -116,7 +117,47 @@ impl RaftBroker {
         if voters.is_disjoint(&ids) {
             return running.change(ChangeMembers::RemoveNodes(ids)).await;
         }
-        running.change(ChangeMembers::ReplaceAllVoters(&voters - &ids)).await
+        let rest = &voters - &ids;
+        // Without their majority the change can be neither completed nor taken back, and nothing else is agreed meanwhile.
+        self.reach_majority(&running, &rest).await.map_err(|silent| {
+            refused(format!(
+                "{addr} was not removed, because the other members would have no majority, and no master could be replaced: \
+                 there is no answer from {}. First start or remove the members that do not answer",
+                format_addrs(&silent)
+            ))
+        })?;
+        running.change(ChangeMembers::ReplaceAllVoters(rest)).await
+    }
+
+    /// Asks these voters until most of them have answered.
+    ///
+    /// # Errors
+    /// Those that did not answer, if they are half or more.
+    async fn reach_majority(
+        &self,
+        running: &RunningRaft,
+        voters: &BTreeSet<MemberId>,
+    ) -> Result<(), Vec<Addr>> {
+        let members = running.raft.metrics().borrow().membership_config.clone();
+        let (mut silent, mut answers) = (BTreeMap::new(), JoinSet::new());
+        for (id, member) in members.nodes() {
+            if voters.contains(id) && *id != running.network.own {
+                let (this, addr) = (self.clone(), member.addr.clone());
+                silent.insert(*id, addr.clone());
+                answers.spawn(
+                    async move { this.call(&addr, &MemberCall::Hello, ANSWER_TIMEOUT).await },
+                );
+            }
+        }
+        while silent.len() * 2 >= voters.len() {
+            let Some(answer) = answers.join_next().await else {
+                return Err(silent.into_values().collect());
+            };
+            if let Ok(Ok(MemberAnswer::Member(status))) = answer {
+                silent.remove(&status.id);
+            }
+        }
+        Ok(())
     }
 
     /// Answers a node that has the address of a member and wants to vote.
@@ -178,7 +219,7 @@ impl RaftBroker {
         for addr in &self.0.settings.cluster {
             if running.members_at(addr).is_empty()
                 && let Ok(MemberAnswer::Fresh(_)) =
-                    self.call(addr, &MemberCall::Hello, INVITE_TIMEOUT).await
+                    self.call(addr, &MemberCall::Hello, ANSWER_TIMEOUT).await
             {
                 newcomers.push(addr.clone());
             }
@@ -214,7 +255,7 @@ impl RaftBroker {
         out: BTreeSet<MemberId>,
     ) -> Result<(), NotChanged> {
         let Some(cluster) = self.meta().cluster else { return Err(no_leader()) };
-        let id = match self.call(addr, &MemberCall::Invite(cluster), INVITE_TIMEOUT).await {
+        let id = match self.call(addr, &MemberCall::Invite(cluster), ANSWER_TIMEOUT).await {
             Ok(MemberAnswer::Joined(id)) => id,
             Ok(MemberAnswer::Refused(why)) => {
                 return Err(refused(format!("the node {addr} says: {why}")));

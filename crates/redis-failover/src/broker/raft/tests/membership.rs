@@ -88,3 +88,22 @@ async fn the_leader_can_remove_itself() {
     let mut removed = [leading];
     until("it does not lead", &mut removed, |nodes| nodes[0].leadership == Leadership::None).await;
 }
+
+/// Such a change can be neither completed nor taken back, and nothing else is agreed meanwhile.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_is_not_removed_if_the_rest_would_lack_a_majority() {
+    let dir = TempDir::new().expect("directory");
+    let addrs = addrs(3);
+    let mut nodes = patient_three(&addrs, &dir).await;
+    let dead = nodes.remove((leader(&nodes).expect("leader") + 1) % 3);
+    let gone = dead.addr().clone();
+    dead.end().await;
+    let leading = nodes[leader(&nodes).expect("leader")].broker.clone();
+    for node in &nodes {
+        let error = leading.remove(node.addr()).await.expect_err("one of two would be left");
+        assert_eq!(error.code, RefusalCode::Refused, "{error}");
+        assert!(error.message.contains(&format!("no answer from {gone}")), "{error}");
+    }
+    assert_eq!(leading.remove(&gone).await, Ok(()));
+    until("two are whole", &mut nodes, |nodes| whole(nodes, 1)).await;
+}
