@@ -161,12 +161,9 @@ impl RaftBroker {
         let config = Arc::new(config(&settings)?);
         let (dir, addr) = (settings.data_dir.clone(), settings.addr.clone());
         let opened = tokio::task::spawn_blocking(move || Store::open(&dir, &addr)).await;
-        let Opened { store, thread, mut meta } = opened
+        let Opened { store, thread, meta } = opened
             .map_err(|error| format!("the store was not opened: {error}"))?
             .map_err(|error| error.to_string())?;
-        if settings.removes_unlisted_members {
-            recover::recover(&store, &mut meta, &settings.initial_members()).await?;
-        }
         let (to_driver, events) = mpsc::channel(EVENTS_MAX);
         let (invites, invited) = mpsc::channel(INVITES_MAX);
         let this = Self(Arc::new(RaftInner {
@@ -189,6 +186,7 @@ impl RaftBroker {
             tasks: Mutex::default(),
         }));
         if this.meta().cluster.is_some() {
+            this.recover_if_asked().await?;
             this.start_raft().await?;
         } else {
             let newcomer = this.clone();

@@ -3,21 +3,21 @@
 //! A new node first receives the log without a vote, and becomes a voter when it is up to date. If a leader stops in
 //! the middle of a change, the next one completes it, but does not remove a member that the new node was to replace.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use failover_core::addr::Addr;
 use failover_core::event::RefusalCode;
 use failover_core::node::Token;
+use futures_util::future::join_all;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::{ChangeMembers, ServerState};
 use tokio::sync::MutexGuard;
-use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::bootstrap::RepeatedMessage;
 use super::message::{MemberAnswer, MemberCall};
-use super::types::{MemberId, RaftMember, format_addrs, name};
+use super::types::{MemberId, RaftMember, StoredMembership, format_addrs, name};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::{MemberRole, MemberView, NotChanged};
 
@@ -118,46 +118,34 @@ impl RaftBroker {
             return running.change(ChangeMembers::RemoveNodes(ids)).await;
         }
         let rest = &voters - &ids;
-        // Without their majority the change can be neither completed nor taken back, and nothing else is agreed meanwhile.
-        self.reach_majority(&running, &rest).await.map_err(|silent| {
-            refused(format!(
+        let members = running.raft.metrics().borrow().membership_config.clone();
+        let silent = self.not_answering(&members, &rest).await;
+        // Such a change can be neither completed nor taken back, and nothing else is agreed meanwhile.
+        if silent.len() * 2 >= rest.len() {
+            return Err(refused(format!(
                 "{addr} was not removed, because the other members would have no majority, and no master could be replaced: \
                  there is no answer from {}. First start or remove the members that do not answer",
-                format_addrs(&silent)
-            ))
-        })?;
+                format_addrs(silent)
+            )));
+        }
         running.change(ChangeMembers::ReplaceAllVoters(rest)).await
     }
 
-    /// Asks these voters until most of them have answered.
-    ///
-    /// # Errors
-    /// Those that did not answer, if they are half or more.
-    async fn reach_majority(
+    /// Asks some of the members, and returns those that do not answer as members of this cluster.
+    pub(super) async fn not_answering<'a>(
         &self,
-        running: &RunningRaft,
-        voters: &BTreeSet<MemberId>,
-    ) -> Result<(), Vec<Addr>> {
-        let members = running.raft.metrics().borrow().membership_config.clone();
-        let (mut silent, mut answers) = (BTreeMap::new(), JoinSet::new());
-        for (id, member) in members.nodes() {
-            if voters.contains(id) && *id != running.network.own {
-                let (this, addr) = (self.clone(), member.addr.clone());
-                silent.insert(*id, addr.clone());
-                answers.spawn(
-                    async move { this.call(&addr, &MemberCall::Hello, ANSWER_TIMEOUT).await },
-                );
-            }
-        }
-        while silent.len() * 2 >= voters.len() {
-            let Some(answer) = answers.join_next().await else {
-                return Err(silent.into_values().collect());
-            };
-            if let Ok(Ok(MemberAnswer::Member(status))) = answer {
-                silent.remove(&status.id);
-            }
-        }
-        Ok(())
+        members: &'a StoredMembership,
+        asked: &BTreeSet<MemberId>,
+    ) -> Vec<&'a Addr> {
+        let meta = self.meta();
+        let cluster = meta.cluster.map(|cluster| cluster.id);
+        let others = members.nodes().filter(|(id, _)| asked.contains(id) && **id != meta.id);
+        let answers = join_all(others.map(|(id, RaftMember { addr })| async move {
+            let answer = self.call(addr, &MemberCall::Hello, ANSWER_TIMEOUT).await;
+            let Ok(MemberAnswer::Member(about)) = answer else { return Some(addr) };
+            (about.id != *id || Some(about.cluster.id) != cluster).then_some(addr)
+        }));
+        answers.await.into_iter().flatten().collect()
     }
 
     /// Answers a node that has the address of a member and wants to vote.

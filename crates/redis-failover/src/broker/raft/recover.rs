@@ -14,33 +14,83 @@ use sha2::{Digest, Sha256};
 use super::machine::{ReplayedStore, replay};
 use super::store::{Meta, Store};
 use super::types::{MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, format_addrs};
+use super::{RaftBroker, lock};
+
+impl RaftBroker {
+    /// Removes the members that are not in the list, if the settings say so. A majority that still runs is not removed, because
+    /// it would go on as a second cluster.
+    ///
+    /// # Errors
+    /// A sentence, if the store cannot be read or written.
+    pub(super) async fn recover_if_asked(&self) -> Result<(), String> {
+        if !self.0.settings.removes_unlisted_members {
+            return Ok(());
+        }
+        let store = self.store().ok_or("the node is stopping")?;
+        let (replayed, list) = (replay(&store)?, self.0.settings.initial_members());
+        let saved = &replayed.membership;
+        let unlisted = unlisted_voters(saved, &list);
+        let silent = self.not_answering(saved, &unlisted.keys().copied().collect()).await;
+        if (unlisted.len() - silent.len()) * 2 > saved.voter_ids().count() {
+            tracing::warn!(
+                "raft_cluster_state = new is ignored, because {} would go on as a second cluster: set it to existing, or \
+                 stop those nodes and start this one again",
+                format_addrs(unlisted.into_values())
+            );
+            return Ok(());
+        }
+        let mut meta = self.meta();
+        recover(&store, replayed, &mut meta, &list).await?;
+        *lock(&self.0.meta) = meta;
+        Ok(())
+    }
+
+    /// A sentence, if the setting would remove members at the next start.
+    pub(super) fn next_start_problem(&self) -> Option<String> {
+        let running = self.running().filter(|_| self.0.settings.removes_unlisted_members)?;
+        let members = running.raft.metrics().borrow().membership_config.clone();
+        let unlisted = unlisted_voters(&members, &self.0.settings.initial_members());
+        (!unlisted.is_empty()).then(|| {
+            format!(
+                "raft_cluster_state is new, and raft_cluster lacks {}, so the next start of this node can split the \
+                 cluster: set it to existing, and restart this node",
+                format_addrs(unlisted.into_values())
+            )
+        })
+    }
+}
+
+fn unlisted_voters<'a>(
+    members: &'a StoredMembership,
+    list: &[Addr],
+) -> BTreeMap<MemberId, &'a Addr> {
+    let with_addr = |id| Some((id, &members.membership().get_node(&id)?.addr));
+    members.voter_ids().filter_map(with_addr).filter(|(_, addr)| !list.contains(addr)).collect()
+}
 
 /// Removes all members that are not in the list. Does nothing if there are none.
-///
-/// # Errors
-/// A sentence, if the store cannot be read or written.
-pub(super) async fn recover(store: &Store, meta: &mut Meta, list: &[Addr]) -> Result<(), String> {
-    let ReplayedStore { record, last, mut rest, all, membership: saved } = replay(store)?;
+async fn recover(
+    store: &Store,
+    replayed: ReplayedStore,
+    meta: &mut Meta,
+    list: &[Addr],
+) -> Result<(), String> {
+    let ReplayedStore { record, last, mut rest, all, membership: saved } = replayed;
     let Some(cluster) = &mut meta.cluster else { return Ok(()) };
-    let voters: BTreeMap<MemberId, RaftMember> = saved
-        .voter_ids()
-        .filter_map(|id| Some((id, saved.membership().get_node(&id)?.clone())))
-        .collect();
-    let cut_off: Vec<&Addr> =
-        voters.values().map(|member| &member.addr).filter(|addr| !list.contains(addr)).collect();
+    let cut_off = unlisted_voters(&saved, list);
     if cut_off.is_empty() {
         return Ok(());
     }
-    let mut members: BTreeMap<MemberId, RaftMember> = voters
-        .iter()
-        .filter(|(_, member)| list.contains(&member.addr))
-        .map(|(id, member)| (*id, member.clone()))
+    let mut members: BTreeMap<MemberId, RaftMember> = saved
+        .voter_ids()
+        .filter(|id| !cut_off.contains_key(id))
+        .filter_map(|id| Some((id, saved.membership().get_node(&id)?.clone())))
         .collect();
     members.insert(meta.id, RaftMember { addr: meta.addr.clone() });
     tracing::warn!(
         groups = all.len(),
         "raft_cluster_state = new: the record is kept, {} are cut off, and the members are {} now",
-        format_addrs(cut_off),
+        format_addrs(cut_off.into_values()),
         format_addrs(members.values().map(|member| &member.addr)),
     );
 

@@ -92,7 +92,7 @@ impl RaftBroker {
             return Some(why);
         }
         if self.age().is_some_and(|age| age < REFUSED_AGE_MAX) {
-            return self.other_cluster_problem();
+            return self.other_cluster_problem().or_else(|| self.next_start_problem());
         }
         let Some(running) = self.running() else {
             let unknown =

@@ -107,3 +107,35 @@ async fn a_member_is_not_removed_if_the_rest_would_lack_a_majority() {
     assert_eq!(leading.remove(&gone).await, Ok(()));
     until("two are whole", &mut nodes, |nodes| whole(nodes, 1)).await;
 }
+
+/// The added members would go on as a second cluster, and both would act on the groups.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_setting_that_is_left_from_a_recovery_is_reported_and_cuts_off_no_running_majority() {
+    let dir = TempDir::new().expect("directory");
+    let addrs = addrs(3);
+    let survivor =
+        || RaftSettings { removes_unlisted_members: true, ..patient(&addrs[0], &addrs[..1], &dir) };
+    let mut nodes = vec![start(survivor()).await];
+    agree(&mut nodes, &[change("first", 0)]).await;
+    assert_eq!(nodes[0].broker.problem(), None);
+    for addr in &addrs[1..] {
+        let leading = nodes[leader(&nodes).expect("leader")].broker.clone();
+        nodes.push(start(patient(addr, &addrs[..1], &dir)).await);
+        assert_eq!(leading.add(addr, None).await, Ok(()));
+        until("it is a member", &mut nodes, |nodes| whole(nodes, 1)).await;
+    }
+
+    nodes.remove(0).end().await;
+    nodes.insert(0, start(survivor()).await);
+    until("they are one cluster", &mut nodes, |nodes| whole(nodes, 1)).await;
+    until("it names the setting", &mut nodes, |nodes| {
+        nodes[0].broker.problem().is_some_and(|why| why.contains("raft_cluster_state"))
+    })
+    .await;
+
+    for node in nodes {
+        node.end().await;
+    }
+    let mut alone = [start(survivor()).await];
+    until("it recovers once the others are gone", &mut alone, |nodes| whole(nodes, 1)).await;
+}
