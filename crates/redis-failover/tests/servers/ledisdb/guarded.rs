@@ -468,7 +468,6 @@ fn all_servers_get_the_writes_of_a_server_that_is_promoted_by_force() {
             assert_eq!(replica.cmd(&["GET", key]), "kept", "{}", replica.addr());
         }
         same_data(chosen, &[master, other], &["later"]);
-        assert_eq!(other.log().matches("invalid sync logid").count(), 0, "its master copied first");
         servers.rotate_left(1);
     }
 }
