@@ -9,20 +9,19 @@ use std::time::Duration;
 use failover_core::addr::Addr;
 use failover_core::event::RefusalCode;
 use failover_core::node::Token;
-use futures_util::future::join_all;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{ChangeMembers, ServerState};
+use openraft::{ChangeMembers, RaftMetrics, ServerState};
 use tokio::sync::MutexGuard;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::bootstrap::RepeatedMessage;
 use super::message::{MemberAnswer, MemberCall};
-use super::types::{MemberId, RaftMember, StoredMembership, format_addrs, name};
+use super::types::{Batch, MemberId, RaftMember, format_addrs, name};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::{MemberRole, MemberView, NotChanged};
 
-/// Maximum time for a node to answer a greeting or an invitation.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time for a node to answer.
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time until a new member is up to date.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A new member with at most this number of missing entries is up to date.
@@ -118,34 +117,8 @@ impl RaftBroker {
             return running.change(ChangeMembers::RemoveNodes(ids)).await;
         }
         let rest = &voters - &ids;
-        let members = running.raft.metrics().borrow().membership_config.clone();
-        let silent = self.not_answering(&members, &rest).await;
-        // Such a change can be neither completed nor taken back, and nothing else is agreed meanwhile.
-        if silent.len() * 2 >= rest.len() {
-            return Err(refused(format!(
-                "{addr} was not removed, because the other members would have no majority, and no master could be replaced: \
-                 there is no answer from {}. First start or remove the members that do not answer",
-                format_addrs(silent)
-            )));
-        }
+        running.check_majority(&rest, addr).await?;
         running.change(ChangeMembers::ReplaceAllVoters(rest)).await
-    }
-
-    /// Asks some of the members, and returns those that do not answer as members of this cluster.
-    pub(super) async fn not_answering<'a>(
-        &self,
-        members: &'a StoredMembership,
-        asked: &BTreeSet<MemberId>,
-    ) -> Vec<&'a Addr> {
-        let meta = self.meta();
-        let cluster = meta.cluster.map(|cluster| cluster.id);
-        let others = members.nodes().filter(|(id, _)| asked.contains(id) && **id != meta.id);
-        let answers = join_all(others.map(|(id, RaftMember { addr })| async move {
-            let answer = self.call(addr, &MemberCall::Hello, ANSWER_TIMEOUT).await;
-            let Ok(MemberAnswer::Member(about)) = answer else { return Some(addr) };
-            (about.id != *id || Some(about.cluster.id) != cluster).then_some(addr)
-        }));
-        answers.await.into_iter().flatten().collect()
     }
 
     /// Answers a node that has the address of a member and wants to vote.
@@ -336,6 +309,33 @@ impl RunningRaft {
         let learner = membership.learner_ids().next();
         let learner = learner.and_then(|id| Some((id, membership.get_node(&id)?.addr.clone())));
         (membership.get_joint_config().len() > 1, learner)
+    }
+
+    /// Checks that most of the voters that remain after a removal store an empty entry. Without them the removal could be neither
+    /// completed nor taken back, and nothing else would be agreed. An answer is not enough, because a disk may hang.
+    async fn check_majority(
+        &self,
+        rest: &BTreeSet<MemberId>,
+        removed: &Addr,
+    ) -> Result<(), NotChanged> {
+        let write = self.raft.client_write(Batch { proposals: Vec::new().into() });
+        let Ok(Ok(written)) = timeout(AGREE_TIMEOUT, write).await else { return Err(no_leader()) };
+        let behind = |seen: &RaftMetrics<MemberId, RaftMember>| -> Vec<Addr> {
+            let stored = |id| seen.replication.as_ref().and_then(|all| *all.get(id)?);
+            let voters = seen.membership_config.nodes().filter(|(id, _)| rest.contains(id));
+            let behind = voters.filter(|(id, _)| stored(*id) < Some(written.log_id));
+            behind.map(|(_, member)| member.addr.clone()).collect()
+        };
+        let wait = self.raft.wait(Some(ANSWER_TIMEOUT));
+        if wait.metrics(|seen| behind(seen).len() * 2 < rest.len(), "a majority").await.is_ok() {
+            return Ok(());
+        }
+        self.token().ok_or_else(no_leader)?;
+        Err(refused(format!(
+            "{removed} was not removed, because the other members would have no majority, and no master could be replaced: \
+             a test write was not confirmed by {}. First repair or remove the members that do not work",
+            format_addrs(&behind(&self.raft.metrics().borrow()))
+        )))
     }
 
     /// Adds a node without a vote, and then as a voter.

@@ -8,10 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use failover_core::addr::Addr;
+use futures_util::future::join_all;
 use openraft::{EntryPayload, Membership};
 use sha2::{Digest, Sha256};
 
+use super::bootstrap::LastAnswer;
 use super::machine::{ReplayedStore, replay};
+use super::members::ANSWER_TIMEOUT;
 use super::store::{Meta, Store};
 use super::types::{MemberId, RaftMember, SnapshotMeta, StoredMembership, Vote, format_addrs};
 use super::{RaftBroker, lock};
@@ -30,8 +33,8 @@ impl RaftBroker {
         let (replayed, list) = (replay(&store)?, self.0.settings.initial_members());
         let saved = &replayed.membership;
         let unlisted = unlisted_voters(saved, &list);
-        let silent = self.not_answering(saved, &unlisted.keys().copied().collect()).await;
-        if (unlisted.len() - silent.len()) * 2 > saved.voter_ids().count() {
+        let runs = join_all(unlisted.iter().map(|(id, addr)| self.is_running(*id, addr))).await;
+        if runs.into_iter().filter(|runs| *runs).count() * 2 > saved.voter_ids().count() {
             tracing::warn!(
                 "raft_cluster_state = new is ignored, because {} would go on as a second cluster: set it to existing, or \
                  stop those nodes and start this one again",
@@ -43,6 +46,13 @@ impl RaftBroker {
         recover(&store, replayed, &mut meta, &list).await?;
         *lock(&self.0.meta) = meta;
         Ok(())
+    }
+
+    /// Whether a node answers as this member of this cluster.
+    async fn is_running(&self, id: MemberId, addr: &Addr) -> bool {
+        let answer = self.hello(addr, ANSWER_TIMEOUT).await;
+        let Some((_, LastAnswer::Member(about))) = answer else { return false };
+        about.id == id && self.meta().cluster.is_some_and(|own| own.id == about.cluster.id)
     }
 
     /// A sentence, if the setting would remove members at the next start.

@@ -97,12 +97,13 @@ async fn a_member_is_not_removed_if_the_rest_would_lack_a_majority() {
     let mut nodes = patient_three(&addrs, &dir).await;
     let dead = nodes.remove((leader(&nodes).expect("leader") + 1) % 3);
     let gone = dead.addr().clone();
-    dead.end().await;
+    // It still accepts connections, and answers everything but Raft.
+    dead.broker.stop().await;
     let leading = nodes[leader(&nodes).expect("leader")].broker.clone();
     for node in &nodes {
         let error = leading.remove(node.addr()).await.expect_err("one of two would be left");
         assert_eq!(error.code, RefusalCode::Refused, "{error}");
-        assert!(error.message.contains(&format!("no answer from {gone}")), "{error}");
+        assert!(error.message.contains(&format!("not confirmed by {gone}.")), "{error}");
     }
     assert_eq!(leading.remove(&gone).await, Ok(()));
     until("two are whole", &mut nodes, |nodes| whole(nodes, 1)).await;
