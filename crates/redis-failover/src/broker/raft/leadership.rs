@@ -8,7 +8,7 @@ use std::time::Duration;
 use failover_core::event::Event;
 use failover_core::node::{Leadership, NodeId, Token};
 use failover_core::time::Time;
-use openraft::{RaftMetrics, ServerState};
+use openraft::ServerState;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 
@@ -18,7 +18,7 @@ use super::pre_vote::PreVote;
 use super::runtime::CHECK_INTERVAL;
 use super::silence::{ElectionDelay, Silence};
 use super::store::DiskFailure;
-use super::types::{LogId, MemberId, Raft, RaftMember, StoredMembership, name};
+use super::types::{LogId, MemberId, MemberMetrics, Raft, StoredMembership, name};
 use crate::broker::Ended;
 
 /// Longest pause between two checks while there is a leader that was heard a moment ago. With few groups, these checks
@@ -33,8 +33,6 @@ const PAUSED_SILENCE_FACTOR: u32 = 5;
 const ABANDON_ELECTIONS: u32 = 6;
 /// After this time without an answer, the leader reports a voter as absent. A node that is only restarted is not.
 const ABSENT_AFTER: Duration = Duration::from_secs(5);
-
-type MemberMetrics = RaftMetrics<MemberId, RaftMember>;
 
 /// A term that this node leads.
 struct LedTerm {

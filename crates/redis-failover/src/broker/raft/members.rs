@@ -10,13 +10,13 @@ use failover_core::addr::Addr;
 use failover_core::event::RefusalCode;
 use failover_core::node::Token;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::{ChangeMembers, RaftMetrics, ServerState};
+use openraft::{ChangeMembers, ServerState};
 use tokio::sync::MutexGuard;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::bootstrap::RepeatedMessage;
 use super::message::{MemberAnswer, MemberCall};
-use super::types::{Batch, MemberId, RaftMember, format_addrs, name};
+use super::types::{Batch, LogId, MemberId, MemberMetrics, RaftMember, format_addrs, name};
 use super::{RaftBroker, RunningRaft};
 use crate::broker::{MemberRole, MemberView, NotChanged};
 
@@ -50,7 +50,7 @@ impl RaftBroker {
                 let own = *id == network.own;
                 let heard = if own { Some(now) } else { network.contacts.last(*id) };
                 let age = heard.map(|heard| now.since(heard));
-                let replicated = seen.replication.as_ref().and_then(|all| *all.get(id)?);
+                let replicated = stored_by(&seen, *id);
                 MemberView {
                     id: name(member),
                     addr: Some(member.addr.clone()),
@@ -320,10 +320,9 @@ impl RunningRaft {
     ) -> Result<(), NotChanged> {
         let write = self.raft.client_write(Batch { proposals: Vec::new().into() });
         let Ok(Ok(written)) = timeout(AGREE_TIMEOUT, write).await else { return Err(no_leader()) };
-        let behind = |seen: &RaftMetrics<MemberId, RaftMember>| -> Vec<Addr> {
-            let stored = |id| seen.replication.as_ref().and_then(|all| *all.get(id)?);
+        let behind = |seen: &MemberMetrics| -> Vec<Addr> {
             let voters = seen.membership_config.nodes().filter(|(id, _)| rest.contains(id));
-            let behind = voters.filter(|(id, _)| stored(*id) < Some(written.log_id));
+            let behind = voters.filter(|(id, _)| stored_by(seen, **id) < Some(written.log_id));
             behind.map(|(_, member)| member.addr.clone()).collect()
         };
         let wait = self.raft.wait(Some(ANSWER_TIMEOUT));
@@ -377,7 +376,7 @@ impl RunningRaft {
             let (own, theirs) = {
                 let metrics = self.raft.metrics();
                 let seen = metrics.borrow();
-                let theirs = seen.replication.as_ref().and_then(|all| *all.get(&id)?);
+                let theirs = stored_by(&seen, id);
                 (seen.last_log_index.unwrap_or_default(), theirs)
             };
             if theirs.is_some_and(|last| last.index + CATCH_UP_ENTRIES >= own) {
@@ -401,6 +400,11 @@ impl RunningRaft {
         let written = timeout(AGREE_TIMEOUT, self.raft.change_membership(change, true)).await;
         change_result(written)
     }
+}
+
+/// The last entry that a member has stored. Only the leader knows that.
+fn stored_by(seen: &MemberMetrics, id: MemberId) -> Option<LogId> {
+    *seen.replication.as_ref()?.get(&id)?
 }
 
 fn change_result<T>(

@@ -45,6 +45,8 @@ pub(crate) type Vote = openraft::Vote<MemberId>;
 pub(crate) type Membership = openraft::Membership<MemberId, RaftMember>;
 /// The members, and the position of their entry in the log.
 pub(crate) type StoredMembership = openraft::StoredMembership<MemberId, RaftMember>;
+/// The state of Raft on this member.
+pub(super) type MemberMetrics = openraft::RaftMetrics<MemberId, RaftMember>;
 /// A request for a vote.
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<MemberId>;
 /// The last entry and the members in a snapshot.

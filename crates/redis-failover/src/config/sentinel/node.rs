@@ -119,9 +119,7 @@ impl NodeDirectives {
 
     /// Redis 7 refuses other hosts in protected mode even with `bind`. Earlier versions do not, and neither does this program.
     pub(super) fn note_unprotected(&mut self) {
-        let is_local = |word: &&Word| {
-            matches!(word.text.trim_start_matches('-'), "127.0.0.1" | "::1" | "localhost")
-        };
+        let is_local = |word: &&Word| matches!(bind_host(word), "127.0.0.1" | "::1" | "localhost");
         let open = self.binds.iter().find(|word| !is_local(word)).map(|word| word.at.clone());
         if let Some(at) = open.filter(|_| self.is_protected && self.users.is_open()) {
             self.note(&at, "protected-mode", "other hosts can connect here; set requirepass");
@@ -135,7 +133,7 @@ impl NodeDirectives {
 
     /// The first address by which others may reach this host.
     pub(super) fn host(&self) -> Option<&str> {
-        let hosts = self.binds.iter().map(|word| word.text.trim_start_matches('-'));
+        let hosts = self.binds.iter().map(bind_host);
         hosts.into_iter().find(|host| {
             let ip = host.parse::<std::net::IpAddr>();
             ip.is_ok_and(|ip| !ip.is_loopback() && !ip.is_unspecified())
@@ -150,10 +148,9 @@ impl NodeDirectives {
             None => (PORT, start),
         };
         let mut addrs = Vec::new();
-        let binds = |host| self.binds.iter().any(|word| word.text.trim_start_matches('-') == host);
+        let binds = |host| self.binds.iter().any(|word| bind_host(word) == host);
         for word in &self.binds {
-            // A leading dash marks an address that may not exist on this host.
-            let host = word.text.trim_start_matches('-');
+            let host = bind_host(word);
             let text = match host {
                 "" => return Ok(Vec::new()),
                 "*" | "::*" => format!(":{port}"),
@@ -179,6 +176,11 @@ impl NodeDirectives {
         }
         Ok(addrs)
     }
+}
+
+/// The host in an argument of `bind`. A leading dash marks an address that may not exist on this host.
+fn bind_host(word: &Word) -> &str {
+    word.text.trim_start_matches('-')
 }
 
 /// The only argument of a directive.
