@@ -14,6 +14,7 @@ use failover_core::node::{GroupName, Leadership, NodeId, Token};
 use failover_core::policy::{
     FIRST_LOOK_PATIENCE, FIRST_LOOKS_MAX, LOST_LOOKS_PER_SECOND_MAX, Room,
 };
+use failover_core::record::{Change, GroupEntry, Known};
 use failover_core::time::Time;
 
 /// A fleet on a single node, and servers that answer at once.
@@ -36,6 +37,13 @@ struct Desk {
 
 fn addr(port: u16) -> Addr {
     Addr::new("127.0.0.1", port).expect("an address")
+}
+
+/// Where the name of a Debian host leads on that host.
+const OWN_HOST: &str = "127.0.1.1";
+
+fn on_host(host: &str) -> Addr {
+    Addr::new(host, 1).expect("an address")
 }
 
 fn replica_of(port: u16) -> Role {
@@ -78,6 +86,16 @@ impl Desk {
     fn ask(&mut self, request: Request) -> Answer {
         self.handle(Event::Request { id: 1, request });
         self.answers.pop().expect("an answer")
+    }
+
+    /// Starts a master with a history of its own, and registers it by a name that leads to `ip`.
+    fn register_name(&mut self, name: &'static str, ip: &str) {
+        let master = on_host(name);
+        self.servers.insert(master.clone(), master_of(&[]));
+        self.histories.insert(master.clone(), name);
+        self.sockets.insert(master.clone(), on_host(ip));
+        self.ask(Request::Add(vec![GroupSpec { name: None, master, replicas: Vec::new() }]));
+        self.pass(3000);
     }
 
     fn drain(&mut self) {
@@ -212,6 +230,56 @@ fn a_host_name_of_a_guarded_master_creates_no_second_group() {
     desk.pass(3000);
     assert_eq!(desk.loses, None);
     assert_eq!(desk.groups(), [("127.0.0.1:1".to_owned(), 1, vec![1, 2])]);
+}
+
+/// A leader on the host `a` has registered its server by that name, and a node on another host leads now.
+fn registered_on_its_own_host() -> Desk {
+    let mut desk = Desk::new(&[]);
+    desk.register_name("a", OWN_HOST);
+    let record = desk.fleet.record().clone();
+    let mut next = Desk::new(&[]);
+    next.handle(Event::Restored(record));
+    next
+}
+
+#[test]
+fn names_that_lead_to_loopback_on_their_own_hosts_are_different_groups() {
+    for is_first_running in [true, false] {
+        let mut desk = registered_on_its_own_host();
+        if is_first_running {
+            desk.register_name("a", "10.0.0.1");
+        }
+        desk.register_name("b", OWN_HOST);
+        let names: Vec<_> = desk.groups().into_iter().map(|(name, ..)| name).collect();
+        assert_eq!(names, ["a:1", "b:1"], "{is_first_running}");
+    }
+}
+
+#[test]
+fn two_names_of_the_own_host_are_one_group() {
+    let mut desk = Desk::new(&[]);
+    desk.register_name("a", OWN_HOST);
+    desk.register_name("a.example", OWN_HOST);
+    assert_eq!(desk.groups(), [("a:1".to_owned(), 1, vec![1])]);
+}
+
+#[test]
+fn the_loopback_address_of_an_earlier_leader_does_not_become_an_instance() {
+    let [master, name, ip] = ["10.0.0.9", "a", "10.0.0.1"].map(on_host);
+    let mut entry = GroupEntry::new(master.clone());
+    let named = Known { aliases: [on_host(OWN_HOST)].into(), ..Known::default() };
+    entry.instances.extend([(name.clone(), named), (ip.clone(), Known::default())]);
+    let mut desk = Desk::new(&[]);
+    desk.servers.insert(master.clone(), Role::Master { replicas: vec![ip.clone()] });
+    desk.servers.extend([&name, &ip].map(|addr| (addr.clone(), replica_of_name("10.0.0.9"))));
+    desk.sockets.insert(name.clone(), ip);
+    let group = GroupName::from(&master);
+    let (expect, entry) = (desk.fleet.record().revision(&group), Some(entry.into()));
+    let change = Change { group: group.clone(), expect, what: String::new(), entry, history: None };
+    desk.handle(Event::Committed { id: None, changes: vec![change] });
+    desk.pass(3000);
+    let entry = desk.fleet.record().entry(&group).expect("it stays");
+    assert_eq!(Vec::from_iter(entry.instances.keys()), [&master, &name]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::time::Time;
 impl Fleet {
     /// A registered name may resolve to an address that another group knows: it is that group's instance.
     pub(super) fn socket_seen(&mut self, addr: &Addr, outcome: &Probed) {
-        let Probed::Replied { socket: Some(socket), .. } = outcome else { return };
+        let Probed::Replied { socket: Some(socket), facts, .. } = outcome else { return };
         let socket = &**socket;
         if socket == addr {
             return;
@@ -19,7 +19,9 @@ impl Fleet {
         let (Some(name), Some(owner)) = (self.owners.of(addr), self.owners.of(socket)) else {
             return;
         };
-        if name != owner {
+        if name != owner
+            && !self.group(owner).is_some_and(|it| it.disowns(socket, facts.as_deref()))
+        {
             let (name, owner) = (name.clone(), owner.clone());
             self.merge(&name, &owner);
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{Context, Group};
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode, RequestId, Tunable};
+use crate::instance::Facts;
 use crate::knowledge::identity::same_process;
 use crate::node::NodeId;
 use crate::policy::Policy;
@@ -188,6 +189,11 @@ impl Group {
         let [ours, theirs] = [self, other]
             .map(|group| group.knowledge.watches.current_master(&group.entry().master));
         ours.zip(theirs).is_some_and(|(a, b)| same_process(a, b))
+    }
+
+    /// Whether the server that answered at one of this group's addresses is known not to be its instance.
+    pub(crate) fn disowns(&self, socket: &Addr, facts: Option<&Facts>) -> bool {
+        self.knowledge.is_another_server(socket, facts)
     }
 
     /// Ignores earlier answers from an unconfirmed address until it has answered again.

@@ -2,11 +2,14 @@
 //!
 //! A name may mean one server, and stays with it when its address changes. Or it means the current master, and people or
 //! scripts move it to the next one: then the server that it led to before is still there, under its old address.
+//!
+//! Nodes need not agree on where a name leads: on Debian, each host resolves its own name to 127.0.1.1.
 
 use super::identity::{merge_instances, same_process};
 use super::{Knowledge, See};
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode};
+use crate::instance::Facts;
 use crate::record::GroupEntry;
 use crate::watch::Watch;
 
@@ -55,7 +58,9 @@ impl See<'_> {
         }
         // What this node has not seen itself is in the record.
         let known = entry.instances.get(name)?.aliases.iter();
-        let mut known = known.filter(|addr| addr.socket().is_some());
+        let mut known = known.filter(|addr| {
+            addr.socket().is_some() && !is_of_another_host(addr, watch.socket().unwrap_or(other))
+        });
         let before = left
             .map(|left| &left.addr)
             .or_else(|| known.find(|addr| watch.socket() != Some(*addr)))?;
@@ -79,7 +84,23 @@ impl See<'_> {
     }
 }
 
+/// Whether an alias of a server that this node knows at `here` was only valid on the host of the leader that recorded it.
+fn is_of_another_host(alias: &Addr, here: &Addr) -> bool {
+    alias.is_loopback() && !here.is_loopback()
+}
+
 impl Knowledge {
+    /// Whether the server that answered with `facts` at a recorded address is not the instance that was once reached there.
+    pub(crate) fn is_another_server(&self, socket: &Addr, facts: Option<&Facts>) -> bool {
+        let Some(addr) = self.record.instance_of(socket) else { return false };
+        let is_elsewhere = match self.watches.get(addr).and_then(Watch::last_address) {
+            Some(last) => last != socket,
+            None => is_of_another_host(socket, addr),
+        };
+        is_elsewhere
+            && !self.watches.facts(addr).zip(facts).is_some_and(|(a, b)| same_process(a, b))
+    }
+
     /// The instance that a client means by an address.
     pub(crate) fn instance_named(&self, addr: &Addr) -> Result<&Addr, Refusal> {
         self.record.instance_of(addr).ok_or_else(|| {

@@ -34,6 +34,11 @@ impl Resolution {
 }
 
 impl Watch {
+    /// Where the host name led when the instance last answered.
+    pub(crate) fn last_address(&self) -> Option<&Addr> {
+        self.resolution.at.as_deref()
+    }
+
     /// The address that the host name resolved to before its current one.
     pub(crate) fn former_address(&self) -> Option<&FormerAddress> {
         self.resolution.former.as_deref()
