@@ -8,10 +8,10 @@ use std::time::Duration;
 use super::{Context, Group};
 use crate::action::Action;
 use crate::addr::Addr;
-use crate::instance::Facts;
+use crate::instance::{Facts, Role};
 use crate::knowledge::term::PeerReport;
 use crate::knowledge::{Knowledge, See};
-use crate::limits::DENSE_INSTANCES_MAX;
+use crate::limits::{DENSE_INSTANCES_MAX, INSTANCES_PER_GROUP_MAX};
 use crate::node::{Leadership, NodeId};
 use crate::record::{Phase, Revision, Saga, Status};
 use crate::time::Time;
@@ -170,15 +170,27 @@ fn needed_by_report<'a>(see: &'a See<'_>, report: &PeerReport) -> Option<&'a Add
     see.watches.keys().filter(is_faulty).flat_map(|addr| [addr, master]).find(is_missed)
 }
 
-/// Whether a leader that had read these facts itself would consider a repair now.
+/// Whether a leader that had read these facts itself would consider a repair now, of a server or of the record.
 fn needs_repair(see: &See<'_>, addr: &Addr, facts: &Facts) -> bool {
     let is_free = see.record.status == Status::Active && see.record.saga.is_none();
-    if !is_free || !see.record.is_attached(addr) || facts.asked_at < see.reign.since() {
+    if !is_free || facts.asked_at < see.reign.since() {
         return false;
     }
     if *addr == see.record.master {
-        return !facts.takes_writes() || see.is_stopped_by_fence(facts);
+        return !see.record.confirmed
+            || lists_new_replica(see, facts)
+            || !facts.takes_writes()
+            || see.is_stopped_by_fence(facts);
     }
-    !see.is_master_process(facts)
+    see.record.is_attached(addr)
+        && !see.is_master_process(facts)
         && (!see.follows_recorded(addr, facts) || see.copy_state(addr).is_some())
+}
+
+fn lists_new_replica(see: &See<'_>, master: &Facts) -> bool {
+    let Role::Master { replicas } = &master.role else { return false };
+    see.record.instances.len() < INSTANCES_PER_GROUP_MAX
+        && replicas
+            .iter()
+            .any(|addr| see.record.instance_of(addr).is_none() && !see.is_foreign(addr))
 }

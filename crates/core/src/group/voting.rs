@@ -99,8 +99,11 @@ impl Group {
         knowledge.term.distrust_denials();
         self.unrepaired.note_hint(ctx.now);
         self.run(ctx, |_, plan| {
-            // While the master is in trouble, the failover asks them.
-            if plan.see.misses_replica() && plan.see.master().is_some_and(Watch::serves) {
+            // While the master is in trouble, the failover asks them. A new group has no failover yet.
+            let see = plan.see;
+            if !see.record.confirmed
+                || see.misses_replica() && see.master().is_some_and(Watch::serves)
+            {
                 plan.ask_voters(ctx.now);
             }
         });

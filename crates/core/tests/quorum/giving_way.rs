@@ -122,6 +122,27 @@ fn it_gives_way_if_a_fault_lasts_that_only_the_others_could_repair() {
 }
 
 #[test]
+fn it_gives_way_if_only_the_others_reach_the_master_of_a_new_group() {
+    for how in [Server::Unreachable, Server::Refuses, Server::Denies] {
+        let mut desk = missing(MASTER, how.clone());
+        desk.handle(Event::Request { id: 2, request: Request::Remove(vec![group().to_string()]) });
+        desk.commit(group(), GroupEntry::new(addr(MASTER)));
+        let all = [sight(MASTER, Role::Master { replicas: Vec::new() })];
+        let missed = [(); 2].map(|()| missed_after_hint(&mut desk, [&all, &all]));
+        assert_eq!(missed, [None, Some(MASTER)], "{how:?}");
+    }
+}
+
+#[test]
+fn it_gives_way_if_only_the_others_see_that_the_master_has_a_new_replica() {
+    for (listed, missed) in [(OTHER, None), (9, Some(MASTER))] {
+        let mut desk = missing(MASTER, Server::Unreachable);
+        let all = all_with(MASTER, Role::Master { replicas: vec![addr(listed)] });
+        assert_eq!([(); 2].map(|()| missed_after_hint(&mut desk, [&all, &all])), [None, missed]);
+    }
+}
+
+#[test]
 fn it_keeps_leading_unless_a_majority_could_do_more() {
     let (faulty, healthy) =
         (all_with(OTHER, following(REPLICA)), all_with(OTHER, following(MASTER)));

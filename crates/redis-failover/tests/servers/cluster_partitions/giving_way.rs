@@ -22,6 +22,24 @@ fn a_replica_that_the_leader_does_not_reach_follows_the_new_master() {
 }
 
 #[test]
+fn a_new_group_is_guarded_although_the_leader_does_not_reach_its_master() {
+    common::store::on_each_broker(|agree| {
+        let Some(stage) = Stage::set_by(agree, 3, 1) else { return };
+        let on = |host| Options::new().on(host);
+        let added = Group::start_each(
+            ServerKind::Redis,
+            &on(stage.master_host()),
+            &[on(stage.replica_host(0))],
+        );
+        let (leader, name) = (stage.cluster.leader(), added.master.addr());
+        stage.network.cut(stage.node_host(leader), stage.master_host());
+        let follower = stage.others(&[leader])[0];
+        register(&stage.cluster, follower, &name);
+        stage.cluster.node(follower).wait_until_healthy(&name, &added.addrs());
+    });
+}
+
+#[test]
 fn a_master_that_the_leader_does_not_reach_is_unfenced_when_its_last_replica_is_gone() {
     let args = ["-fencing=min-replicas"];
     let Some(mut stage) = Stage::set_with(Agree::Raft, 3, 1, &Options::new(), &args) else {
