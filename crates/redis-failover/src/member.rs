@@ -10,7 +10,7 @@ use failover_core::addr::Addr;
 use failover_core::event::{Event, GroupSpec, Request};
 use failover_core::node::NodeId;
 use futures_util::future::join_all;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, lookup_host};
 use tokio::sync::{mpsc, watch};
 
 use crate::broker::external::{self, EtcdPlace, ExternalBroker, OwnNode, StorePlace, ZkPlace};
@@ -57,6 +57,9 @@ pub(crate) struct MemberContext {
 impl MemberParts {
     /// A single node. Its broker sends no events, and no other node calls it.
     pub(crate) fn alone(config: &Config, http: Option<SocketAddr>) -> Self {
+        if let Some(warning) = config.unused_cluster_warning() {
+            tracing::warn!("{warning}");
+        }
         let (node, http) = (NodeId::new(&config.node), http_addr(config, http, None));
         let (_, broker_events) = mpsc::channel(1);
         let (_, inbound) = mpsc::channel(1);
@@ -160,9 +163,8 @@ impl NodeIdentity {
         let listen = |addr: String, error| StartError::Listen { addr, error };
         let run = random().map_err(StartError::Store)?;
         if let Some(addr) = config.raft.addr.clone() {
-            let listener = TcpListener::bind((addr.host(), addr.port()))
-                .await
-                .map_err(|error| listen(addr.to_string(), error))?;
+            let listener =
+                listen_for_nodes(&addr).await.map_err(|error| listen(addr.to_string(), error))?;
             return Ok(Self { node: NodeId::new(&addr.to_string()), addr, listener, run });
         }
         let host = match (http, &config.addr) {
@@ -183,13 +185,29 @@ impl NodeIdentity {
             (None, Some(given)) => format!("{}:{}", host_name(), given.port()),
             (None, None) => addr.to_string(),
         };
-        if host == LOOPBACK {
+        if addr.is_loopback() {
             tracing::warn!(
                 "only nodes on this host can reach this node at {addr}: set node_addr if there are others"
             );
         }
         Ok(Self { node: NodeId::new(&name), addr, listener, run })
     }
+}
+
+/// Listens where other hosts find this node. A host often has a loopback address for its own name, which is tried last.
+async fn listen_for_nodes(addr: &Addr) -> std::io::Result<TcpListener> {
+    let host = addr.host();
+    let mut sockets: Vec<SocketAddr> = lookup_host((host, addr.port())).await?.collect();
+    sockets.sort_by_key(|socket| socket.ip().is_loopback() != addr.is_loopback());
+    let listener = TcpListener::bind(&sockets[..]).await?;
+    let ip = listener.local_addr()?.ip();
+    if ip.is_loopback() && !addr.is_loopback() {
+        tracing::warn!(
+            "nodes on other hosts cannot reach this one, because {host} means {ip} here: give that name the address of \
+             this host in /etc/hosts, and restart this node"
+        );
+    }
+    Ok(listener)
 }
 
 /// The address at which others reach the HTTP listener. If that is on all interfaces, it has the host of `node`.

@@ -51,5 +51,10 @@ fn summary(config: &Config) -> String {
         0 => "no groups".to_owned(),
         count => counted(count, "group"),
     };
-    format!("the settings are valid: {groups}, broker {}", config.broker)
+    let warning = config.unused_cluster_warning().map(|warning| format!("\nwarning: {warning}"));
+    format!(
+        "the settings are valid: {groups}, broker {}{}",
+        config.broker,
+        warning.unwrap_or_default()
+    )
 }

@@ -1,6 +1,6 @@
 //! Opens a connection to a server, and explains failures.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -15,6 +15,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// After this time without an answer, a second attempt is started.
 const SECOND_ATTEMPT_DELAY: Duration = Duration::from_millis(50);
+
+/// Debian and Ubuntu give the name of a host this address in its own `/etc/hosts`.
+const OWN_NAME_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
 /// Why a connection could not be opened.
 pub(super) enum ConnectError {
@@ -59,6 +62,13 @@ async fn connect_first(
         match connect_socket(*socket).await {
             Ok(connection) => return Ok(connection),
             Err(error) if Some(*socket) == last_accepted => of_server = Some(error),
+            // Servers with a `bind` rarely listen there, so this is no sign of a crash.
+            Err(ConnectError::Refused) if sockets.iter().all(|it| it.ip() == OWN_NAME_IP) => {
+                worst = ConnectError::Unreachable(format!(
+                    "on this host its name means {OWN_NAME_IP}, where nothing listens; if it runs, give the name the \
+                     address of its bind setting in /etc/hosts"
+                ));
+            }
             Err(ConnectError::Refused) => {}
             Err(error) => worst = error,
         }
@@ -130,6 +140,16 @@ mod tests {
             connect_first(&[closed, reserve()], None).await,
             Err(ConnectError::Refused)
         ));
+    }
+
+    #[tokio::test]
+    async fn a_refusal_at_the_own_host_name_is_a_crash_only_if_the_server_was_there() {
+        let own = SocketAddr::from((OWN_NAME_IP, reserve().port()));
+        let Err(ConnectError::Unreachable(why)) = connect_first(&[own], None).await else {
+            panic!("the server may listen on other addresses");
+        };
+        assert!(why.contains("/etc/hosts"), "{why}");
+        assert!(matches!(connect_first(&[own], Some(own)).await, Err(ConnectError::Refused)));
     }
 
     #[tokio::test]

@@ -135,6 +135,12 @@ fn check_looks_for_mistakes_and_starts_nothing() {
             0,
             format!("{right}1 group, broker none\n"),
         ),
+        (
+            &["check", &idle],
+            &[("REDIS_FAILOVER_RAFT_CLUSTER", "a:1")],
+            0,
+            "\nwarning: raft_cluster is not used".to_owned(),
+        ),
         (&["check", "--to-monitor", &idle], &[], 3, "there is nothing to monitor yet".to_owned()),
         (&["check", "--to-monitor", &wrong], &[], 2, format!("{wrong}:2:10: quorum")),
     ] {

@@ -633,8 +633,7 @@ fn every_key_of_the_file_is_a_flag_and_in_the_reference() {
             let row = reference.lines().find(|row| row.starts_with(&format!("| `{flag}`")));
             let row = row.unwrap_or_else(|| panic!("docs/configuration.md does not have {flag}"));
             let default = value.trim_matches('"');
-            // The file names the broker that follows from its other settings.
-            let is_given = !matches!(default, "" | "[]") && flag != "broker";
+            let is_given = !matches!(default, "" | "[]");
             assert!(!is_given || row.contains(&format!("| `{default}` |")), "{default}: {row}");
         }
     }

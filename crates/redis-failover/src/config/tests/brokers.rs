@@ -64,6 +64,25 @@ fn the_broker_is_inferred_and_never_falls_back_to_a_single_node() {
 }
 
 #[test]
+fn the_shipped_file_does_not_keep_a_node_out_of_its_cluster() {
+    assert_eq!(with_raft(&["-config", SHIPPED]).broker, BrokerKind::Raft);
+}
+
+#[test]
+fn a_single_node_warns_of_settings_for_a_cluster() {
+    for (args, key) in [
+        (&["-raft_cluster=a:1,b:1,c:1"][..], Some("raft_cluster")),
+        (&["-broker=none", "-zk_addr=a"], Some("zk_addr")),
+        (&["-broker=none", "-etcd_addr=a"], Some("etcd_addr")),
+        (&["-etcd_addr=a"], None),
+        (&["-config", SHIPPED], None),
+    ] {
+        let warning = flags(args).unused_cluster_warning();
+        assert_eq!(warning.as_deref().and_then(|text| text.split(' ').next()), key, "{args:?}");
+    }
+}
+
+#[test]
 fn the_originals_three_node_commands_are_understood() {
     for n in 0..3 {
         let config = flags(&[
