@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::either::Either;
 
@@ -18,6 +18,9 @@ use crate::tls::{Accepted, Certificates};
 
 /// Pause between two attempts to listen on an address that is in use.
 const LISTEN_RETRY: Duration = Duration::from_secs(1);
+/// Maximum number of connections that wait to be accepted; `net.core.somaxconn` may allow fewer. All clients connect at once
+/// when a master dies, and those that do not fit try again only after a second.
+const BACKLOG: u32 = 16_384;
 /// Pause after the system refused a connection, for example because there are too many open files.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// A lasting failure is logged once a minute.
@@ -130,9 +133,11 @@ impl Listener {
         }
         let mut failed = None;
         for candidate in addr.to_bind() {
-            match TcpListener::bind(&candidate).await {
-                Ok(socket) => return Ok(Self { socket, certificates }),
-                Err(error) => failed = Some(error),
+            for local in lookup_host(candidate).await? {
+                match listen(local, addr.host().is_none()) {
+                    Ok(socket) => return Ok(Self { socket, certificates }),
+                    Err(error) => failed = Some(error),
+                }
             }
         }
         Err(failed.unwrap_or_else(|| io::Error::other("it names no address")))
@@ -223,6 +228,17 @@ impl IncomingConnection {
     }
 }
 
+fn listen(local: SocketAddr, is_for_all_interfaces: bool) -> io::Result<TcpListener> {
+    let socket = if local.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    if local.is_ipv6() && is_for_all_interfaces {
+        // Not every system includes IPv4 by default (`net.ipv6.bindv6only`).
+        SockRef::from(&socket).set_only_v6(false)?;
+    }
+    socket.set_reuseaddr(true)?;
+    socket.bind(local)?;
+    socket.listen(BACKLOG)
+}
+
 /// Sets the TCP options for a connection with requests and replies.
 fn set_options(socket: &TcpStream) {
     // Messages are single writes, and the other side waits for them.
@@ -239,4 +255,21 @@ fn is_connection_error(error: &io::Error) -> bool {
             | io::ErrorKind::ConnectionRefused
             | io::ErrorKind::ConnectionReset
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn hundreds_of_clients_can_wait_to_be_accepted() {
+        let addr = "127.0.0.1:0".parse().expect("an address");
+        let listener = Listener::open(&addr, None).await.expect("a free port");
+        let local = listener.local_addr().expect("it is bound");
+        for client in 0..500 {
+            // A connection stays in the queue when its client has closed it.
+            let connected = std::net::TcpStream::connect_timeout(&local, Duration::from_secs(10));
+            assert!(connected.is_ok(), "client {client}: {connected:?}");
+        }
+    }
 }

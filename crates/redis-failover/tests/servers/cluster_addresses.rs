@@ -1,12 +1,16 @@
-//! Nodes on hosts of their own that listen on all interfaces, as they do by default, and have no `node_addr`.
+//! Where nodes on hosts of their own listen, and how they find each other.
 
 use crate::common;
 
+use std::net::TcpStream;
+
 use serde_json::Value;
 
+use common::daemon::Launch;
+use common::netns::Host;
 use common::store::on_each_outer;
 use common::wire::Wire;
-use common::{Cluster, Group, Network, Options, PATIENCE, ServerKind, Store, wait_until};
+use common::{Cluster, Daemon, Group, Network, Options, PATIENCE, ServerKind, Store, wait_until};
 
 /// The members that one node reaches and whose HTTP address it knows.
 fn reached(cluster: &Cluster, node: usize) -> Vec<Value> {
@@ -59,4 +63,33 @@ fn nodes_find_each_other_through_the_store_and_cope_with_a_firewall_between_them
         group.master.kill9();
         cluster.wait_masters(&[&replica], PATIENCE);
     });
+}
+
+#[test]
+fn a_node_whose_own_name_means_loopback_listens_elsewhere_or_says_what_to_do() {
+    let Some(network) = Network::start(1) else { return };
+    let host = network.host(0);
+    let args =
+        ["-addr=:11000", "-raft_addr=own:12000", "-raft_data_dir=raft", "-cluster_open=true"];
+    for (ips, is_reached) in [(&["127.0.1.1"][..], false), (&["127.0.1.1", &host.ip()], true)] {
+        host.give_name("own", ips);
+        let node = start_on(host, &args);
+        assert_eq!(TcpStream::connect((host.ip(), 12000)).is_ok(), is_reached);
+        assert_eq!(node.log().contains("own means 127.0.1.1 here"), !is_reached);
+    }
+}
+
+#[test]
+fn all_interfaces_include_ipv4_where_the_system_keeps_ipv6_apart() {
+    let Some(network) = Network::start(1) else { return };
+    let host = network.host(0);
+    let script = "test ! -d /proc/sys/net/ipv6 || echo 1 >/proc/sys/net/ipv6/bindv6only";
+    assert!(host.command("sh").args(["-c", script]).status().expect("sh runs").success());
+    let _node = start_on(host, &["-addr=:11000"]);
+    TcpStream::connect((host.ip(), 11000)).expect("it listens on IPv4");
+}
+
+fn start_on(host: &Host, args: &[&str]) -> Daemon {
+    let launch = Launch { host: Some(host), ..Launch::of(args) };
+    Daemon::try_start(&launch).unwrap_or_else(|ended| panic!("{}", ended.stderr))
 }
