@@ -151,7 +151,8 @@ impl Driver {
                     () = poll_fn(|cx| self.instances.poll_events(cx, &mut round.pending_events)) => {}
                     // The tasks of the servers get their turn before more groups are woken.
                     () = tokio::task::yield_now(), if answers || is_due => {}
-                    () = &mut timer, if !is_due => timer_at = None,
+                    // A timer that has expired is always ready.
+                    () = &mut timer, if at.is_some() && !is_due => timer_at = None,
                 }
                 break;
             }

@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use common::child::{self, Owned};
 use common::daemon::Ended;
@@ -148,6 +149,22 @@ fn check_looks_for_mistakes_and_starts_nothing() {
         assert_eq!(ended.code(), code, "{args:?}: {}", ended.stderr);
         assert!((ended.stdout + &ended.stderr).contains(&words), "{args:?}: {words}");
     }
+}
+
+#[test]
+fn a_node_without_groups_uses_almost_no_processor_time() {
+    let daemon = Daemon::start(&[]);
+    let used_ms = || {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", daemon.pid())).expect("it runs");
+        // User and system time, in hundredths of a second.
+        let times = stat.split(' ').skip(13).take(2);
+        times.map(|time| time.parse::<u64>().expect("a number") * 10).sum::<u64>()
+    };
+    wait_until("it rests for a second", PATIENCE, || {
+        let before = used_ms();
+        std::thread::sleep(Duration::from_secs(1));
+        (used_ms() - before <= 30).then_some(())
+    });
 }
 
 #[test]
