@@ -159,6 +159,20 @@ test('a plan is not carried out if the master changed before it was confirmed', 
   assert.equal(await masterOf(node, 'cache'), to);
 });
 
+test('a change that was sent cannot be cancelled, and may have happened if a proxy gives up', async () => {
+  const node = await guard({ cache: await rig.group(1) });
+  const page = await rig.window();
+  let sent;
+  await page.route('**/pause', (route) => (sent = route));
+  await page.goto(`${node.url}#/groups/cache`);
+  await page.getByRole('button', { name: 'Pause…' }).click();
+  await dialog(page).getByRole('button', { name: 'Pause' }).click();
+  await until('the request is sent', () => sent);
+  assert.deepEqual(await dialog(page).getByRole('button').allTextContents(), ['Close', 'Pause …']);
+  await sent.fulfill({ status: 504, body: '<h1>Gateway Time-out</h1>' });
+  await dialog(page).getByText('The change may have happened').waitFor();
+});
+
 test('a switchover by mouse, and one by keyboard alone', async () => {
   const { master, replicas } = await rig.group(1);
   const node = await guard({ cache: { master } });

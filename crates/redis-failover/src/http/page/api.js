@@ -15,6 +15,9 @@ export function pageOf(http) {
 /** A request that the node refused, with its message. */
 export class Refused extends Error {}
 
+/** An error of a proxy in between, which may have passed the request on. */
+class ProxyFailed extends Refused {}
+
 export async function get(path, limitMs = 10_000) {
   try {
     return await ask(path, { signal: AbortSignal.timeout(limitMs) });
@@ -40,7 +43,7 @@ export async function send(method, path, body) {
     return await ask(path, { method, body: body && JSON.stringify(body) });
   } catch (error) {
     const why = 'The connection was lost before the node answered. The change may have happened: check the history.';
-    throw error instanceof Refused ? error : new Error(why);
+    throw error instanceof Refused && !(error instanceof ProxyFailed) ? error : new Error(why);
   }
 }
 
@@ -61,6 +64,7 @@ export function refusal(response, text) {
   try {
     return new Refused(JSON.parse(text).error.message);
   } catch {
-    return new Refused(`The answer was ${response.status} ${response.statusText}.`);
+    const message = `The answer was ${response.status} ${response.statusText}.`;
+    return response.status >= 500 ? new ProxyFailed(message) : new Refused(message);
   }
 }

@@ -68,6 +68,8 @@ class Question {
     this.#fields.disabled = true;
     this.#act.disabled = true;
     this.#act.textContent = `${verb} …`;
+    // A change that was sent cannot be cancelled.
+    this.#cancel.textContent = 'Close';
     let shown;
     try {
       shown = described(await act());
@@ -77,7 +79,6 @@ class Question {
     this.#fields.hidden = true;
     this.#act.hidden = true;
     fill(this.#content, shown);
-    this.#cancel.textContent = 'Close';
     this.#cancel.focus();
   }
 }
