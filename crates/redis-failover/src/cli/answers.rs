@@ -43,6 +43,7 @@ pub(super) struct ShownGroup {
     pub(super) status: String,
     pub(super) status_reason: Option<String>,
     pub(super) diagnosis: ShownDiagnosis,
+    pub(super) quorum: usize,
     pub(super) successor: Option<String>,
     pub(super) instances: Vec<ShownInstance>,
 }

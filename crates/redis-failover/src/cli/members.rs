@@ -6,7 +6,7 @@ use clap::{Arg, ArgMatches, Command};
 use hyper::Method;
 use serde_json::{Map, json};
 
-use super::answers::{ShownCluster, ShownMember};
+use super::answers::{ShownCluster, ShownGroup, ShownMember};
 use super::consent::{Consent, Preview};
 use super::node_answer::NodeAnswer;
 use super::nodes::{self, Nodes, segment};
@@ -91,8 +91,26 @@ async fn change(
         (change, format!("add {addr}"), step)
     };
     let operator = Operator { nodes, consent: Consent::read(matches) };
-    let plan = Preview { title, steps: vec![step], warnings: Vec::new() };
+    let mut plan = Preview { title, steps: vec![step], warnings: Vec::new() };
+    if is_removal && !operator.consent.is_given() {
+        plan.warnings = quorum_warnings(&operator).await?;
+    }
     operator.change(&change, &plan, output).await
+}
+
+/// Names the groups whose quorum needs every voter.
+async fn quorum_warnings(operator: &Operator) -> Result<Vec<String>, Failure> {
+    let cluster: ShownCluster = operator.nodes.get("/v1/cluster").await?.read()?;
+    let voters = cluster.members.iter().filter(|member| member.role != "learner").count();
+    let mut groups = operator.groups(None).await?;
+    // A quorum that equals the majority may be the default, which shrinks with the cluster.
+    groups.retain(|group| group.quorum >= voters && group.quorum > voters / 2 + 1);
+    let warn = |ShownGroup { name, quorum, .. }: &ShownGroup| {
+        format!(
+            "{name} has the quorum {quorum}: with fewer nodes its master is never replaced, so lower that first"
+        )
+    };
+    Ok(groups.iter().take(operate::NAMED_MAX).map(warn).collect())
 }
 
 fn table(members: &[ShownMember]) -> Table {

@@ -59,10 +59,15 @@ async fn pause(
     };
     let steps = vec![format!("no server is changed {until}, even if a master dies")];
     let unwell = groups.iter().filter(|group| GroupHealth::of(group) < GroupHealth::Paused);
-    let warnings: Vec<String> = unwell
+    let mut warnings: Vec<String> = unwell
         .take(operate::NAMED_MAX)
         .map(|group| format!("{} has a problem now: {}", group.name, group.diagnosis.reason))
         .collect();
+    let paused = groups.iter().filter(|group| group.status == "paused");
+    warnings.extend(paused.take(operate::NAMED_MAX).map(|group| {
+        let reason = group.status_reason.as_deref().unwrap_or("no reason is recorded");
+        format!("this may replace the reason and the end of the pause of {}: {reason}", group.name)
+    }));
     let change = ChangeRequest { method: Method::POST, path, body: Some(body.into()) };
     let plan = Preview { title: format!("pause {which}"), steps, warnings };
     let answer = operator.change(&change, &plan, output).await?;

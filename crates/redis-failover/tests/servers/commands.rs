@@ -121,6 +121,17 @@ fn commands_work_through_any_node_that_answers() {
 }
 
 #[test]
+fn removing_a_node_warns_of_a_quorum_that_needs_it() {
+    let group = Group::start(ServerKind::Redis, 1);
+    for (quorum, warns) in [("-quorum=0", false), ("-quorum=3", true)] {
+        let cluster = crate::common::together::start_guard(Cluster::plan(3), &group, &[quorum]);
+        let nodes = cluster.node(cluster.leader()).http().to_string();
+        let plan = ends(&nodes, &["members", "remove", cluster.id(0)], 3).stderr;
+        assert_eq!(plan.contains("its master is never replaced"), warns, "{plan}");
+    }
+}
+
+#[test]
 fn nothing_is_changed_without_confirmation() {
     let group = Group::start(ServerKind::Redis, 1);
     let daemon = guard(&group, &[]);
@@ -190,6 +201,8 @@ fn commands_pause_a_group_set_rules_and_show_its_history() {
     let said = ends(&nodes, &["status", &name], 0).stdout;
     assert!(said.contains(&format!("{name}: paused")), "{said}");
     assert!(said.contains("new\\u{1b}[2Jswitch") && !said.contains('\u{1b}'), "{said}");
+    let plan = ends(&nodes, &["pause", "--for", "1m"], 3).stderr;
+    assert!(plan.contains(&format!("the end of the pause of {name}")), "{plan}");
     let paused = json_of(&nodes, &["status", &name], 0);
     assert_eq!(paused["group"]["status"], "paused");
     ends(&nodes, &["resume", "--yes"], 0);
