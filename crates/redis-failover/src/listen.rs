@@ -4,6 +4,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -65,14 +66,24 @@ impl Connections {
 pub(crate) struct ClientLimit {
     /// Its name in the log.
     service: String,
-    clients_max: usize,
+    clients_max: AtomicUsize,
     places: Arc<()>,
     warned_at: Mutex<Option<Instant>>,
 }
 
 impl ClientLimit {
     pub(crate) fn new(service: String, clients_max: usize) -> Self {
+        let clients_max = AtomicUsize::new(clients_max);
         Self { service, clients_max, places: Arc::default(), warned_at: Mutex::default() }
+    }
+
+    pub(crate) fn clients_max(&self) -> usize {
+        self.clients_max.load(Ordering::Relaxed)
+    }
+
+    /// Changes the limit for clients that connect from now on.
+    pub(crate) fn set_clients_max(&self, clients_max: usize) {
+        self.clients_max.store(clients_max, Ordering::Relaxed);
     }
 
     /// Waits for the next client that fits, and refuses the others. The client counts until the second value is dropped.
@@ -81,10 +92,11 @@ impl ClientLimit {
         listener: &Listener,
         failures: &mut u32,
     ) -> (IncomingConnection, Arc<()>) {
-        let Self { service, clients_max, places, warned_at } = self;
+        let Self { service, places, warned_at, .. } = self;
         loop {
             let arrival = listener.accept(service, failures).await;
-            if Arc::strong_count(places) <= *clients_max {
+            let clients_max = self.clients_max();
+            if Arc::strong_count(places) <= clients_max {
                 return (arrival, Arc::clone(places));
             }
             tokio::spawn(arrival.refuse());

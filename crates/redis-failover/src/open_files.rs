@@ -31,6 +31,14 @@ pub(crate) fn clients_max(wanted: usize) -> usize {
     getrlimit(Resource::Nofile).current.map_or(wanted, |limit| clients_for_limit(limit).min(wanted))
 }
 
+/// Like [`clients_max`], plus half of what these instances leave unused. The other half is for groups that are added.
+pub(crate) fn clients_max_beside(instances: usize, has_fronts: bool, wanted: usize) -> usize {
+    let Some(room) = instance_capacity(has_fronts) else { return wanted };
+    // An instance in doubt has two connections.
+    let unused = room.instances_max.saturating_sub(instances * 2);
+    (clients_max(wanted) + unused / 2).min(wanted)
+}
+
 /// A quarter of the reserve for HTTP clients, and a quarter for Sentinel clients. Nodes, the store and files need the
 /// rest.
 fn clients_for_limit(limit: u64) -> usize {

@@ -13,9 +13,10 @@
 //! | `events` | what subscribers receive |
 //! | `login` | the password of clients |
 //! | `removals` | groups that were removed a moment ago |
-//! | `clients` | the list of connections |
+//! | `clients`, `capacity` | the list of connections; how many there may be |
 
 mod acl;
+mod capacity;
 mod change;
 mod clients;
 mod command_table;
@@ -57,7 +58,6 @@ use crate::config::ListenAddr;
 use crate::feed::Feed;
 use crate::hooks;
 use crate::listen::{ClientLimit, Listener};
-use crate::open_files::clients_max;
 use crate::published::Published;
 use crate::redis::Logins;
 use crate::requests::Requests;
@@ -70,8 +70,6 @@ use lists::Lists;
 pub(crate) use login::ClientLogins;
 use removals::Removals;
 
-/// Connections at the same time, if there are enough descriptors.
-const CONNECTIONS_MAX: usize = 10_000;
 /// The Redis version in `HELLO` and `INFO`. Clients decide by it which commands they send.
 const REPORTED_VERSION: &str = "7.2.0";
 /// Maximum number of events that a subscriber may be behind. After that it is disconnected.
@@ -100,7 +98,7 @@ pub(crate) struct SentinelState {
     is_caught_up: AtomicBool,
     /// Different after each start, as for a server.
     run_id: String,
-    connections_max: usize,
+    limit: ClientLimit,
     port: AtomicU16,
 }
 
@@ -180,6 +178,7 @@ impl SentinelState {
         let (events, _) = broadcast::channel(EVENTS_MAX);
         let started = published.now();
         let is_alone = matches!(cluster, Cluster::Alone { .. });
+        let connections_max = capacity::connections_max(&published);
         let run = format!("{} {} {started}", published.node(), std::process::id());
         Self {
             published,
@@ -197,7 +196,7 @@ impl SentinelState {
             started,
             is_caught_up: AtomicBool::new(is_alone),
             run_id: hex_id(&run),
-            connections_max: clients_max(CONNECTIONS_MAX),
+            limit: ClientLimit::new("the port for Sentinel clients".to_owned(), connections_max),
             port: AtomicU16::new(0),
         }
     }
@@ -290,21 +289,20 @@ fn serve_connections(
     runtime.block_on(async {
         tokio::select! {
             _ = stopped.wait_for(|stop| *stop) => {}
-            () = accept_all(endpoint, context) => {}
+            () = accept_all(endpoint, &context) => {}
+            () = capacity::keep_adjusting(&context) => {}
         }
     });
     runtime.shutdown_background();
 }
 
-async fn accept_all(endpoint: Endpoint, context: Arc<SentinelState>) {
-    let limit =
-        ClientLimit::new("the port for Sentinel clients".to_owned(), context.connections_max);
+async fn accept_all(endpoint: Endpoint, context: &Arc<SentinelState>) {
     let places = std::iter::once(endpoint.first).chain(endpoint.more);
-    let accepting = places.map(|place| accept(place, &context, &limit));
+    let accepting = places.map(|place| accept(place, context));
     futures_util::future::join_all(accepting).await;
 }
 
-async fn accept(place: ListenSlot, context: &Arc<SentinelState>, limit: &ClientLimit) {
+async fn accept(place: ListenSlot, context: &Arc<SentinelState>) {
     let listener = place.listener().await;
     if let Ok(addr) = listener.local_addr() {
         context.port.store(addr.port(), Ordering::Relaxed);
@@ -312,7 +310,7 @@ async fn accept(place: ListenSlot, context: &Arc<SentinelState>, limit: &ClientL
     }
     let mut failures = 0;
     loop {
-        let (arrival, place) = limit.accept(&listener, &mut failures).await;
+        let (arrival, place) = context.limit.accept(&listener, &mut failures).await;
         let counted = (place, Arc::clone(&context.published.connections().sentinel));
         let context = Arc::clone(context);
         // The task ends with the runtime of this thread at the latest.

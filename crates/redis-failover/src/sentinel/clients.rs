@@ -30,7 +30,7 @@ pub(super) struct SentinelClient {
     pub(super) addr: SocketAddr,
     pub(super) local_addr: SocketAddr,
     pub(super) since: Time,
-    /// Notified by `CLIENT KILL`.
+    /// Notified by `CLIENT KILL`, and if there is no room for this client any more.
     pub(super) killed: Notify,
     details: Mutex<ClientDetails>,
 }

@@ -59,7 +59,7 @@ fn server(context: &SentinelState, info: &mut String) {
 fn clients(context: &SentinelState, info: &mut String) {
     put(info, format_args!("# Clients"));
     put(info, format_args!("connected_clients:{}", context.clients.len()));
-    put(info, format_args!("maxclients:{}", context.connections_max));
+    put(info, format_args!("maxclients:{}", context.limit.clients_max()));
     put(info, format_args!("blocked_clients:0"));
 }
 

@@ -221,22 +221,32 @@ fn a_flood_of_clients_with_tls_does_not_hold_up_a_failover() {
 }
 
 #[test]
-fn all_addresses_for_sentinel_clients_share_one_limit_and_the_log_says_when_it_is_reached() {
+fn sentinel_clients_of_all_addresses_share_the_open_files_that_instances_do_not_need() {
     let (port, dir, binary) = (Port::take(), common::temporary_dir(), Daemon::binary());
     let path = dir.path().join("sentinel.conf");
     let text =
         format!("port {}\nbind 127.0.0.1 127.0.0.2\ndir {}\n", port.number(), dir.path().display());
     fs::write(&path, text).expect("it is ours");
     let [binary, path] = [&binary, &path].map(|path| path.to_str().expect("it is ASCII"));
-    let args = ["--nofile=1024:1024", "--", binary, "--sentinel", path, "-broker=none"];
+    let args = ["--nofile=128:128", "--", binary, "--sentinel", path, "-broker=none"];
     let daemon = Daemon::start_with("prlimit".as_ref(), &args, &[]);
     let connect = |host| {
         let mut client = redis::Client::open((host, port.number()))?.get_connection()?;
         redis::cmd("PING").exec(&mut client).map(|()| client)
     };
-    let mut clients: Vec<_> = (0..16).map(|_| connect("127.0.0.1").expect("it fits")).collect();
+    // 16 of the reserve, and half of the 64 for instances.
+    let mut clients: Vec<_> = (0..48).map(|_| connect("127.0.0.1").expect("it fits")).collect();
     assert!(connect("127.0.0.2").is_err());
-    daemon.wait_for_log("refuses new clients, because 16 are connected", PATIENCE);
+    daemon.wait_for_log("refuses new clients, because 48 are connected", PATIENCE);
     clients.pop();
     wait_until("its place is free", PATIENCE, || connect("127.0.0.2").ok());
+
+    let ports: Vec<_> = (0..8).map(|_| Port::take()).collect();
+    let masters: Vec<_> = ports.iter().map(|port| format!("{HERE}:{}", port.number())).collect();
+    assert_eq!(daemon.post("/master", &format!("masters={}", masters.join(","))).status, 200);
+    wait_until("clients make room for the instances", PATIENCE, || {
+        clients.retain_mut(|client| redis::cmd("PING").exec(client).is_ok());
+        (clients.len() == 40).then_some(())
+    });
+    assert!(connect("127.0.0.2").is_err());
 }
