@@ -101,7 +101,7 @@ impl Group {
         self.run(ctx, |_, plan| {
             // While the master is in trouble, the failover asks them. A new group has no failover yet.
             let see = plan.see;
-            if !see.record.confirmed
+            if !see.record.confirmed && see.master().is_some_and(Watch::is_out_of_reach)
                 || see.misses_replica() && see.master().is_some_and(Watch::serves)
             {
                 plan.ask_voters(ctx.now);
