@@ -128,6 +128,11 @@ impl Published {
         self.directory.load().values().map(|cell| cell.load_full()).collect()
     }
 
+    /// The number of instances of all groups.
+    pub(crate) fn instance_count(&self) -> usize {
+        self.directory.load().values().map(|cell| cell.load().instances.len()).sum()
+    }
+
     /// The number of groups.
     pub(crate) fn len(&self) -> usize {
         self.directory.load().len()

@@ -96,6 +96,11 @@ pub(super) struct ShownMember {
 }
 
 impl ShownCluster {
+    /// The members that vote.
+    pub(super) fn voters(&self) -> impl Iterator<Item = &ShownMember> {
+        self.members.iter().filter(|member| member.role != "learner")
+    }
+
     /// Reads the list of nodes and switches to the leader, because only the leader knows why no action is taken.
     pub(super) async fn find_leader(nodes: &Nodes) -> Result<ReadMetadata<Self>, Failure> {
         let cluster: ReadMetadata<Self> = nodes.get("/v1/cluster").await?.read()?;

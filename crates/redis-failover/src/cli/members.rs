@@ -101,7 +101,7 @@ async fn change(
 /// Names the groups whose quorum needs every voter.
 async fn quorum_warnings(operator: &Operator) -> Result<Vec<String>, Failure> {
     let cluster: ShownCluster = operator.nodes.get("/v1/cluster").await?.read()?;
-    let voters = cluster.members.iter().filter(|member| member.role != "learner").count();
+    let voters = cluster.voters().count();
     let mut groups = operator.groups(None).await?;
     // A quorum that equals the majority may be the default, which shrinks with the cluster.
     groups.retain(|group| group.quorum >= voters && group.quorum > voters / 2 + 1);

@@ -90,7 +90,7 @@ impl GroupHealth {
 /// One line about the nodes, and one for each of their problems.
 pub(super) fn title(cluster: &ReadMetadata<ShownCluster>) -> Vec<Text> {
     let ReadMetadata { node, leader, stale_ms, content, .. } = cluster;
-    let voters: Vec<_> = content.members.iter().filter(|member| member.role != "learner").collect();
+    let voters: Vec<_> = content.voters().collect();
     let reachable = voters.iter().filter(|member| member.reachable).count();
     let needed = voters.len() / 2 + 1;
     let who = match leader {

@@ -131,16 +131,17 @@ fn updates(nodes: &Nodes) -> impl Stream<Item = ScreenUpdate> {
     let begin = (None::<EventSource>, Instant::now() + CLUSTER_INTERVAL);
     unfold(begin, async move |(events, asked_again_at)| {
         let Some(mut events) = events else {
-            return Some(match EventSource::open(nodes).await {
+            let why = match EventSource::open(nodes).await {
                 Ok(mut events) => match events.next().await {
-                    Ok(event) => (ScreenUpdate::Event(event), (Some(events), asked_again_at)),
-                    Err(why) => (ScreenUpdate::Lost(why), (None, Instant::now())),
+                    Ok(event) => {
+                        return Some((ScreenUpdate::Event(event), (Some(events), asked_again_at)));
+                    }
+                    Err(why) => why,
                 },
-                Err(failure) => {
-                    sleep(RETRY_INTERVAL).await;
-                    (ScreenUpdate::Lost(failure.message), (None, Instant::now()))
-                }
-            });
+                Err(failure) => failure.message,
+            };
+            sleep(RETRY_INTERVAL).await;
+            return Some((ScreenUpdate::Lost(why), (None, Instant::now())));
         };
         match timeout_at(asked_again_at, events.next()).await {
             Ok(Ok(event)) => {

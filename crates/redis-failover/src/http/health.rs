@@ -4,7 +4,6 @@
 //! or unhealthy groups are listed as problems, but do not change the status: a supervisor that restarts the program
 //! cannot repair a Redis server.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -67,7 +66,7 @@ pub(crate) fn problems(published: &Published) -> Vec<String> {
             still.as_millis()
         ));
     }
-    problems.extend(capacity_problem(&groups, published.has_fronts()));
+    problems.extend(capacity_problem(published));
     problems.extend(groups.iter().filter_map(|group| halt_or_pause_problem(group)));
     let now = published.now();
     problems.extend(groups.iter().filter_map(|group| {
@@ -94,9 +93,9 @@ pub(crate) fn problems(published: &Published) -> Vec<String> {
 
 /// The problem that this node cannot connect to all instances. They were found later, or added by a node with a higher
 /// limit.
-fn capacity_problem(groups: &[Arc<GroupView>], has_fronts: bool) -> Option<String> {
-    let room = instance_capacity(has_fronts)?;
-    let instances: usize = groups.iter().map(|group| group.instances.len()).sum();
+fn capacity_problem(published: &Published) -> Option<String> {
+    let room = instance_capacity(published.has_fronts())?;
+    let instances = published.instance_count();
     (instances > room.instances_max).then(|| {
         format!(
             "this node cannot watch all of the {instances} instances, because it can hold {}: {}",

@@ -13,8 +13,7 @@ const ADJUST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The limit beside the present instances.
 pub(super) fn connections_max(published: &Published) -> usize {
-    let instances = published.groups().iter().map(|group| group.instances.len()).sum();
-    clients_max_beside(instances, published.has_fronts(), CONNECTIONS_MAX)
+    clients_max_beside(published.instance_count(), published.has_fronts(), CONNECTIONS_MAX)
 }
 
 /// Keeps the limit up to date, and disconnects the newest clients if new instances need their open files. Never returns.
