@@ -68,9 +68,23 @@ struct Newcomer<'a> {
     began: Time,
     /// Since when a majority has answered. If the network comes up late, the remaining nodes answer a moment after that.
     majority_since: Option<Time>,
+    /// Why a node did not answer, and when.
+    errors: BTreeMap<Addr, (Time, String)>,
 }
 
-impl Newcomer<'_> {
+impl<'a> Newcomer<'a> {
+    fn new(addr: &'a Addr, nonce: u64, list: &'a [Addr], began: Time) -> Self {
+        Self { addr, nonce, list, began, majority_since: None, errors: BTreeMap::new() }
+    }
+
+    /// Errors can alternate with every call, so one that is in the log stays until the next line is due.
+    fn note_error(&mut self, addr: &Addr, why: String, now: Time) {
+        let is_recent = self.errors.get(addr).is_some_and(|(at, _)| now.since(*at) < LOG_INTERVAL);
+        if !is_recent || now.since(self.began) < LOG_DELAY {
+            self.errors.insert(addr.clone(), (now, why));
+        }
+    }
+
     fn decide(
         &mut self,
         last_answers: &BTreeMap<Addr, (Time, LastAnswer)>,
@@ -80,8 +94,8 @@ impl Newcomer<'_> {
         let mut members = Vec::new();
         let own = Founder { addr: self.addr.clone(), nonce: self.nonce };
         let mut fresh = vec![own.clone()];
-        for (addr, (_, last_answers)) in recent {
-            match last_answers {
+        for (addr, (_, answer)) in recent {
+            match answer {
                 LastAnswer::Member(about) => members.push(about),
                 LastAnswer::Fresh(other) if other.list == self.list && self.list.contains(addr) => {
                     fresh.push(Founder { addr: addr.clone(), nonce: other.nonce });
@@ -128,8 +142,11 @@ impl Newcomer<'_> {
         let (mut reasons, mut lowest) = (Vec::new(), self.addr);
         for addr in self.list.iter().filter(|addr| *addr != self.addr) {
             let recent = last_answers.get(addr).filter(|(at, _)| now.since(*at) < HELLO_AGE_MAX);
-            match recent.map(|(_, last_answers)| last_answers) {
-                None => reasons.push(format!("{addr} does not answer")),
+            match recent.map(|(_, answer)| answer) {
+                None => reasons.push(match self.errors.get(addr) {
+                    Some((_, why)) => format!("{addr} does not answer ({why})"),
+                    None => format!("{addr} does not answer"),
+                }),
                 Some(LastAnswer::Fresh(other)) if other.list != self.list => {
                     reasons.push(format!("{addr} has {} for its raft_cluster", format_addrs(&other.list)));
                 }
@@ -166,13 +183,8 @@ impl RaftBroker {
     ) -> Result<(), String> {
         let settings = &self.0.settings;
         let list = settings.initial_members();
-        let mut newcomer = Newcomer {
-            addr: &settings.addr,
-            nonce: self.meta().nonce,
-            list: &list,
-            began: self.0.clock.now(),
-            majority_since: None,
-        };
+        let mut newcomer =
+            Newcomer::new(&settings.addr, self.meta().nonce, &list, self.0.clock.now());
         let mut last_answers = BTreeMap::new();
         let mut hello = interval(HELLO_INTERVAL);
         hello.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -192,10 +204,14 @@ impl RaftBroker {
                 _ = hello.tick() => {}
             }
             let others = list.iter().filter(|addr| **addr != settings.addr);
-            let answers = join_all(others.map(|addr| self.hello(addr, HELLO_TIMEOUT))).await;
+            let answers =
+                join_all(others.clone().map(|addr| self.hello(addr, HELLO_TIMEOUT))).await;
             let now = self.0.clock.now();
-            for (addr, answer) in answers.into_iter().flatten() {
-                last_answers.insert(addr, (now, answer));
+            for (addr, answer) in others.zip(answers) {
+                match answer {
+                    Ok((addr, answer)) => drop(last_answers.insert(addr, (now, answer))),
+                    Err(why) => newcomer.note_error(addr, why, now),
+                }
             }
             match newcomer.decide(&last_answers, now) {
                 BootstrapStep::Wait => {
@@ -247,15 +263,19 @@ impl RaftBroker {
         self.start_raft().await
     }
 
-    pub(super) async fn hello(&self, addr: &Addr, limit: Duration) -> Option<(Addr, LastAnswer)> {
-        match self.call(addr, &MemberCall::Hello, limit).await.ok()? {
-            MemberAnswer::Fresh(fresh) => Some((addr.clone(), LastAnswer::Fresh(fresh))),
-            MemberAnswer::Member(about) => Some((addr.clone(), LastAnswer::Member(about))),
+    pub(super) async fn hello(
+        &self,
+        addr: &Addr,
+        limit: Duration,
+    ) -> Result<(Addr, LastAnswer), String> {
+        match self.call(addr, &MemberCall::Hello, limit).await? {
+            MemberAnswer::Fresh(fresh) => Ok((addr.clone(), LastAnswer::Fresh(fresh))),
+            MemberAnswer::Member(about) => Ok((addr.clone(), LastAnswer::Member(about))),
             MemberAnswer::Raft(_)
             | MemberAnswer::Joined(_)
             | MemberAnswer::Noted
-            | MemberAnswer::Elsewhere(_)
-            | MemberAnswer::Refused(_) => None,
+            | MemberAnswer::Elsewhere(_) => Err("its answer does not fit the question".to_owned()),
+            MemberAnswer::Refused(why) => Err(why),
         }
     }
 
@@ -328,163 +348,4 @@ impl RepeatedMessage {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn addr(number: u16) -> Addr {
-        Addr::new("10.0.0.1", number).expect("address")
-    }
-
-    fn at(ms: u64) -> Time {
-        Time::from_millis(1_000_000 + ms)
-    }
-
-    /// The next step of one of three nodes, with store number 1 and start time 0.
-    fn decide(own: u16, last_answers: &[(u16, u64, LastAnswer)], now: u64) -> BootstrapStep {
-        let (addr_own, list) = (addr(own), [1, 2, 3].map(addr));
-        let mut newcomer = Newcomer {
-            addr: &addr_own,
-            nonce: u64::from(own),
-            list: &list,
-            began: at(0),
-            majority_since: Some(at(0)),
-        };
-        let last_answers = last_answers
-            .iter()
-            .map(|(from, ms, last_answers)| (addr(*from), (at(*ms), last_answers.clone())))
-            .collect();
-        newcomer.decide(&last_answers, at(now))
-    }
-
-    fn fresh(number: u16) -> LastAnswer {
-        LastAnswer::Fresh(FreshNode { nonce: number.into(), list: [1, 2, 3].map(addr).into() })
-    }
-
-    fn member(founders: &[(u16, u64)], members: &[u16]) -> LastAnswer {
-        let founders =
-            founders.iter().map(|(from, nonce)| Founder { addr: addr(*from), nonce: *nonce });
-        LastAnswer::Member(MemberStatus {
-            id: 7.into(),
-            cluster: StoredCluster { id: 9, list: Vec::new(), founders: founders.collect() },
-            members: members
-                .iter()
-                .map(|from| (MemberId::first(&addr(*from)), addr(*from)))
-                .collect(),
-        })
-    }
-
-    #[test]
-    fn the_lowest_address_founds_the_cluster_when_all_nodes_answer() {
-        assert_eq!(decide(1, &[(2, 0, fresh(2))], 5), BootstrapStep::Wait);
-        let all = [(2, 0, fresh(2)), (3, 0, fresh(3))];
-        let BootstrapStep::CreateCluster(founders) = decide(1, &all, 5) else {
-            panic!("all are there")
-        };
-        assert_eq!(founders.len(), 3);
-        assert_eq!(decide(2, &[(1, 0, fresh(1)), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
-    }
-
-    #[test]
-    fn a_majority_founds_the_cluster_after_a_second_without_the_silent_nodes() {
-        assert_eq!(decide(2, &[(3, 900, fresh(3))], 999), BootstrapStep::Wait);
-        let BootstrapStep::CreateCluster(founders) = decide(2, &[(3, 900, fresh(3))], 1000) else {
-            panic!("two of three are there")
-        };
-        assert_eq!(founders.len(), 2);
-        assert_eq!(
-            decide(2, &[(3, 900, fresh(3))], 2000),
-            BootstrapStep::Wait,
-            "one is gone again"
-        );
-        assert_eq!(decide(2, &[], 5000), BootstrapStep::Wait, "alone it is no majority");
-        let last_answers = [(1, 900, fresh(1)), (3, 900, fresh(3))];
-        assert_eq!(decide(2, &last_answers, 1000), BootstrapStep::Wait, "the first does it");
-    }
-
-    #[test]
-    fn that_second_begins_when_the_majority_answers() {
-        let (own, list) = (addr(2), [1, 2, 3].map(addr));
-        let mut newcomer =
-            Newcomer { addr: &own, nonce: 2, list: &list, began: at(0), majority_since: None };
-        let waits = [5000, 5999, 6000].map(|ms| {
-            newcomer.decide(&[(addr(3), (at(ms), fresh(3)))].into(), at(ms)) == BootstrapStep::Wait
-        });
-        assert_eq!(waits, [true, true, false]);
-    }
-
-    #[test]
-    fn no_cluster_is_founded_while_a_node_has_another_list() {
-        let other = LastAnswer::Fresh(FreshNode { nonce: 2, list: vec![addr(1), addr(2)] });
-        assert_eq!(decide(1, &[(2, 0, other), (3, 0, fresh(3))], 5), BootstrapStep::Wait);
-    }
-
-    #[test]
-    fn a_node_listed_as_a_founder_starts_with_an_empty_store() {
-        let about = member(&[(1, 1), (2, 2)], &[1, 2, 3]);
-        let BootstrapStep::Start(found) = decide(2, &[(1, 0, about)], 5) else {
-            panic!("it was seen")
-        };
-        assert_eq!(found.cluster.id, 9);
-        let about = member(&[(1, 1), (2, 2)], &[]);
-        assert!(
-            matches!(decide(2, &[(1, 0, about)], 5), BootstrapStep::Start(_)),
-            "before the first entry"
-        );
-    }
-
-    #[test]
-    fn a_node_that_lost_its_store_rejoins_as_a_new_member() {
-        let about = member(&[(1, 1), (2, 99), (3, 3)], &[1, 2, 3]);
-        assert!(matches!(decide(2, &[(1, 0, about)], 5), BootstrapStep::Rejoin(_)));
-        let about = member(&[(1, 1), (3, 3)], &[1, 2, 3]);
-        assert!(
-            matches!(decide(2, &[(1, 0, about)], 5), BootstrapStep::Rejoin(_)),
-            "never seen before"
-        );
-    }
-
-    #[test]
-    fn a_waiting_node_says_what_it_waits_for() {
-        let (own, list) = (addr(2), [1, 2, 3].map(addr));
-        let newcomer = Newcomer {
-            addr: &own,
-            nonce: 2,
-            list: &list,
-            began: at(0),
-            majority_since: Some(at(0)),
-        };
-        let waits_for = |last_answers: &[(u16, LastAnswer)], now| {
-            let last_answers = last_answers
-                .iter()
-                .map(|(from, last_answers)| (addr(*from), (at(2900), last_answers.clone())));
-            newcomer.waiting_reason(&last_answers.collect(), at(now)).unwrap_or_default()
-        };
-        assert_eq!(waits_for(&[], 2999), "");
-        let other = LastAnswer::Fresh(FreshNode { nonce: 1, list: vec![addr(1), addr(2)] });
-        let why = waits_for(&[(1, other)], 3000);
-        assert!(
-            why.contains("10.0.0.1:1 has 10.0.0.1:1, 10.0.0.1:2 for its raft_cluster"),
-            "{why}"
-        );
-        assert!(why.contains("10.0.0.1:3 does not answer"), "{why}");
-        let why = waits_for(&[(1, fresh(1)), (3, fresh(3))], 3000);
-        assert!(why.contains("10.0.0.1:1, the lowest address, must found it"), "{why}");
-        let why = waits_for(&[(1, member(&[(1, 1), (3, 3)], &[])), (3, fresh(3))], 3000);
-        assert!(why.contains("has not started: start 10.0.0.1:1, 10.0.0.1:3"), "{why}");
-    }
-
-    #[test]
-    fn a_cluster_without_this_node_is_waited_for() {
-        let about = member(&[(1, 1), (3, 3)], &[1, 3]);
-        assert_eq!(
-            decide(2, &[(1, 4900, about), (3, 4900, fresh(3))], 5000),
-            BootstrapStep::Outside
-        );
-        let about = member(&[(1, 1), (3, 3)], &[]);
-        assert_eq!(
-            decide(2, &[(1, 4900, about)], 5000),
-            BootstrapStep::Wait,
-            "it knows no members yet"
-        );
-    }
-}
+mod tests;

@@ -51,7 +51,7 @@ impl RaftBroker {
     /// Whether a node answers as this member of this cluster.
     async fn is_running(&self, id: MemberId, addr: &Addr) -> bool {
         let answer = self.hello(addr, ANSWER_TIMEOUT).await;
-        let Some((_, LastAnswer::Member(about))) = answer else { return false };
+        let Ok((_, LastAnswer::Member(about))) = answer else { return false };
         about.id == id && self.meta().cluster.is_some_and(|own| own.id == about.cluster.id)
     }
 
