@@ -208,6 +208,9 @@ impl Progress {
             let age = see.now.since(active.since);
             if back_since(watch) > active.since && facts.is_some_and(Facts::takes_writes) {
                 // The instance has restarted: the new process received no command and accepts writes.
+            } else if watch.process_since() > active.since && facts.is_some() && !follows {
+                // The new process has its old configuration, and is told again.
+                self.left_out.push(addr.clone());
             } else if follows && facts.is_some_and(Facts::link_up) {
                 if active.unknown.is_some() {
                     plan.step("repointed", addr, active.unknown.take());

@@ -309,3 +309,19 @@ fn an_old_master_that_answers_but_is_never_counted_does_not_stay_a_second_master
     desk.pass(300);
     assert_eq!(desk.servers[&1].follows, Some(2));
 }
+
+#[test]
+fn a_replica_that_restarts_with_its_old_master_before_its_link_is_up_is_told_again() {
+    let mut desk = Desk::new();
+    desk.server(3).broken = true;
+    desk.kill(1);
+    desk.pass(500);
+    assert!(desk.entry().saga.is_some() && was_commanded(&desk, 3));
+    let replica = desk.server(3);
+    (replica.follows, replica.broken) = (Some(1), false);
+    replica.life += 1;
+    desk.handle(Event::Ended { addr: addr(3) });
+    desk.pass(2_000);
+    assert_eq!(desk.servers[&3].follows, Some(2));
+    assert!(desk.entry().saga.is_none());
+}
