@@ -39,3 +39,6 @@ pub const FENCE_LAG_SECS_MIN: u32 = 2;
 pub const DENSE_INSTANCES_MAX: usize = 16;
 /// Steps recorded of one failover.
 pub const STEPS_MAX: usize = 256;
+
+/// How long a host name may still lead to an address that its server has left. Name servers of Kubernetes need 30 s.
+pub const NAME_OUTDATED_MAX: Duration = Duration::from_secs(300);

@@ -1,6 +1,7 @@
 //! Which servers of a group clients are sent to, by fronts, load balancers and the answers to Sentinel clients.
 
 use std::borrow::Cow;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use failover_core::view::{GroupView, State, StatusView};
@@ -79,7 +80,8 @@ impl RoutedGroup {
     }
 
     /// Whether a replica has its data from a server outside the group. An unknown address alone does not show that, because it may
-    /// be another name of the master, or of the one before.
+    /// be another name of the master, or of the one before. A known host name does not exclude it, because it may have been
+    /// outdated when the replica connected.
     pub(crate) fn follows_stranger(&self, addr: &str) -> bool {
         let find = |addr: &str| self.instances.iter().find(|instance| *instance.addr == *addr);
         let Some((replica, master)) = find(addr).zip(find(&self.master)) else { return false };
@@ -88,7 +90,9 @@ impl RoutedGroup {
             .iter()
             .filter(|one| one.role == "master" || one.eligible)
             .chain([master]);
-        replica.follows.as_ref().is_some_and(|of| find(of).is_none())
+        let is_linked_name =
+            |of: &str| replica.link.as_deref() == Some("up") && of.parse::<SocketAddr>().is_err();
+        replica.follows.as_ref().is_some_and(|of| find(of).is_none() || is_linked_name(of))
             && master.replication_id.is_some()
             && own.all(|one| one.replication_id != replica.replication_id)
     }
@@ -106,12 +110,14 @@ mod tests {
             (Some("new"), Some("other:1"), "theirs", false),
             (Some("new"), Some("alias:1"), "new", true),
             (Some("new"), Some("alias:1"), "old", true),
-            (Some("new"), Some("new:1"), "newer", true),
+            (Some("new"), Some("10.0.0.1:1"), "newer", true),
+            (Some("new"), Some("old:1"), "old", true),
+            (Some("new"), Some("old:1"), "theirs", false),
             (Some("new"), None, "theirs", true),
             (None, Some("alias:1"), "new", true),
         ] {
-            let group = json!({ "master": "new:1", "status": "active", "instances": [
-                { "addr": "new:1", "role": "master", "state": "up", "replication_id": of_master },
+            let group = json!({ "master": "10.0.0.1:1", "status": "active", "instances": [
+                { "addr": "10.0.0.1:1", "role": "master", "state": "up", "replication_id": of_master },
                 { "addr": "old:1", "role": "master", "state": "down", "replication_id": "old" },
                 { "addr": "r:1", "role": "replica", "state": "up", "link": "up", "follows": follows, "replication_id": history },
             ] });

@@ -223,6 +223,7 @@ impl Group {
                 let is_named = || record.instance_called(of).is_some() && is_listed(addr);
                 facts.link_up()
                     && !facts.has_silent_link()
+                    && !self.knowledge.may_be_misled(facts)
                     && (record.instance_of(of).is_some() || is_named())
             })
         };

@@ -193,7 +193,7 @@ impl Group {
 
     /// Whether the server that answered at one of this group's addresses is known not to be its instance.
     pub(crate) fn disowns(&self, socket: &Addr, facts: Option<&Facts>) -> bool {
-        self.knowledge.is_another_server(socket, facts)
+        self.knowledge.disowns(socket, facts)
     }
 
     /// Ignores earlier answers from an unconfirmed address until it has answered again.

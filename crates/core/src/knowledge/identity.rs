@@ -42,6 +42,19 @@ impl GroupEntry {
         ids.into_iter().flatten().any(|id| self.lineage.contains(id))
     }
 
+    /// Whether a server has the group's history, or follows one of its members. An address that was only listed, or that a
+    /// registration passed through, may be the master of another group.
+    pub(crate) fn is_related(&self, facts: &Facts) -> bool {
+        self.shares_history(facts) || self.followed_by(facts).is_some_and(|of| self.is_attached(of))
+    }
+
+    /// Whether a server that reports a history is neither related to the group nor the process of its master.
+    pub(crate) fn is_unrelated(&self, facts: &Facts) -> bool {
+        facts.replication_id.is_some()
+            && facts.run_id != self.master_run_id
+            && !self.is_related(facts)
+    }
+
     /// Whether a master lists this instance among its replicas.
     pub(crate) fn is_listed_by(&self, master: &Facts, addr: &Addr) -> bool {
         let Role::Master { replicas } = &master.role else { return false };
@@ -69,7 +82,7 @@ impl GroupEntry {
     /// The address by which one instance can be told of another. A loopback address leads to the host that uses it, so it
     /// is never told to an instance on another host; `None` when no other address is known.
     pub(crate) fn address_for(&self, told: &Addr, of: &Addr) -> Option<Addr> {
-        if !of.is_loopback() || told.is_loopback() {
+        if !is_of_another_host(of, told) {
             return Some(of.clone());
         }
         let known = self.instances.get(of)?;
@@ -155,18 +168,28 @@ fn master_has_port(entry: &GroupEntry, port: u16) -> bool {
     names.any(|name| name.port() == port)
 }
 
+/// Whether `addr` is valid only on its own host, and `seen_from` shows that another host is involved.
+pub(crate) fn is_of_another_host(addr: &Addr, seen_from: &Addr) -> bool {
+    addr.is_loopback() && !seen_from.is_loopback()
+}
+
 /// Whether two instances are one process under two addresses: it has the same run id.
 pub(crate) fn same_process(a: &Facts, b: &Facts) -> bool {
     a.run_id.is_some() && a.run_id == b.run_id
 }
 
-/// Two instances of a group that are one process: the one that stays, and the one that is another name of it.
-pub(crate) fn twins(entry: &GroupEntry, watches: &Watches) -> Option<(Addr, Addr)> {
+/// Two instances of a group that are one process: the one that stays, and the one that is another name of it. Pairs that
+/// `stay_apart` are skipped.
+pub(crate) fn twins(
+    entry: &GroupEntry,
+    watches: &Watches,
+    stay_apart: impl Fn(&Addr, &Addr) -> bool,
+) -> Option<(Addr, Addr)> {
     let mut seen: BTreeMap<&str, &Addr> = BTreeMap::new();
     for (addr, watch) in watches.iter().filter(|(addr, _)| entry.instances.contains_key(*addr)) {
         let Some(facts) = watch.current() else { continue };
         let Some(run_id) = facts.run_id.as_deref() else { continue };
-        if let Some(other) = seen.insert(run_id, addr) {
+        if let Some(other) = seen.insert(run_id, addr).filter(|other| !stay_apart(other, addr)) {
             let master = watches.facts(&entry.master);
             let has_moved = master.is_some_and(|master| entry.has_moved(master, other, addr));
             // Keep the master's address, because clients are given it.
@@ -271,11 +294,12 @@ mod tests {
         let mut entry = GroupEntry::new(addr(5));
         entry.instances.insert(addr(2), Known { attached: true, ..Known::default() });
         let watches = crate::sample::watches([watch(2, master(at(0))), watch(5, master(at(0)))]);
-        let (stays, goes) = twins(&entry, &watches).expect("they have the same run id");
+        let (stays, goes) =
+            twins(&entry, &watches, |_, _| false).expect("they have the same run id");
         assert_eq!((stays.port(), goes.port()), (5, 2));
         merge_instances(&mut entry, &stays, &goes);
         assert_eq!(entry.instance_of(&addr(2)), Some(&addr(5)));
         assert!(entry.instances[&addr(5)].attached);
-        assert_eq!(twins(&entry, &watches), None);
+        assert_eq!(twins(&entry, &watches, |_, _| false), None);
     }
 }

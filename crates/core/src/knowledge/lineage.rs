@@ -55,7 +55,7 @@ fn history_of_first_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replication
     }
     let newest = watches
         .values()
-        .filter(|copy| !is_emptied_copy(contest, copy))
+        .filter(|copy| !is_emptied_copy(contest, copy) && !contest.has_copied_stranger(copy))
         .filter_map(Watch::copied)
         .filter(|copied| contest.record.instance_called(&copied.of) == Some(master))
         .filter(|copied| {
@@ -85,7 +85,9 @@ fn history_of_complete_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replicat
         let is_other = !went_on.is_some_and(|id| entry.lineage.contains(id));
         let is_whole = !is_less(watch.keys_now()?, most, EMPTY_SHARE);
         let fits = follows && facts.was_linked() && is_other && is_whole;
-        let is_its = was_fed(watch, facts) && !is_foreign_history(entry, watches, id);
+        let is_its = was_fed(watch, facts)
+            && !contest.has_copied_stranger(watch)
+            && !is_foreign_history(entry, watches, id);
         // An instance that was down during several failovers may come back with a history that left the record before this
         // node started.
         let is_newer =

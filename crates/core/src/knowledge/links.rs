@@ -2,11 +2,13 @@
 //!
 //! A *broken* link has been down for too long. A *dead* link is up and carries nothing. Redis and Valkey report that silence,
 //! and can be told to connect again. With LedisDB only an offset that stands still shows it.
+//!
+//! A *misled* replica resolved the master's name while that was outdated, and has a working link to another server.
 
 use std::time::Duration;
 
-use super::See;
 use super::diagnosis::Diagnosis;
+use super::{Knowledge, See};
 use crate::addr::Addr;
 use crate::instance::{Facts, Link, Role};
 use crate::view::State;
@@ -15,8 +17,49 @@ use crate::watch::Watch;
 /// How long a replica may wait for its first copy: a master begins it 5 s after the first request, for all replicas that
 /// have asked by then (`repl-diskless-sync-delay`), and the link is down meanwhile.
 const FIRST_COPY_WITHIN: Duration = Duration::from_secs(10);
+/// How long a replica may still report the previous history of its master.
+const HISTORY_ARRIVES_WITHIN: Duration = Duration::from_secs(1);
+
+impl Knowledge {
+    /// Whether a replica has a link to a host name of the master, and another history than the master reported last.
+    pub(crate) fn may_be_misled(&self, facts: &Facts) -> bool {
+        facts.link_up()
+            && self.master_facts().is_some_and(|master| {
+                master.is_master() && master.replication_id != facts.replication_id
+            })
+            && facts.follows().is_some_and(|of| of.socket().is_none())
+            && self.record.follows_master(facts)
+    }
+}
 
 impl See<'_> {
+    /// Whether a replica and the master were each read after the other had its present history, and the two differ.
+    pub(crate) fn is_misled(&self, replica: &Watch) -> bool {
+        let was_read_after = |one: &Watch, other: &Watch| {
+            one.facts_since(other.history_since() + HISTORY_ARRIVES_WITHIN).is_some()
+        };
+        replica.current().is_some_and(|facts| self.may_be_misled(facts))
+            && self.master().is_some_and(|master| {
+                was_read_after(master, replica) && was_read_after(replica, master)
+            })
+    }
+
+    /// Whether the history of a replica that follows the master is known to come from another server.
+    pub(crate) fn has_copied_stranger(&self, replica: &Watch) -> bool {
+        let is_of_other_group = |facts: &Facts| {
+            facts.follows().is_some_and(|of| of.socket().is_none())
+                && self.other_group_of(facts).is_some()
+        };
+        self.is_misled(replica) || replica.facts().is_some_and(is_of_other_group)
+    }
+
+    /// Whether a replica has to connect to the recorded master again, although its link is up.
+    pub(crate) fn needs_relink(&self, addr: &Addr) -> bool {
+        self.seems_link_dead(addr)
+            || self.watches.get(addr).is_some_and(|watch| self.is_misled(watch))
+                && self.watches.current_master(&self.record.master).is_some()
+    }
+
     /// The number of replicas that answer and have a link.
     pub(super) fn linked(&self) -> usize {
         self.others().filter(|(_, watch)| watch.current().is_some_and(Facts::link_up)).count()
@@ -36,7 +79,7 @@ impl See<'_> {
     }
 
     /// Whether the link of a replica is silent, although the recorded master has something that the replica lacks.
-    pub(crate) fn seems_link_dead(&self, addr: &Addr) -> bool {
+    fn seems_link_dead(&self, addr: &Addr) -> bool {
         let Some(facts) = self.watches.current(addr).filter(|facts| facts.has_silent_link()) else {
             return false;
         };

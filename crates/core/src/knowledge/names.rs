@@ -3,33 +3,81 @@
 //! A name may mean one server, and stays with it when its address changes. Or it means the current master, and people or
 //! scripts move it to the next one: then the server that it led to before is still there, under its old address.
 //!
+//! A name may also be outdated, and lead to a server that has been given its last address.
+//!
 //! Nodes need not agree on where a name leads: on Debian, each host resolves its own name to 127.0.1.1.
 
-use super::identity::{merge_instances, same_process};
+use super::identity::{is_of_another_host, merge_instances, same_process};
 use super::{Knowledge, See};
 use crate::addr::Addr;
 use crate::event::{Refusal, RefusalCode};
 use crate::instance::Facts;
+use crate::limits::NAME_OUTDATED_MAX;
 use crate::record::GroupEntry;
 use crate::watch::Watch;
 
 impl See<'_> {
     /// The entry that says that an instance known by a name was reached at this address; `None` if that is nothing new.
     pub(crate) fn entry_with_socket(&self, name: &Addr, socket: &Addr) -> Option<GroupEntry> {
-        if self.record.instances.get(name)?.aliases.contains(socket) || self.is_foreign(socket) {
+        let aliases = &self.record.instances.get(name)?.aliases;
+        let left = self.watches.get(name).and_then(Watch::former_address).map(|left| &left.addr);
+        if aliases.contains(socket) {
             return None;
+        }
+        if self.is_foreign(socket) {
+            // The other group may be waiting in the same way for the address that this name has left.
+            let left = left.filter(|left| aliases.contains(left))?;
+            let mut entry = self.record.draft();
+            entry.edit(name, |known| known.aliases.retain(|alias| alias != left));
+            return Some(entry);
         }
         let mut entry = self.record.draft();
         match self.record.instance_of(socket).filter(|other| self.is_at(other, socket)) {
+            Some(other) if self.has_outdated_name(name, other) => return None,
             // Keep the master's address, because clients are given it.
             Some(other) if *other == entry.master => self.join(&mut entry, other, name),
             Some(other) => self.join(&mut entry, name, other),
-            None => {
-                let left = self.watches.get(name).and_then(Watch::former_address);
-                entry.move_name(name, left.map(|left| &left.addr), socket);
-            }
+            None => entry.move_name(name, left, socket),
         }
         Some(entry)
+    }
+
+    /// Whether two names that meant different servers lead to one address only because one of them is outdated.
+    pub(crate) fn has_outdated_name(&self, one: &Addr, other: &Addr) -> bool {
+        let socket = |name| self.watches.get(name).and_then(Watch::socket);
+        socket(one) == socket(other)
+            && [(one, other), (other, one)].into_iter().all(|(name, to)| {
+                name.socket().is_none() && !self.is_new_name(name) && !self.was_moved(name, to)
+            })
+    }
+
+    /// Whether an instance is a host name that has not been seen to mean a server before.
+    fn is_new_name(&self, addr: &Addr) -> bool {
+        addr.socket().is_none()
+            && *addr != self.record.master
+            && self
+                .record
+                .instances
+                .get(addr)
+                .is_some_and(|known| known.aliases.is_empty() && !known.was_master)
+            && self.watches.get(addr).and_then(Watch::previous_position).is_none()
+    }
+
+    /// Whether a name was pointed at a process that is certainly the instance `to`.
+    fn was_moved(&self, name: &Addr, to: &Addr) -> bool {
+        let Some((watch, there)) = self.watches.get(name).zip(self.watches.get(to)) else {
+            return false;
+        };
+        let left_at = watch.former_address().map(|left| left.at);
+        // An outdated name finds a new process at the same address.
+        let has_moved = left_at >= watch.previous_position().map(|last| last.read_at);
+        let is_master =
+            *to == self.record.master && self.run_id_here(to) == self.record.master_run_id;
+        let ran_beside_master = *name == self.record.master
+            && there.previous_position().is_none()
+            && left_at >= Some(there.process_since());
+        let is_settled = self.now.since(there.process_since()) >= NAME_OUTDATED_MAX;
+        has_moved && (is_master || ran_beside_master || is_settled)
     }
 
     /// Two instances are one server: `goes` becomes another name of `stays`. If one of them is a name that led to another server
@@ -47,7 +95,7 @@ impl See<'_> {
     /// The address of the server that a name meant before it led to `other`. The master is taken for another one only if both
     /// were seen at the same time: it may have restarted at the address of the other.
     fn former_server(&self, entry: &GroupEntry, name: &Addr, other: &Addr) -> Option<Addr> {
-        if name.socket().is_some() {
+        if name.socket().is_some() || self.is_new_name(other) {
             return None;
         }
         let (watch, there) = (self.watches.get(name)?, self.watches.get(other)?);
@@ -84,21 +132,21 @@ impl See<'_> {
     }
 }
 
-/// Whether an alias of a server that this node knows at `here` was only valid on the host of the leader that recorded it.
-fn is_of_another_host(alias: &Addr, here: &Addr) -> bool {
-    alias.is_loopback() && !here.is_loopback()
-}
-
 impl Knowledge {
     /// Whether the server that answered with `facts` at a recorded address is not the instance that was once reached there.
-    pub(crate) fn is_another_server(&self, socket: &Addr, facts: Option<&Facts>) -> bool {
+    pub(crate) fn disowns(&self, socket: &Addr, facts: Option<&Facts>) -> bool {
         let Some(addr) = self.record.instance_of(socket) else { return false };
         let is_elsewhere = match self.watches.get(addr).and_then(Watch::last_address) {
             Some(last) => last != socket,
             None => is_of_another_host(socket, addr),
         };
-        is_elsewhere
-            && !self.watches.facts(addr).zip(facts).is_some_and(|(a, b)| same_process(a, b))
+        // A name keeps its last address while its server is down.
+        let is_reused = addr.socket().is_none()
+            && facts.is_some_and(|facts| self.record.is_unrelated(facts))
+            && !self.record.lineage.is_empty();
+        is_reused
+            || is_elsewhere
+                && !self.watches.facts(addr).zip(facts).is_some_and(|(a, b)| same_process(a, b))
     }
 
     /// The instance that a client means by an address.

@@ -92,7 +92,7 @@ impl See<'_> {
             return self.ask_master_again(ask);
         }
         // Another group's server behind the address has none of this group's data, however much it holds.
-        let foreign = self.other_group_of(facts);
+        let foreign = self.other_group_at_master(watch, facts);
         let keys = if foreign.is_some() { Some(0) } else { watch.keys_since(since) };
         // It may have become the recorded master long after it restarted, and was not asked before that.
         let asked_since = since.max(self.reign.since());

@@ -11,6 +11,7 @@ use super::identity::same_process;
 use crate::addr::Addr;
 use crate::formats::refuses_copy;
 use crate::instance::{Facts, ReplicationId, Role};
+use crate::limits::NAME_OUTDATED_MAX;
 use crate::mutation::Mutation;
 use crate::node::GroupName;
 use crate::record::Known;
@@ -39,10 +40,11 @@ impl See<'_> {
         if self.members.followed(addr).is_some() || self.is_the_master_itself(addr) {
             return None;
         }
-        if let Some(group) = self.other_group_of(facts) {
+        let master = &self.record.master;
+        if let Some(group) = self.source_group_of(facts) {
             return Some(format!(
                 "{addr} has the data of the group {group}: its address was given to another server, which is left alone; \
-                 forget it in this group"
+                 forget it in this group. If it is this group's server and has copied the wrong data, point it at {master}"
             ));
         }
         // Without replication ids the server cannot be identified.
@@ -53,10 +55,9 @@ impl See<'_> {
         if self.policy.has(Mutation::AddressIsServer) {
             return None;
         }
-        let master = &self.record.master;
         match &facts.role {
             Role::Replica { master: of, .. } => {
-                (!self.is_related(facts)).then(|| {
+                (!self.record.is_related(facts)).then(|| {
                     format!(
                         "{addr} follows {of}, which does not belong to this group, and may be a different server now: \
                          forget it, or point it at {master}"
@@ -117,7 +118,7 @@ impl See<'_> {
         let is_ambiguous = addr.is_loopback()
             || self.watches.get(addr).is_some_and(|watch| watch.how() == How::Refusing);
         let may_be_another_server = is_ambiguous && !self.record.shares_history(facts)
-            || self.other_group_of(facts).is_some()
+            || self.source_group_of(facts).is_some()
             || self.has_only_unknown_replicas(facts)
             || self.exceeds_group(addr, keys).is_some();
         let is_second = facts.is_master() && facts.run_id.is_some() && !same_process(facts, master);
@@ -129,18 +130,7 @@ impl See<'_> {
 
     /// Whether a new process answers at an address, and neither its history nor its master connects it with the group.
     pub(crate) fn is_unrelated(&self, addr: &Addr) -> bool {
-        self.facts_of(addr).is_some_and(|facts| {
-            facts.replication_id.is_some()
-                && facts.run_id != self.record.master_run_id
-                && !self.is_related(facts)
-        })
-    }
-
-    /// Whether a server has the group's history, or follows one of its members. An address that was only listed, or that a
-    /// registration passed through, may be the master of another group.
-    fn is_related(&self, facts: &Facts) -> bool {
-        self.record.shares_history(facts)
-            || self.record.followed_by(facts).is_some_and(|of| self.record.is_attached(of))
+        self.facts_of(addr).is_some_and(|facts| self.record.is_unrelated(facts))
     }
 
     /// How many keys a master holds, and the most that this group can have left there, when that is much less. A server that
@@ -217,9 +207,29 @@ impl See<'_> {
     }
 
     /// The other group that a server belongs to by the history it is on: it was given an address of this group.
-    pub(crate) fn other_group_of(&self, facts: &Facts) -> Option<&GroupName> {
+    pub(super) fn other_group_of(&self, facts: &Facts) -> Option<&GroupName> {
         let id = facts.replication_id.as_ref().filter(|id| !self.record.lineage.contains(id))?;
         self.ctx.owners.of_history(id).filter(|owner| **owner != self.name)
+    }
+
+    /// Like [`Self::other_group_of`], but also for a master that has restarted with a dump of that group, and begun a new
+    /// history.
+    fn source_group_of(&self, facts: &Facts) -> Option<&GroupName> {
+        let loaded = facts
+            .second_replication_id
+            .as_ref()
+            .filter(|_| facts.is_master() && !self.record.shares_history(facts));
+        self.other_group_of(facts).or_else(|| self.ctx.owners.of_history(loaded?))
+    }
+
+    /// The other group whose server answers at the address of the recorded master. An operator may have given the master a
+    /// dump of that group, so a dump counts only for as long as the master's name may be outdated.
+    pub(super) fn other_group_at_master(&self, watch: &Watch, facts: &Facts) -> Option<&GroupName> {
+        let is_named = self.record.master.socket().is_none();
+        match is_named && self.now.since(watch.process_since()) < NAME_OUTDATED_MAX {
+            true => self.source_group_of(facts),
+            false => self.other_group_of(facts),
+        }
     }
 
     /// Whether a master probably belongs to another group: it has replicas, and none of them is known here.

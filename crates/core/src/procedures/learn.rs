@@ -31,7 +31,9 @@ impl Learning {
     pub(crate) fn look(&mut self, plan: &mut Plan<'_>) -> bool {
         let see = plan.see;
         let mut entry = see.record.draft();
-        while let Some((stays, goes)) = twins(&entry, &see.watches) {
+        while let Some((stays, goes)) =
+            twins(&entry, &see.watches, |a, b| see.has_outdated_name(a, b))
+        {
             see.join(&mut entry, &stays, &goes);
         }
         self.lists_stranger = learn_from_master(see, &mut entry);
@@ -151,6 +153,9 @@ fn learn_from_replicas(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
             && see.record.is_new_history(id)
             && !entry.lineage.contains(id)
             && !is_foreign_history(entry, &see.watches, id)
+            && !see.has_copied_stranger(watch)
+            // The next answer of the master shows whether it is its history.
+            && !(master_says.is_some() && see.may_be_misled(facts))
             && has_kept_data(plan, watch)
         {
             // The newest history is what the master reports, or what a replica that just heard of it reported since then. A

@@ -1,4 +1,4 @@
-//! Tells a replica to reconnect if its link is up and carries nothing.
+//! Tells a replica to reconnect if its link is up and carries nothing of the master.
 //!
 //! The replica itself notices only after a minute (`repl-timeout`) that the path is cut, or that its master's name has moved to
 //! another host. Until then it looks healthy, and receives no writes. Afterwards it has a working link, or reports none.
@@ -24,8 +24,8 @@ impl DeadLinks {
     /// Takes the next step for each such replica. The data of the master must not be in doubt.
     pub(super) fn look(&mut self, plan: &mut Plan<'_>) {
         let see = plan.see;
-        self.0.retain(|addr, _| see.seems_link_dead(addr));
-        for (addr, _) in see.others().filter(|(addr, _)| see.seems_link_dead(addr)) {
+        self.0.retain(|addr, _| see.needs_relink(addr));
+        for (addr, _) in see.others().filter(|(addr, _)| see.needs_relink(addr)) {
             let proof_at = self.0.entry(addr.clone()).or_insert(see.now + ARRIVES_WITHIN);
             if see.now < *proof_at {
                 plan.wake_at(*proof_at);

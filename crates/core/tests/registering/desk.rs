@@ -1,0 +1,215 @@
+//! The fleet that these tests drive.
+
+pub(crate) use std::collections::{BTreeMap, BTreeSet};
+pub(crate) use std::sync::Arc;
+pub(crate) use std::time::Duration;
+
+pub(crate) use failover_core::action::Action;
+pub(crate) use failover_core::addr::Addr;
+pub(crate) use failover_core::event::{Answer, Event, GroupSpec, Health, Probed, Request};
+pub(crate) use failover_core::fleet::{Fleet, Policies};
+pub(crate) use failover_core::instance::{Facts, Flavor, Link, ReplicationId, Role};
+pub(crate) use failover_core::node::{GroupName, Leadership, NodeId, Token};
+pub(crate) use failover_core::policy::{
+    FIRST_LOOK_PATIENCE, FIRST_LOOKS_MAX, LOST_LOOKS_PER_SECOND_MAX, Room,
+};
+pub(crate) use failover_core::record::{Change, GroupEntry, Known};
+pub(crate) use failover_core::time::Time;
+
+/// A fleet on a single node, and servers that answer at once.
+pub(crate) struct Desk {
+    pub(crate) fleet: Fleet,
+    pub(crate) now: Time,
+    pub(crate) servers: BTreeMap<Addr, Role>,
+    /// The history of each server whose history is not "h".
+    pub(crate) histories: BTreeMap<Addr, &'static str>,
+    /// The history of the dump that a server has loaded.
+    pub(crate) loaded: BTreeMap<Addr, &'static str>,
+    /// The run id of each server whose run id is not its address.
+    pub(crate) run_ids: BTreeMap<Addr, String>,
+    answers: Vec<Answer>,
+    /// The servers that the core sent a command, if the test expects any.
+    pub(crate) commanded: Option<Vec<u16>>,
+    /// Proposals that wait until there is no other work, as with a slow broker.
+    proposed: Vec<Event>,
+    /// The addresses that host names resolve to.
+    pub(crate) sockets: BTreeMap<Addr, Addr>,
+    /// The broker loses the next proposal whose description contains this text.
+    pub(crate) loses: Option<&'static str>,
+}
+
+pub(crate) fn addr(port: u16) -> Addr {
+    Addr::new("127.0.0.1", port).expect("an address")
+}
+
+pub(crate) fn on_host(host: &str) -> Addr {
+    Addr::new(host, 1).expect("an address")
+}
+
+pub(crate) fn replica_of(port: u16) -> Role {
+    Role::Replica { master: addr(port), link: Link::Up { last_io_secs: 0 } }
+}
+
+/// A replica that was started with the host name of its master, as in a container.
+pub(crate) fn replica_of_name(name: &str) -> Role {
+    let master = Addr::new(name, 1).expect("an address");
+    Role::Replica { master, link: Link::Up { last_io_secs: 0 } }
+}
+
+pub(crate) fn master_of(ports: &[u16]) -> Role {
+    Role::Master { replicas: ports.iter().copied().map(addr).collect() }
+}
+
+pub(crate) fn specs(ports: &[u16]) -> Vec<GroupSpec> {
+    let spec = |port: &u16| GroupSpec { name: None, master: addr(*port), replicas: Vec::new() };
+    ports.iter().map(spec).collect()
+}
+
+impl Desk {
+    pub(crate) fn new(servers: &[(u16, Role)]) -> Self {
+        let me = NodeId::new("me");
+        let mut desk = Self {
+            fleet: Fleet::new(me.clone(), Policies::default()),
+            now: Time::from_millis(1_000_000),
+            servers: servers.iter().map(|(port, role)| (addr(*port), role.clone())).collect(),
+            histories: BTreeMap::new(),
+            loaded: BTreeMap::new(),
+            run_ids: BTreeMap::new(),
+            answers: Vec::new(),
+            commanded: None,
+            proposed: Vec::new(),
+            sockets: BTreeMap::new(),
+            loses: None,
+        };
+        desk.handle(Event::Voters(vec![me]));
+        desk.handle(Event::Leadership(Leadership::Leader(Token(1))));
+        desk
+    }
+
+    pub(crate) fn handle(&mut self, event: Event) {
+        self.fleet.handle(self.now, event);
+        self.drain();
+    }
+
+    pub(crate) fn ask(&mut self, request: Request) -> Answer {
+        self.handle(Event::Request { id: 1, request });
+        self.answers.pop().expect("an answer")
+    }
+
+    /// Starts a master, by default with a history of its own, and registers it by a name that leads to `ip`.
+    pub(crate) fn register_name(&mut self, name: &'static str, ip: &str) {
+        let master = on_host(name);
+        self.servers.insert(master.clone(), master_of(&[]));
+        self.histories.entry(master.clone()).or_insert(name);
+        self.sockets.insert(master.clone(), on_host(ip));
+        self.ask(Request::Add(vec![GroupSpec { name: None, master, replicas: Vec::new() }]));
+        self.pass(3000);
+    }
+
+    /// Sets the entry of a group, as an earlier leader would have.
+    pub(crate) fn commit(&mut self, group: &GroupName, entry: GroupEntry) {
+        let (expect, entry) = (self.fleet.record().revision(group), Some(entry.into()));
+        let change =
+            Change { group: group.clone(), expect, what: String::new(), entry, history: None };
+        self.handle(Event::Committed { id: None, changes: vec![change] });
+    }
+
+    fn drain(&mut self) {
+        loop {
+            let Some(action) = self.fleet.poll() else {
+                if self.proposed.is_empty() {
+                    return;
+                }
+                for event in std::mem::take(&mut self.proposed) {
+                    self.fleet.handle(self.now, event);
+                }
+                continue;
+            };
+            match action {
+                Action::Propose { id, changes, .. }
+                    if self.loses.take_if(|about| changes[0].what.contains(*about)).is_some() =>
+                {
+                    let why = "the quorum is lost for a moment".to_owned();
+                    self.now = self.now + Duration::from_millis(1);
+                    self.proposed.push(Event::NotCommitted { id, why });
+                }
+                Action::Propose { id, changes, .. } => {
+                    self.proposed.push(Event::Committed { id: Some(id), changes });
+                }
+                Action::Probe { addr, seq, .. } => self.answer_probe(addr, seq),
+                Action::Answer { answer, .. } => self.answers.push(answer),
+                Action::Command { ref addr, .. } => match &mut self.commanded {
+                    Some(commanded) => commanded.push(addr.port()),
+                    None => panic!("nothing is to be changed here: {action:?}"),
+                },
+                Action::Vet { group, id, .. } => {
+                    self.fleet.handle(self.now, Event::Vetted { group, id, veto: None });
+                }
+                Action::AskPeer { .. } | Action::Hint { .. } => panic!("there is no other node"),
+                Action::Tell { .. } | Action::Publish(_) | Action::Forget { .. } => {}
+            }
+        }
+    }
+
+    fn answer_probe(&mut self, addr: Addr, seq: u64) {
+        let socket = self.sockets.get(&addr).unwrap_or(&addr);
+        let server = if self.servers.contains_key(&addr) { &addr } else { socket };
+        let run_id = self.run_ids.get(server).cloned().unwrap_or_else(|| server.to_string());
+        let outcome = match self.servers.get(server) {
+            None => Probed::Refused,
+            Some(role) => Probed::Replied {
+                health: Health::Fine,
+                facts: Some(Box::new(Facts {
+                    asked_at: self.now,
+                    flavor: Flavor::Redis,
+                    version: "7.0.15".into(),
+                    run_id: Some(run_id.into()),
+                    role: role.clone(),
+                    replication_id: Some(ReplicationId(
+                        self.histories.get(server).copied().unwrap_or("h").into(),
+                    )),
+                    second_replication_id: self
+                        .loaded
+                        .get(server)
+                        .map(|id| ReplicationId((*id).into())),
+                    second_offset: None,
+                    offset: 1,
+                    priority: 100,
+                    ping_period_secs: None,
+                    can_pause_writes: true,
+                    keys: None,
+                    fence: None,
+                    read_only: false,
+                    log_is_empty: false,
+                    memory: None,
+                    is_clustered: false,
+                    backlog_from: None,
+                })),
+                socket: Some(Arc::new(socket.clone())),
+            },
+        };
+        self.fleet.handle(self.now, Event::Probed { addr, seq, outcome });
+    }
+
+    pub(crate) fn pass(&mut self, ms: u64) {
+        let end = Time::from_millis(self.now.as_millis() + ms);
+        while let Some(at) = self.fleet.poll_timeout().filter(|at| *at <= end) {
+            self.now = self.now.max(at);
+            self.fleet.handle_timeout(self.now);
+            self.drain();
+        }
+        self.now = end;
+    }
+
+    /// Every group with its recorded master and its instances.
+    pub(crate) fn groups(&self) -> Vec<(String, u16, Vec<u16>)> {
+        self.fleet
+            .record()
+            .entries()
+            .map(|(name, entry)| {
+                let instances = entry.instances.keys().map(Addr::port).collect();
+                (name.to_string(), entry.master.port(), instances)
+            })
+            .collect()
+    }
+}

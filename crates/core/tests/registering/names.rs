@@ -1,0 +1,124 @@
+//! Servers that are known by host names.
+
+use super::desk::*;
+
+/// Where the name of a Debian host leads on that host.
+const OWN_HOST: &str = "127.0.1.1";
+
+#[test]
+fn a_host_name_of_a_guarded_master_creates_no_second_group() {
+    let name = Addr::new("db", 1).expect("an address");
+    let mut desk = Desk::new(&[(1, master_of(&[2])), (2, replica_of(1))]);
+    desk.ask(Request::Add(specs(&[1])));
+    desk.pass(3000);
+    desk.servers.insert(name.clone(), master_of(&[2]));
+    desk.sockets.insert(name.clone(), addr(1));
+    desk.loses = Some("which is already monitored");
+    let spec = GroupSpec { name: None, master: name, replicas: Vec::new() };
+    assert_eq!(desk.ask(Request::Add(vec![spec])), Answer::Done);
+    desk.pass(3000);
+    assert_eq!(desk.loses, None);
+    assert_eq!(desk.groups(), [("127.0.0.1:1".to_owned(), 1, vec![1, 2])]);
+}
+
+/// A leader on the host `a` has registered its server by that name, and a node on another host leads now.
+fn registered_on_its_own_host() -> Desk {
+    let mut desk = Desk::new(&[]);
+    desk.register_name("a", OWN_HOST);
+    let record = desk.fleet.record().clone();
+    let mut next = Desk::new(&[]);
+    next.handle(Event::Restored(record));
+    next
+}
+
+#[test]
+fn names_that_lead_to_loopback_on_their_own_hosts_are_different_groups() {
+    for is_first_running in [true, false] {
+        let mut desk = registered_on_its_own_host();
+        if is_first_running {
+            desk.register_name("a", "10.0.0.1");
+        }
+        desk.register_name("b", OWN_HOST);
+        let names: Vec<_> = desk.groups().into_iter().map(|(name, ..)| name).collect();
+        assert_eq!(names, ["a:1", "b:1"], "{is_first_running}");
+    }
+}
+
+#[test]
+fn two_names_of_the_own_host_are_one_group() {
+    let mut desk = Desk::new(&[]);
+    desk.register_name("a", OWN_HOST);
+    desk.histories.insert(on_host("a.example"), "a");
+    desk.register_name("a.example", OWN_HOST);
+    assert_eq!(desk.groups(), [("a:1".to_owned(), 1, vec![1])]);
+}
+
+#[test]
+fn the_loopback_address_of_an_earlier_leader_does_not_become_an_instance() {
+    let [master, name, ip] = ["10.0.0.9", "a", "10.0.0.1"].map(on_host);
+    let mut entry = GroupEntry::new(master.clone());
+    let named = Known { aliases: [on_host(OWN_HOST)].into(), ..Known::default() };
+    entry.instances.extend([(name.clone(), named), (ip.clone(), Known::default())]);
+    let mut desk = Desk::new(&[]);
+    desk.servers.insert(master.clone(), Role::Master { replicas: vec![ip.clone()] });
+    desk.servers.extend([&name, &ip].map(|addr| (addr.clone(), replica_of_name("10.0.0.9"))));
+    desk.sockets.insert(name.clone(), ip);
+    let group = GroupName::from(&master);
+    desk.commit(&group, entry);
+    desk.pass(3000);
+    let entry = desk.fleet.record().entry(&group).expect("it stays");
+    assert_eq!(Vec::from_iter(entry.instances.keys()), [&master, &name]);
+}
+
+#[test]
+fn a_group_whose_merge_was_not_committed_does_not_stay_a_separate_group() {
+    // The names determine which server answers first afterwards.
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        let replica = Addr::new("replica", 1).expect("an address");
+        let mut desk = Desk::new(&[(1, master_of(&[2])), (2, replica_of(1))]);
+        desk.ask(Request::Add(specs(&[1])));
+        desk.pass(3000);
+        let master = Addr::new(name, 1).expect("an address");
+        desk.servers.insert(master.clone(), master_of(&[2]));
+        desk.sockets.insert(master.clone(), addr(1));
+        desk.servers.insert(replica.clone(), replica_of_name(name));
+        desk.loses = Some("which is already monitored");
+        let spec = GroupSpec { name: None, master: replica.clone(), replicas: Vec::new() };
+        assert_eq!(desk.ask(Request::Add(vec![spec])), Answer::Done);
+        assert_eq!(desk.loses, None);
+        // The replica reports a new state.
+        desk.servers.insert(replica, Role::Replica { master, link: Link::Syncing });
+        desk.pass(3000);
+        assert_eq!(desk.groups(), [("127.0.0.1:1".to_owned(), 1, vec![1, 2])]);
+    }
+}
+
+#[test]
+fn a_replica_that_follows_a_former_master_by_a_host_name_is_pointed_at_the_new_one() {
+    let mut desk =
+        Desk::new(&[(1, master_of(&[2, 3])), (2, replica_of_name("db")), (3, replica_of(1))]);
+    desk.commanded = Some(Vec::new());
+    desk.ask(Request::Add(specs(&[1])));
+    desk.pass(3000);
+    // An operator swaps the roles of 1 and 3. The other replica replicates through the former
+    // master, and still reports it as its master.
+    desk.servers.insert(addr(1), replica_of(3));
+    desk.servers.insert(addr(3), master_of(&[1]));
+    desk.pass(3000);
+    assert_eq!(desk.groups(), [("127.0.0.1:1".to_owned(), 3, vec![1, 2, 3])]);
+    assert_eq!(desk.commanded.as_ref().and_then(|told| told.first()), Some(&2));
+}
+
+#[test]
+fn a_chain_through_a_host_name_that_nobody_knows_is_reported() {
+    let mut desk =
+        Desk::new(&[(3, master_of(&[1])), (1, replica_of(3)), (2, replica_of_name("db"))]);
+    let spec = GroupSpec { name: None, master: addr(3), replicas: vec![addr(2)] };
+    desk.ask(Request::Add(vec![spec]));
+    desk.pass(20_000);
+    let name = GroupName::new("127.0.0.1:3").expect("a name");
+    let view = desk.fleet.view(desk.now, &name).expect("it is guarded");
+    assert_eq!(view.diagnosis.name, "ReplicaOfWrongMaster");
+    let why = view.diagnosis.not_acting_because.unwrap_or_default();
+    assert!(why.contains("a chain of replicas is reported"), "{why}");
+}

@@ -1,0 +1,228 @@
+//! Containers keep their names and pass their addresses on. For a while a name still leads to its last address.
+
+use super::desk::*;
+
+fn ip(number: u8) -> Addr {
+    on_host(&format!("10.0.0.{number}"))
+}
+
+/// The group that the tests look at.
+fn group() -> GroupName {
+    GroupName::from(&on_host("a"))
+}
+
+fn listing(names: &[&str]) -> Role {
+    Role::Master { replicas: names.iter().map(|name| on_host(name)).collect() }
+}
+
+impl Desk {
+    /// Starts a new process at an address, and lets a name lead there.
+    fn start(&mut self, name: &str, number: u8, role: Role) {
+        self.servers.insert(ip(number), role);
+        self.run_ids.insert(ip(number), format!("{name} {}", self.now));
+        self.sockets.insert(on_host(name), ip(number));
+    }
+
+    fn stop(&mut self, numbers: &[u8]) {
+        self.servers.retain(|addr, _| numbers.iter().all(|number| *addr != ip(*number)));
+        self.pass(3000);
+    }
+
+    /// Starts a master with a history of its own, and registers it.
+    fn add_group(&mut self, name: &'static str, number: u8, replicas: &[(&str, u8)]) {
+        let names: Vec<&str> = replicas.iter().map(|(name, _)| *name).collect();
+        self.start(name, number, listing(&names));
+        self.histories.insert(ip(number), name);
+        for (replica, number) in replicas {
+            self.start(replica, *number, replica_of_name(name));
+            self.histories.insert(ip(*number), name);
+        }
+        let spec = GroupSpec { name: None, master: on_host(name), replicas: Vec::new() };
+        self.ask(Request::Add(vec![spec]));
+        self.pass(3000);
+    }
+
+    fn entry(&self) -> &GroupEntry {
+        self.fleet.record().entry(&group()).expect("it is there")
+    }
+
+    fn why(&self) -> String {
+        let view = self.fleet.view(self.now, &group()).expect("it is there");
+        view.diagnosis.not_acting_because.unwrap_or_default()
+    }
+
+    /// Each instance of each group, with its aliases.
+    fn hosts(&self) -> Vec<String> {
+        let instances = self.fleet.record().entries().flat_map(|(_, entry)| &entry.instances);
+        let hosts = |(addr, known): (&Addr, &Known)| {
+            Vec::from_iter([addr].into_iter().chain(&known.aliases).map(Addr::host)).join(" ")
+        };
+        instances.map(hosts).collect()
+    }
+}
+
+fn group_of_three() -> Desk {
+    let mut desk = Desk::new(&[]);
+    desk.add_group("a", 1, &[("b", 2), ("c", 3)]);
+    desk
+}
+
+#[test]
+fn replicas_that_swap_their_addresses_stay_two_instances() {
+    // Both orders, because the names determine which one answers first.
+    for (first, second) in [("b", "c"), ("c", "b")] {
+        let mut desk = Desk::new(&[]);
+        desk.add_group("a", 1, &[(first, 2), (second, 3)]);
+        for (one, other) in [(3, 2), (2, 3), (3, 2)] {
+            desk.stop(&[2, 3]);
+            desk.start(first, one, replica_of_name("a"));
+            desk.pass(5000);
+            desk.start(second, other, replica_of_name("a"));
+            desk.pass(5000);
+            let mut expected = [("a", 1), (first, one), (second, other)]
+                .map(|(name, at)| format!("{name} 10.0.0.{at}"));
+            expected.sort();
+            assert_eq!(desk.hosts(), expected);
+        }
+    }
+}
+
+#[test]
+fn names_that_both_led_to_the_wrong_replica_stay_two_instances() {
+    let mut desk = group_of_three();
+    desk.stop(&[2, 3]);
+    for (name, number) in [("b", 2), ("c", 3)] {
+        desk.start(name, number, replica_of_name("a"));
+    }
+    for (name, number) in [("b", 3), ("c", 2)] {
+        desk.pass(30_000);
+        desk.sockets.insert(on_host(name), ip(number));
+    }
+    desk.pass(5000);
+    assert_eq!(desk.hosts(), ["a 10.0.0.1", "b 10.0.0.3", "c 10.0.0.2"]);
+}
+
+#[test]
+fn a_master_whose_name_is_moved_to_a_named_replica_stays_the_master() {
+    let mut desk = group_of_three();
+    desk.sockets.insert(on_host("a"), ip(2));
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
+    assert_eq!(desk.entry().master, ip(1));
+}
+
+#[test]
+fn a_server_that_returns_with_a_new_address_and_a_second_name_stays_one_instance() {
+    let mut desk = group_of_three();
+    desk.stop(&[3]);
+    desk.start("c", 4, replica_of_name("a"));
+    desk.histories.insert(ip(4), "a");
+    desk.pass(3000);
+    desk.sockets.insert(on_host("c.example"), ip(4));
+    desk.servers.insert(ip(1), listing(&["b", "c.example"]));
+    desk.pass(3000);
+    assert_eq!(desk.hosts(), ["a 10.0.0.1", "b 10.0.0.2", "c.example 10.0.0.4 c"]);
+}
+
+#[test]
+fn a_name_that_is_moved_to_another_named_instance_leaves_its_server_in_the_group() {
+    // The master is certain at once, a replica when its own name can no longer be outdated.
+    for (number, age_ms) in [(1, 0), (2, 300_000)] {
+        let mut desk = group_of_three();
+        desk.pass(age_ms);
+        desk.servers.insert(ip(1), listing(&["b"]));
+        desk.stop(&[3]);
+        desk.sockets.insert(on_host("c"), ip(number));
+        desk.pass(3000);
+        assert_eq!(desk.hosts(), ["10.0.0.3", "a 10.0.0.1", "b 10.0.0.2"]);
+    }
+}
+
+#[test]
+fn groups_whose_servers_swap_addresses_give_up_the_old_ones() {
+    let mut desk = Desk::new(&[]);
+    desk.add_group("a", 1, &[("b", 2)]);
+    desk.add_group("x", 3, &[("y", 4)]);
+    desk.stop(&[2, 4]);
+    desk.start("b", 4, replica_of_name("a"));
+    desk.start("y", 2, replica_of_name("x"));
+    desk.histories.extend([(ip(4), "a"), (ip(2), "x")]);
+    desk.pass(5000);
+    assert_eq!(desk.hosts(), ["a 10.0.0.1", "b 10.0.0.4", "x 10.0.0.3", "y 10.0.0.2"]);
+}
+
+#[test]
+fn a_new_group_at_the_last_address_of_a_dead_replica_is_no_duplicate() {
+    let mut desk = group_of_three();
+    desk.stop(&[3]);
+    desk.add_group("x", 3, &[]);
+    assert_eq!(desk.groups().len(), 2);
+}
+
+#[test]
+fn a_master_that_loaded_the_dump_of_another_group_is_not_taken_for_the_old_master() {
+    let mut desk = group_of_three();
+    desk.add_group("x", 4, &[]);
+    let mut entry = desk.entry().clone();
+    entry.instances.get_mut(&on_host("c")).expect("it is there").was_master = true;
+    desk.commit(&group(), entry);
+    desk.stop(&[3, 4]);
+    // Its own name does not lead to it yet.
+    desk.start("c", 3, listing(&[]));
+    desk.histories.insert(ip(3), "new");
+    desk.loaded.insert(ip(3), "x");
+    desk.pass(30_000);
+    assert!(desk.why().contains("has the data of the group x:1"), "{}", desk.why());
+}
+
+/// The name of the master leads to a master with a dump of another group, and the replicas have copied that.
+fn copied_from_another_group() -> Desk {
+    let mut desk = group_of_three();
+    desk.add_group("x", 4, &[]);
+    desk.start("a", 1, listing(&["b", "c"]));
+    desk.histories.extend([1, 2, 3].map(|number| (ip(number), "new")));
+    desk.loaded.insert(ip(1), "x");
+    for name in ["a", "b", "c"] {
+        desk.handle(Event::Ended { addr: on_host(name) });
+    }
+    desk.pass(30_000);
+    desk
+}
+
+#[test]
+fn the_master_is_not_replaced_by_replicas_that_copied_from_its_outdated_address() {
+    let mut desk = copied_from_another_group();
+    assert!(desk.why().contains("has the data of the group x:1"), "{}", desk.why());
+    desk.commanded = Some(Vec::new());
+    desk.start("a", 5, listing(&[]));
+    desk.histories.insert(ip(5), "restarted");
+    desk.loaded.insert(ip(5), "a");
+    desk.pass(30_000);
+    assert_eq!((desk.entry().epoch, &*desk.entry().lineage[0].0), (0, "restarted"));
+}
+
+#[test]
+fn a_dump_of_another_group_is_accepted_when_the_name_can_no_longer_be_outdated() {
+    let mut desk = copied_from_another_group();
+    desk.pass(300_000);
+    assert_eq!((&*desk.why(), &*desk.entry().lineage[0].0), ("", "new"));
+}
+
+#[test]
+fn a_replica_that_reaches_a_stranger_by_the_masters_name_is_relinked_and_never_promoted() {
+    for history in ["x", "not monitored"] {
+        let mut desk = Desk::new(&[]);
+        desk.add_group("a", 1, &[("b", 2)]);
+        desk.add_group("x", 4, &[]);
+        desk.commanded = Some(Vec::new());
+        desk.servers.insert(ip(1), listing(&[]));
+        desk.histories.insert(ip(2), history);
+        desk.pass(8000);
+        let view = desk.fleet.view(desk.now, &group()).expect("it is there");
+        assert_eq!(view.diagnosis.name, "ReplicaOfWrongMaster");
+        assert_eq!(desk.commanded.take(), Some(vec![1]));
+        desk.stop(&[1]);
+        desk.pass(60_000);
+        assert_eq!((desk.entry().epoch, desk.entry().lineage.len()), (0, 1));
+    }
+}
