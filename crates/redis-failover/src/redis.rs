@@ -6,7 +6,8 @@
 //! `rewrite_schedule` decides when promoted servers save their configuration, and `snapshot` makes a server copy its
 //! data. `interview` asks a server many questions on a connection of its own, and `client` is a simple connection, also
 //! for Sentinels. `resp` is the protocol, `info` reads `INFO`, and `flavor` has the commands of each kind of server.
-//! `unannounced` has the replicas that are hidden from Sentinel clients.
+//! `unannounced` has the replicas that are hidden from Sentinel clients. `fresh` is a connection before its first answer.
+//! `own_names` and `name_check` notice that a host name has led to the wrong server.
 
 mod client;
 mod command;
@@ -15,12 +16,15 @@ mod context;
 mod dial;
 mod dialogue;
 mod flavor;
+mod fresh;
 mod info;
 mod instances;
 mod interview;
 mod key_count;
 mod login;
+mod name_check;
 mod order;
+mod own_names;
 mod probe;
 pub(crate) mod resp;
 mod rewrite_schedule;
@@ -40,6 +44,7 @@ pub(crate) use instances::{Instances, Logins, LoginsByGroup};
 pub(crate) use interview::{Interview, InterviewError};
 pub(crate) use login::Login;
 pub(crate) use order::{Order, OrderedBy};
+pub(crate) use own_names::OwnNames;
 pub(crate) use resp::Frame;
 pub(crate) use rewrite_schedule::RewriteSchedule;
 pub(crate) use unannounced::Unannounced;

@@ -15,9 +15,12 @@ use tokio::sync::Semaphore;
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent lookups.
 const RESOLVING_MAX: usize = 64;
+/// Maximum number of concurrent lookups that no connection waits for, and the pause before each: 50 in a second.
+const BACKGROUND_MAX: usize = 4;
+const BACKGROUND_PAUSE: Duration = Duration::from_millis(80);
 /// Maximum number of addresses of a name that are tried. `localhost` has two; a name with many belongs to a load
 /// balancer.
-const SOCKETS_MAX: usize = 4;
+pub(crate) const SOCKETS_MAX: usize = 4;
 /// Maximum number that are kept. One name may stand for all servers of a store, with IPv4 and IPv6.
 const SOCKETS_KEPT_MAX: usize = 32;
 
@@ -26,6 +29,7 @@ const SOCKETS_KEPT_MAX: usize = 32;
 pub(crate) struct Resolver {
     known: Arc<Mutex<BTreeMap<Addr, CachedName>>>,
     permits: Arc<Semaphore>,
+    background_permits: Arc<Semaphore>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -39,7 +43,11 @@ struct CachedName {
 
 impl Resolver {
     pub(crate) fn new() -> Self {
-        Self { known: Arc::default(), permits: Arc::new(Semaphore::new(RESOLVING_MAX)) }
+        Self {
+            known: Arc::default(),
+            permits: Arc::new(Semaphore::new(RESOLVING_MAX)),
+            background_permits: Arc::new(Semaphore::new(BACKGROUND_MAX)),
+        }
     }
 
     /// The addresses of a server, at least one, in the order in which they should be tried.
@@ -63,6 +71,19 @@ impl Resolver {
     ) -> Result<Vec<SocketAddr>, String> {
         let Some(known) = self.lock().get(addr).cloned() else { return self.look_up(addr).await };
         tokio::time::timeout(patience, self.look_up(addr)).await.unwrap_or(Ok(known.sockets))
+    }
+
+    /// All addresses of a name, however long that takes; `None` if it is not resolved. The answer is not kept.
+    pub(crate) async fn look_up_in_background(&self, addr: &Addr) -> Option<Vec<SocketAddr>> {
+        let permit = Arc::clone(&self.background_permits).acquire_owned().await;
+        let addr = addr.clone();
+        // The task keeps the permit if the caller is cancelled.
+        let lookup = tokio::spawn(async move {
+            let _permit = permit;
+            tokio::time::sleep(BACKGROUND_PAUSE).await;
+            ask_system(&addr).await
+        });
+        lookup.await.ok()?.ok()
     }
 
     /// Tries this address first from now on, because it accepted a connection.
@@ -96,12 +117,9 @@ impl Resolver {
             // pile up behind those that hang.
             let lookup = tokio::spawn(async move {
                 let _permit = permit;
-                let found = tokio::net::lookup_host((addr.host(), addr.port())).await?;
-                let sockets: Vec<SocketAddr> = found.take(SOCKETS_KEPT_MAX).collect();
+                let sockets = ask_system(&addr).await?;
                 if !sockets.is_empty() {
-                    let mut all = this.lock();
-                    let known = all.entry(addr).or_default();
-                    (known.sockets, known.is_stale) = (sockets.clone(), false);
+                    this.set_answer(&addr, sockets.clone());
                 }
                 std::io::Result::Ok(sockets)
             });
@@ -121,16 +139,32 @@ impl Resolver {
         }
     }
 
-    /// Sets an answer for a test.
-    #[cfg(test)]
-    pub(crate) fn set_answer(&self, addr: &Addr, socket: SocketAddr) {
-        let known = CachedName { sockets: vec![socket], ..CachedName::default() };
-        self.lock().insert(addr.clone(), known);
+    /// Uses these addresses for a name from now on.
+    pub(crate) fn set_answer(&self, addr: &Addr, sockets: Vec<SocketAddr>) {
+        let mut all = self.lock();
+        let known = all.entry(addr.clone()).or_default();
+        (known.sockets, known.is_stale) = (sockets, false);
+    }
+
+    /// The names whose last connection was accepted at this address.
+    pub(crate) fn names_at(&self, socket: SocketAddr) -> Vec<Addr> {
+        let all = self.lock();
+        let names = all.iter().filter(|(_, known)| known.last_accepted == Some(socket));
+        names.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Drops the last answer for a name, which then has no address until it resolves again.
+    pub(crate) fn forget(&self, addr: &Addr) {
+        self.lock().remove(addr);
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<Addr, CachedName>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+async fn ask_system(addr: &Addr) -> std::io::Result<Vec<SocketAddr>> {
+    Ok(tokio::net::lookup_host((addr.host(), addr.port())).await?.take(SOCKETS_KEPT_MAX).collect())
 }
 
 /// The address from which this host reaches another one. Nothing is sent.

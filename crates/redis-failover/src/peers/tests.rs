@@ -97,7 +97,7 @@ fn peers(secret: Option<&str>) -> Peers {
 /// Calls with the name of the node, which leads to this address.
 fn peers_by_way_of(to: &Addr, way: SocketAddr, secret: Option<&str>) -> Peers {
     let resolver = Resolver::new();
-    resolver.set_answer(to, way);
+    resolver.set_answer(to, vec![way]);
     let me = "127.0.0.1:1".parse().expect("an address");
     Peers::new(me, secret.map(SecretString::from), resolver, Clock::start())
 }

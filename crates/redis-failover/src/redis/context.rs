@@ -1,5 +1,6 @@
 //! What the tasks of all servers share.
 
+use super::own_names::OwnNames;
 use super::rewrite_schedule::RewriteSchedule;
 use super::unannounced::Unannounced;
 use crate::broker::Broker;
@@ -13,6 +14,7 @@ pub(crate) struct ProbeContext {
     pub(crate) events: Events,
     pub(crate) broker: Broker,
     pub(crate) resolver: Resolver,
+    pub(crate) own_names: OwnNames,
     pub(crate) rewrite_schedule: RewriteSchedule,
     pub(crate) unannounced: Unannounced,
 }

@@ -8,7 +8,7 @@ use failover_core::addr::Addr;
 use tokio::net::TcpStream;
 
 use super::connection::ServerConnection;
-use crate::resolve::{Resolver, own_ip_towards};
+use crate::resolve::{Resolver, SOCKETS_MAX, own_ip_towards};
 
 /// Maximum time for a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,13 +52,13 @@ pub(super) async fn connect(
 
 /// Connects to the first address that accepts. A name like `localhost` has several, and the server need not listen on
 /// all of them. If none accepts, the error is that of the address where the server was last. Without one, the name counts as
-/// refused only if all of them refuse.
-async fn connect_first(
+/// refused only if all of them refuse, and it has another address than [`OWN_NAME_IP`].
+pub(super) async fn connect_first(
     sockets: &[SocketAddr],
     last_accepted: Option<SocketAddr>,
 ) -> Result<ServerConnection, ConnectError> {
     let (mut of_server, mut worst) = (None, ConnectError::Refused);
-    for socket in sockets {
+    for socket in sockets.iter().take(SOCKETS_MAX) {
         match connect_socket(*socket).await {
             Ok(connection) => return Ok(connection),
             Err(error) if Some(*socket) == last_accepted => of_server = Some(error),

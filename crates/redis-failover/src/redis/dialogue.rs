@@ -50,6 +50,7 @@ enum ExpectedReply {
     Name,
     Server,
     PingPeriod,
+    AnnouncedHost,
     Keys,
     Memory,
     MinReplicas,
@@ -100,6 +101,8 @@ pub(super) struct Dialogue {
     /// The facts of a LedisDB probe that waits for the reply to `ROLE`.
     awaiting_role: Option<(ProbeSeq, Probed)>,
     socket: SocketAddr,
+    /// Its `replica-announce-ip`, if it was reached by a name and has answered that question.
+    pub(super) announced_host: Option<Box<str>>,
 }
 
 impl Dialogue {
@@ -124,6 +127,7 @@ impl Dialogue {
             login_error: None,
             health: None,
             awaiting_role: None,
+            announced_host: None,
         }
     }
 
@@ -223,6 +227,10 @@ impl Dialogue {
             // The name of this setting differs between versions. If it cannot be read, the default is used.
             encode_command(out, &["CONFIG", "GET", "repl-ping-*-period"]);
             self.expected.push_back(ExpectedReply::PingPeriod);
+            if self.resolved_addr.is_some() {
+                encode_command(out, &["CONFIG", "GET", "slave-announce-ip"]);
+                self.expected.push_back(ExpectedReply::AnnouncedHost);
+            }
         }
         if asked_at >= self.keys.due_at() {
             self.keys.note_question(asked_at);
@@ -340,11 +348,11 @@ impl Dialogue {
                 Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::PingPeriod => {
-                if let Frame::Array(pair) = &frame {
-                    let secs = pair.get(1).and_then(Frame::text);
-                    self.ping_period_secs =
-                        secs.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());
-                }
+                self.ping_period_secs = setting(&frame).and_then(|secs| secs.parse().ok());
+                Ok(ReplyMeaning::Partial)
+            }
+            ExpectedReply::AnnouncedHost => {
+                self.announced_host = setting(&frame).map(Box::from);
                 Ok(ReplyMeaning::Partial)
             }
             ExpectedReply::Keys => {
@@ -474,4 +482,10 @@ impl Dialogue {
         let health = if health == Health::Fine { by_info } else { health };
         Ok(Probed::Replied { health, facts: Some(Box::new(facts)), socket })
     }
+}
+
+/// The first value in a reply to `CONFIG GET`.
+fn setting(frame: &Frame) -> Option<&str> {
+    let Frame::Array(pairs) = frame else { return None };
+    std::str::from_utf8(pairs.get(1)?.text()?).ok()
 }

@@ -137,6 +137,7 @@ impl Instances {
             self.all.remove(number);
         }
         self.probe_context.unannounced.remove(addr);
+        self.probe_context.own_names.remove(addr);
     }
 
     /// Probes a server. Replaces a probe that was not sent yet.

@@ -12,18 +12,18 @@ use std::time::Duration;
 use failover_core::action::Command;
 use failover_core::addr::Addr;
 use failover_core::event::{CommandResult, Event, Health, ProbeSeq, Probed};
-use failover_core::time::Time;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, Sleep, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::command::{ProbeReplies, REPLY_AGE_MAX, fault_before, run_command};
 use super::connection::{ConnectionEvent, ServerConnection};
 use super::context::ProbeContext;
 use super::dial::{ConnectError, connect};
 use super::dialogue::{Broken, ReplyMeaning};
+use super::fresh::{ConnectionOutput, FreshState, NewConnection};
 use super::login::Login;
+use super::name_check::NameCheck;
 use super::order::Order;
-use super::resp::Frame;
 use super::slot::{Slot, TaskWork};
 use super::snapshot::Snapshots;
 use crate::fault;
@@ -39,7 +39,7 @@ const FRESH_TIMEOUT_MAX: Duration = Duration::from_secs(24);
 #[derive(Debug)]
 pub(super) struct ProbeTask {
     pub(super) slot: Arc<Slot>,
-    task: AbortHandle,
+    task: AbortOnDropHandle<()>,
 }
 
 impl ProbeTask {
@@ -57,19 +57,15 @@ impl ProbeTask {
             fresh_timeout: FRESH_TIMEOUT_MIN,
             rewrite_timer: None,
             snapshots: Snapshots::default(),
+            name_check: NameCheck::default(),
+            is_name_outdated: false,
         };
-        Self { slot, task: tokio::spawn(task.run()).abort_handle() }
+        Self { slot, task: AbortOnDropHandle::new(tokio::spawn(task.run())) }
     }
 
     /// Whether the task has ended. It does so only after a panic.
     pub(super) fn is_finished(&self) -> bool {
         self.task.is_finished()
-    }
-}
-
-impl Drop for ProbeTask {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 
@@ -89,23 +85,9 @@ struct Task {
     /// Expires when a promoted server has to save its configuration, on a later connection if necessary.
     rewrite_timer: Option<Pin<Box<Sleep>>>,
     snapshots: Snapshots,
-}
-
-struct NewConnection {
-    seq: ProbeSeq,
-    begun: Time,
-    state: FreshState,
-}
-
-enum FreshState {
-    Connecting(Pin<Box<dyn Future<Output = Result<ServerConnection, ConnectError>> + Send>>),
-    Open(ServerConnection),
-}
-
-/// What a connection returned.
-enum ConnectionOutput {
-    Connected(Result<ServerConnection, ConnectError>),
-    Frame(Result<Frame, Broken>),
+    name_check: NameCheck,
+    /// The last new connection led to another instance, so it means nothing that the next one is accepted.
+    is_name_outdated: bool,
 }
 
 /// The next thing to do.
@@ -211,6 +193,7 @@ impl Task {
             }
             given_up => {
                 if given_up.is_some() {
+                    self.check_name(None);
                     self.login.record_attempt(false);
                     self.fresh_timeout = (self.fresh_timeout * 2).min(FRESH_TIMEOUT_MAX);
                 }
@@ -233,20 +216,16 @@ impl Task {
                 connection.dialogue.report_to(self.probe_context.unannounced.of(&self.addr));
                 let greeted = connection.greet(&self.addr, &self.login, seq, now).await;
                 fresh.state = FreshState::Open(connection);
-                self.send(Event::Accepted { addr: self.addr.clone() }).await;
+                if !self.is_name_outdated {
+                    self.send(Event::Accepted { addr: self.addr.clone() }).await;
+                }
                 match greeted {
                     Ok(()) => return,
                     Err(Broken::Garbage(what)) => Probed::Garbage(what),
                     Err(Broken::Ended | Broken::Rejected(_)) => Probed::Ended,
                 }
             }
-            // While an older connection is open, a refused new one does not mean that the process is dead.
-            (ConnectionOutput::Connected(Err(ConnectError::Refused)), _) if self.main.is_some() => {
-                Probed::Unreachable(
-                    "new connections are refused, while the old one has not ended".to_owned(),
-                )
-            }
-            (ConnectionOutput::Connected(Err(ConnectError::Refused)), _) => Probed::Refused,
+            (ConnectionOutput::Connected(Err(ConnectError::Refused)), _) => self.refusal(),
             (ConnectionOutput::Connected(Err(ConnectError::Local(why))), _) => {
                 Probed::NotAsked(why)
             }
@@ -254,6 +233,8 @@ impl Task {
                 Probed::Unreachable(why)
             }
             (ConnectionOutput::Connected(Err(ConnectError::Unresolved(why))), _) => {
+                // The name has lost its address, so an older connection leads to another server.
+                self.main = None;
                 Probed::Unresolved(why)
             }
             (ConnectionOutput::Frame(frame), FreshState::Open(connection)) => {
@@ -261,7 +242,10 @@ impl Task {
                     connection.dialogue.handle_reply(frame, self.probe_context.clock.now())
                 }) {
                     Ok(ReplyMeaning::Probe(_, outcome)) => {
-                        return self.adopt_fresh(seq, outcome).await;
+                        if !self.reject_other_instance() {
+                            return self.adopt_fresh(seq, outcome).await;
+                        }
+                        self.refusal()
                     }
                     Ok(ReplyMeaning::Partial | ReplyMeaning::Command(_)) => return,
                     Err(Broken::Ended) => Probed::Ended,
@@ -273,6 +257,7 @@ impl Task {
             }
             (ConnectionOutput::Frame(_), FreshState::Connecting(_)) => return,
         };
+        self.check_name(Some(&outcome));
         self.fresh = None;
         if matches!(outcome, Probed::Garbage(_) | Probed::Ended) {
             self.login.record_attempt(false);
@@ -287,6 +272,7 @@ impl Task {
 
     /// The new connection has answered first, and replaces the main one.
     async fn adopt_fresh(&mut self, seq: ProbeSeq, outcome: Probed) {
+        self.check_name(Some(&outcome));
         self.login.record_attempt(true);
         self.fresh_timeout = FRESH_TIMEOUT_MIN;
         self.main = None;
@@ -305,6 +291,42 @@ impl Task {
         if self.newest_probe > seq {
             // It was sent on the connection that is closed now. Without an answer the server would count as silent.
             self.send_probe(self.newest_probe, false).await;
+        }
+    }
+
+    /// While an older connection is open, a refused new one does not mean that the process is dead.
+    fn refusal(&self) -> Probed {
+        let why = "new connections are refused, while the old one has not ended";
+        if self.main.is_some() { Probed::Unreachable(why.to_owned()) } else { Probed::Refused }
+    }
+
+    /// Closes the new connection if it has led to another instance. Like a refusal, that shows that this one has gone.
+    fn reject_other_instance(&mut self) -> bool {
+        let Some(dialogue) = self.fresh.as_ref().and_then(NewConnection::dialogue) else {
+            return false;
+        };
+        let (addr, socket) = (&self.addr, dialogue.socket());
+        let other = dialogue
+            .announced_host
+            .as_ref()
+            .and_then(|host| self.probe_context.own_names.identify(addr, host));
+        let was_outdated = std::mem::replace(&mut self.is_name_outdated, other.is_some());
+        let Some(other) = other else { return false };
+        if !was_outdated {
+            tracing::warn!(
+                "{addr} leads to {socket}, where {other} runs now; it counts as down until its name leads elsewhere"
+            );
+        }
+        self.probe_context.resolver.mark_stale(addr);
+        self.main.take_if(|main| main.dialogue.socket() == socket);
+        (self.fresh, self.name_check) = (None, NameCheck::default());
+        true
+    }
+
+    fn check_name(&mut self, outcome: Option<&Probed>) {
+        if let Some(dialogue) = self.fresh.as_ref().and_then(NewConnection::dialogue) {
+            let reached = (&self.addr, dialogue.socket());
+            self.name_check.note_connection(reached, outcome, &self.probe_context);
         }
     }
 
@@ -467,15 +489,4 @@ pub(super) fn to_event(addr: &Addr, heard: ConnectionEvent) -> (Event, bool) {
 /// never be noticed.
 fn accepts_login(outcome: &Probed) -> bool {
     !matches!(outcome, Probed::Replied { health: Health::Auth(_), .. })
-}
-
-impl FreshState {
-    fn poll_output(&mut self, cx: &mut Context<'_>) -> Poll<ConnectionOutput> {
-        match self {
-            Self::Connecting(connecting) => {
-                connecting.as_mut().poll(cx).map(ConnectionOutput::Connected)
-            }
-            Self::Open(connection) => connection.poll_receive(cx).map(ConnectionOutput::Frame),
-        }
-    }
 }

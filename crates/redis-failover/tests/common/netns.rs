@@ -47,10 +47,15 @@ impl Host {
 
     /// The same with any IP addresses.
     pub fn give_name(&self, name: &str, ips: &[&str]) {
+        self.give_names(&ips.iter().map(|ip| (name, *ip)).collect::<Vec<_>>());
+    }
+
+    /// The same for several names, each with an address. All other names are removed.
+    pub fn give_names(&self, names: &[(&str, &str)]) {
         let dir = self.etc();
         std::fs::create_dir_all(&dir).expect("root may");
         // Written in place: the file is bound over /etc/hosts.
-        let lines: Vec<String> = ips.iter().map(|ip| format!("{ip} {name}\n")).collect();
+        let lines: Vec<String> = names.iter().map(|(name, ip)| format!("{ip} {name}\n")).collect();
         let hosts = format!("127.0.0.1 localhost\n{}", lines.concat());
         std::fs::write(dir.join("hosts"), hosts).expect("root may");
     }

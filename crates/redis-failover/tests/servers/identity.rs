@@ -102,3 +102,96 @@ fn an_old_master_whose_name_was_moved_to_the_new_one_is_brought_back() {
     in_step(group.master.addr());
     group.replicas[0].wait_for_link(&group.master);
 }
+
+#[test]
+fn a_server_that_announces_another_known_name_is_not_taken_for_the_instance() {
+    swap_addresses(&Options::new(), [None, None]);
+}
+
+#[test]
+fn a_node_leaves_a_server_that_it_found_at_the_outdated_address_of_a_name() {
+    swap_addresses(
+        &Options::new().user("default", "on nopass ~* &* +@all -config"),
+        [Some(2), Some(1)],
+    );
+}
+
+/// Two replicas in containers swap their addresses. Their names lag behind, and one is missing for a while. `meanwhile` has the
+/// priorities that the node reads while both names are outdated.
+fn swap_addresses(options: &Options, meanwhile: [Option<u64>; 2]) {
+    let Some(network) = Network::start(4) else { return };
+    let here = network.host(0);
+    let on = |host| options.clone().on(host).at(PORT);
+    let master = Server::start(ServerKind::Redis, &on(network.host(1)));
+    let start = |hosts: [_; 2]| {
+        [("b", "1", hosts[0]), ("c", "2", hosts[1])].map(|(name, priority, host)| {
+            let options =
+                on(host).set("replica-announce-ip", name).set("replica-priority", priority);
+            let replica = Server::start(
+                ServerKind::Redis,
+                &options.set("replicaof", &format!("{} {PORT}", master.ip())),
+            );
+            replica.wait_for_link(&master);
+            replica
+        })
+    };
+    let mut hosts = [network.host(2), network.host(3)];
+    let mut replicas = start(hosts);
+    here.give_names(&[("b", &hosts[0].ip()), ("c", &hosts[1].ip())]);
+    let daemon = guard_on(here, &master.addr());
+    // The priority tells which server the node reads under each name.
+    let reads = |priorities: [Option<u64>; 2]| {
+        daemon.wait_for(&master.addr(), PATIENCE, |view| {
+            let read = ["b", "c"].map(|name| {
+                let instance = common::daemon::instance(view, &format!("{name}:{PORT}"))?;
+                Some(instance["priority"].as_u64().filter(|_| instance["state"] == "up"))
+            });
+            read == priorities.map(Some) && view["instances"][3].is_null()
+        });
+    };
+    reads([Some(1), Some(2)]);
+    for round in 1..=3 {
+        drop(replicas);
+        hosts.reverse();
+        replicas = start(hosts);
+        if meanwhile == [None, None] {
+            common::wait_until("both servers are recognised", PATIENCE, || {
+                (daemon.log().matches("runs now").count() == 2 * round).then_some(())
+            });
+        }
+        reads(meanwhile);
+        here.let_name_mean("b", hosts[0]);
+        reads([Some(1), None]);
+        here.give_names(&[("b", &hosts[0].ip()), ("c", &hosts[1].ip())]);
+        reads([Some(1), Some(2)]);
+    }
+}
+
+#[test]
+fn a_replica_that_found_another_master_under_an_outdated_name_is_brought_back() {
+    let Some(network) = Network::start(3) else { return };
+    let [here, first, second] = [0, 1, 2].map(|at| network.host(at));
+    here.let_name_mean("db", first);
+    let [replica, master, stranger] = [here, first, second]
+        .map(|host| Server::start(ServerKind::Redis, &Options::new().on(host).at(PORT)));
+    master.cmd(&["SET", "whose", "ours"]);
+    stranger.cmd(&["SET", "whose", "theirs"]);
+    replica.cmd(&["REPLICAOF", "db", &PORT.to_string()]);
+    first.let_name_mean("db", first);
+    let name = format!("db:{PORT}");
+    let daemon = guard_on(first, &name);
+    let holds = |whose: &str| {
+        common::wait_until(whose, PATIENCE, || {
+            replica.try_cmd(&["GET", "whose"]).ok().filter(|value| value.contains(whose))
+        })
+    };
+    for _ in 0..3 {
+        daemon.wait_for(&name, PATIENCE, |view| view["diagnosis"]["name"] == "Healthy");
+        here.let_name_mean("db", second);
+        replica.cmd(&["CLIENT", "KILL", "TYPE", "master"]);
+        holds("theirs");
+        here.let_name_mean("db", first);
+        holds("ours");
+    }
+    assert!(daemon.log().contains("on its host that name has led to another server"));
+}

@@ -6,7 +6,7 @@
 use std::future::Future;
 
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::store::StoreNews;
 
@@ -15,7 +15,7 @@ const NEWS_MAX: usize = 256;
 
 /// The news of one task, or of none.
 #[derive(Debug, Default)]
-pub(super) struct StoreFeed(Option<(mpsc::Receiver<StoreNews>, JoinHandle<()>)>);
+pub(super) struct StoreFeed(Option<(mpsc::Receiver<StoreNews>, AbortOnDropHandle<()>)>);
 
 impl StoreFeed {
     /// Starts a task that sends news, instead of the one before.
@@ -23,9 +23,9 @@ impl StoreFeed {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.abort();
+        self.0 = None;
         let (sender, news) = mpsc::channel(NEWS_MAX);
-        self.0 = Some((news, tokio::spawn(task(sender))));
+        self.0 = Some((news, AbortOnDropHandle::new(tokio::spawn(task(sender)))));
     }
 
     /// Can be dropped while it waits. Without a task it waits for ever.
@@ -43,17 +43,5 @@ impl StoreFeed {
             task.abort();
             let _ = task.await;
         }
-    }
-
-    fn abort(&mut self) {
-        if let Some((_, task)) = self.0.take() {
-            task.abort();
-        }
-    }
-}
-
-impl Drop for StoreFeed {
-    fn drop(&mut self) {
-        self.abort();
     }
 }

@@ -9,8 +9,9 @@ use failover_core::event::Event;
 use failover_core::node::{Leadership, NodeId};
 use failover_core::time::Time;
 use tokio::sync::mpsc;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::absent::MissingMembers;
 use super::groups::{StoredGroups, put};
@@ -149,7 +150,7 @@ impl ExternalBroker {
         *lock(&self.0.session) = Some(Arc::clone(&session));
         let (lost, mut lose) = mpsc::channel(1);
         let renewing = self.clone().renew(Arc::clone(&session), lost);
-        let _renewing = AbortOnDrop(tokio::spawn(renewing).abort_handle());
+        let _renewing = AbortOnDropHandle::new(tokio::spawn(renewing));
         let mut tasks = JoinSet::new();
         tasks.spawn(self.clone().watch_writable(Arc::clone(&session)));
         let mut stopping = self.0.stopping.subscribe();
@@ -372,14 +373,5 @@ impl ExternalBroker {
             tracing::warn!("{} {why}", self.name());
             lasting.last_logged = Some((why, now));
         }
-    }
-}
-
-/// A task that is stopped when the value is dropped.
-struct AbortOnDrop(AbortHandle);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
     }
 }

@@ -200,7 +200,7 @@ async fn a_name_that_leads_back_to_the_caller_is_not_another_node() {
         let node = PeerNode::start(secret).await;
         let name: Addr = format!("node-b:{}", node.addr.port()).parse().expect("an address");
         let resolver = Resolver::new();
-        resolver.set_answer(&name, node.socket());
+        resolver.set_answer(&name, vec![node.socket()]);
         let secret = secret.map(SecretString::from);
         let peers = Peers::new(node.addr.clone(), secret, resolver, Clock::start());
         let why = not_sent(say(&peers, &name, "how many see it?").await);
