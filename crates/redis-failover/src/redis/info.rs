@@ -6,6 +6,7 @@
 
 use std::str;
 use std::sync::Arc;
+use std::time::Duration;
 
 use failover_core::instance::Flavor;
 use memchr::{memchr, memchr_iter};
@@ -37,6 +38,8 @@ pub(crate) struct ServerInfo {
     pub(crate) read_only: bool,
     /// It runs in cluster mode.
     pub(crate) is_clustered: bool,
+    /// For how long it had been running when it was asked; zero if it does not say.
+    pub(crate) uptime: Duration,
     /// Its commands.
     pub(crate) commands: CommandSet,
 }
@@ -78,6 +81,7 @@ impl ServerInfo {
     pub(crate) fn parse(text: &[u8]) -> Result<Self, InfoError> {
         let (mut redis, mut valkey, mut ledisdb, mut run_id) = (None, None, None, None);
         let (mut read_only, mut is_clustered, mut anything) = (false, false, false);
+        let mut uptime = Duration::ZERO;
         for (key, value) in fields(text) {
             anything = true;
             match key {
@@ -85,6 +89,7 @@ impl ServerInfo {
                 "valkey_version" => valkey = Some(value),
                 "ledisdb_version" => ledisdb = Some(value),
                 "run_id" => run_id = word(value),
+                "uptime_in_seconds" => uptime = Duration::from_secs(value.parse().unwrap_or(0)),
                 "readonly" => read_only = value == "true",
                 "redis_mode" | "server_mode" if value == "sentinel" => {
                     return Err(InfoError::Sentinel);
@@ -109,6 +114,7 @@ impl ServerInfo {
             run_id: run_id.map(Into::into),
             read_only,
             is_clustered,
+            uptime,
             commands: CommandSet::of(flavor, Version::parse(version)),
         })
     }

@@ -10,13 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use failover_core::addr::Addr;
-use failover_core::event::{Event, Probed};
+use failover_core::event::Event;
 use failover_core::policy::NAME_OUTDATED_MAX;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::context::ProbeContext;
 use super::dial::connect_first;
+use super::info::ServerInfo;
 use crate::resolve::Resolver;
 
 /// The pause between two lookups of one name.
@@ -29,37 +30,47 @@ pub(super) struct NameCheck(Option<CheckedProcess>);
 struct CheckedProcess {
     socket: SocketAddr,
     run_id: Option<Arc<str>>,
-    /// Set when the name has led there for long enough.
+    /// Set when the name is known to mean this process.
     is_certain: Arc<AtomicBool>,
     task: AbortOnDropHandle<()>,
 }
 
 impl NameCheck {
-    /// Notes how the first probe on a new connection to `socket` ended; `None`: it got no answer.
+    /// Notes which server has accepted a new connection at `socket`; `None`: it has not identified itself.
     pub(super) fn note_connection(
         &mut self,
-        (addr, socket): (&Addr, SocketAddr),
-        outcome: Option<&Probed>,
+        addr: &Addr,
+        socket: SocketAddr,
+        server: Option<&ServerInfo>,
         context: &Arc<ProbeContext>,
     ) {
-        let run_id = match outcome {
-            Some(Probed::Replied { facts: Some(facts), .. }) => facts.run_id.clone(),
-            Some(_) | None => None,
-        };
-        let is_covered = self.0.as_ref().is_some_and(|last| {
-            // A process without a run id may be a new one at every connection.
-            let is_certain = run_id.is_some() && last.is_certain.load(Ordering::Relaxed);
-            last.socket == socket
-                && last.run_id == run_id
-                && (is_certain || !last.task.is_finished())
-        });
-        if addr.socket().is_none() && !is_covered {
-            let is_certain = Arc::default();
-            let check =
-                follow_name(addr.clone(), socket, Arc::clone(&is_certain), Arc::clone(context));
-            let task = AbortOnDropHandle::new(tokio::spawn(check));
-            self.0 = Some(CheckedProcess { socket, run_id, is_certain, task });
+        let run_id = server.and_then(|server| server.run_id.clone());
+        let last = self.0.as_ref().filter(|last| last.run_id == run_id);
+        if addr.socket().is_some() || last.is_some_and(|last| last.covers(socket)) {
+            return;
         }
+        // A name may alternate between several addresses of one process.
+        let is_certain = run_id.is_some() && last.is_some_and(|last| last.socket != socket);
+        let is_certain = Arc::new(AtomicBool::new(is_certain));
+        let uptime = server.map(|server| server.uptime).unwrap_or_default();
+        let certain_at = Instant::now() + NAME_OUTDATED_MAX.saturating_sub(uptime);
+        let check = follow_name(
+            addr.clone(),
+            socket,
+            certain_at,
+            Arc::clone(&is_certain),
+            Arc::clone(context),
+        );
+        let task = AbortOnDropHandle::new(tokio::spawn(check));
+        self.0 = Some(CheckedProcess { socket, run_id, is_certain, task });
+    }
+}
+
+impl CheckedProcess {
+    /// Whether a new connection to this process needs no check of its own. One without a run id may be a new one each time.
+    fn covers(&self, socket: SocketAddr) -> bool {
+        self.run_id.is_some() && self.is_certain.load(Ordering::Relaxed)
+            || self.socket == socket && !self.task.is_finished()
     }
 }
 
@@ -67,18 +78,16 @@ impl NameCheck {
 async fn follow_name(
     addr: Addr,
     socket: SocketAddr,
+    certain_at: Instant,
     is_certain: Arc<AtomicBool>,
     context: Arc<ProbeContext>,
 ) {
     let ProbeContext { resolver, events, .. } = &*context;
-    let certain_at = Instant::now() + NAME_OUTDATED_MAX;
-    loop {
+    while !is_certain.load(Ordering::Relaxed) {
         sleep(LOOKUP_INTERVAL).await;
         match resolver.look_up_in_background(&addr).await {
             Some(sockets) if sockets.contains(&socket) => {
-                if Instant::now() >= certain_at {
-                    return is_certain.store(true, Ordering::Relaxed);
-                }
+                is_certain.store(Instant::now() >= certain_at, Ordering::Relaxed);
             }
             Some(sockets) => {
                 // A wrong answer of the name server must not make a server count as down.
@@ -87,7 +96,7 @@ async fn follow_name(
                         "{addr} no longer leads to {socket}; connecting to its new address"
                     );
                     resolver.set_answer(&addr, sockets);
-                    break;
+                    return events.send(Event::Ended { addr }).await;
                 }
             }
             None => {
@@ -96,12 +105,11 @@ async fn follow_name(
                         "{addr} does not resolve, and its last address {socket} belongs to {other} now"
                     );
                     resolver.forget(&addr);
-                    break;
+                    return events.send(Event::Ended { addr }).await;
                 }
             }
         }
     }
-    events.send(Event::Ended { addr }).await;
 }
 
 /// Another known name that leads to this address now.
@@ -112,4 +120,42 @@ async fn other_name_at(socket: SocketAddr, addr: &Addr, resolver: &Resolver) -> 
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::redis::tests::common::PATIENCE;
+
+    /// `localhost` leads to 127.0.0.1, and one process was reached at each of these addresses. Returns whether the node is told
+    /// to connect again when the last check has ended; `None` if it is still running after `wait`.
+    async fn reconnects(ips: &[[u8; 4]], uptime_secs: u32, wait: Duration) -> Option<bool> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let port = listener.local_addr().expect("it is bound").port();
+        let addr = Addr::new("localhost", port).expect("an address");
+        let info = format!("run_id:a\r\nuptime_in_seconds:{uptime_secs}\r\n");
+        let server = ServerInfo::parse(info.as_bytes()).expect("it is valid");
+        let (context, receivers) = ProbeContext::of_single_node();
+        let (context, mut check) = (Arc::new(context), NameCheck::default());
+        for ip in ips {
+            check.note_connection(&addr, (*ip, port).into(), Some(&server), &context);
+        }
+        timeout(wait, check.0.expect("it is a name").task).await.ok()?.expect("no panic");
+        Some(!receivers.urgent.is_empty())
+    }
+
+    #[tokio::test]
+    async fn one_lookup_decides_unless_the_process_is_new() {
+        assert_eq!(reconnects(&[[127, 0, 0, 1]], 300, PATIENCE).await, Some(false));
+        assert_eq!(reconnects(&[[127, 0, 0, 2]], 300, PATIENCE).await, Some(true));
+        assert_eq!(reconnects(&[[127, 0, 0, 1]], 0, LOOKUP_INTERVAL * 2).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_process_that_was_reached_at_two_addresses_of_its_name_is_kept() {
+        assert_eq!(reconnects(&[[127, 0, 0, 1], [127, 0, 0, 2]], 0, PATIENCE).await, Some(false));
+    }
 }

@@ -193,7 +193,7 @@ impl Task {
             }
             given_up => {
                 if given_up.is_some() {
-                    self.check_name(None);
+                    self.check_name();
                     self.login.record_attempt(false);
                     self.fresh_timeout = (self.fresh_timeout * 2).min(FRESH_TIMEOUT_MAX);
                 }
@@ -257,7 +257,7 @@ impl Task {
             }
             (ConnectionOutput::Frame(_), FreshState::Connecting(_)) => return,
         };
-        self.check_name(Some(&outcome));
+        self.check_name();
         self.fresh = None;
         if matches!(outcome, Probed::Garbage(_) | Probed::Ended) {
             self.login.record_attempt(false);
@@ -272,7 +272,7 @@ impl Task {
 
     /// The new connection has answered first, and replaces the main one.
     async fn adopt_fresh(&mut self, seq: ProbeSeq, outcome: Probed) {
-        self.check_name(Some(&outcome));
+        self.check_name();
         self.login.record_attempt(true);
         self.fresh_timeout = FRESH_TIMEOUT_MIN;
         self.main = None;
@@ -323,10 +323,10 @@ impl Task {
         true
     }
 
-    fn check_name(&mut self, outcome: Option<&Probed>) {
+    fn check_name(&mut self) {
         if let Some(dialogue) = self.fresh.as_ref().and_then(NewConnection::dialogue) {
-            let reached = (&self.addr, dialogue.socket());
-            self.name_check.note_connection(reached, outcome, &self.probe_context);
+            let (socket, server) = (dialogue.socket(), dialogue.server());
+            self.name_check.note_connection(&self.addr, socket, server, &self.probe_context);
         }
     }
 

@@ -29,6 +29,7 @@ fn server(flavor: Flavor, version: &str) -> ServerInfo {
         run_id: None,
         read_only: false,
         is_clustered: false,
+        uptime: Duration::ZERO,
         commands,
     }
 }
@@ -72,6 +73,7 @@ fn flavor_and_version_are_read_from_info() {
         redis,
         ServerInfo {
             run_id: Some("a5ccf3fbbcfcb1a2bd37c7d72e60621f51c53186".into()),
+            uptime: Duration::from_secs(41),
             ..server(Flavor::Redis, "7.0.15")
         }
     );
@@ -81,6 +83,7 @@ fn flavor_and_version_are_read_from_info() {
         valkey,
         ServerInfo {
             run_id: Some("0263aaed879f205a90fe35d3026d9bd177db1c83".into()),
+            uptime: Duration::from_secs(42),
             ..server(Flavor::Valkey, "8.0.1")
         }
     );

@@ -40,12 +40,12 @@ enum By {
     Loop,
 }
 
-impl LendingLoop {
-    fn of(server: &Server) -> Self {
+impl ProbeContext {
+    /// For a node without a cluster, with the receivers of its events.
+    pub(crate) fn of_single_node() -> (Self, EventReceivers) {
         let (events, lanes) = Events::channel();
-        let clock = Clock::start();
-        let around = ProbeContext {
-            clock,
+        let context = Self {
+            clock: Clock::start(),
             events,
             broker: Broker::Solo { node: NodeId::new("n") },
             resolver: Resolver::new(),
@@ -53,9 +53,17 @@ impl LendingLoop {
             rewrite_schedule: RewriteSchedule::default(),
             unannounced: Unannounced::default(),
         };
+        (context, lanes)
+    }
+}
+
+impl LendingLoop {
+    fn of(server: &Server) -> Self {
+        let (context, lanes) = ProbeContext::of_single_node();
+        let clock = context.clock;
         let addr: Addr = server.addr().parse().expect("an address");
         Self {
-            instances: Instances::new(around, Logins::default())
+            instances: Instances::new(context, Logins::default())
                 .expect("there are enough descriptors"),
             lanes,
             heard: VecDeque::new(),
