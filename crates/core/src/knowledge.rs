@@ -124,6 +124,9 @@ impl Knowledge {
             self.watches.note_standstills(&self.record.master);
         }
         self.members.update(&self.record, &self.watches, self.reign.since());
+        for (addr, id) in self.see(ctx).copies_of_strangers() {
+            self.members.note_stranger_history(&addr, id);
+        }
         if ctx.leads() {
             self.reign.note_isolation(self.see(ctx).judge_isolation());
         }

@@ -53,18 +53,18 @@ fn history_of_first_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replication
     if contest.emptied || !seen_to_go {
         return None;
     }
-    let newest = watches
+    let (copy, newest) = watches
         .values()
         .filter(|copy| !is_emptied_copy(contest, copy) && !contest.has_copied_stranger(copy))
-        .filter_map(Watch::copied)
-        .filter(|copied| contest.record.instance_called(&copied.of) == Some(master))
-        .filter(|copied| {
+        .filter_map(|copy| Some((copy, copy.copied()?)))
+        .filter(|(_, copied)| contest.record.instance_called(&copied.of) == Some(master))
+        .filter(|(_, copied)| {
             let in_time = copied.at <= contest.dead_since + NOT_BACK_WITHIN;
             facts.asked_at < copied.at && (copied.was_seen || in_time)
         })
-        .max_by_key(|copied| copied.at)?;
-    let fits = contest.record.is_new_history(&newest.id)
-        && !is_foreign_history(&contest.record, watches, &newest.id);
+        .max_by_key(|(_, copied)| copied.at)?;
+    let fits =
+        contest.record.is_new_history(&newest.id) && !is_foreign_history(contest, copy, &newest.id);
     fits.then_some(&newest.id)
 }
 
@@ -85,9 +85,7 @@ fn history_of_complete_copy<'a>(contest: &'a Contest<'_>) -> Option<&'a Replicat
         let is_other = !went_on.is_some_and(|id| entry.lineage.contains(id));
         let is_whole = !is_less(watch.keys_now()?, most, EMPTY_SHARE);
         let fits = follows && facts.was_linked() && is_other && is_whole;
-        let is_its = was_fed(watch, facts)
-            && !contest.has_copied_stranger(watch)
-            && !is_foreign_history(entry, watches, id);
+        let is_its = was_fed(watch, facts) && !is_foreign_history(contest, watch, id);
         // An instance that was down during several failovers may come back with a history that left the record before this
         // node started.
         let is_newer =
@@ -126,17 +124,16 @@ fn has_history(watch: &Watch, id: &ReplicationId) -> bool {
     watch.facts().is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
 }
 
-/// Whether an instance other than the recorded master called a history its own. A replica of the recorded master that has
-/// it got it through that master, which is a replica by now and does not say so.
-pub(crate) fn is_foreign_history(
-    entry: &GroupEntry,
-    watches: &Watches,
-    id: &ReplicationId,
-) -> bool {
-    watches.except(&entry.master).any(|(_, watch)| {
-        let facts = watch.facts().filter(|facts| facts.is_master());
-        facts.is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
-    })
+/// Whether a replica's history was begun by another server than the recorded master: by a stranger, or by another instance.
+/// The latter reaches it through the recorded master, which is a replica by now and does not say so.
+pub(crate) fn is_foreign_history(see: &See<'_>, replica: &Watch, id: &ReplicationId) -> bool {
+    see.is_misled(replica)
+        || see.is_fed_by_unseen(replica)
+        || see.has_copied_stranger(replica)
+        || see.others().any(|(_, watch)| {
+            let facts = watch.facts().filter(|facts| facts.is_master());
+            facts.is_some_and(|facts| facts.replication_id.as_ref() == Some(id))
+        })
 }
 
 /// Whether a replica received its data from the master that it follows. A replica that was just repointed also reports a

@@ -8,10 +8,11 @@
 use std::time::Duration;
 
 use super::diagnosis::Diagnosis;
+use super::lineage::has_unchecked_restart;
 use super::{Knowledge, See};
 use crate::addr::Addr;
-use crate::instance::{Facts, Link, Role};
-use crate::view::State;
+use crate::instance::{Facts, Link, ReplicationId, Role};
+use crate::view::{How, State};
 use crate::watch::Watch;
 
 /// How long a replica may wait for its first copy: a master begins it 5 s after the first request, for all replicas that
@@ -44,13 +45,35 @@ impl See<'_> {
             })
     }
 
-    /// Whether the history of a replica that follows the master is known to come from another server.
-    pub(crate) fn has_copied_stranger(&self, replica: &Watch) -> bool {
-        let is_of_other_group = |facts: &Facts| {
-            facts.follows().is_some_and(|of| of.socket().is_none())
+    /// Whether a replica receives unknown data under the name of a master that refuses connections. The name is outdated for
+    /// the replica or for this node, so the sender is a stranger, or the master is alive.
+    pub(super) fn is_fed_by_unseen(&self, replica: &Watch) -> bool {
+        self.master().is_some_and(|master| master.how() == How::Refusing)
+            && replica.current().is_some_and(|facts| {
+                self.may_be_misled(facts)
+                    && !facts.has_silent_link()
+                    && !self.record.shares_history(facts)
+            })
+    }
+
+    /// The misled replicas whose history cannot come from the master, or from its previous process.
+    pub(super) fn copies_of_strangers(&self) -> Vec<(Addr, ReplicationId)> {
+        self.others()
+            .filter(|(_, watch)| self.is_misled(watch) && !has_unchecked_restart(self))
+            .filter_map(|(addr, watch)| {
+                Some((addr.clone(), watch.facts()?.replication_id.clone()?))
+            })
+            .filter(|(_, id)| self.record.is_new_history(id))
+            .collect()
+    }
+
+    /// Whether the data of a replica are known to come from a server outside the group.
+    pub(super) fn has_copied_stranger(&self, replica: &Watch) -> bool {
+        let Some(facts) = replica.facts() else { return false };
+        let id = facts.replication_id.as_ref().filter(|id| !self.record.lineage.contains(id));
+        id.is_some_and(|id| self.members.is_stranger_history(id))
+            || facts.follows().is_some_and(|of| of.socket().is_none())
                 && self.other_group_of(facts).is_some()
-        };
-        self.is_misled(replica) || replica.facts().is_some_and(is_of_other_group)
     }
 
     /// Whether a replica has to connect to the recorded master again, although its link is up.

@@ -8,6 +8,7 @@ use super::identity::follows_recorded;
 use super::second_master::SecondMaster;
 use super::watches::Watches;
 use crate::addr::Addr;
+use crate::instance::ReplicationId;
 use crate::record::GroupEntry;
 use crate::time::Time;
 use crate::watch::Watch;
@@ -31,6 +32,8 @@ struct Member {
     /// The key count of the last process at this address that belonged to the group and has ended. Other processes do not
     /// count, or a foreign server would vouch for itself by restarting.
     keys_left: u64,
+    /// The last history that it copied from another server under the master's name. Only a live link shows that.
+    stranger_history: Option<ReplicationId>,
 }
 
 /// The process that stood in for a master.
@@ -141,6 +144,17 @@ impl Members {
         if let Some(member) = self.0.get_mut(addr) {
             member.has_diverged = true;
         }
+    }
+
+    pub(super) fn note_stranger_history(&mut self, addr: &Addr, id: ReplicationId) {
+        if let Some(member) = self.0.get_mut(addr) {
+            member.stranger_history = Some(id);
+        }
+    }
+
+    /// Whether an instance was seen to copy this history from a server outside the group.
+    pub(super) fn is_stranger_history(&self, id: &ReplicationId) -> bool {
+        self.0.values().any(|member| member.stranger_history.as_ref() == Some(id))
     }
 
     /// How many keys the group is known to have left at an address.

@@ -191,7 +191,11 @@ impl See<'_> {
     /// Whether what an instance holds counts for the group. An old master that cannot be told from another server may be the
     /// only one that has its data.
     pub(crate) fn may_hold_group_data(&self, addr: &Addr) -> bool {
-        let is_master = self.watches.get(addr).is_some_and(Watch::is_master);
+        let watch = self.watches.get(addr);
+        if watch.is_some_and(|watch| self.has_copied_stranger(watch)) {
+            return false;
+        }
+        let is_master = watch.is_some_and(Watch::is_master);
         self.record.instances.get(addr).is_some_and(|known| {
             known.attached && (is_master && known.may_return_as_master() || self.is_ours(addr))
         })
@@ -207,7 +211,7 @@ impl See<'_> {
     }
 
     /// The other group that a server belongs to by the history it is on: it was given an address of this group.
-    pub(super) fn other_group_of(&self, facts: &Facts) -> Option<&GroupName> {
+    pub(crate) fn other_group_of(&self, facts: &Facts) -> Option<&GroupName> {
         let id = facts.replication_id.as_ref().filter(|id| !self.record.lineage.contains(id))?;
         self.ctx.owners.of_history(id).filter(|owner| **owner != self.name)
     }

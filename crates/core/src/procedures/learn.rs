@@ -152,10 +152,8 @@ fn learn_from_replicas(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
             facts.replication_id.as_ref().filter(|_| is_checked && is_back && facts.link_up())
             && see.record.is_new_history(id)
             && !entry.lineage.contains(id)
-            && !is_foreign_history(entry, &see.watches, id)
-            && !see.has_copied_stranger(watch)
-            // The next answer of the master shows whether it is its history.
-            && !(master_says.is_some() && see.may_be_misled(facts))
+            && !is_foreign_history(see, watch, id)
+            && !needs_confirmation(see, facts)
             && has_kept_data(plan, watch)
         {
             // The newest history is what the master reports, or what a replica that just heard of it reported since then. A
@@ -184,6 +182,17 @@ fn learn_from_replicas(plan: &mut Plan<'_>, entry: &mut GroupEntry) {
             }
         });
     }
+}
+
+/// Whether only an answer of the master can show that a replica has its history, because its name may have led elsewhere.
+/// Once recorded, a stranger's history would make the master itself look outdated.
+fn needs_confirmation(see: &See<'_>, replica: &Facts) -> bool {
+    let master = &see.record.master;
+    let is_confirmed =
+        see.facts_of(master).is_some_and(|facts| facts.replication_id == replica.replication_id);
+    see.may_be_misled(replica)
+        && !is_confirmed
+        && (see.serves(master) || !see.record.shares_history(replica))
 }
 
 /// Whether a replica with a new history was compared with all other instances, and is not the copy of an emptied master.

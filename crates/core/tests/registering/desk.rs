@@ -27,6 +27,10 @@ pub(crate) struct Desk {
     pub(crate) loaded: BTreeMap<Addr, &'static str>,
     /// The run id of each server whose run id is not its address.
     pub(crate) run_ids: BTreeMap<Addr, String>,
+    /// The number of keys of each server that reports it.
+    pub(crate) keys: BTreeMap<Addr, u64>,
+    /// The result of probing an address at which no server runs.
+    pub(crate) without_server: Probed,
     answers: Vec<Answer>,
     /// The servers that the core sent a command, if the test expects any.
     pub(crate) commanded: Option<Vec<u16>>,
@@ -75,6 +79,8 @@ impl Desk {
             histories: BTreeMap::new(),
             loaded: BTreeMap::new(),
             run_ids: BTreeMap::new(),
+            keys: BTreeMap::new(),
+            without_server: Probed::Refused,
             answers: Vec::new(),
             commanded: None,
             proposed: Vec::new(),
@@ -156,7 +162,7 @@ impl Desk {
         let server = if self.servers.contains_key(&addr) { &addr } else { socket };
         let run_id = self.run_ids.get(server).cloned().unwrap_or_else(|| server.to_string());
         let outcome = match self.servers.get(server) {
-            None => Probed::Refused,
+            None => self.without_server.clone(),
             Some(role) => Probed::Replied {
                 health: Health::Fine,
                 facts: Some(Box::new(Facts {
@@ -177,7 +183,7 @@ impl Desk {
                     priority: 100,
                     ping_period_secs: None,
                     can_pause_writes: true,
-                    keys: None,
+                    keys: self.keys.get(server).copied(),
                     fence: None,
                     read_only: false,
                     log_is_empty: false,

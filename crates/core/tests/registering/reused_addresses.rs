@@ -226,3 +226,74 @@ fn a_replica_that_reaches_a_stranger_by_the_masters_name_is_relinked_and_never_p
         assert_eq!((desk.entry().epoch, desk.entry().lineage.len()), (0, 1));
     }
 }
+
+#[test]
+fn a_copy_of_a_stranger_is_not_promoted_after_its_link_was_cut() {
+    let mut desk = Desk::new(&[]);
+    desk.keys.extend([(ip(1), 1000), (ip(2), 1000)]);
+    desk.add_group("a", 1, &[("b", 2)]);
+    desk.commanded = Some(Vec::new());
+    desk.servers.insert(ip(1), listing(&[]));
+    desk.histories.insert(ip(2), "not monitored");
+    desk.pass(8000);
+    let link = Link::Down { since_secs: Some(0) };
+    desk.servers.insert(ip(2), Role::Replica { master: on_host("a"), link });
+    desk.stop(&[1]);
+    desk.pass(60_000);
+    assert_eq!((desk.entry().epoch, desk.entry().lineage.len()), (0, 1));
+    assert!(desk.why().contains("another replication history"), "{}", desk.why());
+}
+
+#[test]
+fn a_restarted_master_is_not_compared_with_a_copy_of_a_larger_group() {
+    let mut desk = Desk::new(&[]);
+    desk.keys.extend([(ip(1), 10), (ip(2), 10), (ip(4), 100_000)]);
+    desk.add_group("a", 1, &[("b", 2)]);
+    desk.add_group("x", 4, &[]);
+    desk.commanded = Some(Vec::new());
+    desk.start("a", 1, listing(&[]));
+    desk.histories.extend([(ip(1), "restarted"), (ip(2), "x")]);
+    desk.loaded.insert(ip(1), "a");
+    desk.keys.insert(ip(2), 100_000);
+    desk.pass(8000);
+    assert_eq!(&*desk.entry().lineage[0].0, "restarted", "{}", desk.why());
+    assert_eq!((desk.entry().epoch, desk.commanded), (0, Some(vec![1])));
+}
+
+#[test]
+fn a_copy_with_a_live_link_does_not_come_from_a_master_that_refuses_connections() {
+    let mut desk = Desk::new(&[]);
+    desk.keys.extend([(ip(1), 1000), (ip(2), 1000)]);
+    desk.add_group("a", 1, &[("b", 2)]);
+    desk.commanded = Some(Vec::new());
+    desk.histories.insert(ip(2), "not monitored");
+    desk.stop(&[1]);
+    desk.pass(60_000);
+    assert_eq!((desk.entry().epoch, desk.entry().lineage.len()), (0, 1));
+
+    // The master may have restarted unseen, and its name may have been outdated for this node.
+    let link = Link::Down { since_secs: Some(0) };
+    desk.servers.insert(ip(2), Role::Replica { master: on_host("a"), link });
+    desk.pass(3000);
+    assert_eq!(desk.entry().epoch, 1, "{}", desk.why());
+}
+
+#[test]
+fn a_master_that_returns_with_its_dump_is_not_replaced_by_what_was_copied_in_its_absence() {
+    for absence in [Probed::Refused, Probed::Unreachable("no route to host".into())] {
+        let mut desk = Desk::new(&[]);
+        desk.keys.extend([(ip(1), 1000), (ip(2), 1000)]);
+        desk.add_group("a", 1, &[("b", 2)]);
+        (desk.commanded, desk.without_server) = (Some(Vec::new()), absence);
+        desk.histories.insert(ip(2), "not monitored");
+        desk.stop(&[1]);
+        desk.pass(20_000);
+        desk.start("a", 5, listing(&[]));
+        desk.histories.insert(ip(5), "restarted");
+        desk.loaded.insert(ip(5), "a");
+        desk.keys.insert(ip(5), 1000);
+        desk.pass(8000);
+        let lineage = Vec::from_iter(desk.entry().lineage.iter().map(|id| &*id.0));
+        assert_eq!((desk.entry().epoch, lineage), (0, vec!["restarted", "a"]));
+    }
+}

@@ -30,11 +30,14 @@ impl See<'_> {
             return Some((Diagnosis::TwoMasters, why));
         }
         others().find_map(|(addr, facts)| {
-if self.is_misled(self.watches.get(addr)?) {
- let why = format!("{addr} has a link to {}, but not the data of the master {master}: on its host that name has led to \
-                     another server", facts.follows()?);
- return Some((Diagnosis::ReplicaOfWrongMaster, why));
-}
+            if self.is_misled(self.watches.get(addr)?) {
+                let name = facts.follows()?;
+                let why = format!(
+                    "{addr} has a link to {name}, but not the data of the master {master}: on its host that name has led \
+                     to another server"
+                );
+                return Some((Diagnosis::ReplicaOfWrongMaster, why));
+            }
             let of = facts.follows().filter(|_| !self.follows_recorded(addr, facts))?;
             let why = format!("{addr} follows {of} instead of the recorded master {master}");
             Some((Diagnosis::ReplicaOfWrongMaster, why))

@@ -29,7 +29,10 @@ impl DeadLinks {
             let proof_at = self.0.entry(addr.clone()).or_insert(see.now + ARRIVES_WITHIN);
             if see.now < *proof_at {
                 plan.wake_at(*proof_at);
-            } else if plan.read(addr, *proof_at).is_some() && plan.may_follow(addr) {
+            } else if let Some(facts) = plan.read(addr, *proof_at)
+                // A copy of another group can go, however large it is.
+                && (see.other_group_of(facts).is_some() || plan.may_follow(addr))
+            {
                 *proof_at = see.now + RETRY_PAUSE;
                 plan.command_untracked(addr, Command::Relink);
                 let master = &see.record.master;
